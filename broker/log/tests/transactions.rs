@@ -35,7 +35,8 @@ enum Step {
     },
     Commit,
     RestartClean,
-    /// The last batch is damaged while the log is closed, so it is lost.
+    /// The last batch is damaged while the log is closed, so it is lost. If compaction has relied on it, the replica copies
+    /// it from the leader again: the records of an aborted transaction are removed, so its result must not change.
     RestartDamaged,
     RestartAfterDeath,
     Truncate {
@@ -83,6 +84,8 @@ impl Logged {
 struct Model {
     batches: Vec<Logged>,
     high_watermark: Offset,
+    /// The high watermark at the last compaction, which relies on all markers below it.
+    compacted_below: Offset,
 }
 
 impl Model {
@@ -145,8 +148,8 @@ fn data(producer: Option<(i64, i16, i32)>, values: &[Vec<u8>]) -> ValidatedBatch
     batch.build_validated()
 }
 
-/// Changes the magic byte of the last batch in the last segment. Returns whether there is one.
-fn damage_last_batch(disk: &SimulatedDisk) -> bool {
+/// Changes the magic byte of the last batch in the last segment. Returns the intact batch, if there is one.
+fn damage_last_batch(disk: &SimulatedDisk) -> Option<Vec<u8>> {
     const MAGIC: u64 = 16;
     let folder = options(small_settings(), true, 0, 0).dir;
     let names = disk.list(&folder).expect("listed").into_iter().map(|entry| entry.name);
@@ -156,13 +159,12 @@ fn damage_last_batch(disk: &SimulatedDisk) -> bool {
     let bytes = read_small_file(disk, &last, 1 << 20).expect("readable").expect("exists");
     let (mut position, mut last_batch) = (0, None);
     while let Some(length) = bytes.get(position + 8..position + 12) {
-        last_batch = Some(position as u64);
+        last_batch = Some(position);
         position += 12 + u32::from_be_bytes(length.try_into().expect("4 bytes")) as usize;
     }
-    if let Some(position) = last_batch {
-        disk.corrupt(&last, position + MAGIC, 0xff);
-    }
-    last_batch.is_some()
+    let position = last_batch?;
+    disk.corrupt(&last, position as u64 + MAGIC, 0xff);
+    Some(bytes[position..].to_vec())
 }
 
 /// What a consumer makes of the log: it leaves out the records of a producer between the first offset of an aborted
@@ -193,6 +195,7 @@ fn consume(reader: &LogReader, stable: Offset, at_most: usize) -> Vec<(Offset, V
                 }
             }
         }
+        assert!(slice.next_offset > from, "nothing to read at {from}, below {stable}");
         from = slice.next_offset;
     }
     consumed
@@ -274,12 +277,16 @@ proptest! {
                 }
                 Step::RestartDamaged => {
                     log.close_clean().expect("closed");
-                    if damage_last_batch(&disk) {
+                    let mut lost = damage_last_batch(&disk);
+                    if lost.take_if(|_| model.end() > model.compacted_below).is_some() {
                         model.batches.pop();
                         model.update_sequences(&mut sequences);
                     }
                     disk.restart(Outage::ProcessDeath);
                     log = open(&disk, options(settings(), true, model.end(), 0)).0;
+                    if let Some(batch) = lost {
+                        log.append_replicated(&batch, now_ms).expect("appended");
+                    }
                     model.high_watermark = model.end();
                 }
                 Step::RestartAfterDeath => {
@@ -298,6 +305,7 @@ proptest! {
                     now_ms += if later { 2000 } else { 0 };
                     let stable = log.unstable_transactions().last_stable_offset(model.high_watermark);
                     compact(&mut log, now_ms, stable);
+                    model.compacted_below = model.high_watermark;
                 }
                 Step::Replicate => {
                     // A follower that copies the log has the same transactions.
