@@ -16,4 +16,6 @@ pub enum PlantedBug {
     /// With the first protocol, a repeated EndTransaction is answered from memory, which may be that of a replaced
     /// coordinator.
     RepeatedEndNotWritten,
+    /// AddPartitions for partitions of the open transaction is answered from memory, likewise.
+    RepeatedAddNotWritten,
 }

@@ -7,16 +7,20 @@ use std::sync::Arc;
 use super::{Decision, TransactionCoordinator, check_producer};
 use crate::TransactionError;
 use crate::messages::{AddPartitions, TransactionResponse, VerifyPartitions};
-use crate::metadata::{TopicPartitions, TransactionState};
+use crate::metadata::TopicPartitions;
+use crate::planted::PlantedBug;
 use crate::records::{MAX_PARTITIONS_BYTES, partitions_bytes};
 
 impl TransactionCoordinator {
+    /// Writes the value also if the transaction has these partitions. With the first protocol the request may belong to the
+    /// next transaction, after another coordinator has ended this one. A response from memory would let the producer write
+    /// before the marker, so that its batches would end with the wrong transaction.
     pub(super) fn add_partitions(&self, request: &AddPartitions) -> Result<Decision, TransactionError> {
         // A change in flight may replace the producer, so it is checked afterwards.
         let metadata = self.settled(&request.transactional_id)?.ok_or(TransactionError::InvalidProducerIdMapping)?;
         check_producer(metadata, request.producer)?;
         let response = TransactionResponse::Added(Ok(()));
-        if metadata.state == TransactionState::Ongoing && metadata.contains_all(&request.partitions) {
+        if self.settings.has_bug(PlantedBug::RepeatedAddNotWritten) && metadata.contains_all(&request.partitions) {
             return Ok(Decision::Reply(response));
         }
         let changed = metadata.with_partitions(&request.partitions, self.wall_ms);
