@@ -113,12 +113,13 @@ fn every_mistake_about_transactions_is_found() {
         (Planted::Transactions(TransactionBug::CompleteWithoutAllMarkers), Emphasis::Restarts),
         (Planted::Transactions(TransactionBug::PreparedNotResumed), Emphasis::Restarts),
         (Planted::Transactions(TransactionBug::TimeoutKeepsEpoch), Emphasis::Calm),
-        (Planted::Transactions(TransactionBug::RepeatedEndNotWritten), Emphasis::Stale),
-        (Planted::Log(LogBug::OldCoordinatorsAccepted), Emphasis::Stale),
+        (Planted::Transactions(TransactionBug::RepeatedEndNotWritten), Emphasis::Coordinators),
+        (Planted::Transactions(TransactionBug::RepeatedAddNotWritten), Emphasis::Coordinators),
+        (Planted::Log(LogBug::OldCoordinatorsAccepted), Emphasis::Coordinators),
         (Planted::Log(LogBug::RepeatedMarkersRefused), Emphasis::Restarts),
         (Planted::Log(LogBug::AbortedIndexTruncated), Emphasis::Stale),
         (Planted::Groups(GroupBug::TransactionalOffsetsVisibleAtOnce), Emphasis::Calm),
-        (Planted::VerifiedWithoutBarrier, Emphasis::Stale),
+        (Planted::VerifiedWithoutBarrier, Emphasis::Coordinators),
     ]);
 }
 

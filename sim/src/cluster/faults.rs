@@ -141,7 +141,7 @@ impl World {
             Emphasis::Stale => self.sim.random.pick(&[0, 0, 20, 45, 90, 90, 90]),
             Emphasis::Network => self.sim.random.between(45, 74),
             Emphasis::Disks | Emphasis::Beyond => self.sim.random.between(75, 99),
-            Emphasis::Calm | Emphasis::Churn => self.sim.random.between(0, 99),
+            Emphasis::Calm | Emphasis::Churn | Emphasis::Coordinators => self.sim.random.between(0, 99),
         };
         let data_loss = if matches!(emphasis, Emphasis::Disks | Emphasis::Beyond) { 80 } else { 15 };
         if self.sim.random.per_mille(data_loss) {

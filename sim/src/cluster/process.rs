@@ -319,6 +319,7 @@ pub(super) struct Process {
     next_retention: u64,
     lag_ms: u64,
     image_lag: u64,
+    coordinator_lag: u64,
     /// Bytes of one partition in a fetch response.
     response_bytes: usize,
     was_controller: bool,
@@ -419,6 +420,7 @@ impl Process {
             next_retention: now + RETENTION_INTERVAL_MS,
             lag_ms: profile.lag_ms as u64,
             image_lag: profile.image_lag,
+            coordinator_lag: profile.coordinator_lag,
             response_bytes: profile.response_bytes,
             was_controller: false,
             out: Vec::new(),

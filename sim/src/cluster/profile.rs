@@ -65,11 +65,14 @@ pub enum Emphasis {
     Stale,
     /// Losses beyond the budget. They must show.
     Beyond,
+    /// Transaction coordinators move often, while the old ones do not know it for seconds. Batches and markers of
+    /// transactions arrive late.
+    Coordinators,
 }
 
 impl Emphasis {
     /// All.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Calm,
         Self::Restarts,
         Self::Network,
@@ -78,6 +81,7 @@ impl Emphasis {
         Self::Elections,
         Self::Stale,
         Self::Beyond,
+        Self::Coordinators,
     ];
 }
 
@@ -100,7 +104,7 @@ pub struct Profile {
     pub replicas: usize,
     /// `min.insync.replicas`.
     pub min_in_sync: usize,
-    /// Whether the first topic has `flush.messages=1`.
+    /// Whether the first topic has `flush.messages=1`, and all topics that transactions use.
     pub flushes: bool,
     /// Whether the second topic has retention by bytes.
     pub retention: bool,
@@ -122,6 +126,8 @@ pub struct Profile {
     pub latency_ms: (u64, u64),
     /// Chance that the connection of a follower's fetch breaks, and the leader still reads the fetch later.
     pub stale_fetches: u64,
+    /// Chances that a batch of a transaction and that a marker is late, in addition to [`Self::delay`].
+    pub late_transaction_writes: (u64, u64),
     /// Bytes of one partition in a fetch response. Small, so that a follower needs many.
     pub response_bytes: usize,
     /// Chance that a response of the API server is lost.
@@ -132,12 +138,18 @@ pub struct Profile {
     pub admin_ms: (u64, u64),
     /// Chance that a broker applies a metadata image late.
     pub image_lag: u64,
+    /// Chance that a transaction coordinator learns of its successor only after seconds.
+    pub coordinator_lag: u64,
     /// Whether the administrator mostly moves leaders.
     pub moves_leaders: bool,
+    /// Whether the administrator only moves transaction coordinators.
+    pub moves_coordinators: bool,
     /// Whether the administrator cordons brokers that stay.
     pub cordons: bool,
     /// Whether there are producers with transactions.
     pub transactions: bool,
+    /// Chance that a new instance of such a producer begins, each time it acts.
+    pub producer_restarts: u64,
     /// The first epoch of their transactional ids.
     pub first_producer_epoch: ProducerEpoch,
     /// The mistake.
@@ -175,59 +187,72 @@ impl Profile {
             delay: 5,
             latency_ms: (1, 3),
             stale_fetches: 2,
+            late_transaction_writes: (0, 0),
             response_bytes: 2_048,
             lease_loss: 10,
             lag_ms: random.pick(&[1_500, 4_000, 10_000]),
             admin_ms: (2_000, 8_000),
             image_lag: 50,
+            coordinator_lag: 0,
             moves_leaders: false,
+            moves_coordinators: false,
             cordons: false,
             transactions: false,
+            producer_restarts: 15,
             first_producer_epoch: 0,
             planted: None,
         };
         // To move all replicas away takes a dozen commands.
         let calm = if calm.leaving { Self { admin_ms: (100, 900), ..calm } } else { calm };
+        // To move leaders, every broker has a replica of each partition.
+        let moving = Self {
+            brokers: calm.replicas.max(2),
+            replicas: calm.replicas.max(2),
+            joining: 0,
+            leaving: false,
+            image_lag: 300,
+            moves_leaders: true,
+            pause_ms: (200, 2_000),
+            ..calm.clone()
+        };
         let profile = match emphasis {
             Emphasis::Calm => calm,
             Emphasis::Restarts => Self { pause_ms: (200, 2_500), ..calm },
             Emphasis::Network => Self { pause_ms: (300, 3_000), loss: 10, delay: 30, lease_loss: 100, ..calm },
             Emphasis::Disks | Emphasis::Beyond => Self { pause_ms: (300, 3_000), ..calm },
-            Emphasis::Elections => Self {
-                brokers: calm.replicas.max(2),
-                replicas: calm.replicas.max(2),
-                joining: 0,
-                leaving: false,
-                lag_ms: random.pick(&[300, 1_500]),
-                delay: 60,
-                image_lag: 300,
-                moves_leaders: true,
-                admin_ms: (50, 500),
-                pause_ms: (200, 2_000),
-                ..calm
-            },
+            Emphasis::Elections => {
+                Self { lag_ms: random.pick(&[300, 1_500]), delay: 60, admin_ms: (50, 500), ..moving }
+            }
             Emphasis::Stale => Self {
-                brokers: calm.replicas.max(2),
-                replicas: calm.replicas.max(2),
-                joining: 0,
-                leaving: false,
                 lag_ms: random.pick(&[300, 1_500]),
                 delay: 20,
                 latency_ms: random.pick(&[(1, 3), (2, 10), (5, 25)]),
                 stale_fetches: 100,
                 response_bytes: random.pick(&[1_000, 2_048]),
-                image_lag: 300,
-                moves_leaders: true,
                 admin_ms: (50, 800),
-                pause_ms: (200, 2_000),
-                ..calm
+                ..moving
+            },
+            Emphasis::Coordinators => Self {
+                lag_ms: 300,
+                delay: 1,
+                late_transaction_writes: (100, 60),
+                image_lag: 0,
+                coordinator_lag: 700,
+                producer_restarts: 2,
+                topics: 1,
+                compacted: 0,
+                moves_coordinators: true,
+                admin_ms: (300, 1_500),
+                pause_ms: (5_000, 20_000),
+                transactions: true,
+                ..moving
             },
             Emphasis::Churn if calm.leaving => Self { pause_ms: (500, 4_000), ..calm },
             Emphasis::Churn => Self { admin_ms: (100, 1_500), pause_ms: (500, 4_000), ..calm },
         };
         // A run that moves leaders needs replicas everywhere, and a broker that leaves stays cordoned.
         let cordons = !profile.moves_leaders && !profile.leaving && random.per_mille(300);
-        let transactions = random.per_mille(250);
+        let transactions = random.per_mille(250) || profile.transactions;
         Self { cordons, transactions, first_producer_epoch: random.pick(&[0, 32_760]), ..profile }
     }
 }

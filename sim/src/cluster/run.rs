@@ -77,8 +77,9 @@ impl World {
         }
         if self.profile.transactions {
             for id in ["shared", "shared", "single"] {
+                let restarts = self.profile.producer_restarts;
                 self.add_client(|client, seed| {
-                    Client::Transactional(Box::new(TransactionalProducer::new(client, id, seed)))
+                    Client::Transactional(Box::new(TransactionalProducer::new(client, id, restarts, seed)))
                 });
             }
             for id in ["shared", "single"] {
@@ -98,11 +99,12 @@ impl World {
         let profile = &self.profile;
         let setting = |name: &str, value: String| (name.to_owned(), Some(value));
         let min_in_sync = || setting("min.insync.replicas", profile.min_in_sync.to_string());
+        let durability = |may_flush: bool| -> Vec<_> {
+            let flush = (may_flush && profile.flushes).then(|| setting("flush.messages", "1".to_owned()));
+            [min_in_sync()].into_iter().chain(flush).collect()
+        };
         let topics = (0..profile.topics).map(|topic| {
-            let mut settings = vec![min_in_sync()];
-            if topic == 0 && profile.flushes {
-                settings.push(setting("flush.messages", "1".to_owned()));
-            }
+            let mut settings = durability(topic == 0);
             let has_retention = topic == 1 && profile.retention;
             if has_retention {
                 settings.push(setting(RETENTION, RETENTION_BYTES.to_string()));
@@ -117,10 +119,11 @@ impl World {
         });
         let sole = profile.sole.then(|| (SOLE.to_owned(), 1, Vec::new()));
         let journal = |topic: &str| {
-            let settings = vec![min_in_sync(), setting("cleanup.policy", "compact".to_owned())];
+            let mut settings = durability(profile.transactions);
+            settings.push(setting("cleanup.policy", "compact".to_owned()));
             (topic.to_owned(), profile.replicas as i16, settings)
         };
-        let transactional = (TRANSACTIONAL.to_owned(), profile.replicas as i16, vec![min_in_sync()]);
+        let transactional = (TRANSACTIONAL.to_owned(), profile.replicas as i16, durability(true));
         let transactions = [transactional, journal(TRANSACTIONS_TOPIC)];
         let transactions = transactions.into_iter().filter(|_| profile.transactions);
         Plan {
@@ -128,6 +131,7 @@ impl World {
             partitions: 2,
             replicas: profile.replicas as i16,
             moves_leaders: profile.moves_leaders,
+            moves_coordinators: profile.moves_coordinators,
             cordons: profile.cordons,
             pause_ms: profile.admin_ms,
             brokers: self.machines.len(),

@@ -9,7 +9,7 @@ use odradek_metadata::{
     AlterPartition, AlterPartitionReply, ControllerCommand, ControllerReply, CorrelationId, Heartbeat, Image,
     ReplicaLogEnd, leaderless_logs,
 };
-use odradek_model::{BrokerId, TopicIdPartition, TopicPartition};
+use odradek_model::{BrokerId, TRANSACTIONS_TOPIC, TopicIdPartition, TopicPartition};
 use odradek_partition::IsrChangeOutcome;
 use odradek_peers::controller::{CommittedReply, ControllerError, HeartbeatResult};
 use odradek_replication::{AlterPartitionBatch, AlterPartitionItem, ConfirmationRequest};
@@ -120,13 +120,24 @@ impl Process {
     pub(super) fn schedule_image(&mut self) {
         if self.has_recovered && !self.is_applying_image && self.newest.end_offset() > self.applied.end_offset() {
             self.is_applying_image = true;
-            let after = if self.random.per_mille(self.image_lag) {
+            let after = if self.loses_transactions() && self.random.per_mille(self.coordinator_lag) {
+                self.random.between(1_000, 3_000)
+            } else if self.random.per_mille(self.image_lag) {
                 self.random.between(20, 1_500)
             } else {
                 self.random.between(0, 4)
             };
             self.out.push(Output::After(after, Input::ApplyImage));
         }
+    }
+
+    /// Whether the newest image moves a transaction coordinator away from this broker.
+    fn loses_transactions(&self) -> bool {
+        let topics = self.applied.topic(TRANSACTIONS_TOPIC).zip(self.newest.topic(TRANSACTIONS_TOPIC));
+        topics.is_some_and(|(before, after)| {
+            let mut journals = before.partitions.iter().zip(&after.partitions);
+            journals.any(|(before, after)| before.leader == Some(self.id) && after.leader != before.leader)
+        })
     }
 
     pub(super) fn apply_newest_image(&mut self) {

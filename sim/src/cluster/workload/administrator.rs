@@ -8,7 +8,7 @@ use odradek_metadata::{
     CreateTopics, DeleteTopics, ElectLeaders, ElectionKind, NewPartitions, NewTopic, Reassignment, ResourceChanges,
     SettingOperation, SettingsResource, TopicReference, UnregisterBroker,
 };
-use odradek_model::{BrokerId, CORDONED_LOG_DIRS, MANAGED_TOPICS, TopicId};
+use odradek_model::{BrokerId, CORDONED_LOG_DIRS, MANAGED_TOPICS, TRANSACTIONS_TOPIC, TopicId};
 use uuid::Uuid;
 
 use super::{ClientMetadata, ClientOutput, Observation, security};
@@ -33,6 +33,8 @@ pub(in crate::cluster) struct Plan {
     pub(in crate::cluster) pause_ms: (u64, u64),
     /// Whether it mostly moves leaders.
     pub(in crate::cluster) moves_leaders: bool,
+    /// Whether it only moves transaction coordinators.
+    pub(in crate::cluster) moves_coordinators: bool,
     /// Whether it cordons brokers that stay, and ends that again.
     pub(in crate::cluster) cordons: bool,
     /// All brokers, also those that join later.
@@ -186,7 +188,13 @@ impl Administrator {
             } else if self.is_active && now >= self.next_change {
                 let (low, high) = self.plan.pause_ms;
                 self.next_change = now + self.metadata.random.between(low, high);
-                self.send_random_command(brokers, &mut outputs);
+                if self.plan.moves_coordinators {
+                    let journal = self.metadata.random.between(0, self.plan.partitions as u64 - 1) as i32;
+                    let replicas = self.pick_brokers(self.plan.replicas as usize);
+                    self.move_leader(TRANSACTIONS_TOPIC, journal, replicas, AdminCommand::Other);
+                } else {
+                    self.send_random_command(brokers, &mut outputs);
+                }
             }
         }
         outputs.push(ClientOutput::Wake(if self.queued.is_empty() { 100 } else { 10 }));
@@ -332,15 +340,17 @@ impl Administrator {
             order.sort_by_key(|broker| *broker == leader.0);
         }
         for _ in 0..2 {
-            self.queued.push_back((reassign(topic, partition, Some(order.clone())), AdminCommand::Reassignment));
-            let (kind, partitions) = (ElectionKind::Preferred, Some(vec![(topic.to_owned(), partition)]));
-            self.queued.push_back((
-                ControllerCommand::ElectLeaders(ElectLeaders { kind, partitions }),
-                AdminCommand::LeaderMovedBack,
-            ));
+            self.move_leader(topic, partition, order.clone(), AdminCommand::LeaderMovedBack);
             let last = order.len() - 1;
             order.swap(0, last);
         }
+    }
+
+    /// Makes the first of the replicas the leader. `election` is what the run counts then.
+    fn move_leader(&mut self, topic: &str, partition: i32, replicas: Vec<i32>, election: AdminCommand) {
+        self.queued.push_back((reassign(topic, partition, Some(replicas)), AdminCommand::Reassignment));
+        let (kind, partitions) = (ElectionKind::Preferred, Some(vec![(topic.to_owned(), partition)]));
+        self.queued.push_back((ControllerCommand::ElectLeaders(ElectLeaders { kind, partitions }), election));
     }
 
     /// Up to `count` brokers in random order, without the one that leaves.

@@ -33,13 +33,14 @@ const TIMEOUT_MS: i32 = 3_000;
 /// `delivery.timeout.ms`: then the transaction is aborted.
 const DELIVERY_TIMEOUT_MS: u64 = 12_000;
 const TIMESTAMP_MS: i64 = 1_700_000_000_000;
-/// Chances per mille that a transaction is aborted, and that a new instance begins before a transaction or in it.
+/// Chance per mille that a transaction is aborted.
 const ABORTS: u64 = 250;
-const RESTARTS: u64 = 15;
 /// Chance per mille that it does not wait for its last batches, each time it looks for them.
 const ABORTS_WITH_BATCHES: u64 = 15;
 /// Chance per mille of a pause before a batch, which may exceed the timeout.
 const PAUSES: u64 = 15;
+/// Chance per mille that it looks for its coordinator again after a batch, as after a lost connection.
+const COORDINATOR_LOOKUPS: u64 = 300;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
@@ -82,6 +83,8 @@ pub(in crate::cluster) struct TransactionalProducer {
     id: u64,
     transactional_id: Arc<str>,
     version: TransactionVersion,
+    /// Chance per mille that a new instance begins before a transaction or in it.
+    restarts: u64,
     metadata: ClientMetadata,
     phase: Phase,
     producer: Option<ProducerIdAndEpoch>,
@@ -106,11 +109,12 @@ pub(in crate::cluster) struct TransactionalProducer {
 }
 
 impl TransactionalProducer {
-    pub(in crate::cluster) fn new(client: usize, transactional_id: &str, seed: u64) -> Self {
+    pub(in crate::cluster) fn new(client: usize, transactional_id: &str, restarts: u64, seed: u64) -> Self {
         Self {
             id: client as u64,
             transactional_id: transactional_id.into(),
             version: TransactionVersion::V2,
+            restarts,
             metadata: ClientMetadata::with_journals(client, seed),
             phase: Phase::Fenced,
             producer: None,
@@ -183,7 +187,7 @@ impl TransactionalProducer {
 
     fn continue_transaction(&mut self, now: u64, outputs: &mut Vec<ClientOutput>) {
         let random = &mut self.metadata.random;
-        let restarts = matches!(self.phase, Phase::Idle | Phase::Open(_)) && random.per_mille(RESTARTS);
+        let restarts = matches!(self.phase, Phase::Idle | Phase::Open(_)) && random.per_mille(self.restarts);
         if self.is_active && (restarts || self.phase == Phase::Fenced) {
             return self.restart();
         }
@@ -228,6 +232,10 @@ impl TransactionalProducer {
         if left == 0 {
             let aborts = if self.batches.is_empty() { ABORTS } else { ABORTS_WITH_BATCHES };
             if self.metadata.random.per_mille(aborts) {
+                if !self.batches.is_empty() {
+                    // A batch without a response makes it look for leaders and coordinator again.
+                    self.retry(now);
+                }
                 self.abort();
             } else if self.batches.is_empty() {
                 self.phase = Phase::Ending { is_commit: true, is_uncertain: false };
@@ -266,6 +274,7 @@ impl TransactionalProducer {
         };
         self.batches.insert(key, Batch { content, call: None, due: now, expires: now + DELIVERY_TIMEOUT_MS });
         self.phase = Phase::Open(left - 1);
+        self.metadata.is_stale |= self.metadata.random.per_mille(COORDINATOR_LOOKUPS);
         let is_long = self.is_active && self.metadata.random.per_mille(PAUSES);
         self.due = now + self.metadata.random.between(1, if is_long { 6_000 } else { 60 });
     }
@@ -404,6 +413,8 @@ impl TransactionalProducer {
                 // With the first protocol only InitProducerId raises the epoch.
                 let needs_epoch = self.has_lost_batch && self.version == TransactionVersion::V1;
                 self.phase = if needs_epoch { Phase::Starting } else { Phase::Idle };
+                // Applications pause between transactions, and longer after a failure.
+                self.due = now + self.metadata.random.between(0, if needs_epoch { 1_500 } else { 150 });
                 return self.end_transaction();
             }
             (TransactionResponse::Added(Ok(())), _) => {

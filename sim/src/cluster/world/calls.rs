@@ -25,6 +25,11 @@ impl World {
         let incarnation = if let Endpoint::Broker(id) = caller { self.sim.process(id).incarnation } else { 0 };
         self.calls.insert(call, Calling { caller, incarnation, to });
         let is_fetch = matches!(request, Request::ReplicaFetch(_)) && !self.sim.is_healed();
+        let late = match request {
+            Request::Produce { transaction: Some(_), .. } => self.profile.late_transaction_writes.0,
+            Request::WriteMarkers(_) => self.profile.late_transaction_writes.1,
+            _ => 0,
+        };
         let message = Message::Request(call, request);
         if is_fetch && self.sim.random.per_mille(self.profile.stale_fetches) {
             // The follower's connection breaks and the follower fetches on another one. The leader reads this fetch
@@ -36,6 +41,12 @@ impl World {
             return;
         }
         self.sim.schedule(deadline_ms, Event::CallFails(call));
+        if late > 0 && !self.sim.is_healed() && self.sim.random.per_mille(late) {
+            // Long enough for another coordinator to end the transaction.
+            let arrives = self.sim.random.between(100, 2_000);
+            self.sim.schedule(arrives, Event::MessageArrives { from: caller, to: to.into(), message });
+            return;
+        }
         self.send(caller, to.into(), message);
     }
 
