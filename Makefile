@@ -35,8 +35,10 @@ sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every 
 sim-mistakes: setup-base ## Looks for every planted mistake of replicas and controller in histories of clusters; ODRADEK_MISTAKE=part of a name.
 	cargo test --locked --release -p odradek-sim --test cluster -- --ignored --nocapture
 
-# The scenarios also need the next two minor versions of the brokers and the operator: the same sources with other names.
-LATER_VERSIONS = $(shell awk -F'[".]' '/^version = /{print $$2 "." $$3+1 ".0 " $$2 "." $$3+2 ".0"}' Cargo.toml)
+# The scenarios also need the next minor version of the brokers and the operator: the same sources with another name. The long
+# scenario `updates_…` needs the next two.
+LATER_MINORS = 1 $(if $(filter --include-ignored updates%,$(ARGS)),2)
+LATER_VERSIONS = $(foreach later,$(LATER_MINORS),$(shell awk -F'[".]' '/^version = /{print $$2 "." $$3+$(later) ".0"}' Cargo.toml))
 
 .PHONY: e2e
 e2e: setup-e2e ## Scenarios on a real multi-node Kubernetes with real pods; ARGS=name, or --include-ignored for the long ones too.

@@ -16,6 +16,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 use odradek_client_tests::Process;
 use tokio::process::Command;
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 use crate::certificates::START_LIMIT;
@@ -67,10 +68,12 @@ struct OwnCluster {
     // Dropped in this order: daemons before what they would start again, processes before their folders, the lock
     // of the host last.
     provisioner: JoinSet<()>,
-    nodes: Vec<Node>,
-    dns: Option<Process>,
+    nodes: Mutex<Vec<Node>>,
+    dns: Mutex<Option<Process>>,
     _remover: Remover,
-    plane: ControlPlane,
+    plane: Mutex<ControlPlane>,
+    /// The folder with one log per component.
+    logs: PathBuf,
     workspace: Workspace,
     _host_lock: HostLock,
 }
@@ -92,7 +95,7 @@ impl Cluster {
             (Source::Kind(cluster, workspace), kubeconfig)
         } else {
             let own = OwnCluster::start().await?;
-            let kubeconfig = own.plane.kubeconfig().to_owned();
+            let kubeconfig = own.plane.lock().await.kubeconfig().to_owned();
             (Source::Own(Box::new(own)), kubeconfig)
         };
         let client = kubeconfig::client(&kubeconfig).await?;
@@ -145,7 +148,9 @@ impl Cluster {
         match &self.source {
             Source::Given(_) => Ok(()),
             Source::Kind(cluster, _) => cluster.import(archive).await,
-            Source::Own(own) => try_join_all(own.nodes.iter().map(|node| node.import(archive))).await.map(drop),
+            Source::Own(own) => {
+                try_join_all(own.nodes.lock().await.iter().map(|node| node.import(archive))).await.map(drop)
+            }
         }
     }
 
@@ -187,10 +192,7 @@ impl Cluster {
         let (namespace, folder) = match &self.source {
             Source::Given(_) => bail!("this machine cannot reach the pod network of the cluster of E2E_KUBECONFIG"),
             Source::Kind(cluster, workspace) => (cluster.network(), workspace.path()),
-            Source::Own(own) => {
-                let node = own.nodes.first().context("a cluster has nodes")?;
-                (node.namespace(), own.workspace.path())
-            }
+            Source::Own(own) => (network::node_namespace(1), own.workspace.path()),
         };
         let launcher = daemon::launcher(Some(&namespace))?;
         let mut command = Command::new(&launcher[0]);
@@ -222,9 +224,22 @@ impl Cluster {
     }
 
     /// Stops a node permanently. Only for nodes on this machine.
-    pub fn lose_node(&self, name: &str) -> Result<()> {
-        let nodes = self.own().map(|own| &own.nodes).into_iter().flatten();
-        nodes.filter(|node| node.name() == name).try_for_each(Node::lose_power)
+    pub async fn lose_node(&self, name: &str) -> Result<()> {
+        let nodes = self.own().context("the nodes are not on this machine")?.nodes.lock().await;
+        nodes.iter().filter(|node| node.name() == name).try_for_each(Node::lose_power)
+    }
+
+    /// Deletes the data of etcd and starts a new control plane, which the nodes join. They keep their images and the
+    /// folders of their volumes. Only for nodes on this machine.
+    pub async fn lose_control_plane(&self) -> Result<()> {
+        let own = self.own().context("the control plane is not on this machine")?;
+        let mut plane = own.plane.lock().await;
+        plane.start_empty().await?;
+        own.start_dns(&plane).await?;
+        let mut nodes = own.nodes.lock().await;
+        try_join_all(nodes.iter_mut().map(|node| node.join(&plane))).await?;
+        provisioner::create_storage_class(&self.client).await?;
+        wait_until_ready(&mut nodes, &self.client).await
     }
 
     /// The folder with the logs of components and pods. Only for nodes on this machine.
@@ -234,7 +249,7 @@ impl Cluster {
 
     /// The folder with one log per component. Only for nodes on this machine.
     pub fn component_logs(&self) -> Option<&Path> {
-        self.own().map(|own| own.plane.logs())
+        self.own().map(|own| own.logs.as_path())
     }
 }
 
@@ -262,47 +277,56 @@ impl OwnCluster {
         let plane = ControlPlane::start_with(options).await?;
         let mut own = Self {
             provisioner: JoinSet::new(),
-            nodes: Vec::new(),
-            dns: None,
+            nodes: Mutex::default(),
+            dns: Mutex::default(),
             _remover: remover,
-            plane,
+            logs: plane.logs().to_owned(),
+            plane: Mutex::new(plane),
             workspace,
             _host_lock: host_lock,
         };
         if let Err(error) = own.start_nodes().await {
-            let folder = artifacts::save_of_failed_start(own.workspace.path(), own.plane.logs())?;
+            let folder = artifacts::save_of_failed_start(own.workspace.path(), &own.logs)?;
             return Err(error.context(format!("starting the nodes; logs: {}", folder.display())));
         }
         Ok(own)
     }
 
     async fn start_nodes(&mut self) -> Result<()> {
-        let client = self.plane.client().await?;
+        let plane = self.plane.lock().await;
+        let client = plane.client().await?;
         let folder = self.workspace.path();
         resolver(folder, &network::DNS.to_string())?;
-        self.dns = Some(dns(&self.plane, folder)?.start(self.plane.logs())?);
-        let starts = (1..).zip(ZONES).map(|(number, zone)| Node::start(&self.plane, folder, number, zone));
-        self.nodes = try_join_all(starts).await?;
+        self.start_dns(&plane).await?;
+        let starts = (1..).zip(ZONES).map(|(number, zone)| Node::start(&plane, folder, number, zone));
+        *self.nodes.get_mut() = try_join_all(starts).await?;
         provisioner::create_storage_class(&client).await?;
         let volumes = folder.join("volumes");
         std::fs::create_dir_all(&volumes)?;
         self.provisioner.spawn(provisioner::run(client.clone(), volumes));
-        self.wait_until_ready(&client).await
+        wait_until_ready(self.nodes.get_mut(), &client).await
     }
 
-    async fn wait_until_ready(&mut self, client: &Client) -> Result<()> {
-        let objects: Api<NodeObject> = Api::all(client.clone());
-        let nodes = &mut self.nodes;
-        until("every node is Ready", START_LIMIT, async || {
-            for node in nodes.iter_mut() {
-                node.check_running()?;
-            }
-            let ready = objects.list(&ListParams::default()).await?.iter().filter(|node| is_ready(node)).count();
-            ensure!(ready == nodes.len(), "{ready} of {} nodes are ready", nodes.len());
-            Ok(())
-        })
-        .await
+    /// Starts the DNS server, or replaces it with one that knows nothing of an earlier control plane.
+    async fn start_dns(&self, plane: &ControlPlane) -> Result<()> {
+        let mut process = self.dns.lock().await;
+        drop(process.take());
+        *process = Some(dns(plane, self.workspace.path())?.start(&self.logs)?);
+        Ok(())
     }
+}
+
+async fn wait_until_ready(nodes: &mut [Node], client: &Client) -> Result<()> {
+    let objects: Api<NodeObject> = Api::all(client.clone());
+    until("every node is Ready", START_LIMIT, async || {
+        for node in nodes.iter_mut() {
+            node.check_running()?;
+        }
+        let ready = objects.list(&ListParams::default()).await?.iter().filter(|node| is_ready(node)).count();
+        ensure!(ready == nodes.len(), "{ready} of {} nodes are ready", nodes.len());
+        Ok(())
+    })
+    .await
 }
 
 const RESOLVER: &str = "resolv.conf";

@@ -57,6 +57,7 @@ pub struct ControlPlane {
     api_server: Option<Process>,
     others: Vec<Process>,
     etcd: Option<Process>,
+    options: ControlPlaneOptions,
     etcd_command: DaemonCommand,
     api_server_command: DaemonCommand,
     authority: Authority,
@@ -94,6 +95,7 @@ impl ControlPlane {
             api_server: None,
             others: Vec::new(),
             etcd,
+            options,
             etcd_command,
             api_server_command,
             authority,
@@ -104,13 +106,18 @@ impl ControlPlane {
             workspace,
         };
         plane.start_api_server().await?;
-        if !options.controllers.is_empty() {
-            plane.start_controller_manager(&options)?;
-        }
-        if options.nodes {
-            plane.start_scheduler()?;
-        }
+        plane.start_others()?;
         Ok(plane)
+    }
+
+    fn start_others(&mut self) -> Result<()> {
+        if !self.options.controllers.is_empty() {
+            self.start_controller_manager()?;
+        }
+        if self.options.nodes {
+            self.start_scheduler()?;
+        }
+        Ok(())
     }
 
     /// A client with all permissions.
@@ -190,13 +197,26 @@ impl ControlPlane {
     /// Restores etcd from a backup. Both processes restart. All later writes are lost, and resource versions start
     /// again below those that clients have seen.
     pub async fn restore_etcd(&mut self, snapshot: &EtcdSnapshot) -> Result<()> {
+        self.replace_etcd_data(Some(snapshot)).await
+    }
+
+    /// Deletes the data of etcd, and starts all processes again. Only address and certificates stay.
+    pub async fn start_empty(&mut self) -> Result<()> {
+        self.others.clear();
+        self.replace_etcd_data(None).await?;
+        self.start_others()
+    }
+
+    async fn replace_etcd_data(&mut self, snapshot: Option<&EtcdSnapshot>) -> Result<()> {
         self.stop_api_server();
         if let Some(mut etcd) = self.etcd.take() {
             etcd.kill();
         }
         let data = self.etcd_data();
         fs::remove_dir_all(&data)?;
-        copy_folder(&snapshot.0, &data)?;
+        if let Some(snapshot) = snapshot {
+            copy_folder(&snapshot.0, &data)?;
+        }
         self.etcd = Some(self.etcd_command.start(&self.logs)?);
         self.start_api_server().await
     }
@@ -210,14 +230,14 @@ impl ControlPlane {
         self.workspace.path().join(ETCD_DATA)
     }
 
-    fn start_controller_manager(&mut self, options: &ControlPlaneOptions) -> Result<()> {
+    fn start_controller_manager(&mut self) -> Result<()> {
         let folder = self.workspace.path();
         let command = DaemonCommand::new(
             "kube-controller-manager",
             tools::kubernetes("kube-controller-manager")?,
             [
                 format!("--kubeconfig={}", self.kubeconfig.display()),
-                format!("--controllers={}", options.controllers.join(",")),
+                format!("--controllers={}", self.options.controllers.join(",")),
                 format!("--service-account-private-key-file={}", folder.join("token.key").display()),
                 format!("--root-ca-file={}", folder.join("ca.crt").display()),
                 "--leader-elect=false".to_owned(),

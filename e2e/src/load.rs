@@ -110,6 +110,14 @@ impl<'a> Load<'a> {
         history::gaps(&lock(&self.events).acknowledged, from, Instant::now())
     }
 
+    /// Kills the clients, whose brokers are gone, and returns the acknowledgements.
+    pub async fn kill(mut self) -> Result<Vec<Acknowledgement>> {
+        self.producer.child.kill().await?;
+        // Acknowledgements may still be in the pipe.
+        (&mut self.producer.reader).await.context("reading the producer's output")?;
+        Ok(std::mem::take(&mut lock(&self.events).acknowledged))
+    }
+
     /// Stops the producer, waits until the group has read all records, and checks them: each acknowledged record is in
     /// the log at its offset, there are no duplicates, the records of each key are in order, the group has read all
     /// of them, and no client has reported an error.

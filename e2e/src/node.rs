@@ -28,9 +28,11 @@ const IMPORT_LIMIT: Duration = Duration::from_mins(2);
 /// A running node.
 pub struct Node {
     // Dropped in this order, so that the kubelet does not restart containers.
-    pub(crate) kubelet: Process,
-    pub(crate) proxy: Process,
-    pub(crate) containerd: Process,
+    kubelet: Process,
+    proxy: Process,
+    containerd: Process,
+    kubelet_command: DaemonCommand,
+    proxy_command: DaemonCommand,
     number: u8,
     socket: PathBuf,
 }
@@ -51,19 +53,24 @@ impl Node {
         wait_for_socket(&socket, &containerd).await?;
         import(&socket, &tools::built("pause-image")?).await?;
 
-        let kubelet = kubelet(plane, &folder, &socket, number, zone)?.in_network(&namespace);
-        let kubelet = start_kubelet(&kubelet, plane.logs()).await?;
-        let proxy = proxy(plane, &folder, number)?.in_network(&namespace).start(plane.logs())?;
-        Ok(Self { kubelet, proxy, containerd, number, socket })
+        let kubelet_command = kubelet(plane, &folder, &socket, number, zone)?.in_network(&namespace);
+        let kubelet = start_kubelet(&kubelet_command, plane.logs()).await?;
+        let proxy_command = proxy(plane, &folder, number)?.in_network(&namespace);
+        let proxy = proxy_command.start(plane.logs())?;
+        Ok(Self { kubelet, proxy, containerd, kubelet_command, proxy_command, number, socket })
+    }
+
+    /// Joins a control plane that does not know the node. The kubelet then stops the pods of the earlier one.
+    pub async fn join(&mut self, plane: &ControlPlane) -> Result<()> {
+        self.kubelet.kill();
+        self.proxy.kill();
+        self.kubelet = start_kubelet(&self.kubelet_command, plane.logs()).await?;
+        self.proxy = self.proxy_command.start(plane.logs())?;
+        Ok(())
     }
 
     pub fn name(&self) -> String {
         network::node_name(self.number)
-    }
-
-    /// The path of the network namespace.
-    pub fn namespace(&self) -> PathBuf {
-        network::node_namespace(self.number)
     }
 
     /// Imports the images of a docker archive.

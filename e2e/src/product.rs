@@ -21,7 +21,7 @@ use crate::{rights, tools};
 /// The version of this checkout: the tag of its images, and `spec.version`.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The next minor version, or a later one, of the same sources. `make e2e` builds the images of the next two.
+/// The next minor version, or a later one, of the same sources. `make e2e` builds their images.
 pub fn later_version(minors: u32) -> String {
     let minor: u32 = env!("CARGO_PKG_VERSION_MINOR").parse().expect("Cargo checks versions");
     format!("{}.{}.0", env!("CARGO_PKG_VERSION_MAJOR"), minor + minors)

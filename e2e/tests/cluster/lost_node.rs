@@ -37,7 +37,7 @@ pub(crate) async fn a_broker_returns_from_a_lost_node(cluster: &Cluster) -> Resu
     let broker: i32 = pod.split('-').nth(1).context("unexpected name")?.parse()?;
     let process = product::broker_process(cluster, NAMESPACE, &pod).await?;
     let begun = Instant::now();
-    cluster.lose_node(NODE)?;
+    cluster.lose_node(NODE).await?;
     kill_process(process, Signal::KILL)?;
     // Kubernetes does the same after five minutes.
     cluster.kubectl(["delete", "pod", &pod, "-n", NAMESPACE, "--grace-period=1", "--wait=false"]).await?;

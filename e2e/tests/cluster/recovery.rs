@@ -1,51 +1,58 @@
 // SPDX-License-Identifier: Apache-2.0
-//! All objects of a Cluster are lost or restored without owners, while clients with default settings write and read. The
-//! commands of docs/recovery.md bring the records back.
+//! The data of etcd is lost, or the objects of a Cluster are restored without owners, while clients with default settings write
+//! and read. The commands of docs/recovery.md bring the records back.
 
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use odradek_client_tests::history::{self, Acknowledgement};
 use odradek_e2e::clients::Clients;
 use odradek_e2e::cluster::Cluster;
 use odradek_e2e::documented::DocumentedCommands;
-use odradek_e2e::load::Load;
+use odradek_e2e::load::{Load, read_log};
 use odradek_e2e::product;
 use odradek_e2e::wait::until;
-use serde_json::json;
 
 const KIND: &str = "clusters.odradek.dev";
 /// The name of the Cluster in docs/recovery.md.
 const NAME: &str = "demo";
 const TOPIC: &str = "orders";
+const SECOND_TOPIC: &str = "payments";
 const BROKERS: i32 = 3;
 const BACKUP: &str = "What to back up";
 const RESTORE: &str = "A new Kubernetes cluster with the old volumes";
 
 pub(crate) async fn records_outlive_the_kubernetes_cluster(cluster: &Cluster) -> Result<()> {
     let namespace = "new-kubernetes";
-    create(cluster, namespace).await?;
+    create(cluster, namespace, &[TOPIC, SECOND_TOPIC]).await?;
     let commands = DocumentedCommands::new(cluster, "recovery.md", namespace).await?;
     let clients = Clients::new(cluster, &product::bootstrap(namespace, NAME)).await?;
-    let mut load = Load::start(&clients, TOPIC, 100).await?;
-    load.wait_for(500).await?;
     let identity = product::object(cluster, namespace, KIND, NAME).await?["status"]["clusterId"].clone();
+    let check = async |written: &[(&str, &[Acknowledgement])]| -> Result<()> {
+        let object = product::wait_for_condition(cluster, namespace, KIND, NAME, "Ready", "True").await?;
+        ensure!(object["status"]["clusterId"] == identity, "the cluster id was {identity}: {}", object["status"]);
+        for (topic, acknowledged) in written {
+            product::wait_for_condition(cluster, namespace, "topics.odradek.dev", topic, "Ready", "True").await?;
+            history::check_log(&read_log(&clients, topic).await?, acknowledged)?;
+            println!("  {topic}: {} records acknowledged, none lost", acknowledged.len());
+        }
+        Ok(())
+    };
     commands.run(BACKUP, 0).await?;
     commands.run(BACKUP, 1).await?;
 
+    let first = lose_control_plane_under_load(cluster, namespace, &clients, TOPIC).await?;
     let begun = Instant::now();
-    lose_all_objects(cluster, namespace).await?;
     commands.run(RESTORE, 0).await?;
-    let object = product::wait_for_condition(cluster, namespace, KIND, NAME, "Ready", "True").await?;
-    ensure!(object["status"]["clusterId"] == identity, "the cluster id was {identity}: {}", object["status"]);
-    println!("  with a backup of the claims, ready again after {:.1} s", begun.elapsed().as_secs_f64());
-    load.wait_for(load.acknowledged() + 500).await?;
+    check(&[(TOPIC, &first)]).await?;
+    println!("  with a backup of the claims, recovered after {:.1} s", begun.elapsed().as_secs_f64());
 
     // Without a backup of the claims, only the volumes know the cluster id.
-    let begun = Instant::now();
-    let volumes = volumes(cluster, namespace).await?;
+    let claims: Vec<String> =
+        (0..).zip(volumes(cluster, namespace).await?).map(|(id, volume)| claim(id, &volume)).collect();
     commands.run(BACKUP, 0).await?;
-    lose_all_objects(cluster, namespace).await?;
-    let claims: Vec<String> = (0..).zip(&volumes).map(|(id, volume)| claim(id, volume)).collect();
+    let second = lose_control_plane_under_load(cluster, namespace, &clients, SECOND_TOPIC).await?;
+    let begun = Instant::now();
     let restore = format!(
         "{}cat > claims.yaml <<'EOF'\n{}EOF\n",
         "kubectl patch --local -f volumes.yaml --type merge -o json -p '{\"spec\": {\"claimRef\": null}}' | kubectl apply -f -\n",
@@ -56,18 +63,30 @@ pub(crate) async fn records_outlive_the_kubernetes_cluster(cluster: &Cluster) ->
     let (_, reason, message) = product::condition(&stalled, "Stalled").context("no condition")?;
     ensure!(reason == "VolumesFound" && message.contains("odradek.dev/adopt-volumes=true"), "{reason}: {message}");
     commands.run(RESTORE, 1).await?;
-    let object = product::wait_for_condition(cluster, namespace, KIND, NAME, "Ready", "True").await?;
-    ensure!(object["status"]["clusterId"] == identity, "the cluster id was {identity}: {}", object["status"]);
-    println!("  without one, ready again after {:.1} s", begun.elapsed().as_secs_f64());
+    check(&[(TOPIC, &first), (SECOND_TOPIC, &second)]).await?;
+    println!("  without one, recovered after {:.1} s", begun.elapsed().as_secs_f64());
+    clients.produce_with_kcat(TOPIC, &["after the recovery".to_owned()]).await
+}
 
-    let checked = load.finish().await?;
-    println!("  {} records acknowledged, none lost", checked.acknowledged.len());
-    Ok(())
+/// Deletes the data of etcd while clients write to a topic, and installs the operator in the new Kubernetes cluster. Returns
+/// the acknowledgements up to the end of the old brokers.
+async fn lose_control_plane_under_load(
+    cluster: &Cluster,
+    namespace: &str,
+    clients: &Clients<'_>,
+    topic: &str,
+) -> Result<Vec<Acknowledgement>> {
+    let mut load = Load::start(clients, topic, 100).await?;
+    load.wait_for(500).await?;
+    cluster.lose_control_plane().await?;
+    product::install(cluster).await?;
+    cluster.apply(&product::namespace_manifest(namespace)).await?;
+    load.kill().await
 }
 
 pub(crate) async fn brokers_go_on_after_a_restore_without_owners(cluster: &Cluster) -> Result<()> {
     let namespace = "without-owners";
-    create(cluster, namespace).await?;
+    create(cluster, namespace, &[TOPIC]).await?;
     let clients = Clients::new(cluster, &product::bootstrap(namespace, NAME)).await?;
     let mut load = Load::start(&clients, TOPIC, 100).await?;
     load.wait_for(500).await?;
@@ -96,13 +115,15 @@ pub(crate) async fn brokers_go_on_after_a_restore_without_owners(cluster: &Clust
     Ok(())
 }
 
-async fn create(cluster: &Cluster, namespace: &str) -> Result<()> {
+async fn create(cluster: &Cluster, namespace: &str, topics: &[&str]) -> Result<()> {
     cluster.apply(&product::namespace_manifest(namespace)).await?;
     cluster.apply(&product::cluster_manifest(namespace, NAME, BROKERS as u32)).await?;
-    let topic = product::topic_manifest(namespace, TOPIC, NAME, 6);
-    cluster.apply(&format!("{topic}  replicas: 3\n  config: {{min.insync.replicas: 2}}\n")).await?;
     product::wait_for_condition(cluster, namespace, KIND, NAME, "Ready", "True").await?;
-    product::wait_for_condition(cluster, namespace, "topics.odradek.dev", TOPIC, "Ready", "True").await?;
+    for name in topics {
+        let topic = product::topic_manifest(namespace, name, NAME, 6);
+        cluster.apply(&format!("{topic}  replicas: 3\n  config: {{min.insync.replicas: 2}}\n")).await?;
+        product::wait_for_condition(cluster, namespace, "topics.odradek.dev", name, "Ready", "True").await?;
+    }
     Ok(())
 }
 
@@ -114,23 +135,6 @@ async fn volumes(cluster: &Cluster, namespace: &str) -> Result<Vec<String>> {
         volumes.push(claim["spec"]["volumeName"].as_str().context("the claim is not bound")?.to_owned());
     }
     Ok(volumes)
-}
-
-/// Deletes all objects that a new Kubernetes cluster would not have. Only the folders of the volumes remain.
-async fn lose_all_objects(cluster: &Cluster, namespace: &str) -> Result<()> {
-    let volumes = volumes(cluster, namespace).await?;
-    // The scenario is not about their deletion.
-    let resources = cluster.kubectl(["get", "odc,odt,odu", "-n", namespace, "-o", "name"]).await?;
-    let no_finalizers = json!({"metadata": {"finalizers": null}}).to_string();
-    for resource in resources.split_whitespace() {
-        cluster.kubectl(["patch", resource, "-n", namespace, "--type=merge", "-p", &no_finalizers]).await?;
-    }
-    let delete = ["delete", "namespace", namespace, "--timeout=150s"];
-    odradek_e2e::command::output(cluster.kubectl_command(delete)?, product::READY_LIMIT).await?;
-    for volume in &volumes {
-        cluster.kubectl(["delete", "pv", volume]).await?;
-    }
-    cluster.apply(&product::namespace_manifest(namespace)).await
 }
 
 /// A claim as people write it, without labels and annotations.
