@@ -73,6 +73,8 @@ pub struct Encoder {
     segments_length: usize,
     flexible: bool,
     framed: bool,
+    /// See [`Self::error_counts`]. Bounded by the different codes of a message, which are few.
+    error_counts: Vec<(i16, u32)>,
 }
 
 impl Encoder {
@@ -101,6 +103,22 @@ impl Encoder {
     /// Switches to or from the flexible encoding. Called by [`crate::Message::encode`] and the headers.
     pub fn set_flexible(&mut self, flexible: bool) {
         self.flexible = flexible;
+    }
+
+    /// Encodes the error code of a response, or of one of its parts.
+    pub fn put_error_code(&mut self, code: i16) {
+        self.put_i16(code);
+        if code != 0 {
+            match self.error_counts.iter_mut().find(|(counted, _)| *counted == code) {
+                Some((_, count)) => *count += 1,
+                None => self.error_counts.push((code, 1)),
+            }
+        }
+    }
+
+    /// The encoded error codes other than 0, and how often each occurs.
+    pub fn error_counts(&self) -> &[(i16, u32)] {
+        &self.error_counts
     }
 
     /// The encoded message as segments for a vectored write. Records are not copied. Fails if a frame is too

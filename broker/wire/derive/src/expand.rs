@@ -284,6 +284,9 @@ fn write_field(input: &DeriveInput, field: &WireField) -> TokenStream {
 fn write_value(input: &DeriveInput, field: &WireField) -> TokenStream {
     let name = &field.name;
     let inner = &field.inner;
+    if name == "error_code" || name == "partition_error_code" {
+        return quote!(encoder.put_error_code(self.#name););
+    }
     let Some(nullable) = field.nullable else {
         return quote!(crate::field::Field::write(&self.#name, encoder, version)?;);
     };
