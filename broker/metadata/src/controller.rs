@@ -41,6 +41,7 @@ mod stop_proof;
 mod topic_settings;
 mod transition;
 mod typed_command;
+mod unclean_elections;
 mod unclean_recovery;
 
 pub use acls::{AclError, CreateAcls, DeleteAcls};

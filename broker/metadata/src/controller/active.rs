@@ -31,7 +31,7 @@ use super::transition::{BrokerBefore, TransitionCause};
 use super::unclean_recovery::{self, LogReports, RecoveredPartition};
 use super::{
     AlterPartitionRefusal, BrokerState, ChangeBrokerState, CommandProgress, ControllerCommand, ControllerReply,
-    ControllerSettings, Decision, RegisterBrokerError, decide,
+    ControllerSettings, Decision, RegisterBrokerError, decide, unclean_elections,
 };
 use crate::{Image, Record};
 
@@ -131,6 +131,8 @@ pub struct ActiveController {
     expected_at: MonotonicMs,
     /// Time of the last event.
     handled_at: MonotonicMs,
+    /// See [`Self::take_unclean_elections`].
+    unclean_elections: usize,
 }
 
 impl ActiveController {
@@ -158,6 +160,7 @@ impl ActiveController {
             partial_maintenance_at: None,
             expected_at,
             handled_at: now,
+            unclean_elections: 0,
         };
         controller.expected_at = controller.next_tick();
         controller
@@ -166,6 +169,12 @@ impl ActiveController {
     /// The image of the whole log, uncommitted records included. Only for the controller's own decisions.
     pub fn image(&self) -> &Image {
         &self.image
+    }
+
+    /// The number of leaders that were elected since the last call although they may lack committed records. For the
+    /// metrics: the decisions may not be committed yet.
+    pub fn take_unclean_elections(&mut self) -> usize {
+        std::mem::take(&mut self.unclean_elections)
     }
 
     /// When to send [`ControllerEvent::Tick`].
@@ -288,6 +297,9 @@ impl ActiveController {
                     | ControllerReply::RegisterBroker(Err(RegisterBrokerError::HandingOver))
             );
             let has_changes = !records.is_empty();
+            let elected = unclean_elections::find(&self.image, &records);
+            unclean_elections::log(&elected);
+            self.unclean_elections += elected.len();
             self.append(records, effects);
             batches += 1;
             if !is_incomplete || !has_changes || batches == MAX_BATCHES_PER_EVENT {
@@ -317,6 +329,7 @@ impl ActiveController {
         let timeout_ms = self.settings.unclean_recovery_timeout_ms;
         let reported = self.log_reports.add(&self.image, heartbeat, timeout_ms, now);
         let (records, recovered) = unclean_recovery::decide(&self.image, &self.settings, &reported);
+        self.unclean_elections += recovered.len();
         self.append(records, effects);
         if !recovered.is_empty() {
             self.reply_when_committed(ControllerEffect::Recovered(recovered));

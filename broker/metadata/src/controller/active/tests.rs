@@ -130,6 +130,26 @@ fn an_unreachable_broker_is_fenced_and_its_restart_unfences_it() {
 }
 
 #[test]
+fn only_elections_that_may_lose_records_are_counted() {
+    let mut cluster = Cluster::of(3);
+    for name in ["clean", "unclean"] {
+        cluster.topic(name, &[&[1, 2]], &[("unclean.leader.election.enable", "true")]);
+    }
+    cluster.propose("unclean", &[1]).expect("accepted");
+    let mut test = TestController::new(&cluster);
+    test.handle(ControllerEvent::BrokerReplaced(BrokerId(1)));
+    assert_eq!(test.replayed.leadership_count(BrokerId(2)), 2);
+    assert_eq!([test.controller.take_unclean_elections(), test.controller.take_unclean_elections()], [1, 0]);
+    // The partition is still marked as recovering when its leader leaves and returns with its log.
+    test.handle(ControllerEvent::BrokerReplaced(BrokerId(2)));
+    let next = RegisterBroker { incarnation: Uuid::from_u128(9), ..start_of(2) };
+    test.handle(ControllerEvent::Command(1, ControllerCommand::RegisterBroker(next)));
+    test.handle(ControllerEvent::Heartbeat(2, test.heartbeat(2)));
+    assert_eq!(test.replayed.leadership_count(BrokerId(2)), 2);
+    assert_eq!(test.controller.take_unclean_elections(), 0);
+}
+
+#[test]
 fn a_second_process_is_refused_until_the_first_one_has_ended() {
     let mut test = TestController::new(&Cluster::of(2));
     let another = ControllerCommand::RegisterBroker(RegisterBroker { incarnation: Uuid::from_u128(9), ..start_of(1) });
