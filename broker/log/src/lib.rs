@@ -24,6 +24,7 @@ mod damage;
 mod epochs;
 mod error;
 mod file_names;
+mod first_timestamp;
 mod flush;
 mod index;
 mod locate;

@@ -6,6 +6,8 @@ mod harness;
 use harness::{DIR, NOW_MS, batch, new_disk, options, small_settings};
 use odradek_disk::{Disk, DiskCall, OpenMode, SimulatedDisk};
 use odradek_log::{Log, LogOptions, LogSettings, SegmentCache};
+use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
+use odradek_records::{BatchBuilder, TransactionMarker};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -94,4 +96,23 @@ fn max_timestamp_works_while_retention_deletes_segments() {
     let newest = reader.max_timestamp(9).expect("found").expect("there");
     assert_eq!((newest.offset, newest.timestamp), (4, NOW_MS - 4000));
     assert!(disk.exists(&Path::new(DIR).join("00000000000000000004.log")).expect("looked"));
+}
+
+#[test]
+fn the_first_timestamp_is_found_in_any_segment_and_is_never_that_of_a_marker() {
+    let (disk, cache) = (new_disk(1), Arc::<SegmentCache>::default());
+    let mut log = four_segments(&disk, &cache, 10);
+    let producer = ProducerIdAndEpoch { id: 1, epoch: 0 };
+    let marker = TransactionMarker { producer, coordinator_epoch: 0, is_commit: true, version: TransactionVersion::V1 };
+    log.append(BatchBuilder::marker(marker, NOW_MS + 500), 0, NOW_MS).expect("appended");
+    log.append(batch(NOW_MS + 700, &[b'x'; 1200]), 0, NOW_MS).expect("appended");
+    let reader = log.reader();
+    let first =
+        |from, up_to| reader.first_timestamp_from(from, up_to).expect("read").map(|timestamp| timestamp - NOW_MS);
+    for offset in 0..9 {
+        assert_eq!(first(offset, 11), Some(offset * 10));
+    }
+    assert_eq!([first(9, 11), first(9, 10), first(11, 11), first(4, 4)], [Some(700), None, None, None]);
+    log.advance_log_start(5).expect("advanced");
+    assert_eq!(first(0, 11), Some(50));
 }
