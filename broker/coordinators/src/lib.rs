@@ -7,6 +7,7 @@
 //!
 //! Must not depend on the wire protocol.
 mod commits;
+mod group_statistics;
 mod groups;
 mod leadership;
 mod load_times;
@@ -29,6 +30,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+pub use self::group_statistics::JournalGroups;
 pub use self::groups::{GroupCoordinators, GroupResponseFuture, group_settings};
 pub use self::leadership::LoadMode;
 use self::load_times::LoadTimes;

@@ -14,6 +14,7 @@ mod journalling;
 mod member;
 mod offset_value;
 mod rebalance;
+mod statistics;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,7 @@ use journalling::InFlightAppend;
 use odradek_coordinator_runtime::{AppendError, AppendToken, CoordinatorMachine, JournalValue, RequestToken, Timers};
 use odradek_model::{MonotonicTime, OFFSETS_TOPIC, ProducerId, Timestamp};
 use offset_value::OffsetValue;
+pub use statistics::{CommittedTopic, GroupSize};
 use tracing::debug;
 
 use crate::group::{Group, GroupState};
@@ -86,6 +88,8 @@ pub struct GroupCoordinator {
     /// OffsetFetch requests that wait for all appends up to a token (KIP-447).
     waiting_fetches: Vec<(AppendToken, RequestToken, OffsetFetch)>,
     effects: Vec<GroupEffect>,
+    /// See [`Self::rebalances`].
+    rebalances: u64,
     planted: Planted,
 }
 
@@ -112,6 +116,7 @@ impl CoordinatorMachine for GroupCoordinator {
             in_flight: BTreeMap::new(),
             waiting_fetches: Vec::new(),
             effects: Vec::new(),
+            rebalances: 0,
             planted: Planted::default(),
         }
     }

@@ -17,7 +17,7 @@ mod planted;
 mod records;
 mod settings;
 
-pub use coordinator::{GroupCoordinator, GroupDescription, GroupSummary, MemberDescription};
+pub use coordinator::{CommittedTopic, GroupCoordinator, GroupDescription, GroupSize, GroupSummary, MemberDescription};
 pub use error::GroupError;
 pub use group::GroupState;
 pub use messages::{

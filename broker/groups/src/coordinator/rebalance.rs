@@ -43,6 +43,7 @@ impl GroupCoordinator {
         self.timers.cancel(&Timer::Sync(Arc::clone(&group.id)));
         let initial = group.state == GroupState::Empty;
         group.transition(GroupState::PreparingRebalance, self.wall_ms);
+        self.rebalances += 1;
         info!(group = %group.id, generation = group.generation, members = group.members.len(), "rebalance started");
         if initial {
             let delay = i64::from(self.settings.initial_rebalance_delay_ms);
