@@ -16,8 +16,8 @@ const FILE_API_PATHS: &[(&str, &str)] = &[
     ("broker/runtime/src/config.rs", "reads the one configuration file before a disk port exists"),
     ("broker/runtime/src/memory.rs", "reads the cgroup's memory limit, which is not the broker's data"),
     (
-        "broker/server/src/metrics/snapshot.rs",
-        "reads the process's own memory from the kernel, which is not the broker's data",
+        "broker/server/src/collector/process.rs",
+        "reads the process's own use of resources from the kernel, which is not the broker's data",
     ),
 ];
 

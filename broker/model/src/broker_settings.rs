@@ -350,6 +350,20 @@ pub const BROKER_SETTINGS: &[BrokerSetting] = &[
         "1000",
         "Maximum number of fetch sessions. Clients without one send all their partitions in each request.",
     ),
+    obeyed(
+        "metrics.partition.series.max",
+        SettingKind::int_from(0),
+        "20000",
+        "Maximum number of series with the size, offsets or lag of a partition. Beyond it, a broker reports sums for \
+         each topic. Not in Kafka.",
+    ),
+    obeyed(
+        "metrics.refresh.interval.ms",
+        SettingKind::Int { min: 100, max: 3_600_000 },
+        "15000",
+        "Interval at which the lag of consumer groups, the volume and the progress of reassignments are measured for \
+         the metrics. Not in Kafka.",
+    ),
     no_effect(
         "num.io.threads",
         SettingKind::int_from(1),

@@ -167,6 +167,9 @@ fn no_setting_has_a_value_that_kafka_refuses() {
     kinds.extend(BROKER_SETTINGS.iter().map(|setting| (setting.name, setting.kind)));
     // Kafka does not have it yet (KIP-966).
     kinds.remove("unclean.recovery.timeout.ms");
+    // Kafka has no metrics for Prometheus.
+    kinds.remove("metrics.partition.series.max");
+    kinds.remove("metrics.refresh.interval.ms");
     kinds.retain(|_, kind| is_number(*kind));
     assert!(kinds.keys().eq(KAFKA.iter().map(|(name, ..)| name)), "the table lacks a setting: {:?}", kinds.keys());
 

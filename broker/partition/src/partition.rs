@@ -17,7 +17,8 @@ mod transactions;
 
 use odradek_log::{CompletedFlush, FlushError, FlushHandle, LogError, ProducerDescription};
 use odradek_model::{
-    LeaderEpoch, MonotonicTime, NamedPartition, Offset, PartitionEpoch, Timestamp, TopicPartition, TopicSettings,
+    BrokerId, LeaderEpoch, MonotonicTime, NamedPartition, Offset, PartitionEpoch, Timestamp, TopicPartition,
+    TopicSettings,
 };
 
 use self::appends::QueuedBatch;
@@ -213,6 +214,22 @@ impl Partition {
         &self.id
     }
 
+    /// The settings in force.
+    pub fn settings(&self) -> PartitionSettings {
+        self.settings
+    }
+
+    /// A reader of the log, which needs no lock of the partition.
+    #[cfg(not(test))]
+    pub fn reader(&self) -> LogReader {
+        self.reader.clone()
+    }
+
+    /// The log end offset of a follower; `None` unless this replica leads, and the follower has fetched in its epoch.
+    pub fn follower_log_end(&self, follower: BrokerId) -> Option<Offset> {
+        self.leader_state()?.followers.get(&follower)?.log_end
+    }
+
     /// Records below this offset are committed.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
@@ -278,11 +295,6 @@ impl Partition {
     /// Number of waiting requests.
     pub fn waiting(&self) -> usize {
         self.waits.len()
-    }
-
-    /// Whether this replica leads with fewer in-sync replicas than `min.insync.replicas`.
-    pub fn is_under_min_in_sync(&self) -> bool {
-        self.leader_state().is_some_and(|leader| !leader.has_enough_in_sync(self.settings.min_insync_replicas))
     }
 
     /// The producers that have written to the log and have not expired. Requires that no job has the log

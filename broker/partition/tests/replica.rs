@@ -126,7 +126,6 @@ fn too_few_in_sync_replicas_refuse_appends_and_stop_the_high_watermark() {
     assert_eq!(partition.high_watermark(), 1);
     // With one of two replicas in sync, `acks=all` is refused and records with `acks=1` stay invisible.
     partition.become_leader(leadership(5, 2, 2, 1), START).expect("leads on");
-    assert!(partition.is_under_min_in_sync());
     let refused = partition.append(batch(1, NOW), Acks::All, None, NOW).expect_err("refused");
     assert!(matches!(refused, AppendError::NotEnoughReplicas { in_sync: 1, required: 2 }));
     partition.append(batch(1, NOW), Acks::Leader, None, NOW).expect("acks=1 is taken");

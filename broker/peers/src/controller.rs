@@ -93,6 +93,8 @@ pub struct ControllerStatus {
     pub is_controller: bool,
     /// The end offset of the metadata that is known to be committed.
     pub commit_end: Offset,
+    /// The end offset of this broker's metadata log.
+    pub log_end: Offset,
     /// Whether this broker is in contact with that controller, or is it. If not, its metadata may be old.
     pub in_contact: bool,
     /// The voters of the metadata log.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The connection of a lane: opened on demand, and again after a failure. Must not depend on what is requested.
 use std::io;
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use odradek_model::BrokerId;
@@ -195,6 +196,7 @@ async fn prove_identity(
     if !peers.identity().verify_response(&request, &response.proof) {
         return Err(PeerError::UntrustedPeer(to));
     }
+    peers.highest_keys.write().unwrap_or_else(PoisonError::into_inner).insert(to, challenge.highest_key);
     peers.losses.end(to);
     peers.liveness.allow_check(to);
     Ok(connection)

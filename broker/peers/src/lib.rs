@@ -34,6 +34,7 @@ use odradek_process::clock::Random;
 use odradek_process::failure::FatalFailure;
 use odradek_wire::client::ClientError;
 use odradek_wire::client::tls::TlsClient;
+use odradek_wire::private::PrivateApiKey;
 use odradek_wire::{ErrorCode, frame};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -73,6 +74,8 @@ pub enum PeerLane {
     Markers,
     /// Administrators' queries and checks of late transactions, which must not delay the broker's other requests.
     Admin,
+    /// Questions of group coordinators to leaders, for the metrics.
+    ConsumerLag,
     /// Client requests forwarded to the controller.
     Forwarding(u8),
     /// Fetches of followers that are in sync or nearly so, and other requests to leaders.
@@ -95,6 +98,7 @@ impl PeerLane {
             | Self::Transactions(_)
             | Self::Markers
             | Self::Admin
+            | Self::ConsumerLag
             | Self::Forwarding(_) => frame::MAX_REQUEST_SIZE,
         }
     }
@@ -128,6 +132,14 @@ pub enum PeerError {
     /// The process at the broker's address did not prove that it knows the cluster secret.
     #[error("the process at the address of broker {0} does not know the cluster secret")]
     UntrustedPeer(BrokerId),
+    /// The broker has an older version, which does not know the request. It was not sent.
+    #[error("broker {broker} has a version that does not know the request {api}")]
+    UnknownRequest {
+        /// The other broker.
+        broker: BrokerId,
+        /// Name of the API.
+        api: &'static str,
+    },
     /// The request failed after it may have been sent in part.
     #[error(transparent)]
     Call(ClientError),
@@ -150,7 +162,8 @@ impl PeerError {
             | Self::Connect(_)
             | Self::AuthenticationFailed { .. }
             | Self::TlsRequired(_)
-            | Self::UntrustedPeer(_) => false,
+            | Self::UntrustedPeer(_)
+            | Self::UnknownRequest { .. } => false,
         }
     }
 }
@@ -184,6 +197,8 @@ pub struct Peers {
     registered: RwLock<BTreeMap<BrokerId, Address>>,
     /// See [`Peers::discover`]. Only hints, since the answers are not authenticated.
     discovered: RwLock<BTreeMap<BrokerId, Address>>,
+    /// The highest private API key of each broker, as of the newest connection to it.
+    highest_keys: RwLock<BTreeMap<BrokerId, i16>>,
     random: Arc<dyn Random>,
     runtime: Handle,
     failure: Arc<FatalFailure>,
@@ -216,6 +231,7 @@ impl Peers {
             configured: settings.addresses,
             registered: RwLock::default(),
             discovered: RwLock::default(),
+            highest_keys: RwLock::default(),
             random: settings.random,
             runtime: settings.runtime,
             failure: settings.failure,
@@ -283,8 +299,13 @@ impl Peers {
         let connection = self.lane(to, lane);
         let Ok(mut connection) = timeout_at(until, connection.lock()).await else { return Err(not_sent) };
         let Ok(ready) = timeout_at(until, connection.ready(self, to)).await else { return Err(not_sent) };
+        let ready = ready?;
+        // The broker would close the connection, which looks like the end of its process.
+        if R::PRIVATE_API.is_some_and(|key| !self.knows_key(to, key)) {
+            return Err(PeerError::UnknownRequest { broker: to, api: R::API });
+        }
         let left = until.saturating_duration_since(Instant::now());
-        match ready?.call_peer(request, left, lane.max_response_size()).await {
+        match ready.call_peer(request, left, lane.max_response_size()).await {
             Ok(response) => Ok(response),
             Err(ClientError::TimedOut { .. }) => Err(PeerError::TimedOut { may_have_arrived: true }),
             Err(error) => {
@@ -298,10 +319,16 @@ impl Peers {
     pub fn close(&self, broker: BrokerId) {
         self.losses.remove(broker);
         self.liveness.remove(broker);
+        self.highest_keys.write().unwrap_or_else(PoisonError::into_inner).remove(&broker);
         self.lock_lanes().retain(|(id, _), _| *id != broker);
         if let Some(outbox) = self.outboxes.lock().unwrap_or_else(PoisonError::into_inner).remove(&broker) {
             outbox.close();
         }
+    }
+
+    fn knows_key(&self, broker: BrokerId, key: PrivateApiKey) -> bool {
+        let highest_keys = self.highest_keys.read().unwrap_or_else(PoisonError::into_inner);
+        highest_keys.get(&broker).is_none_or(|highest| key.code() <= *highest)
     }
 
     fn outbox(&self, to: BrokerId) -> Arc<Outbox> {

@@ -19,7 +19,7 @@ pub mod replication;
 pub use metadata_cache::{APPLY_TIMEOUT, MetadataCache};
 pub use replica::{
     AppendFailure, ConsumerView, PendingAppend, PendingDeletion, ProducerHold, Replica, ReplicaContext, ReplicaParts,
-    Replicator, RequestWait, StartedResponse, TransactionQuestion, TransactionQuestions,
+    ReplicaStatus, Replicator, RequestWait, StartedResponse, TransactionQuestion, TransactionQuestions,
 };
 pub use replica_manager::{ReplicaManager, ReplicaManagerParts};
 pub use replicas::{Replicas, TopicReplicas};

@@ -2,15 +2,20 @@
 //! The metrics of replicas.
 //!
 //! Looking up a series by its labels costs more than counting, so each replica keeps the [`TopicMetrics`] of its topic.
+mod histogram;
 mod log_cleaner;
 
-use odradek_model::TopicName;
-use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
-use prometheus_client::registry::{Metric, Registry};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use odradek_model::TopicName;
+use prometheus_client::metrics::counter::Counter;
+
+pub use self::histogram::{Histogram, HistogramCounts};
 pub use self::log_cleaner::LogCleanerMetrics;
+
+/// The values of [`TopicMetrics`], in the order of its fields.
+pub type TopicCounts = [u64; 7];
 
 /// Counters of one topic, shared by all clones.
 #[derive(Debug, Clone, Default)]
@@ -31,64 +36,8 @@ pub struct TopicMetrics {
     pub failed_fetch_requests: Counter,
 }
 
-#[derive(Debug, Clone, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct TopicLabel {
-    topic: String,
-}
-
-#[derive(Debug, Clone, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct RecoveryLabel {
-    topic: String,
-    replicas: &'static str,
-}
-
-/// Registers a series, or a family of them.
-pub fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
-    let metric = M::default();
-    registry.register(name, help, metric.clone());
-    metric
-}
-
-/// All metrics of replicas.
-#[derive(Debug, Default)]
-pub struct ReplicaMetrics {
-    messages_in: Family<TopicLabel, Counter>,
-    bytes_in: Family<TopicLabel, Counter>,
-    bytes_out: Family<TopicLabel, Counter>,
-    produce_requests: Family<TopicLabel, Counter>,
-    fetch_requests: Family<TopicLabel, Counter>,
-    failed_produce_requests: Family<TopicLabel, Counter>,
-    failed_fetch_requests: Family<TopicLabel, Counter>,
-    recovered_partitions: Family<RecoveryLabel, Counter>,
-    /// The log cleaner.
-    pub log_cleaner: LogCleanerMetrics,
-}
-
-impl ReplicaMetrics {
-    /// Registers all series.
-    pub fn register(registry: &mut Registry) -> Self {
-        let metrics = Self { log_cleaner: LogCleanerMetrics::register(registry), ..Self::default() };
-        let helps = [
-            ("messagesin", "Records appended"),
-            ("bytesin", "Bytes of record batches appended"),
-            ("bytesout", "Bytes of record batches sent to consumers"),
-            ("totalproducerequests", "Produce requests, counted per partition"),
-            ("totalfetchrequests", "Fetch requests of consumers, counted per partition"),
-            ("failedproducerequests", "Failed Produce requests, counted per partition"),
-            ("failedfetchrequests", "Failed Fetch requests of consumers, counted per partition"),
-        ];
-        for ((name, help), family) in helps.into_iter().zip(metrics.by_topic()) {
-            registry.register(format!("kafka_server_brokertopicmetrics_{name}"), help, family.clone());
-        }
-        registry.register(
-            "odradek_recovered_partitions",
-            "Partitions that got a leader after all their replicas had lost power, by the replicas that were present",
-            metrics.recovered_partitions.clone(),
-        );
-        metrics
-    }
-
-    fn by_topic(&self) -> [&Family<TopicLabel, Counter>; 7] {
+impl TopicMetrics {
+    fn counts(&self) -> TopicCounts {
         [
             &self.messages_in,
             &self.bytes_in,
@@ -98,37 +47,112 @@ impl ReplicaMetrics {
             &self.failed_produce_requests,
             &self.failed_fetch_requests,
         ]
+        .map(Counter::get)
     }
+}
 
+/// The counters of all topics at one moment.
+#[derive(Debug, Default)]
+pub struct TopicTraffic {
+    /// The sums of all topics, with the deleted ones.
+    pub total: TopicCounts,
+    /// The topics that have had a request, ordered by name.
+    pub topics: Vec<(TopicName, TopicCounts)>,
+}
+
+/// Bounded by the topics of the cluster.
+#[derive(Debug, Default)]
+struct Topics {
+    counters: BTreeMap<TopicName, TopicMetrics>,
+    /// The sums of deleted topics, so that the totals never fall.
+    deleted: TopicCounts,
+    /// By topic, and by whether all replicas were present.
+    recovered_partitions: BTreeMap<(TopicName, bool), u64>,
+}
+
+/// All metrics of replicas.
+#[derive(Debug, Default)]
+pub struct ReplicaMetrics {
+    /// Requests never take this lock.
+    topics: Mutex<Topics>,
+    /// Durations of writes to logs.
+    pub appends: Histogram,
+    /// Durations of fsyncs of logs.
+    pub fsyncs: Histogram,
+    /// Changes that removed replicas from the ISR of a partition that this broker leads.
+    pub isr_shrinks: Counter,
+    /// Changes that added replicas.
+    pub isr_expands: Counter,
+    /// The log cleaner.
+    pub log_cleaner: LogCleanerMetrics,
+}
+
+impl ReplicaMetrics {
     /// The counters of a topic. Callers keep them, since the lookup is slow.
     pub fn topic(&self, name: &TopicName) -> TopicMetrics {
-        let label = TopicLabel { topic: name.to_string() };
-        let counter = |family: &Family<TopicLabel, Counter>| family.get_or_create(&label).clone();
-        TopicMetrics {
-            messages_in: counter(&self.messages_in),
-            bytes_in: counter(&self.bytes_in),
-            bytes_out: counter(&self.bytes_out),
-            produce_requests: counter(&self.produce_requests),
-            fetch_requests: counter(&self.fetch_requests),
-            failed_produce_requests: counter(&self.failed_produce_requests),
-            failed_fetch_requests: counter(&self.failed_fetch_requests),
-        }
+        self.topics().counters.entry(name.clone()).or_default().clone()
     }
 
     /// Removes the series of a deleted topic.
     pub fn forget_topic(&self, name: &TopicName) {
-        let label = TopicLabel { topic: name.to_string() };
-        for family in self.by_topic() {
-            family.remove(&label);
+        let mut topics = self.topics();
+        if let Some(counters) = topics.counters.remove(name) {
+            add(&mut topics.deleted, &counters.counts());
         }
-        for replicas in ["all", "some"] {
-            self.recovered_partitions.remove(&RecoveryLabel { topic: name.to_string(), replicas });
+        for had_all_replicas in [true, false] {
+            topics.recovered_partitions.remove(&(name.clone(), had_all_replicas));
         }
     }
 
+    /// The counters of all topics.
+    pub fn traffic(&self) -> TopicTraffic {
+        let topics = self.topics();
+        let mut traffic = TopicTraffic { total: topics.deleted, topics: Vec::new() };
+        for (name, counters) in &topics.counters {
+            let counts = counters.counts();
+            if counts != TopicCounts::default() {
+                add(&mut traffic.total, &counts);
+                traffic.topics.push((name.clone(), counts));
+            }
+        }
+        traffic
+    }
+
     /// Counts partitions of a topic that got a leader after all their replicas had lost power.
-    pub fn recovered_partitions(&self, topic: &TopicName, had_all_replicas: bool, count: u64) {
-        let replicas = if had_all_replicas { "all" } else { "some" };
-        self.recovered_partitions.get_or_create(&RecoveryLabel { topic: topic.to_string(), replicas }).inc_by(count);
+    pub fn count_recovered_partitions(&self, topic: &TopicName, had_all_replicas: bool, count: u64) {
+        *self.topics().recovered_partitions.entry((topic.clone(), had_all_replicas)).or_default() += count;
+    }
+
+    /// The counts of [`Self::count_recovered_partitions`].
+    pub fn recovered_partitions(&self) -> BTreeMap<(TopicName, bool), u64> {
+        self.topics().recovered_partitions.clone()
+    }
+
+    fn topics(&self) -> MutexGuard<'_, Topics> {
+        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn add(sums: &mut TopicCounts, counts: &TopicCounts) {
+    for (sum, count) in sums.iter_mut().zip(counts) {
+        *sum += count;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idle_topics_have_no_counters_and_deleted_ones_stay_in_the_total() {
+        let metrics = ReplicaMetrics::default();
+        let [idle, busy, deleted] = ["idle", "busy", "deleted"].map(|name| TopicName::new(name).unwrap());
+        metrics.topic(&idle);
+        metrics.topic(&busy).bytes_in.inc_by(5);
+        metrics.topic(&deleted).bytes_in.inc_by(7);
+        metrics.forget_topic(&deleted);
+        let traffic = metrics.traffic();
+        assert_eq!(traffic.topics, [(busy, [0, 5, 0, 0, 0, 0, 0])]);
+        assert_eq!(traffic.total, [0, 12, 0, 0, 0, 0, 0]);
     }
 }

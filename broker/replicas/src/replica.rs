@@ -4,8 +4,9 @@
 //!
 //! The lock is held for the state machine only. Batches are validated before it is taken, and read and written after it
 //! is released. This file has the operations for clients, `replica/writes.rs` the writes to the log, `replica/roles.rs`
-//! the operations of leaders and followers.
+//! the operations of leaders and followers, `replica/status.rs` what the metrics read without the lock.
 mod roles;
+mod status;
 mod transactions;
 mod writes;
 
@@ -14,11 +15,9 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 
-use odradek_log::{LogAppendInfo, ProducerDescription};
+use odradek_log::{LogAppendInfo, LogReader, ProducerDescription};
 use odradek_metadata::ReplicaLogEnd;
-use odradek_model::{
-    LeaderEpoch, MonotonicTime, Offset, Timestamp, TopicId, TopicIdPartition, TopicName, TopicSettings,
-};
+use odradek_model::{LeaderEpoch, MonotonicTime, Offset, TopicId, TopicIdPartition, TopicName, TopicSettings};
 use odradek_partition::{
     AppendError, DeleteOutcome, Isolation, IsrChange, LeadershipError, Partition, PartitionEffect, PartitionView,
     ProduceOutcome, WaitError, WaitToken, Waiting,
@@ -31,9 +30,11 @@ use odradek_replication::LeadershipCheck;
 use tokio::sync::{Notify, oneshot};
 
 use crate::folder::ReplicaOffsets;
-use crate::metrics::TopicMetrics;
+use crate::metrics::{ReplicaMetrics, TopicMetrics};
 
 pub use self::roles::{ConsumerView, PendingDeletion, StartedResponse};
+pub use self::status::ReplicaStatus;
+use self::status::{PartitionGuard, PublishedStatus};
 pub use self::transactions::{ProducerHold, TransactionQuestion, TransactionQuestions};
 pub use self::writes::PendingAppend;
 
@@ -107,6 +108,8 @@ pub struct ReplicaContext {
     pub transaction_questions: TransactionQuestions,
     /// The clock.
     pub clock: Arc<dyn Clock>,
+    /// The metrics of all replicas.
+    pub metrics: Arc<ReplicaMetrics>,
     /// Maximum decompressed size of a produced batch.
     pub decompressed_bytes_max: usize,
 }
@@ -142,6 +145,8 @@ pub struct Replica {
     settings: RwLock<Arc<TopicSettings>>,
     context: ReplicaContext,
     partition: Mutex<Partition>,
+    status: PublishedStatus,
+    reader: LogReader,
     /// Whether an fsync is scheduled but has not started.
     is_flush_scheduled: AtomicBool,
     /// Since when records have not been fsynced, as [`Self::flush_if_due`] has found.
@@ -160,6 +165,8 @@ impl Replica {
     /// Creates a replica of an opened partition.
     pub fn new(parts: ReplicaParts, context: ReplicaContext) -> Arc<Self> {
         let ReplicaParts { topic, topic_id, index, settings, metrics, partition } = parts;
+        let status = PublishedStatus::default();
+        status.store(&partition);
         Arc::new(Self {
             topic,
             topic_id,
@@ -167,6 +174,8 @@ impl Replica {
             metrics,
             settings: RwLock::new(Arc::new(settings)),
             context,
+            status,
+            reader: partition.reader(),
             partition: Mutex::new(partition),
             is_flush_scheduled: AtomicBool::new(false),
             unflushed_since: Mutex::default(),
@@ -243,16 +252,6 @@ impl Replica {
     /// The replica is closed.
     pub fn producers(self: &Arc<Self>) -> Result<Vec<ProducerDescription>, LeadershipError> {
         self.with_log(Partition::producers)
-    }
-
-    /// The number of producers that [`Self::producers`] returns.
-    pub fn producer_count(&self) -> usize {
-        self.lock().producer_count()
-    }
-
-    /// When the producer of the oldest open transaction has last written; `None` unless this replica leads.
-    pub fn oldest_transaction_timestamp(&self) -> Option<Timestamp> {
-        self.lock().oldest_transaction_timestamp()
     }
 
     /// The last stable offset while an open transaction holds it back; `None` unless this replica leads.
@@ -352,14 +351,17 @@ impl Replica {
         RequestWait { replica: Arc::downgrade(self), token }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Partition> {
-        self.partition.lock().unwrap_or_else(|poisoned| {
-            let mut partition = poisoned.into_inner();
-            self.partition.clear_poison();
-            drop(partition.fail());
-            self.end_requests();
-            partition
-        })
+    fn lock(&self) -> PartitionGuard<'_> {
+        match self.partition.lock() {
+            Ok(partition) => PartitionGuard::new(partition, &self.status),
+            Err(poisoned) => {
+                let mut partition = PartitionGuard::new(poisoned.into_inner(), &self.status);
+                self.partition.clear_poison();
+                drop(partition.fail());
+                self.end_requests();
+                partition
+            }
+        }
     }
 
     /// Ends the waiting requests after a panic, also those that the effects of [`Partition::fail`] do not name.

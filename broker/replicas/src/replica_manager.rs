@@ -96,6 +96,7 @@ impl ReplicaManager {
                 replicator: Arc::clone(&replication) as _,
                 transaction_questions: parts.transaction_questions,
                 clock: Arc::clone(&parts.clock),
+                metrics: Arc::clone(&parts.metrics),
                 decompressed_bytes_max: parts.decompressed_bytes_max,
             },
             replicas: Arc::new(Replicas::new(parts.id, parts.clock, metadata, parts.folder, disk_threads)),

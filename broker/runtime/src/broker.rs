@@ -2,7 +2,6 @@
 //! Starts a broker. Each of its parts has its own module. A start opens, in this order: sockets, data folder, private
 //! listener, metadata node, registration, logs, client listeners. So a port in use or the wrong data folder is detected
 //! before any change.
-mod broker_metrics;
 mod data_folder;
 mod http;
 mod leases;

@@ -27,7 +27,7 @@ use odradek_peers::{ControllerClient, Peers};
 use odradek_process::clock::{Clock, Random};
 use odradek_process::failure::FatalFailure;
 use odradek_process::health::Health;
-use odradek_process::threads::run_periodically;
+use odradek_process::threads::{ThreadPool, run_periodically};
 use odradek_records::DECOMPRESSED_BYTES_MAX;
 use odradek_replicas::folder::ReplicaFolder;
 use odradek_replicas::replication::Replication;
@@ -99,6 +99,8 @@ pub struct Broker {
     pub time_lookups: Arc<Turns<Flow>>,
     /// The threads for expensive requests of clients.
     pub(crate) request_threads: RequestThreads,
+    /// The thread that answers the questions of group coordinators about the lag of their groups.
+    pub(crate) lag_thread: ThreadPool,
     /// The memory that one request may need.
     pub(crate) request_memory: RequestMemory,
     /// Limits the log lines about requests that ACLs deny.
@@ -195,6 +197,7 @@ impl Broker {
             fetch_sessions,
             client_quotas,
             request_threads: RequestThreads::new(Arc::clone(&parts.reads)),
+            lag_thread: ThreadPool::new("lag", 1),
             request_memory: RequestMemory::new(parts.reads.total()),
             reads: parts.reads,
             health: parts.health,

@@ -12,7 +12,7 @@ mod sasl;
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use odradek_disk::FileRegion;
@@ -29,6 +29,7 @@ use odradek_wire::{
 
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
+use crate::metrics::{Metrics, TimedRequest};
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 use crate::{api, request_threads};
 
@@ -87,7 +88,9 @@ impl Dispatcher {
         let header = &request.header;
         let (key, version) = (header.key, header.version);
         let access = Access::of(&self.broker, connection);
-        let reply = ReplyTo { key, version, correlation_id: header.correlation_id };
+        let timed = TimedRequest::of(key, connection.authenticated_peer().is_some());
+        let reply = ReplyTo { timed: timed.map(|timed| (timed, request.received)), ..ReplyTo::new(header) };
+        let metrics = &self.broker.metrics;
         let refusals = if access.is_unlimited() {
             None
         } else {
@@ -97,10 +100,12 @@ impl Dispatcher {
                 Authorization::Partly(refusals) if !refusals.has_rest() && forwarding::requires_controller(key) => {
                     let mut response = R::Response::default();
                     refusals.complete(&mut response);
-                    return StartedRequest::Complete(reply.encode(response.into()));
+                    return StartedRequest::Complete(reply.encode(response.into(), metrics));
                 }
                 Authorization::Partly(refusals) => Some(refusals),
-                Authorization::Refused(response) => return StartedRequest::Complete(reply.encode(response.into())),
+                Authorization::Refused(response) => {
+                    return StartedRequest::Complete(reply.encode(response.into(), metrics));
+                }
             }
         };
         let forwards = forwarding::requires_controller(key)
@@ -126,10 +131,12 @@ impl Dispatcher {
         connection: &ConnectionContext,
         is_on_request_thread: bool,
     ) -> StartedRequest {
+        let metrics = &self.broker.metrics;
         match outcome {
-            HandlerOutcome::Ready(response) => StartedRequest::Complete(reply.encode(response)),
+            HandlerOutcome::Ready(response) => StartedRequest::Complete(reply.encode(response, metrics)),
             HandlerOutcome::Pending(future) => {
-                StartedRequest::Pending(Box::pin(async move { reply.encode(future.await) }))
+                let metrics = Arc::clone(metrics);
+                StartedRequest::Pending(Box::pin(async move { reply.encode(future.await, &metrics) }))
             }
             HandlerOutcome::Expensive(work) if is_on_request_thread => self.respond(work(), reply, connection, true),
             HandlerOutcome::Expensive(work) => {
@@ -142,16 +149,24 @@ impl Dispatcher {
                     this.respond(future.await, reply, &connection, false).outcome().await
                 }))
             }
-            HandlerOutcome::PendingOrClose(future) => StartedRequest::Pending(Box::pin(async move {
-                match future.await {
-                    Ok(response) => reply.encode(response),
-                    Err(reason) => RequestOutcome::Close(reason),
-                }
-            })),
-            HandlerOutcome::NoResponse => StartedRequest::Complete(RequestOutcome::NoResponse),
-            HandlerOutcome::PendingWithoutResponse(future) => StartedRequest::Pending(Box::pin(async move {
-                future.await.map_or(RequestOutcome::NoResponse, RequestOutcome::Close)
-            })),
+            HandlerOutcome::PendingOrClose(future) => {
+                let metrics = Arc::clone(metrics);
+                StartedRequest::Pending(Box::pin(async move {
+                    future.await.map_or_else(RequestOutcome::Close, |response| reply.encode(response, &metrics))
+                }))
+            }
+            HandlerOutcome::NoResponse => {
+                reply.observe_time(Duration::ZERO, metrics);
+                StartedRequest::Complete(RequestOutcome::NoResponse)
+            }
+            HandlerOutcome::PendingWithoutResponse(future) => {
+                let metrics = Arc::clone(metrics);
+                StartedRequest::Pending(Box::pin(async move {
+                    let close = future.await;
+                    reply.observe_time(Duration::ZERO, &metrics);
+                    close.map_or(RequestOutcome::NoResponse, RequestOutcome::Close)
+                }))
+            }
             HandlerOutcome::Close(reason) => close(reason),
         }
     }
@@ -177,11 +192,40 @@ struct ReplyTo {
     key: ApiKey,
     version: i16,
     correlation_id: i32,
+    /// The kind of the request and when it was received, if its duration is measured.
+    timed: Option<(TimedRequest, Instant)>,
 }
 
 impl ReplyTo {
-    fn encode<T: Message>(self, response: PreparedResponse<T>) -> RequestOutcome {
-        encode_response(self.key, self.version, self.correlation_id, response)
+    fn new(header: &RequestHeader) -> Self {
+        Self { key: header.key, version: header.version, correlation_id: header.correlation_id, timed: None }
+    }
+
+    /// Encodes the response, and counts its errors and the duration of the request.
+    fn encode<T: Message>(self, prepared: PreparedResponse<T>, metrics: &Metrics) -> RequestOutcome {
+        let Self { key, version, correlation_id, .. } = self;
+        let mut encoder = Encoder::framed();
+        ResponseHeader { correlation_id }.encode(&mut encoder, key, version);
+        let encoded = prepared.response.encode(&mut encoder, version);
+        metrics.errors(key, encoder.error_counts());
+        self.observe_time(prepared.waited, metrics);
+        match encoded.and_then(|()| encoder.finish_with_gaps()) {
+            Ok(segments) => {
+                let parts = fill_gaps(segments, prepared.files);
+                RequestOutcome::Reply(EncodedResponse { parts, charge: prepared.charge })
+            }
+            Err(error) => {
+                // A bug in the handler: it set a field that this version does not have.
+                tracing::error!(?key, version, %error, "cannot encode the response; closing the connection");
+                RequestOutcome::Close(CloseReason::Malformed)
+            }
+        }
+    }
+
+    fn observe_time(self, waited: Duration, metrics: &Metrics) {
+        if let Some((request, received)) = self.timed {
+            metrics.request_times.observe(request, received.elapsed(), waited);
+        }
     }
 }
 
@@ -192,6 +236,8 @@ pub(crate) struct ParsedRequest {
     pub(crate) decoder: Decoder,
     /// The whole frame, header included.
     pub(crate) bytes: Bytes,
+    /// When its header was parsed.
+    pub(crate) received: Instant,
     /// Whether this broker answers although only the controller can execute the request: it could not be forwarded.
     pub(crate) is_answered_here: bool,
     /// Whether the thread that starts the request may do expensive work.
@@ -261,12 +307,14 @@ impl Dispatcher {
             // Only ApiVersions has a response for unknown versions (client-contract.md, "API versions").
             if header.key == ApiKey::ApiVersions {
                 let response = api_versions::unsupported_version_response();
-                return Err(encode_response(header.key, 0, header.correlation_id, response.into()));
+                let reply = ReplyTo { version: 0, ..ReplyTo::new(&header) };
+                return Err(reply.encode(response.into(), &self.broker.metrics));
             }
             connection.set_refusal(refused_request::describe(&bytes));
             return Err(RequestOutcome::Close(CloseReason::UnknownRequest));
         }
-        Ok(ParsedRequest { header, decoder, bytes, is_answered_here: false, is_on_request_thread: false })
+        let received = Instant::now();
+        Ok(ParsedRequest { header, decoder, bytes, received, is_answered_here: false, is_on_request_thread: false })
     }
 
     /// Starts the request, on another thread if it is expensive.
@@ -352,28 +400,6 @@ impl Dispatcher {
 
 fn close(reason: CloseReason) -> StartedRequest {
     StartedRequest::Complete(RequestOutcome::Close(reason))
-}
-
-pub(crate) fn encode_response<T: Message>(
-    key: ApiKey,
-    version: i16,
-    correlation_id: i32,
-    prepared: PreparedResponse<T>,
-) -> RequestOutcome {
-    let mut encoder = Encoder::framed();
-    ResponseHeader { correlation_id }.encode(&mut encoder, key, version);
-    let segments = prepared.response.encode(&mut encoder, version).and_then(|()| encoder.finish_with_gaps());
-    match segments {
-        Ok(segments) => {
-            let parts = fill_gaps(segments, prepared.files);
-            RequestOutcome::Reply(EncodedResponse { parts, charge: prepared.charge })
-        }
-        Err(error) => {
-            // A bug in the handler: it set a field that this version does not have.
-            tracing::error!(?key, version, %error, "cannot encode the response; closing the connection");
-            RequestOutcome::Close(CloseReason::Malformed)
-        }
-    }
 }
 
 /// Inserts the file regions into the gaps of the encoded response.

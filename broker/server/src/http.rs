@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The HTTP port: probes, metrics, the state of the cluster, and the check whether a broker may stop. Only callers on
 //! this host learn the last two, since the port has no authentication.
+mod scrapes;
+
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,17 +17,15 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use odradek_model::BrokerId;
-use odradek_net::Flow;
 use odradek_net::connection_quota::{ConnectionMaxima, ConnectionPermit, ConnectionQuota};
 use odradek_net::eviction::Eviction;
-use odradek_net::turns::Turns;
 use odradek_process::health::Health;
-use odradek_process::threads::on_blocking_thread;
 use odradek_status_api::FailedStopCheck;
 use serde::Serialize;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
+pub use self::scrapes::Scrapes;
 use crate::broker::Broker;
 
 /// Maximum concurrent connections. The kubelet's three probes, two scrapers and a few interactive requests need ten;
@@ -37,21 +37,12 @@ const HEAD_TIME: Duration = Duration::from_secs(10);
 /// Maximum lifetime of a connection.
 const CONNECTION_TIME: Duration = Duration::from_mins(5);
 
-/// Renders `/metrics`.
-pub trait MetricsSource: Send + Sync + 'static {
-    /// The metrics in the OpenMetrics text format.
-    fn render(&self) -> String;
-}
-
 /// The data for all paths except the probes.
-#[derive(Clone)]
 pub struct BrokerState {
     /// For `/metrics`.
-    pub metrics: Arc<dyn MetricsSource>,
+    pub scrapes: Scrapes,
     /// For `/cluster` and `/may-stop`.
     pub broker: Arc<Broker>,
-    /// Allows one scrape at a time. Addresses take turns, since a scrape can take tens of milliseconds.
-    pub scrapes: Arc<Turns<Flow>>,
 }
 
 /// Serves the HTTP port until `stopped`. That is cancelled after the Kafka listeners have drained, so that probes
@@ -77,7 +68,7 @@ pub async fn serve(
         let (health, state, stopped) = (Arc::clone(health), state.clone(), stopped.clone());
         #[expect(clippy::disallowed_methods, reason = "a panic ends only this connection")]
         tokio::spawn(async move {
-            let connection = serve_connection(stream, address.ip(), &health, state.as_deref(), permit);
+            let connection = serve_connection(stream, address.ip(), &health, state.as_deref(), permit, &eviction);
             tokio::select! {
                 _ = tokio::time::timeout(CONNECTION_TIME, connection) => {}
                 _ = eviction.requested() => {}
@@ -94,6 +85,7 @@ async fn serve_connection(
     health: &Health,
     state: Option<&BrokerState>,
     permit: ConnectionPermit,
+    eviction: &Arc<Eviction>,
 ) {
     // hyper allocates its buffers at once.
     if stream.readable().await.is_err() {
@@ -102,12 +94,17 @@ async fn serve_connection(
     let permit = Mutex::new(permit);
     let permit = || permit.lock().unwrap_or_else(PoisonError::into_inner);
     let service = service_fn(|request: Request<Incoming>| {
-        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let (request, _) = request.into_parts();
         async move {
             permit().serve_client();
-            let response = respond(&method, &uri, caller, health, state).await;
+            let response = match state {
+                Some(state) if request.uri.path() == "/metrics" && is_read(&request.method) => {
+                    state.scrapes.respond(&request.headers, caller, eviction).await
+                }
+                _ => respond(&request.method, &request.uri, caller, health, state).await.map(Bytes::from),
+            };
             permit().wait_for_client();
-            Ok::<_, Infallible>(response.map(|body| Full::new(Bytes::from(body))))
+            Ok::<_, Infallible>(response.map(Full::new))
         }
     });
     let connection = http1::Builder::new()
@@ -118,6 +115,11 @@ async fn serve_connection(
     let _ = connection.await;
 }
 
+fn is_read(method: &Method) -> bool {
+    matches!(*method, Method::GET | Method::HEAD)
+}
+
+/// The response to any request but a scrape.
 async fn respond(
     method: &Method,
     uri: &Uri,
@@ -125,7 +127,7 @@ async fn respond(
     health: &Health,
     state: Option<&BrokerState>,
 ) -> Response<String> {
-    if !matches!(*method, Method::GET | Method::HEAD) {
+    if !is_read(method) {
         return text(StatusCode::METHOD_NOT_ALLOWED, "only GET\n".into());
     }
     let (status, body) = match uri.path() {
@@ -152,24 +154,13 @@ async fn respond_about_broker(
     caller: IpAddr,
     state: Option<&BrokerState>,
 ) -> Response<String> {
-    let Some(BrokerState { metrics, broker, scrapes }) = state else {
+    let Some(BrokerState { broker, .. }) = state else {
         return text(
             StatusCode::SERVICE_UNAVAILABLE,
             "the broker is starting; /startupz shows what it waits for\n".into(),
         );
     };
     match path {
-        "/metrics" => {
-            let turn = scrapes.acquire(&Flow::new(None, caller)).await;
-            let metrics = Arc::clone(metrics);
-            let rendered = on_blocking_thread(move || {
-                let _turn = turn;
-                metrics.render()
-            });
-            let mut response = text(StatusCode::OK, rendered.await);
-            response.headers_mut().insert(CONTENT_TYPE, OPEN_METRICS);
-            response
-        }
         "/cluster" | "/may-stop" if !is_on_this_host(caller) => text(
             StatusCode::FORBIDDEN,
             "only for callers on this host, for example through kubectl port-forward\n".into(),
@@ -215,8 +206,6 @@ async fn may_stop(query: Option<&str>, broker: &Broker) -> Response<String> {
 }
 
 const JSON: hyper::header::HeaderValue = hyper::header::HeaderValue::from_static("application/json");
-const OPEN_METRICS: hyper::header::HeaderValue =
-    hyper::header::HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
 
 fn document(status: StatusCode, content: &impl Serialize) -> Response<String> {
     let body = serde_json::to_string(content).expect("texts and numbers have a JSON form");

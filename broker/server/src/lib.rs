@@ -3,8 +3,8 @@
 //!
 //! - [`broker`]: the state that requests work on.
 //! - [`dispatch`]: from a frame to the handler and back. `api`: the handlers, one file for each API key.
-//! - [`http`], [`metrics`], `stop_check`, `cluster_view`: probes, metrics, whether a broker may stop, and the state of
-//!   the cluster.
+//! - [`http`], `stop_check`, `cluster_view`: probes, whether a broker may stop, and the state of the cluster.
+//! - [`metrics`], `consumer_lag`, [`collector`]: what requests count, the lag of groups, and the series of a scrape.
 //!
 //! Must not depend on the composition (configuration file, threads, signals: `odradek-runtime`) nor on real files.
 mod api;
@@ -12,6 +12,8 @@ mod authorization;
 pub mod broker;
 pub mod client_quotas;
 mod cluster_view;
+pub mod collector;
+mod consumer_lag;
 pub mod dispatch;
 mod error_table;
 pub mod fetch_sessions;

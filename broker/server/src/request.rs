@@ -2,6 +2,7 @@
 //! What handlers get and return: the context of a request, and the outcome.
 use std::future::Future;
 use std::pin::Pin;
+use std::time::Duration;
 
 use odradek_disk::FileRegion;
 use odradek_net::budget::Charge;
@@ -42,11 +43,13 @@ pub struct PreparedResponse<T> {
     /// The file regions for records that the response does not contain ([`odradek_wire::Records::Elsewhere`]), in
     /// the order of the response.
     pub files: Vec<FileRegion>,
+    /// How long a Produce has waited for its commit, or a Fetch for new records. For the metrics.
+    pub waited: Duration,
 }
 
 impl<T> From<T> for PreparedResponse<T> {
     fn from(response: T) -> Self {
-        Self { response, charge: None, files: Vec::new() }
+        Self { response, charge: None, files: Vec::new(), waited: Duration::ZERO }
     }
 }
 

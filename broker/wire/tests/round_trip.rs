@@ -253,6 +253,7 @@ fn private_keys_are_fixed_and_never_advertised() {
         (10_009, "MayStop"),
         (10_010, "ClusterStatus"),
         (10_011, "FindTransactions"),
+        (10_012, "ConsumerLag"),
     ];
     assert_eq!(keys, expected);
     assert!(api_versions::response(true).api_keys.iter().all(|api| api.api_key < FIRST_PRIVATE_KEY));

@@ -87,7 +87,13 @@ impl Replica {
         if let Some(settings) = changed {
             *self.settings.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(settings.clone());
         }
+        let isr_before = partition.leadership().map(|led| led.in_sync.clone());
         let (effects, outcome) = partition.change_role(role_change, changed, now);
+        if let Some((before, led)) = isr_before.zip(partition.leadership()) {
+            let has_other = |isr: &[BrokerId], than: &[BrokerId]| isr.iter().any(|broker| !than.contains(broker));
+            self.context.metrics.isr_shrinks.inc_by(has_other(&before, &led.in_sync).into());
+            self.context.metrics.isr_expands.inc_by(has_other(&led.in_sync, &before).into());
+        }
         self.release(partition);
         if becomes_leader {
             self.begin_leadership(effects);
@@ -143,16 +149,6 @@ impl Replica {
                 Some(replicator.confirm_leadership(self.key(), leader_epoch))
             }
         }
-    }
-
-    /// Whether this replica is the leader and the ISR lacks a replica.
-    pub fn is_under_replicated(&self) -> bool {
-        self.lock().leadership().is_some_and(|led| led.in_sync.len() < led.replicas.len())
-    }
-
-    /// Whether this replica is the leader and the ISR is smaller than `min.insync.replicas`.
-    pub fn is_under_min_in_sync(&self) -> bool {
-        self.lock().is_under_min_in_sync()
     }
 
     // === as a follower ===
@@ -212,9 +208,7 @@ impl Replica {
     /// Applies a response to the log without the partition's lock.
     fn run_response(self: &Arc<Self>, job: Result<Option<FollowerJob>, FollowError>) -> Result<(), FollowError> {
         let Some(job) = job? else { return Ok(()) };
-        let started = self.context.clock.monotonic();
-        let Some(completed) = self.run_job(|| job.run(self.context.clock.now_ms())) else { return Ok(()) };
-        self.context.disk_threads.record_append(started, self.context.clock.monotonic());
+        let Some(completed) = self.run_append(|| job.run(self.context.clock.now_ms())) else { return Ok(()) };
         let mut partition = self.lock();
         let (effects, result) = partition.complete_response(completed);
         self.release(partition);

@@ -7,7 +7,8 @@
 //! Everything else that needs the log waits for it on a thread that may block.
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
+use std::time::Instant;
 
 use odradek_log::{CleanableLog, CleanerOptions, CleaningPass, CleaningState, LogAppendInfo, LogError};
 use odradek_model::{LeaderEpoch, MonotonicTime, Offset, Timestamp};
@@ -18,7 +19,7 @@ use odradek_records::{ProduceRules, ValidatedBatch};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
-use super::{AppendFailure, Replica, RequestWait, Waiter};
+use super::{AppendFailure, PartitionGuard, Replica, RequestWait, Waiter};
 
 /// Maximum jobs that a thread runs for others after its own. More are handed over, since its clients wait.
 const JOBS_IN_PLACE: usize = 4;
@@ -145,9 +146,7 @@ impl Replica {
 
     /// Runs a job and reports the results. Returns the next job.
     fn run_write(self: &Arc<Self>, job: WriteJob) -> Option<WriteJob> {
-        let started = self.context.clock.monotonic();
-        let completed = self.run_job(|| job.run())?;
-        self.context.disk_threads.record_append(started, self.context.clock.monotonic());
+        let completed = self.run_append(|| job.run())?;
         let mut partition = self.lock();
         let (outcomes, effects) = partition.complete_write(completed);
         // Under the partition's lock, since another thread may commit the batches next.
@@ -171,6 +170,16 @@ impl Replica {
         }
         self.execute(effects);
         next
+    }
+
+    /// As [`Self::run_job`], for a write to the log, whose duration is measured.
+    pub(super) fn run_append<T>(&self, job: impl FnOnce() -> T) -> Option<T> {
+        // The clock of the broker has only milliseconds.
+        let (started, precise) = (self.context.clock.monotonic(), Instant::now());
+        let done = self.run_job(job)?;
+        self.context.metrics.appends.observe(precise.elapsed());
+        self.context.disk_threads.record_append(started, self.context.clock.monotonic());
+        Some(done)
     }
 
     /// Runs a job without the partition's lock. `None` after a panic in it: the replica is offline then, as after one
@@ -198,7 +207,7 @@ impl Replica {
 
     /// Unlocks the partition after a job. Returns the next one, unless a thread waits for the log: that one goes first,
     /// and continues with the queue afterwards.
-    fn end_job(&self, mut partition: MutexGuard<'_, Partition>) -> Option<WriteJob> {
+    fn end_job(&self, mut partition: PartitionGuard<'_>) -> Option<WriteJob> {
         let awaits_step = partition.take_awaited_step();
         let next = if self.awaiting_log.load(Ordering::Relaxed) > 0 {
             self.job_ended.notify_all();
@@ -214,22 +223,22 @@ impl Replica {
     }
 
     /// Locks the partition while no job has the log. Blocks. [`Self::release`] has to follow.
-    pub(super) fn lock_with_log(&self) -> MutexGuard<'_, Partition> {
+    pub(super) fn lock_with_log(&self) -> PartitionGuard<'_> {
         self.lock_after(Partition::is_log_taken)
     }
 
     /// Locks the partition once it is no longer busy. Queued batches wait until then. Blocks.
-    pub(super) fn lock_after(&self, is_busy: impl Fn(&Partition) -> bool) -> MutexGuard<'_, Partition> {
+    pub(super) fn lock_after(&self, is_busy: impl Fn(&Partition) -> bool) -> PartitionGuard<'_> {
         // Under the lock, so that the end of the running job cannot miss it.
-        let partition = self.lock();
+        let mut partition = self.lock();
         self.awaiting_log.fetch_add(1, Ordering::Relaxed);
-        let partition = self.job_ended.wait_while(partition, |partition| is_busy(partition));
+        partition.wait_while(&self.job_ended, is_busy);
         self.awaiting_log.fetch_sub(1, Ordering::Relaxed);
-        partition.unwrap_or_else(PoisonError::into_inner)
+        partition
     }
 
     /// Unlocks the partition and continues with the queued batches.
-    pub(super) fn release(self: &Arc<Self>, partition: MutexGuard<'_, Partition>) {
+    pub(super) fn release(self: &Arc<Self>, partition: PartitionGuard<'_>) {
         if let Some(job) = self.end_job(partition) {
             self.hand_over(job);
         }
@@ -312,9 +321,11 @@ impl Replica {
         let Some(flush) = self.with_log(Partition::start_flush) else {
             return false;
         };
+        let started = Instant::now();
         let Some(result) = self.context.failure.run("fsync", || flush.run()) else {
             return false;
         };
+        self.context.metrics.fsyncs.observe(started.elapsed());
         let succeeded = result.is_ok();
         if let Err(error) = &result {
             self.fail(error);
@@ -365,7 +376,7 @@ impl Replica {
     }
 
     /// Waits for at most one job and one fsync, since [`Self::close`] prevents further ones.
-    fn lock_idle(&self) -> MutexGuard<'_, Partition> {
+    fn lock_idle(&self) -> PartitionGuard<'_> {
         self.lock_after(|partition| partition.is_flushing() || partition.is_log_taken())
     }
 }

@@ -4,14 +4,13 @@
 use std::sync::Arc;
 
 use odradek_net::budget::Budget;
-use odradek_net::turns::Turns;
 use odradek_process::health::Health;
 use odradek_server::broker::Broker;
-use odradek_server::http::{self, BrokerState};
+use odradek_server::collector::Collector;
+use odradek_server::http::{self, BrokerState, Scrapes};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::broker_metrics::BrokerMetrics;
 use super::process::Process;
 
 /// Waits for `work`, which may take longer than the kubelet waits for a probe, and answers probes meanwhile.
@@ -29,10 +28,22 @@ pub(super) async fn with_probes<T>(
     }
 }
 
-/// Serves the port until the broker has stopped. `requests` is the memory for requests of clients.
+/// Serves the port until the broker has stopped, and starts the measurements for its metrics. `requests` is the memory for
+/// requests of clients.
 pub(super) fn start(socket: TcpListener, process: &Process, broker: &Arc<Broker>, requests: &Arc<Budget>) {
-    let metrics = Arc::new(BrokerMetrics { broker: Arc::clone(broker), requests: Arc::clone(requests) });
-    let state = BrokerState { metrics, broker: Arc::clone(broker), scrapes: Turns::new(1) };
+    let collector = Arc::new(Collector::new(
+        Arc::clone(broker),
+        Arc::clone(requests),
+        &process.client_runtime,
+        process.config.version,
+    ));
+    let (measuring, stopping) = (Arc::clone(&collector), process.stopping.clone());
+    process.spawn("measurements for metrics", async move {
+        stopping
+            .run_until_cancelled(async { tokio::join!(measuring.measure_lag(), measuring.measure_storage()) })
+            .await;
+    });
+    let state = BrokerState { scrapes: Scrapes::new(collector), broker: Arc::clone(broker) };
     let (health, stopped) = (Arc::clone(&process.health), process.stopped.clone());
     process.spawn("HTTP", async move { http::serve(&socket, &health, Some(Arc::new(state)), stopped).await });
 }

@@ -141,6 +141,8 @@ pub struct MetadataNode {
     active: Option<ActiveEpoch>,
     /// The controller before the newest one.
     previous_controller: Option<BrokerId>,
+    /// See [`Self::take_unclean_elections`].
+    unclean_elections: usize,
     /// Requests without a reply. Bounded by the inbox and by the controller's own limit.
     pending: BTreeMap<CorrelationId, PendingRequest>,
     /// The brokers that the quorum member knows.
@@ -181,6 +183,7 @@ impl MetadataNode {
             image,
             active: None,
             previous_controller: None,
+            unclean_elections: 0,
             pending: BTreeMap::new(),
             known_brokers: Vec::new(),
             discovered: BTreeSet::new(),
@@ -284,6 +287,11 @@ impl MetadataNode {
         self.active.is_some()
     }
 
+    /// As [`ActiveController::take_unclean_elections`], also of a controller that has stepped down since.
+    pub fn take_unclean_elections(&mut self) -> usize {
+        std::mem::take(&mut self.unclean_elections)
+    }
+
     /// Whether enough voters follow this broker to commit records, if it is the controller.
     pub fn has_commit_quorum(&self) -> bool {
         self.member.has_commit_quorum_without(|_| false)
@@ -328,6 +336,7 @@ impl MetadataNode {
         let (now, wall_ms) = (self.now(), self.context.wall_ms);
         let Some(active) = &mut self.active else { return false };
         let effects = active.controller.handle(event, now, wall_ms);
+        self.unclean_elections += active.controller.take_unclean_elections();
         self.apply_controller_effects(effects);
         true
     }

@@ -169,6 +169,7 @@ impl NodeThread {
         for effect in self.parts.node.handle(InputContext { now_ms, wall_ms, seed }, input) {
             self.apply_effect(effect);
         }
+        self.parts.metrics.unclean_elections.inc_by(self.parts.node.take_unclean_elections() as u64);
         self.publish_status();
     }
 
@@ -230,7 +231,7 @@ impl NodeThread {
             by_topic.entry((&recovered.topic, &recovered.missing)).or_default().push(recovered.partition);
         }
         for ((topic, missing), partitions) in by_topic {
-            self.parts.metrics.replicas.recovered_partitions(topic, missing.is_empty(), partitions.len() as u64);
+            self.parts.metrics.replicas.count_recovered_partitions(topic, missing.is_empty(), partitions.len() as u64);
             if missing.is_empty() {
                 tracing::warn!(
                     %topic, ?partitions,
@@ -254,6 +255,7 @@ impl NodeThread {
             controller: member.controller.holder.map(|holder| holder.broker_id),
             is_controller: self.parts.node.is_active_controller(),
             commit_end: member.commit_end,
+            log_end: member.position.end,
             in_contact: member.in_contact && self.parts.node.has_commit_quorum(),
             voters: member.voters.iter().map(|voter| voter.broker_id).collect(),
             lease_answered_at: member.lease_answered_at.map(|at| self.started + Duration::from_millis(at)),

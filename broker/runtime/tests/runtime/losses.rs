@@ -274,5 +274,6 @@ async fn after_a_loss_of_power_of_all_machines_the_most_advanced_replica_leads()
         metrics += &get(broker, "/metrics").await.1;
     }
     assert!(metrics.contains(r#"odradek_recovered_partitions_total{topic="t",replicas="all"} 3"#), "{metrics}");
+    assert!(metrics.contains("kafka_controller_controllerstats_uncleanleaderelections_total 3\n"), "{metrics}");
     cluster.kill_all().await;
 }

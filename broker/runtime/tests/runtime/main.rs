@@ -9,6 +9,7 @@ mod discovery;
 mod groups;
 mod hostile;
 mod losses;
+mod metrics;
 mod new_topics;
 mod panics;
 mod refusals;

@@ -117,7 +117,7 @@ fn finish(broker: &Broker, fetch: &ResolvedFetch, read: ReadResult) -> PreparedR
         responses: by_topic(fetch, partitions, &outcome.included),
         node_endpoints: endpoints,
     };
-    PreparedResponse { response, charge, files }
+    PreparedResponse { response, charge, files, waited: Duration::ZERO }
 }
 
 /// The response to a consumer that would exceed its quota: it has no records, and the client repeats its request after
@@ -186,6 +186,7 @@ async fn wait_and_read(
         FirstRead::Incomplete(read) => read,
     };
     let _counted = (!read.is_complete(&fetch)).then(|| GaugeGuard::new(broker.metrics.waiting_fetches.clone()));
+    let mut waited = Duration::ZERO;
     while !read.is_complete(&fetch) {
         let waits = match register_waits(&fetch, &read, &notify) {
             Ok(Some(waits)) => waits,
@@ -198,11 +199,13 @@ async fn wait_and_read(
             Err(_) => break,
         };
         drop(read);
+        let waiting_since = Instant::now();
         let is_last = tokio::select! {
             () = notify.notified() => false,
             () = sleep_until(deadline) => true,
             () = stopping.cancelled() => true,
         };
+        waited += waiting_since.elapsed();
         drop(waits);
         Arc::get_mut(&mut fetch).expect("no read is in progress").add_woken(&broker);
         read = read_again(&broker, &fetch).await;
@@ -210,7 +213,7 @@ async fn wait_and_read(
             break;
         }
     }
-    finish(&broker, &fetch, read)
+    PreparedResponse { waited, ..finish(&broker, &fetch, read) }
 }
 
 /// Registers waits for all partitions without a registered wake-up. Returns `None` if one of them already has new

@@ -27,7 +27,7 @@ use crate::broker::Broker;
 use crate::client_quotas::QuotaClient;
 use crate::error_table::{append_code, older_transaction_code, produce_code, produce_outcome_code};
 use crate::metrics::GaugeGuard;
-use crate::request::{HandlerOutcome, RequestContext};
+use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 
 /// The only client id that may write to internal topics (`ReplicaManager`).
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -177,7 +177,8 @@ fn append(validation: Validation, client: Producer) -> HandlerOutcome<ProduceRes
     let (listener, throttle) = (Arc::clone(&connection.listener), Arc::clone(&connection.throttle));
     HandlerOutcome::pending(async move {
         let _counted = GaugeGuard::new(broker.metrics.waiting_produces.clone());
-        let deadline = Instant::now() + time;
+        let waiting_since = Instant::now();
+        let deadline = waiting_since + time;
         for Waiting { topic_at, partition_at, mut appending } in waiting {
             response.responses[topic_at].partition_responses[partition_at] =
                 match timeout_at(deadline, appending.append.result()).await {
@@ -190,7 +191,7 @@ fn append(validation: Validation, client: Producer) -> HandlerOutcome<ProduceRes
             name_leaders(&broker, &listener, &mut response);
         }
         response.throttle_time_ms = throttle.time_ms();
-        response.into()
+        PreparedResponse { waited: waiting_since.elapsed(), ..response.into() }
     })
 }
 

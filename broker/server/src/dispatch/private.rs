@@ -19,13 +19,13 @@ use odradek_peers::PRIVATE_LISTENER;
 use odradek_peers::authentication::AuthError;
 use odradek_peers::quorum_messages::{self, QuorumMessageError};
 use odradek_wire::private::{
-    AuthenticatePeerRequest, AuthenticatePeerResponse, ChallengeRequest, ChallengeResponse, FindTransactionsRequest,
-    PrivateApiKey, PrivateHeader, QuorumMessage,
+    AuthenticatePeerRequest, AuthenticatePeerResponse, ChallengeRequest, ChallengeResponse, ConsumerLagRequest,
+    FindTransactionsRequest, PrivateApiKey, PrivateHeader, QuorumMessage,
 };
 use odradek_wire::{ApiKey, DecodeError, Decoder, ErrorCode, Message};
 
 use super::{Dispatcher, refused_request};
-use crate::transactions;
+use crate::{consumer_lag, transactions};
 
 /// Largest quorum message: one batch of the metadata log may exceed the requested size; the rest is small.
 const MAX_QUORUM_FRAME: usize = MAX_BATCH_BYTES + (1 << 20);
@@ -80,6 +80,7 @@ fn begin(dispatcher: &Dispatcher, frame: Bytes, peer: &ConnectionContext) -> Res
         PrivateApiKey::Quorum => quorum(dispatcher, request, sender),
         PrivateApiKey::ConfirmLeadership => leadership::confirm(dispatcher.broker(), request),
         PrivateApiKey::FindTransactions => find_transactions(dispatcher, request),
+        PrivateApiKey::ConsumerLag => answer_lag(dispatcher, request),
         _ => controller_requests::begin(dispatcher, request, sender),
     }
 }
@@ -118,7 +119,8 @@ fn challenge(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Result<Sta
     let ChallengeRequest {} = request.body()?;
     let challenge = dispatcher.broker().random.uuid();
     peer.auth.set_challenge(challenge);
-    let response = ChallengeResponse { challenge, broker_id: dispatcher.broker().id.0 };
+    let (broker_id, highest_key) = (dispatcher.broker().id.0, PrivateApiKey::HIGHEST.code());
+    let response = ChallengeResponse { challenge, broker_id, highest_key };
     Ok(StartedRequest::Complete(RequestOutcome::Reply(reply(header, &response)?)))
 }
 
@@ -165,6 +167,16 @@ fn find_transactions(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Re
     Ok(StartedRequest::Pending(Box::pin(async move {
         let found = transactions::find(&broker, &request).await;
         reply(header, &found).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
+    })))
+}
+
+fn answer_lag(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Result<StartedRequest, CloseReason> {
+    let header = request.header;
+    let request: ConsumerLagRequest = request.body()?;
+    let broker = Arc::clone(dispatcher.broker());
+    Ok(StartedRequest::Pending(Box::pin(async move {
+        let response = consumer_lag::answer(&broker, Arc::new(request)).await;
+        reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
     })))
 }
 

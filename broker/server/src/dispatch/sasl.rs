@@ -18,8 +18,9 @@ use odradek_wire::messages::{
 use odradek_wire::{ApiKey, ErrorCode, Message, RequestHeader};
 use tokio::time::{Instant, sleep_until};
 
-use super::{Dispatcher, ParsedRequest, encode_response, refused_request};
+use super::{Dispatcher, ParsedRequest, ReplyTo, refused_request};
 use crate::broker::Broker;
+use crate::metrics::Metrics;
 
 /// Time until a refusal is answered, counted from the client's token (`connection.failed.authentication.delay.ms`). It
 /// limits the passwords that a connection can try, and hides how long the check took.
@@ -66,7 +67,7 @@ pub(super) fn start(
         SaslState::Exchange { .. } if key == Some(ApiKey::SaslHandshake) => {
             drop(state);
             Some(match dispatcher.parse(frame.clone(), connection) {
-                Ok(request) => refuse(&request.header, illegal_handshake(), Instant::now()),
+                Ok(request) => refuse(dispatcher, &request.header, illegal_handshake()),
                 Err(outcome) => StartedRequest::Complete(outcome),
             })
         }
@@ -116,12 +117,12 @@ fn choose_mechanism(
     };
     let Some(mechanism) = chosen else {
         connection.set_refusal("unsupported SASL mechanism".to_owned());
-        return refuse(&header, response(ErrorCode::UnsupportedSaslMechanism), Instant::now());
+        return refuse(dispatcher, &header, response(ErrorCode::UnsupportedSaslMechanism));
     };
     let response = response(ErrorCode::None);
     let exchange = SaslExchange::new(mechanism, nonce(dispatcher.broker()));
     *state = SaslState::Exchange { mechanism, exchange, has_headers: header.version > 0 };
-    StartedRequest::Complete(encode_response(header.key, header.version, header.correlation_id, response.into()))
+    StartedRequest::Complete(ReplyTo::new(&header).encode(response.into(), &dispatcher.broker().metrics))
 }
 
 fn nonce(broker: &Broker) -> [u8; 24] {
@@ -186,7 +187,7 @@ impl Attempt {
             Err(outcome) => return StartedRequest::Complete(outcome),
         };
         StartedRequest::Pending(Box::pin(async move {
-            let mechanism = self.mechanism.name();
+            let (mechanism, metrics) = (self.mechanism.name(), Arc::clone(&broker.metrics));
             match self.answer(broker, request.auth_bytes).await {
                 Answer::Token(token, lifetime) => {
                     let response = SaslAuthenticateResponse {
@@ -194,7 +195,7 @@ impl Attempt {
                         session_lifetime_ms: lifetime.map_or(0, |lifetime| lifetime.as_millis() as i64),
                         ..SaslAuthenticateResponse::default()
                     };
-                    encode_response(header.key, header.version, header.correlation_id, response.into())
+                    ReplyTo::new(&header).encode(response.into(), &metrics)
                 }
                 Answer::Refusal(token) => {
                     // The same for an unknown user and a wrong password.
@@ -205,7 +206,7 @@ impl Attempt {
                         auth_bytes: token.unwrap_or_default().into(),
                         ..SaslAuthenticateResponse::default()
                     };
-                    refusal(&header, response, received).await
+                    refusal(&header, response, received, &metrics).await
                 }
             }
         }))
@@ -265,13 +266,18 @@ impl Attempt {
 }
 
 /// Answers with a refusal after the delay, and closes the connection.
-fn refuse<T: Message + Send + 'static>(header: &RequestHeader, response: T, received: Instant) -> StartedRequest {
-    let header = header.clone();
-    StartedRequest::Pending(Box::pin(async move { refusal(&header, response, received).await }))
+fn refuse<T: Message + Send + 'static>(dispatcher: &Dispatcher, header: &RequestHeader, response: T) -> StartedRequest {
+    let (header, received, metrics) = (header.clone(), Instant::now(), Arc::clone(&dispatcher.broker().metrics));
+    StartedRequest::Pending(Box::pin(async move { refusal(&header, response, received, &metrics).await }))
 }
 
-async fn refusal<T: Message>(header: &RequestHeader, response: T, received: Instant) -> RequestOutcome {
-    let encoded = encode_response(header.key, header.version, header.correlation_id, response.into());
+async fn refusal<T: Message>(
+    header: &RequestHeader,
+    response: T,
+    received: Instant,
+    metrics: &Metrics,
+) -> RequestOutcome {
+    let encoded = ReplyTo::new(header).encode(response.into(), metrics);
     sleep_until(received + REFUSAL_DELAY).await;
     match encoded {
         RequestOutcome::Reply(response) => RequestOutcome::ReplyAndClose(response, CloseReason::AuthenticationFailed),

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use odradek_coordinators::leader_of;
 use odradek_model::{BrokerId, ProducerIdAndEpoch, TransactionVersion};
@@ -92,7 +92,7 @@ fn distinct(questions: Vec<TransactionQuestion>) -> (Vec<TransactionQuestion>, V
 
 async fn ask(broker: &Arc<Broker>, (coordinator, lane): Lane, questions: Vec<TransactionQuestion>) {
     let request = request(&questions);
-    let begun = broker.clock.monotonic();
+    let begun = Instant::now();
     let response = if coordinator == broker.id {
         Ok(answer_brokers(broker, request).await)
     } else {
@@ -103,10 +103,10 @@ async fn ask(broker: &Arc<Broker>, (coordinator, lane): Lane, questions: Vec<Tra
         AddPartitionsToTxnResponse::default()
     });
     let metrics = &broker.metrics.transactions;
-    metrics.check_ms.observe(broker.clock.monotonic().millis_since(begun) as f64);
+    metrics.check_time.observe(begun.elapsed());
     for question in questions {
         let code = code_for(&response, &question);
-        metrics.check_failures.inc_by(i64::from(code != ErrorCode::None));
+        metrics.check_failures.inc_by(u64::from(code != ErrorCode::None));
         let version = question.check().version;
         question.answer(refusal(code, version));
     }

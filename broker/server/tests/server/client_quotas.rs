@@ -25,6 +25,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::support::cluster::Cluster;
 use crate::support::replicated_cluster::{fetch, produce};
+use crate::support::scrape;
 use crate::support::test_brokers::connect;
 
 const EXCEEDED: i16 = ErrorCode::ThrottlingQuotaExceeded as i16;
@@ -195,7 +196,7 @@ async fn a_producer_above_its_quota_is_throttled() {
     }
     let share = f64::from(sent) / begun.elapsed().as_secs_f64() / RATE;
     assert!((0.3..1.6).contains(&share) && throttled > 1, "{share} of the quota, {throttled} times throttled");
-    let metrics = served.cluster.broker.metrics.render(&odradek_server::metrics::MetricsSnapshot::default());
+    let metrics = scrape(&served.cluster.broker);
     let counted = format!("odradek_throttled_requests_total{{quota=\"producer_byte_rate\"}} {throttled}");
     assert!(metrics.contains(&counted), "{metrics}");
 
@@ -319,7 +320,7 @@ async fn too_many_new_connections_of_an_address_are_refused() {
     assert_eq!(refused.read(&mut [0]).await.unwrap(), 0);
     let passed = begun.elapsed().as_millis();
     assert!((100..2000).contains(&passed), "the client waits before it can try again: {passed} ms");
-    let metrics = served.cluster.broker.metrics.render(&odradek_server::metrics::MetricsSnapshot::default());
+    let metrics = scrape(&served.cluster.broker);
     assert!(metrics.contains("odradek_connections_closed_total{reason=\"connection_rate\"} 1"), "{metrics}");
 
     let socket = TcpSocket::new_v4().unwrap();

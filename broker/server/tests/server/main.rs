@@ -20,6 +20,7 @@ mod journal;
 mod large_responses;
 mod lost_leaders;
 mod memory;
+mod metrics;
 mod private;
 mod recovery;
 mod replication;

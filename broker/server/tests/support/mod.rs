@@ -32,6 +32,7 @@ use odradek_replicas::metrics::TopicMetrics;
 use odradek_replicas::replication::Replication;
 use odradek_replicas::{Replica, ReplicaContext, ReplicaParts, TopicReplicas};
 use odradek_server::broker::{Broker, BrokerParts};
+use odradek_server::collector::{Collector, Format};
 use odradek_server::dispatch::Dispatcher;
 use odradek_server::metrics::Metrics;
 use odradek_wire::private::PeerRequest;
@@ -170,6 +171,7 @@ impl Folder {
             failure: Arc::new(FatalFailure::default()),
             replicator: Arc::new(Replication::default()),
             clock: ManualClock::new(),
+            metrics: Arc::default(),
             decompressed_bytes_max: 16 << 20,
         };
         Replica::new(parts, context)
@@ -222,6 +224,16 @@ pub(crate) fn add_topic(broker: &Broker, name: &str, partitions: Vec<Option<Arc<
     let offline = indexes.filter(|(_, replica)| replica.is_none()).map(|(index, _)| index).collect();
     let (name, id) = (TopicName::new(name).unwrap(), TopicId(TOPIC_ID));
     broker.replicas.insert(Arc::new(TopicReplicas { name, id, partitions, offline }));
+}
+
+/// A collector of the broker's series, without periodic measurements.
+pub(crate) fn collector(broker: &Arc<Broker>) -> Collector {
+    Collector::new(Arc::clone(broker), Budget::new(8 << 20), &Handle::current(), "test")
+}
+
+/// The series of a broker.
+pub(crate) fn scrape(broker: &Arc<Broker>) -> String {
+    collector(broker).scrape(Format::Prometheus)
 }
 
 /// The topic id of the topic that tests use.

@@ -4,7 +4,8 @@
 //! listener, and, except for the authentication and the operator's ClusterStatus, only from authenticated peers.
 //!
 //! **Versions**: each message has version 0. A later version can be used once the cluster's feature level
-//! guarantees that all brokers support it. A new tagged field needs no new version.
+//! guarantees that all brokers support it. A new tagged field needs no new version. A broker closes the connection at
+//! a key that it does not know, so a new key is sent only to brokers that name it in their [`ChallengeResponse`].
 //!
 //! Must not depend on how a broker processes the messages.
 
@@ -13,6 +14,7 @@ mod alter_partition;
 mod broker_heartbeat;
 mod cluster_status;
 mod confirm_leadership;
+mod consumer_lag;
 mod controller_response_header;
 mod envelope;
 mod find_transactions;
@@ -28,6 +30,7 @@ pub use alter_partition::*;
 pub use broker_heartbeat::*;
 pub use cluster_status::*;
 pub use confirm_leadership::*;
+pub use consumer_lag::*;
 pub use controller_response_header::ControllerResponseHeader;
 pub use envelope::*;
 pub use find_transactions::*;
@@ -135,9 +138,13 @@ private_apis! {
     MayStop = 10_009, MayStopRequest, MayStopResponse;
     ClusterStatus = 10_010, ClusterStatusRequest, ClusterStatusResponse;
     FindTransactions = 10_011, FindTransactionsRequest, FindTransactionsResponse;
+    ConsumerLag = 10_012, ConsumerLagRequest, ConsumerLagResponse;
 }
 
 impl PrivateApiKey {
+    /// The highest key of this version.
+    pub const HIGHEST: Self = Self::ALL[Self::ALL.len() - 1];
+
     /// The API key as a number.
     pub const fn code(self) -> i16 {
         self as i16

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 
+use super::PrivateApiKey;
 use crate::decode::DecodeError;
 use crate::encode::EncodeError;
 use crate::frame;
@@ -22,6 +23,9 @@ pub trait PeerRequest: Message {
     /// API key of a Kafka request, whose version is negotiated. `None` for private requests, which use the newest
     /// version.
     const KAFKA_API: Option<ApiKey>;
+
+    /// API key of a private request.
+    const PRIVATE_API: Option<PrivateApiKey> = None;
 
     /// Encodes a frame as segments for a vectored write.
     fn encode_frame(&self, version: i16, correlation_id: i32, client_id: &Text) -> Result<Vec<Bytes>, EncodeError>;
@@ -58,6 +62,8 @@ macro_rules! private_request {
             const API: &'static str = stringify!($key);
 
             const KAFKA_API: Option<$crate::messages::ApiKey> = None;
+
+            const PRIVATE_API: Option<PrivateApiKey> = Some(PrivateApiKey::$key);
 
             fn encode_frame(
                 &self,

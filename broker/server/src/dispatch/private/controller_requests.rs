@@ -81,6 +81,7 @@ pub(super) fn begin(
         | PrivateApiKey::AuthenticatePeer
         | PrivateApiKey::ConfirmLeadership
         | PrivateApiKey::FindTransactions
+        | PrivateApiKey::ConsumerLag
         | PrivateApiKey::ClusterStatus => Err(CloseReason::UnknownRequest),
     }
 }

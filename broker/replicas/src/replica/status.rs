@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What the metrics read of a replica without the partition's lock. The holder of the lock copies it to atomics when it
+//! releases the lock, so no change can be missed. Nothing else may depend on it: its parts are not read at one moment.
+use std::ops::{Deref, DerefMut};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicUsize, Ordering};
+use std::sync::{Condvar, MutexGuard, PoisonError};
+
+use odradek_log::ReadError;
+use odradek_model::{BrokerId, Offset, Timestamp};
+use odradek_partition::Partition;
+
+use super::Replica;
+
+/// Stands for no open transaction.
+const NO_TIMESTAMP: Timestamp = Timestamp::MAX;
+
+/// The state of a replica when its lock was last released.
+#[derive(Debug, Clone, Copy)]
+pub struct ReplicaStatus {
+    /// Whether it leads.
+    pub is_leader: bool,
+    /// Whether a panic or a failed log has closed it.
+    pub is_offline: bool,
+    /// The effective `min.insync.replicas`.
+    pub min_insync_replicas: i32,
+    /// The first readable offset.
+    pub log_start_offset: Offset,
+    /// Records below this offset are committed.
+    pub high_watermark: Offset,
+    /// Bytes in the log's segments.
+    pub size_bytes: u64,
+    /// Number of producers that have written to the log and have not expired.
+    pub producer_count: usize,
+    /// When the producer of the oldest open transaction has last written; `None` unless the replica leads.
+    pub oldest_transaction_timestamp: Option<Timestamp>,
+}
+
+/// The parts of [`ReplicaStatus`] that the reader of the log does not know.
+#[derive(Debug, Default)]
+pub(super) struct PublishedStatus {
+    is_leader: AtomicBool,
+    is_offline: AtomicBool,
+    min_insync_replicas: AtomicI32,
+    high_watermark: AtomicI64,
+    producer_count: AtomicUsize,
+    oldest_transaction_timestamp: AtomicI64,
+}
+
+impl PublishedStatus {
+    pub(super) fn store(&self, partition: &Partition) {
+        let oldest_transaction = partition.oldest_transaction_timestamp().unwrap_or(NO_TIMESTAMP);
+        self.oldest_transaction_timestamp.store(oldest_transaction, Ordering::Relaxed);
+        self.producer_count.store(partition.producer_count(), Ordering::Relaxed);
+        self.high_watermark.store(partition.high_watermark(), Ordering::Relaxed);
+        self.min_insync_replicas.store(partition.settings().min_insync_replicas, Ordering::Relaxed);
+        self.is_offline.store(partition.is_offline(), Ordering::Relaxed);
+        // Last, so that a reader that finds a new leader also finds its values.
+        self.is_leader.store(partition.leadership().is_some(), Ordering::Release);
+    }
+}
+
+/// The locked partition. Publishes the status when it is dropped, if the partition may have changed.
+pub(super) struct PartitionGuard<'a> {
+    /// `None` only during [`Self::wait_while`].
+    partition: Option<MutexGuard<'a, Partition>>,
+    status: &'a PublishedStatus,
+    is_changed: bool,
+}
+
+impl<'a> PartitionGuard<'a> {
+    pub(super) fn new(partition: MutexGuard<'a, Partition>, status: &'a PublishedStatus) -> Self {
+        Self { partition: Some(partition), status, is_changed: false }
+    }
+
+    /// Releases the lock until `notified` finds that the partition is no longer busy. Blocks.
+    pub(super) fn wait_while(&mut self, notified: &Condvar, is_busy: impl Fn(&Partition) -> bool) {
+        self.partition = self.partition.take().map(|partition| {
+            notified.wait_while(partition, |partition| is_busy(partition)).unwrap_or_else(PoisonError::into_inner)
+        });
+    }
+}
+
+impl Deref for PartitionGuard<'_> {
+    type Target = Partition;
+
+    #[inline]
+    fn deref(&self) -> &Partition {
+        self.partition.as_ref().expect("the lock is held")
+    }
+}
+
+impl DerefMut for PartitionGuard<'_> {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut Partition {
+        self.is_changed = true;
+        self.partition.as_mut().expect("the lock is held")
+    }
+}
+
+impl Drop for PartitionGuard<'_> {
+    fn drop(&mut self) {
+        // After a panic the partition may be inconsistent. The next holder of the lock closes it.
+        if self.is_changed
+            && !std::thread::panicking()
+            && let Some(partition) = &self.partition
+        {
+            self.status.store(partition);
+        }
+    }
+}
+
+impl Replica {
+    /// The state for the metrics. Does not take the partition's lock.
+    pub fn status(&self) -> ReplicaStatus {
+        let status = &self.status;
+        let is_leader = status.is_leader.load(Ordering::Acquire);
+        let oldest_transaction = status.oldest_transaction_timestamp.load(Ordering::Relaxed);
+        ReplicaStatus {
+            is_leader,
+            is_offline: status.is_offline.load(Ordering::Relaxed),
+            min_insync_replicas: status.min_insync_replicas.load(Ordering::Relaxed),
+            log_start_offset: self.reader.log_start_offset(),
+            high_watermark: status.high_watermark.load(Ordering::Relaxed),
+            size_bytes: self.reader.size_bytes(),
+            producer_count: status.producer_count.load(Ordering::Relaxed),
+            oldest_transaction_timestamp: (oldest_transaction != NO_TIMESTAMP).then_some(oldest_transaction),
+        }
+    }
+
+    /// See [`odradek_log::LogReader::first_timestamp_from`]. Blocks, but does not take the partition's lock.
+    pub fn first_timestamp_from(&self, from: Offset, up_to: Offset) -> Result<Option<Timestamp>, ReadError> {
+        self.reader.first_timestamp_from(from, up_to)
+    }
+
+    /// The bytes of this leader's log that a follower lacks, if all offsets have the same size. A follower that has not
+    /// fetched in this leader epoch lacks all. Takes the partition's lock.
+    pub fn bytes_missing_on(&self, follower: BrokerId) -> u64 {
+        let copied = self.lock().follower_log_end(follower);
+        let (start, end) = (self.reader.log_start_offset(), self.reader.log_end_offset());
+        let missing = (end - copied.unwrap_or(start).max(start)).max(0);
+        (self.reader.size_bytes() as f64 * missing as f64 / (end - start).max(1) as f64) as u64
+    }
+}

@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Writes the series of a broker for a scrape (docs/metrics.md). A scrape reads only memory: counters, the status that
+//! replicas publish, the metadata image, and the results of the periodic measurements. It takes no lock of a partition or
+//! a coordinator, and changes nothing that another scrape reports.
+//!
+//! - `text`: the formats.
+//! - `broker_series`, `request_series`, `process`: the series whose number does not depend on the topics.
+//! - `snapshot`: the topics, partitions and groups that this broker owns. `topic_series`, `group_series`: their series.
+//! - `measurements`: what needs the disk, a lock or another broker.
+mod broker_series;
+mod group_series;
+mod measurements;
+mod process;
+mod request_series;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+mod text;
+mod topic_series;
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use odradek_net::budget::Budget;
+use tokio::runtime::Handle;
+
+use self::measurements::Measurements;
+use self::request_series::RecentRequests;
+use self::snapshot::Snapshot;
+use self::text::Exposition;
+pub use self::text::Format;
+pub(crate) use self::text::gzip;
+use crate::broker::Broker;
+
+/// See the module.
+#[derive(Debug)]
+pub struct Collector {
+    broker: Arc<Broker>,
+    /// Memory for requests of clients.
+    requests: Arc<Budget>,
+    version: &'static str,
+    measurements: Mutex<Measurements>,
+    /// Held during a scrape.
+    history: Mutex<History>,
+}
+
+/// What a scrape needs of earlier ones.
+#[derive(Debug)]
+struct History {
+    requests: RecentRequests,
+    is_by_partition: bool,
+}
+
+impl Collector {
+    /// `requests` is the memory for requests of clients, `clients` the runtime that serves them, `version` that of the
+    /// program. Lag and volume are missing without [`Self::measure_lag`] and [`Self::measure_storage`].
+    pub fn new(broker: Arc<Broker>, requests: Arc<Budget>, clients: &Handle, version: &'static str) -> Self {
+        let history =
+            History { requests: RecentRequests::new(&broker.metrics, clients.metrics()), is_by_partition: true };
+        Self { broker, requests, version, measurements: Mutex::default(), history: Mutex::new(history) }
+    }
+
+    /// All series. Takes up to tens of milliseconds, so not for threads that serve sockets.
+    pub fn scrape(&self, format: Format) -> String {
+        let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        let broker = &*self.broker;
+        let measurements = self.measurements().clone();
+        let controller = broker.controller.status().borrow().clone();
+        let mut text = Exposition::new(format);
+        broker_series::write(&mut text, self, &controller, &measurements);
+        request_series::write(&mut text, &broker.metrics, &mut history.requests);
+        process::write(&mut text);
+        let snapshot = Snapshot::of(broker, controller.is_controller, measurements.lag);
+        let series_max = broker.settings.number("metrics.partition.series.max") as usize;
+        write_snapshot(&mut text, &snapshot, series_max, &mut history.is_by_partition);
+        text.finish()
+    }
+}
+
+/// Writes the series of topics, partitions and groups. `is_by_partition` is the decision of the previous scrape.
+fn write_snapshot(text: &mut Exposition, snapshot: &Snapshot, series_max: usize, is_by_partition: &mut bool) {
+    // The label returns only at half of the limit, so that the series do not come and go with each moved leader.
+    let limit = if *is_by_partition { series_max } else { series_max / 2 };
+    *is_by_partition = snapshot.partition_series() <= limit;
+    let help = "1 while sizes, offsets and lag are reported for each partition";
+    text.gauge("odradek_metrics_by_partition", help).value(u8::from(*is_by_partition));
+    topic_series::write(text, snapshot, *is_by_partition);
+    group_series::write(text, snapshot, *is_by_partition);
+}

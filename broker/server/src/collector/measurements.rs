@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Measures periodically what a scrape must not wait for: the lag of groups, the volume, and the progress of reassignments.
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use odradek_process::threads::on_blocking_thread;
+use odradek_replicas::folder::VolumeSpace;
+use tokio::time::{Interval, MissedTickBehavior};
+
+use super::Collector;
+use crate::broker::Broker;
+use crate::consumer_lag::{self, LagReport};
+
+/// The last results.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Measurements {
+    pub(super) lag: Arc<LagReport>,
+    /// `None` before the first measurement, and after one that failed.
+    pub(super) volume: Option<VolumeSpace>,
+    pub(super) has_volume_failed: bool,
+    /// Of the partitions that this broker leads.
+    pub(super) reassignment_remaining_bytes: u64,
+}
+
+impl Collector {
+    /// Measures the lag of this broker's groups periodically. Never returns.
+    pub async fn measure_lag(&self) {
+        let mut interval = self.interval();
+        loop {
+            interval.tick().await;
+            let previous = Arc::clone(&self.measurements().lag);
+            let report = consumer_lag::measure(&self.broker, previous).await;
+            // The previous report is freed after the lock is released.
+            let _previous = std::mem::replace(&mut self.measurements().lag, Arc::new(report));
+        }
+    }
+
+    /// Measures the volume and the reassignments periodically. Never returns.
+    pub async fn measure_storage(&self) {
+        let mut interval = self.interval();
+        loop {
+            interval.tick().await;
+            let broker = Arc::clone(&self.broker);
+            let (volume, remaining) =
+                on_blocking_thread(move || (broker.replicas.folder.space(), remaining_bytes(&broker))).await;
+            let mut measurements = self.measurements();
+            measurements.has_volume_failed = volume.is_err();
+            measurements.volume = volume.ok();
+            measurements.reassignment_remaining_bytes = remaining;
+        }
+    }
+
+    fn interval(&self) -> Interval {
+        let mut interval = tokio::time::interval(self.broker.settings.time("metrics.refresh.interval.ms"));
+        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        interval
+    }
+
+    pub(super) fn measurements(&self) -> MutexGuard<'_, Measurements> {
+        self.measurements.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The bytes that new replicas have yet to copy from this broker.
+fn remaining_bytes(broker: &Broker) -> u64 {
+    let image = broker.image();
+    let mut bytes = 0;
+    for (key, _, partition) in image.reassigning_partitions() {
+        if let Some(replica) = broker.replicas.replica(key).filter(|_| partition.leader == Some(broker.id)) {
+            let copying = partition.adding.iter().filter(|new| !partition.isr.contains(new));
+            bytes += copying.map(|new| replica.bytes_missing_on(*new)).sum::<u64>();
+        }
+    }
+    bytes
+}

@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Measures the lag of the groups that this broker coordinates, for the metrics (docs/metrics.md, "Consumer groups").
+//!
+//! A measurement reads the committed offsets, and only then asks the leaders for the ends of the partitions: the other
+//! order could find offsets above the ends. Each leader gets one request, on a connection of its own.
+//!
+//! - `report`: the result, which is also what the next measurement knows.
+//! - `questions`: the requests to the leaders, and what follows from their responses.
+//! - `leader`: the response.
+mod leader;
+mod questions;
+mod report;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use odradek_model::BrokerId;
+use odradek_peers::PeerLane;
+use odradek_process::threads::on_blocking_thread;
+use odradek_wire::private::{ConsumerLagRequest, ConsumerLagResponse};
+use tokio::task::JoinSet;
+
+pub(crate) use self::leader::answer;
+use self::questions::{Answer, apply_answers, requests};
+#[cfg(test)]
+pub(crate) use self::report::JournalCounts;
+pub(crate) use self::report::{GROUP_STATES, GroupLag, LagReport, PartitionLag, TopicLag};
+use crate::broker::Broker;
+
+/// Time for a response, with a new connection (2 s) and the leader's lookups. A silent leader delays the results of the
+/// others by this.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Measures once. What a leader does not answer stays as it is in `previous`.
+pub(crate) async fn measure(broker: &Arc<Broker>, previous: Arc<LagReport>) -> LagReport {
+    let this = Arc::clone(broker);
+    let (mut report, requests) = on_blocking_thread(move || {
+        let (image, coordinators) = (this.image(), &this.coordinators);
+        let report = previous.next(
+            coordinators.group_sizes(),
+            |group| coordinators.committed_topics(group),
+            |topic| image.topic(topic).map(|topic| (topic.name.clone(), topic.id)),
+            this.clock.monotonic(),
+        );
+        let requests = requests(&report, |key| image.partition(key)?.leader);
+        (report, requests)
+    })
+    .await;
+    if requests.is_empty() {
+        return report;
+    }
+    let mut calls = JoinSet::new();
+    for (leader, request) in requests {
+        calls.spawn(ask(Arc::clone(broker), leader, Arc::new(request)));
+    }
+    let answers: Vec<_> = calls.join_all().await.into_iter().flatten().collect();
+    on_blocking_thread(move || {
+        apply_answers(&mut report, &answers);
+        report
+    })
+    .await
+}
+
+async fn ask(broker: Arc<Broker>, leader: BrokerId, request: Arc<ConsumerLagRequest>) -> Option<Answer> {
+    let response: ConsumerLagResponse = if leader == broker.id {
+        tokio::time::timeout(TIMEOUT, answer(&broker, Arc::clone(&request))).await.ok()?
+    } else {
+        let called = broker.peers.call(leader, PeerLane::ConsumerLag, &*request, TIMEOUT).await;
+        called
+            .inspect_err(|error| tracing::debug!(%leader, %error, "cannot measure the lag; keeping the last one"))
+            .ok()?
+    };
+    Some(Answer { request, response, received: broker.clock.monotonic(), received_ms: broker.clock.now_ms() })
+}

@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Answers a coordinator's request about the partitions that this broker leads. One thread answers all coordinators, so
+//! their lookups read from the disk one at a time.
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use odradek_model::{TopicId, TopicIdPartition};
+use odradek_partition::{Isolation, OffsetSpec};
+use odradek_process::threads::finished;
+use odradek_replicas::{Replica, Replicas};
+use odradek_wire::private::{ConsumerLagRequest, ConsumerLagResponse, LedPartition, ReadableRange, UnreadOffset};
+
+use crate::broker::Broker;
+
+/// No lookup starts later than this after the request has arrived: under 2 % of the interval between the requests of a
+/// coordinator. It is enough for 20,000 lookups in the page cache, or some dozens on a slow disk.
+const LOOKUP_TIME: Duration = Duration::from_millis(250);
+
+/// The response to a request.
+pub(crate) async fn answer(broker: &Broker, request: Arc<ConsumerLagRequest>) -> ConsumerLagResponse {
+    let (replicas, deadline) = (Arc::clone(&broker.replicas), Instant::now() + LOOKUP_TIME);
+    finished(broker.lag_thread.run(move || look_up(&replicas, &request, deadline))).await
+}
+
+fn look_up(replicas: &Replicas, request: &ConsumerLagRequest, deadline: Instant) -> ConsumerLagResponse {
+    let led: Vec<_> = request.partitions.iter().map(|partition| readable_range(replicas, partition)).collect();
+    let timestamp = |unread: &UnreadOffset| {
+        let (replica, range) = led.get(usize::try_from(unread.position).ok()?)?.as_ref()?;
+        // Reads of consumers report a damaged log.
+        let found = replica.first_timestamp_from(unread.offset, range.high_watermark).ok()?;
+        Some(found.filter(|timestamp| *timestamp >= 0).unwrap_or(ConsumerLagResponse::NO_RECORD))
+    };
+    // The first one in any case, so that each request makes progress on a busy broker.
+    let in_time = request.offsets.iter().enumerate().take_while(|(at, _)| *at == 0 || Instant::now() < deadline);
+    let timestamps = in_time.map(|(_, unread)| timestamp(unread).unwrap_or(ConsumerLagResponse::UNREADABLE)).collect();
+    let partitions = led.into_iter().map(|led| led.map(|(_, range)| range).unwrap_or_default()).collect();
+    ConsumerLagResponse { partitions, timestamps }
+}
+
+/// The offsets that ListOffsets would return; `None` if it would fail.
+fn readable_range(replicas: &Replicas, partition: &LedPartition) -> Option<(Arc<Replica>, ReadableRange)> {
+    let key = TopicIdPartition { topic: TopicId(partition.topic_id), partition: partition.partition };
+    let replica = replicas.replica(key)?;
+    let view = replica.view(None).ok()?;
+    let high_watermark = view.list_offset(OffsetSpec::Latest, Isolation::ReadUncommitted).ok()?.offset;
+    Some((replica, ReadableRange { log_start_offset: view.log_start_offset(), high_watermark }))
+}

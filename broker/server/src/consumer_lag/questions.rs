@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Decides what each leader is asked, and computes the lag from the responses. Has no I/O and no clock.
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+
+use odradek_model::{BrokerId, MonotonicTime, Offset, Timestamp, TopicId, TopicIdPartition};
+use odradek_wire::private::{ConsumerLagRequest, ConsumerLagResponse, LedPartition, ReadableRange, UnreadOffset};
+
+use super::report::{LagReport, PartitionLag, UnreadRecord};
+
+/// Maximum timestamps that one request asks for: what a leader finds in its page cache within its time.
+pub(super) const MAX_LOOKUPS: usize = 20_000;
+/// The timestamps of groups with more offsets are looked up last, so that such a group delays only itself.
+const LARGE_GROUP: usize = 1_000;
+
+/// A leader's response.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) request: Arc<ConsumerLagRequest>,
+    pub(super) response: ConsumerLagResponse,
+    pub(super) received: MonotonicTime,
+    /// The same moment as the time of day.
+    pub(super) received_ms: Timestamp,
+}
+
+/// One request for each leader of a partition in the report.
+pub(super) fn requests(
+    report: &LagReport,
+    leader_of: impl Fn(TopicIdPartition) -> Option<BrokerId>,
+) -> BTreeMap<BrokerId, ConsumerLagRequest> {
+    let mut requests: BTreeMap<BrokerId, ConsumerLagRequest> = BTreeMap::new();
+    // The leader of a partition, and the position in its request.
+    let mut positions: HashMap<TopicIdPartition, Option<(BrokerId, i32)>> = HashMap::new();
+    let mut lookups = Vec::new();
+    for group in &report.groups {
+        let rank = (group.offset_count() > LARGE_GROUP, group.members == 0);
+        for topic in &group.topics {
+            for partition in &topic.partitions {
+                let key = TopicIdPartition { topic: topic.id, partition: partition.index };
+                let position = *positions.entry(key).or_insert_with(|| {
+                    let leader = leader_of(key)?;
+                    let partitions = &mut requests.entry(leader).or_default().partitions;
+                    partitions.push(LedPartition { topic_id: key.topic.0, partition: key.partition });
+                    Some((leader, partitions.len() as i32 - 1))
+                });
+                if let Some(position) = position.filter(|_| partition.first_unread.is_none()) {
+                    // Of equal ones the oldest measurement first, so that each gets its turn.
+                    let urgency = (rank, partition.millis.is_some(), partition.measured_at);
+                    lookups.push((urgency, position, partition.committed));
+                }
+            }
+        }
+    }
+    lookups.sort_by_key(|(urgency, ..)| *urgency);
+    let mut asked = HashSet::new();
+    for (_, (leader, position), offset) in lookups {
+        let offsets = &mut requests.entry(leader).or_default().offsets;
+        if offsets.len() < MAX_LOOKUPS && asked.insert((leader, position, offset)) {
+            offsets.push(UnreadOffset { position, offset });
+        }
+    }
+    requests
+}
+
+/// Updates the lag of the partitions that the leaders have answered for.
+pub(super) fn apply_answers(report: &mut LagReport, answers: &[Answer]) {
+    let key_of = |led: &LedPartition| TopicIdPartition { topic: TopicId(led.topic_id), partition: led.partition };
+    let mut ranges = HashMap::new();
+    let mut timestamps: HashMap<(TopicIdPartition, Offset), Timestamp> = HashMap::new();
+    for answer in answers {
+        let (request, response) = (&answer.request, &answer.response);
+        let led = request.partitions.iter().zip(&response.partitions).filter(|(_, range)| range.high_watermark >= 0);
+        ranges.extend(led.map(|(partition, range)| (key_of(partition), (range, answer))));
+        for (unread, timestamp) in request.offsets.iter().zip(&response.timestamps) {
+            timestamps.insert((key_of(&request.partitions[unread.position as usize]), unread.offset), *timestamp);
+        }
+    }
+    for topic in report.groups.iter_mut().flat_map(|group| &mut group.topics) {
+        for partition in &mut topic.partitions {
+            let key = TopicIdPartition { topic: topic.id, partition: partition.index };
+            if let Some((range, answer)) = ranges.get(&key) {
+                update(partition, range, timestamps.get(&(key, partition.committed)).copied(), answer);
+            }
+        }
+    }
+}
+
+/// `timestamp` is the leader's answer for the committed offset, if it has given one.
+fn update(partition: &mut PartitionLag, range: &ReadableRange, timestamp: Option<Timestamp>, answer: &Answer) {
+    // A client may commit any offset, and an unclean election lowers the end.
+    partition.records = Some((range.high_watermark - partition.committed).max(0));
+    let from = partition.committed.max(range.log_start_offset);
+    let has_read_all = from >= range.high_watermark || timestamp == Some(ConsumerLagResponse::NO_RECORD);
+    // Retention may have deleted the known record.
+    let known = partition.first_unread.filter(|record| record.from == from);
+    let found = timestamp.filter(|timestamp| *timestamp >= 0).map(|timestamp| UnreadRecord { from, timestamp });
+    partition.first_unread = found.or(known).filter(|_| !has_read_all);
+    partition.millis = match partition.first_unread {
+        // Producers may set timestamps in the future.
+        Some(record) => Some(answer.received_ms.saturating_sub(record.timestamp).max(0)),
+        None if has_read_all => Some(0),
+        None => return,
+    };
+    partition.measured_at = answer.received;
+}

@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Answers `/metrics`: chooses format and compression, and bounds the threads and the memory that scrapers can use.
+use std::collections::VecDeque;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use bytes::Bytes;
+use hyper::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue, VARY};
+use hyper::{HeaderMap, Response};
+use odradek_net::eviction::Eviction;
+use odradek_net::turns::Turns;
+use odradek_net::{CloseReason, Flow};
+use odradek_process::threads::{ThreadPool, finished};
+
+use crate::collector::{Collector, Format, gzip};
+
+/// Maximum responses in memory that scrapers have not read: four times those of two Prometheus servers. One has 4 MB at the
+/// limits of the series, and a tenth of that with gzip.
+const MAX_UNREAD: usize = 8;
+
+/// See the module.
+pub struct Scrapes {
+    collector: Arc<Collector>,
+    /// Allows one scrape at a time. Addresses take turns, since a scrape can take tens of milliseconds.
+    turns: Arc<Turns<Flow>>,
+    /// Not a blocking thread of the runtime: all of those may wait for a slow disk.
+    thread: ThreadPool,
+    /// The oldest first.
+    unread: Mutex<VecDeque<Weak<Body>>>,
+}
+
+/// The body of a response, until it is written.
+struct Body {
+    bytes: Vec<u8>,
+    /// Closes its connection.
+    eviction: Arc<Eviction>,
+}
+
+struct SharedBody(Arc<Body>);
+
+impl AsRef<[u8]> for SharedBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.0.bytes
+    }
+}
+
+impl Scrapes {
+    /// Answers with the series of `collector`.
+    pub fn new(collector: Arc<Collector>) -> Self {
+        Self { collector, turns: Turns::new(1), thread: ThreadPool::new("scrape", 1), unread: Mutex::default() }
+    }
+
+    /// The response to a request with these headers. `eviction` closes its connection.
+    pub(super) async fn respond(
+        &self,
+        headers: &HeaderMap,
+        caller: IpAddr,
+        eviction: &Arc<Eviction>,
+    ) -> Response<Bytes> {
+        let (format, is_compressed) = (preferred_format(headers), accepts_gzip(headers));
+        let turn = self.turns.acquire(&Flow::new(None, caller)).await;
+        let collector = Arc::clone(&self.collector);
+        let scrape = self.thread.run(move || {
+            let _turn = turn;
+            let text = collector.scrape(format);
+            if is_compressed { gzip(&text) } else { text.into_bytes() }
+        });
+        let body = Arc::new(Body { bytes: finished(scrape).await, eviction: Arc::clone(eviction) });
+        self.limit_unread(&body);
+        let mut response = Response::new(Bytes::from_owner(SharedBody(body)));
+        let content_type = match format {
+            Format::Prometheus => "text/plain; version=0.0.4; charset=utf-8",
+            Format::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
+        };
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+        response.headers_mut().insert(VARY, HeaderValue::from_static("Accept, Accept-Encoding"));
+        if is_compressed {
+            response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        }
+        response
+    }
+
+    /// Adds a body. The oldest one gives way, so that clients that read nothing cannot keep a scraper out.
+    fn limit_unread(&self, body: &Arc<Body>) {
+        let mut unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
+        unread.retain(|body| body.strong_count() > 0);
+        unread.push_back(Arc::downgrade(body));
+        if unread.len() > MAX_UNREAD
+            && let Some(oldest) = unread.pop_front().and_then(|oldest| oldest.upgrade())
+        {
+            oldest.eviction.evict(CloseReason::SlowReader);
+        }
+    }
+}
+
+/// Every scraper reads Prometheus' format, also one that prefers Protocol Buffers.
+fn preferred_format(headers: &HeaderMap) -> Format {
+    let open_metrics = weight(headers, &ACCEPT, "application/openmetrics-text").unwrap_or(0.0);
+    let plain = weight(headers, &ACCEPT, "text/plain").unwrap_or(0.0);
+    if open_metrics > 0.0 && open_metrics >= plain { Format::OpenMetrics } else { Format::Prometheus }
+}
+
+fn accepts_gzip(headers: &HeaderMap) -> bool {
+    weight(headers, &ACCEPT_ENCODING, "gzip").is_some_and(|weight| weight > 0.0)
+}
+
+/// The highest weight that a header gives to a choice (RFC 9110, section 12.4.2); `None` if it does not name it.
+fn weight(headers: &HeaderMap, name: &HeaderName, choice: &str) -> Option<f32> {
+    let weight_of = |item: &str| {
+        let mut parts = item.split(';').map(str::trim);
+        parts.next().filter(|named| named.eq_ignore_ascii_case(choice))?;
+        parts.find_map(|parameter| parameter.strip_prefix("q=")).map_or(Some(1.0), |weight| weight.parse().ok())
+    };
+    let values = headers.get_all(name).iter().filter_map(|value| value.to_str().ok());
+    values.flat_map(|value| value.split(',')).filter_map(weight_of).reduce(f32::max)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn headers(name: HeaderName, value: &'static str) -> HeaderMap {
+        HeaderMap::from_iter([(name, HeaderValue::from_static(value))])
+    }
+
+    #[test]
+    fn the_format_with_the_higher_weight_is_chosen() {
+        let format = |accept| preferred_format(&headers(ACCEPT, accept));
+        let prometheus_2 = "application/openmetrics-text;version=1.0.0,application/openmetrics-text;version=0.0.1;q=0.75,\
+                            text/plain;version=0.0.4;q=0.5,*/*;q=0.1";
+        assert_eq!(format(prometheus_2), Format::OpenMetrics);
+        assert_eq!(format("text/plain;version=0.0.4;q=0.6, application/openmetrics-text; q=0.5"), Format::Prometheus);
+        for other in ["*/*", "application/vnd.google.protobuf", "application/openmetrics-text;q=0", ";q=,,q=x"] {
+            assert_eq!(format(other), Format::Prometheus, "{other}");
+        }
+        assert_eq!(preferred_format(&HeaderMap::new()), Format::Prometheus);
+    }
+
+    #[test]
+    fn gzip_is_used_only_if_it_is_accepted() {
+        let accepts = |encodings| accepts_gzip(&headers(ACCEPT_ENCODING, encodings));
+        assert!(accepts("gzip") && accepts("zstd, GZIP;q=0.5"));
+        assert!(!accepts("identity") && !accepts("gzip;q=0") && !accepts_gzip(&HeaderMap::new()));
+    }
+}
