@@ -55,7 +55,11 @@ pub(crate) async fn measure(broker: &Arc<Broker>, previous: Arc<LagReport>) -> L
     for (leader, request) in requests {
         calls.spawn(ask(Arc::clone(broker), leader, Arc::new(request)));
     }
-    let answers: Vec<_> = calls.join_all().await.into_iter().flatten().collect();
+    let mut answers = Vec::new();
+    // A call that panics, or that the end of the runtime cancels, counts as a silent leader.
+    while let Some(called) = calls.join_next().await {
+        answers.extend(called.ok().flatten());
+    }
     on_blocking_thread(move || {
         apply_answers(&mut report, &answers);
         report
