@@ -17,7 +17,7 @@ use crate::access::AccessRule;
 use crate::listener::ListenerConfiguration;
 use crate::schema;
 use crate::security::{Authorization, CertificateAuthority, ListenerAuthentication};
-use crate::template::{Resources, Template};
+use crate::template::{HostSpread, Resources, Template};
 
 /// Maximum number of certificates of a listener in the status.
 pub const LISTENER_CERTIFICATES_MAX: usize = 8;
@@ -93,6 +93,10 @@ pub struct ClusterSpec {
     /// Distributes the brokers over zones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rack: Option<Rack>,
+
+    /// Whether two brokers may share a node. Defaults to Preferred.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_spread: Option<HostSpread>,
 
     /// How changes reach the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -249,7 +253,8 @@ pub struct Rack {
     #[schemars(length(min = 1, max = 317))]
     pub topology_key: Option<String>,
 
-    /// The zones. Defaults to those of all nodes, which only an operator for all namespaces can read.
+    /// The zones. Defaults to those of the nodes on which a broker can run. Only an operator for all namespaces can read
+    /// nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub zones: Vec<String>,
@@ -400,8 +405,9 @@ pub struct BrokerStatus {
     #[schemars(length(max = 63))]
     pub zone: Option<String>,
     /// Running, Starting, Stopping, Missing, Unschedulable, or the waiting reason of its container. Fenced if the other
-    /// brokers get no response from it, and NodeNotReady if Kubernetes gets none from its node. Draining while the replicas
-    /// of a broker that leaves move away, and Retiring once it is empty and being removed.
+    /// brokers get no response from it, NodeNotReady if Kubernetes gets none from its node, and SidecarNotReady if
+    /// another container of its pod is not ready. Draining while the replicas of a broker
+    /// that leaves move away, and Retiring once it is empty and being removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 128))]
     pub state: Option<String>,

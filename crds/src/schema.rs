@@ -9,6 +9,9 @@ const SETTINGS_MAX: u32 = 256;
 /// Maximum number of entries in a map of labels, annotations or node selectors.
 const STRING_MAP_MAX: u32 = 64;
 
+/// Maximum number of entries in a list of the pod template.
+const POD_LIST_MAX: u32 = 64;
+
 /// Kafka settings. A structural schema cannot express "string, number or boolean", so the operator validates the
 /// values and reports errors in a condition.
 pub(crate) fn settings(_: &mut SchemaGenerator) -> Schema {
@@ -37,6 +40,40 @@ pub(crate) fn string_map(_: &mut SchemaGenerator) -> Schema {
         "type": "object",
         "maxProperties": STRING_MAP_MAX,
         "additionalProperties": {"type": "string", "maxLength": 1024},
+    })
+}
+
+/// An object with the fields that it has in a pod. The schemas of Kubernetes for these would make the definition too
+/// large for the annotation of `kubectl apply`, so the operator validates the fields and reports errors in a condition.
+pub(crate) fn pod_field(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})
+}
+
+/// A list of [`pod_field`].
+pub(crate) fn pod_list(generator: &mut SchemaGenerator) -> Schema {
+    json_schema!({
+        "type": "array",
+        "maxItems": POD_LIST_MAX,
+        "x-kubernetes-list-type": "atomic",
+        "items": pod_field(generator),
+    })
+}
+
+/// A list of [`pod_field`] whose entries have unique names.
+pub(crate) fn named_pod_list(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({
+        "type": "array",
+        "maxItems": POD_LIST_MAX,
+        "x-kubernetes-list-type": "map",
+        "x-kubernetes-list-map-keys": ["name"],
+        "items": {
+            "type": "object",
+            "required": ["name"],
+            "properties": {
+                "name": {"type": "string", "minLength": 1, "maxLength": 253, "description": "Name, unique in the list."},
+            },
+            "x-kubernetes-preserve-unknown-fields": true,
+        },
     })
 }
 

@@ -6,8 +6,19 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::schema;
+
+/// Whether two brokers may share a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum HostSpread {
+    /// They share a node if the scheduler finds no better one.
+    #[default]
+    Preferred,
+    /// A broker waits until there is a node without another one.
+    Required,
+}
 
 /// Compute resources of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -70,6 +81,34 @@ pub struct PodTemplate {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub image_pull_secrets: Vec<ImagePullSecret>,
+    /// Affinity, as in a pod. It holds in addition to the zone of a broker and to spec.hostSpread.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::pod_field")]
+    pub affinity: Option<Value>,
+    /// Topology spread constraints, as in a pod. labelSelector defaults to the brokers of this Cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "schema::pod_list")]
+    pub topology_spread_constraints: Vec<Value>,
+    /// Security context, as in a pod. Each given field replaces that of the operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::pod_field")]
+    pub security_context: Option<Value>,
+    /// More environment variables of the broker's container, as in a container.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "schema::named_pod_list")]
+    pub env: Vec<Value>,
+    /// More volumes, as in a pod.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "schema::named_pod_list")]
+    pub volumes: Vec<Value>,
+    /// Where the broker's container mounts these volumes, as in a container.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "schema::pod_list")]
+    pub volume_mounts: Vec<Value>,
+    /// More containers, as in a pod. A broker counts as ready only while they are ready too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "schema::named_pod_list")]
+    pub sidecars: Vec<Value>,
 }
 
 /// Additional labels and annotations. Those set by the operator take precedence.

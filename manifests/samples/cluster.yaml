@@ -17,6 +17,12 @@ spec:
       type: scram-sha-512
   authorization:
     type: simple
+  resources:
+    requests:
+      cpu: 100m
+      memory: 512Mi
+    limits:
+      memory: 512Mi
   storage:
     type: persistent-claim
     volumes:

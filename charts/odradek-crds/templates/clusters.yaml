@@ -247,6 +247,12 @@ spec:
                 - Retain
                 - Delete
                 type: string
+              hostSpread:
+                description: Whether two brokers may share a node.
+                enum:
+                - Preferred
+                - Required
+                type: string
               image:
                 description: Container image of the brokers. Defaults to the image of the version.
                 maxLength: 512
@@ -422,9 +428,9 @@ spec:
                     minLength: 1
                     type: string
                   zones:
-                    description: >-
-                      The zones. Defaults to those of all nodes, which only an operator for all
-                      namespaces can read.
+                    description: |-
+                      The zones. Defaults to those of the nodes on which a broker can run. Only an operator for all namespaces can read
+                      nodes.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -577,6 +583,30 @@ spec:
                   pod:
                     description: Additions to the brokers' pods.
                     properties:
+                      affinity:
+                        description: >-
+                          Affinity, as in a pod. It holds in addition to the zone of a broker and to
+                          spec.hostSpread.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      env:
+                        description: More environment variables of the broker's container, as in a container.
+                        items:
+                          properties:
+                            name:
+                              description: Name, unique in the list.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
                       imagePullSecrets:
                         description: Secrets for pulling the image.
                         items:
@@ -624,6 +654,30 @@ spec:
                         description: PriorityClass of the pods.
                         maxLength: 253
                         type: string
+                      securityContext:
+                        description: Security context, as in a pod. Each given field replaces that of the operator.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      sidecars:
+                        description: >-
+                          More containers, as in a pod. A broker counts as ready only while they are
+                          ready too.
+                        items:
+                          properties:
+                            name:
+                              description: Name, unique in the list.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
                       tolerations:
                         description: Taints that the pods tolerate.
                         items:
@@ -653,6 +707,42 @@ spec:
                         maxItems: 32
                         type: array
                         x-kubernetes-list-type: atomic
+                      topologySpreadConstraints:
+                        description: >-
+                          Topology spread constraints, as in a pod. labelSelector defaults to the brokers
+                          of this Cluster.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      volumeMounts:
+                        description: Where the broker's container mounts these volumes, as in a container.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      volumes:
+                        description: More volumes, as in a pod.
+                        items:
+                          properties:
+                            name:
+                              description: Name, unique in the list.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
                     type: object
                   service:
                     description: Additions to the Services.
@@ -741,8 +831,9 @@ spec:
                     state:
                       description: |-
                         Running, Starting, Stopping, Missing, Unschedulable, or the waiting reason of its container. Fenced if the other
-                        brokers get no response from it, and NodeNotReady if Kubernetes gets none from its node. Draining while the replicas
-                        of a broker that leaves move away, and Retiring once it is empty and being removed.
+                        brokers get no response from it, NodeNotReady if Kubernetes gets none from its node, and SidecarNotReady if
+                        another container of its pod is not ready. Draining while the replicas of a broker
+                        that leaves move away, and Retiring once it is empty and being removed.
                       maxLength: 128
                       type: string
                     volume:

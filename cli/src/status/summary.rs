@@ -132,7 +132,7 @@ fn is_ok(type_: &str, status: &str) -> Option<bool> {
         | "ListenersReady"
         | "RolloutComplete"
         | "Balanced" => "True",
-        "Stalled" | "ScaleDownBlocked" | "NodeLost" | "DiskNearlyFull" => "False",
+        "Stalled" | "ScaleDownBlocked" | "NodeLost" | "NodeShared" | "DiskNearlyFull" => "False",
         _ => return None,
     };
     matches!(status, "True" | "False").then_some(status == desired)

@@ -13,6 +13,7 @@ use kube::api::{Api, ListParams};
 use kube::{Client, Resource, ResourceExt};
 use odradek_crds::{Cluster, names};
 use odradek_plan::cluster::brokers::{self, ZoneSource};
+use odradek_plan::cluster::nodes::NodeFilter;
 use odradek_plan::cluster::{ObservedCluster, validate, volume};
 use odradek_plan::ownership::{is_controlled_by, is_orphan};
 use serde::de::DeserializeOwned;
@@ -23,8 +24,8 @@ use crate::calls::{CallError, with_timeout};
 /// Maximum number of objects of a kind: 200 brokers with a Service for each of 16 listeners, and volumes of retired
 /// ones.
 const OBJECTS_MAX: u32 = 4000;
-/// Page size for listing nodes, of which only the metadata is read.
-const NODES_AT_ONCE: u32 = 500;
+/// Page size for listing nodes. Each has up to 20 KB, so eight concurrent reconciliations receive at most 8 MB.
+const NODES_AT_ONCE: u32 = 50;
 
 /// Reads the existing objects.
 pub async fn fetch(cluster: &Cluster, client: &Client) -> Result<ObservedCluster, CallError> {
@@ -80,7 +81,7 @@ pub async fn fetch(cluster: &Cluster, client: &Client) -> Result<ObservedCluster
         .try_collect()
         .await?;
     if brokers::needs_node_zones(cluster, &observed) {
-        observed.node_zones = node_zones(&label, client).await?;
+        observed.node_zones = node_zones(&label, &NodeFilter::of(cluster), client).await?;
     }
     Ok(observed)
 }
@@ -168,18 +169,19 @@ async fn zone(source: &ZoneSource, label: &str, client: &Client) -> Result<Optio
     }
 }
 
-/// The values of the label on all nodes; empty if the operator may not read nodes.
-async fn node_zones(label: &str, client: &Client) -> Result<BTreeSet<String>, CallError> {
+/// The values of the label on the nodes on which a broker can run; empty if the operator may not read nodes.
+async fn node_zones(label: &str, filter: &NodeFilter, client: &Client) -> Result<BTreeSet<String>, CallError> {
     let nodes: Api<Node> = Api::all(client.clone());
     let mut zones = BTreeSet::new();
     let mut params = ListParams::default().labels(label).limit(NODES_AT_ONCE);
     loop {
-        let page = match with_timeout("list nodes", nodes.list_metadata(&params)).await {
+        let page = match with_timeout("list nodes", nodes.list(&params)).await {
             Ok(page) => page,
             Err(error) if error.code() == Some(403) => return Ok(BTreeSet::new()),
             Err(error) => return Err(error),
         };
-        zones.extend(page.items.iter().filter_map(|node| node.labels().get(label).cloned()));
+        let admitted = page.items.iter().filter(|node| filter.admits(node));
+        zones.extend(admitted.filter_map(|node| node.labels().get(label).cloned()));
         match page.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => params = params.continue_token(&token),
             None => return Ok(zones),

@@ -213,9 +213,8 @@ fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
         ("Ready" | "Available" | "Paused", "True") | ("ListenersReady", "False") => Some(EventType::Normal),
         // A new Cluster is not available yet.
         ("Available", "False") if condition.reason == "Deleting" || !was_available => None,
-        ("Stalled" | "NodeLost" | "DiskNearlyFull" | "ScaleDownBlocked", "True") | ("Available", "False") => {
-            Some(EventType::Warning)
-        }
+        ("Stalled" | "NodeLost" | "NodeShared" | "DiskNearlyFull" | "ScaleDownBlocked", "True")
+        | ("Available", "False") => Some(EventType::Warning),
         ("RolloutComplete", "False") => match condition.reason.as_str() {
             "Creating" | "Rolling" | "Scaling" => None,
             reason if reason == "Paused" || reason.starts_with("Waiting") => Some(EventType::Normal),

@@ -51,6 +51,7 @@ pub(super) fn check(value: &Value, schema: &Value, path: &str, errors: &mut Vec<
                 let known = schema["properties"].get(name).or_else(|| schema.get("additionalProperties"));
                 match known {
                     Some(known) => check(value, known, &format!("{path}.{name}"), errors),
+                    None if schema["x-kubernetes-preserve-unknown-fields"] == true => {}
                     None => errors.push(format!("{path}.{name}: unknown field")),
                 }
             }
@@ -128,6 +129,18 @@ mod tests {
             "authorization": {"type": "simple", "acls": [{"resource": {"type": "topic"}, "operations": []}]},
         });
         assert_eq!(errors("User", &user), ["spec.authorization.acls[0].operations: 1 to 12 entries are allowed"]);
+    }
+
+    #[test]
+    fn the_fields_of_a_pod_are_accepted() {
+        let cluster = |pod: Value| {
+            let listeners = json!([{"name": "plain", "port": 9092, "type": "internal"}]);
+            json!({"replicas": 1, "listeners": listeners, "storage": {"type": "ephemeral"}, "template": {"pod": pod}})
+        };
+        let pod = json!({"affinity": {"nodeAffinity": {}}, "sidecars": [{"name": "logs", "image": "logs:1"}]});
+        assert_eq!(errors("Cluster", &cluster(pod)), [""; 0]);
+        let pod = json!({"env": [{"value": "1"}]});
+        assert_eq!(errors("Cluster", &cluster(pod)), ["spec.template.pod.env[0].name: required"]);
     }
 
     #[test]

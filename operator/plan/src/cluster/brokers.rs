@@ -11,9 +11,10 @@ use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use kube::ResourceExt;
 use odradek_crds::{Cluster, names};
 
-use super::ObservedCluster;
+use super::lease::POD_UID_ANNOTATION;
 use super::validate::ValidationError;
 use super::volume::{self, Adoption};
+use super::{ObservedCluster, pod};
 
 /// Number of volumes in a message.
 const NAMED_MAX: usize = 10;
@@ -168,7 +169,8 @@ fn present_zone(observed: &ObservedCluster, id: i32) -> Option<&str> {
     observed.found_zones.get(&id).map(String::as_str).or_else(|| recorded_zone(observed, id))
 }
 
-/// The zone of each broker. A new broker gets the zone with the fewest brokers, without those that leave.
+/// The zone of each broker. A new broker gets the zone with the fewest brokers, without those that leave. So does one that
+/// has never started, if its zone is not available any more.
 fn zones(
     cluster: &Cluster,
     observed: &ObservedCluster,
@@ -180,18 +182,32 @@ fn zones(
     let Some(rack) = &cluster.spec.rack else { return zones };
     let available: Vec<&String> =
         if rack.zones.is_empty() { observed.node_zones.iter().collect() } else { rack.zones.iter().collect() };
-    for id in ids {
+    let needs_zone = |(id, zone): &(&i32, &Option<String>)| match zone {
+        Some(zone) => !available.is_empty() && !available.contains(&zone) && has_never_started(cluster, observed, **id),
         // The zone of an existing broker is unknown if the operator may not read its node.
-        if zones[id].is_some() || observed.stateful_sets.contains_key(id) {
-            continue;
-        }
+        None => !observed.stateful_sets.contains_key(id) || has_never_started(cluster, observed, **id),
+    };
+    let unplaced: Vec<i32> = zones.iter().filter(needs_zone).map(|(id, _)| *id).collect();
+    for id in unplaced {
         let is_in =
             |id: &i32, found: &Option<String>, zone: &str| found.as_deref() == Some(zone) && !leaving.contains(id);
         let brokers_in = |zone: &str| zones.iter().filter(|(id, found)| is_in(id, found, zone)).count();
         let chosen = available.iter().min_by_key(|zone| brokers_in(zone)).map(|zone| (*zone).clone());
-        zones.insert(*id, chosen);
+        zones.insert(id, chosen);
     }
     zones
+}
+
+/// Whether nothing ties a broker to its zone: it has never had a volume, has never held its Lease, and its pod has no node.
+fn has_never_started(cluster: &Cluster, observed: &ObservedCluster, id: i32) -> bool {
+    let mut known = cluster.status.iter().flat_map(|status| &status.brokers);
+    let has_volume = |claim| volume::is_bound(claim) || volume::is_restored(claim);
+    let has_started = known.any(|broker| broker.id == id && broker.volume.is_some())
+        || observed.volume_claims.get(&id).is_some_and(has_volume)
+        || observed.broker_leases.get(&id).is_some_and(|lease| lease.annotations().contains_key(POD_UID_ANNOTATION))
+        || observed.pods.get(&id).is_some_and(pod::is_scheduled)
+        || observed.foreign_pods.contains(&id);
+    !has_started
 }
 
 fn recorded_zone(observed: &ObservedCluster, id: i32) -> Option<&str> {
@@ -244,11 +260,12 @@ pub fn zone_of_volume(volume: &PersistentVolume, label: &str) -> Option<String> 
     values.all(|other| other == zone).then(|| zone.clone())
 }
 
-/// Whether a broker needs a zone and the spec lists none, so that the zones of the nodes have to be read.
+/// Whether a broker may need a zone and the spec lists none, so that the zones of the nodes have to be read.
 pub fn needs_node_zones(cluster: &Cluster, observed: &ObservedCluster) -> bool {
     let wanted = usize::try_from(cluster.spec.replicas).unwrap_or_default();
     let staying = observed.stateful_sets.keys().filter(|id| !cluster.spec.decommission.contains(id)).count();
-    cluster.spec.rack.as_ref().is_some_and(|rack| rack.zones.is_empty()) && staying < wanted
+    let is_waiting = observed.stateful_sets.keys().any(|id| has_never_started(cluster, observed, *id));
+    cluster.spec.rack.as_ref().is_some_and(|rack| rack.zones.is_empty()) && (staying < wanted || is_waiting)
 }
 
 fn annotation<'a>(claim: &'a PersistentVolumeClaim, key: &str) -> Option<&'a str> {

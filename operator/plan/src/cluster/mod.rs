@@ -8,7 +8,9 @@ pub mod client_access;
 pub mod crash;
 pub mod external;
 pub mod lease;
+pub mod nodes;
 pub mod pod;
+pub mod pod_additions;
 pub mod rebalance;
 pub mod reference;
 pub mod removal;
@@ -51,6 +53,6 @@ pub struct ObservedCluster {
     pub broker_leases: BTreeMap<i32, Lease>,
     /// Zones of brokers according to their nodes and volumes, as far as they were looked up.
     pub found_zones: BTreeMap<i32, String>,
-    /// Zones of the nodes, read only if a broker needs a zone and the spec lists none.
+    /// Zones of the nodes on which a broker can run, read only if a broker needs a zone and the spec lists none.
     pub node_zones: BTreeSet<String>,
 }

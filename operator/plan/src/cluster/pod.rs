@@ -103,6 +103,9 @@ pub(super) fn describe(pod: &Pod) -> (String, Option<String>) {
             return (reason, last_message.or(waiting.message.as_deref()).map(truncated));
         }
         if container.ready && !is_ready(pod) {
+            if let Some(sidecar) = status.container_statuses.iter().flatten().find(|other| !other.ready) {
+                return ("SidecarNotReady".into(), Some(describe_sidecar(pod, sidecar)));
+            }
             // The container was ready when its node reported the last time.
             let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or("unknown");
             return ("NodeNotReady".into(), Some(format!("node {node} does not respond")));
@@ -120,6 +123,12 @@ pub(super) fn describe(pod: &Pod) -> (String, Option<String>) {
         return ("Unschedulable".into(), unscheduled.message.as_deref().map(truncated));
     }
     ("Starting".into(), None)
+}
+
+fn describe_sidecar(pod: &Pod, sidecar: &ContainerStatus) -> String {
+    let waiting = sidecar.state.as_ref().and_then(|state| state.waiting.as_ref()?.reason.as_deref());
+    let (pod, state) = (pod.metadata.name.as_deref().unwrap_or_default(), waiting.unwrap_or("not ready"));
+    truncated(&format!("container {} is {state}; kubectl describe pod {pod} shows why", sidecar.name))
 }
 
 /// What a starting broker reports on `/startupz`, for people; `None` if it neither waits nor recovers logs.
@@ -198,6 +207,18 @@ mod tests {
         }]}));
         dead.spec = Some(serde_json::from_value(json!({"nodeName": "n3", "containers": []})).unwrap());
         assert_eq!(describe(&dead), ("NodeNotReady".into(), Some("node n3 does not respond".into())));
+    }
+
+    #[test]
+    fn a_sidecar_that_is_not_ready_is_named() {
+        let container = |name: &str, ready: bool, state: serde_json::Value| json!({"name": name, "ready": ready, "started": ready, "restartCount": 0, "image": "", "imageID": "", "state": state});
+        let pod = pod(&json!({"conditions": [{"type": "Ready", "status": "False"}], "containerStatuses": [
+            container("agent", false, json!({"waiting": {"reason": "CrashLoopBackOff"}})),
+            container("kafka", true, json!({"running": {}})),
+        ]}));
+        let problem = "container agent is CrashLoopBackOff; kubectl describe pod c-0-0 shows why";
+        assert_eq!(describe(&pod), ("SidecarNotReady".into(), Some(problem.into())));
+        assert_eq!(state(Some(&pod)), PodState::Started);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! Derives the status of a Cluster from the results of a reconciliation. Does no I/O.
 
 mod brokers;
+mod placement;
 mod rollout;
 mod scaling;
 
@@ -285,6 +286,7 @@ fn new_conditions(
     all.extend(listeners_ready);
     all.extend(balanced);
     all.extend(scaling::blocked(valid, report));
+    all.extend(placement::warnings(valid, &report.observed));
     all.extend(valid.newer_version.as_ref().map(|newer| {
         let message = format!("this operator also supports {newer}; to update the brokers, set spec.version to it");
         new_condition("UpgradeAvailable", true, "NewerVersion", message)

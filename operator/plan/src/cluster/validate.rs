@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::{Resource, ResourceExt};
 use odradek_crds::cluster::{Listener, ListenerAddress, StorageType};
 use odradek_crds::security::{Authorization, CertificateAuthority};
-use odradek_crds::template::{Resources, Template};
+use odradek_crds::template::{HostSpread, Resources, Template};
 use odradek_crds::{Cluster, names};
 use uuid::Uuid;
 
@@ -18,6 +18,7 @@ use super::brokers::BrokerSet;
 use super::build::VERSION_SOURCE;
 use super::certificates::AuthoritySource;
 use super::external::ExternalAddresses;
+use super::pod_additions::Additions;
 use super::status::PhaseFailure;
 use super::version::{self, TargetVersion};
 use super::{ObservedCluster, brokers, build, pod, settings, volume};
@@ -146,6 +147,10 @@ pub struct ValidatedCluster {
     pub storage: Storage,
     /// Label of the nodes with their zone; `None` if the brokers are not distributed over zones.
     pub zone_label: Option<String>,
+    /// Whether two brokers may share a node.
+    pub host_spread: HostSpread,
+    /// The fields of `template.pod` that have the types of Kubernetes.
+    pub pod_additions: Additions,
     /// The brokers by id; none if it is not clear whether the found volumes are meant.
     pub brokers: Vec<Broker>,
     /// Those of them that leave.
@@ -215,10 +220,13 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     if needs_zones && set.zones.iter().any(|(id, zone)| zone.is_none() && !observed.stateful_sets.contains_key(id)) {
         errors.push(invalid(
             "NoZones",
-            "spec.rack.zones: required, since no node with a zone was found, or the operator may not read nodes",
+            "spec.rack.zones: required, since no node with a zone admits the brokers (check nodeSelector, tolerations and \
+             affinity in spec.template.pod), or the operator may not read nodes",
         ));
         may_create = false;
     }
+    let pod_additions = Additions::resolve(cluster, observed, &mut errors);
+    may_create &= set.zones.keys().all(|id| pod_additions.of(*id).is_some());
     let storage = storage(cluster).unwrap_or_else(|error| {
         errors.push(error);
         may_create = false;
@@ -262,6 +270,8 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         clients_ca,
         storage,
         zone_label: spec.rack.is_some().then(|| zone_label(cluster)),
+        host_spread: spec.host_spread.unwrap_or_default(),
+        pod_additions,
         brokers,
         leaving: set.leaving,
         volume_to_read,

@@ -71,15 +71,17 @@ pub fn is_bound(claim: &PersistentVolumeClaim) -> bool {
         || claim.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Bound")
 }
 
+/// Whether a claim is restored from a snapshot. Its volume has records, also if it does not exist yet.
+pub fn is_restored(claim: &PersistentVolumeClaim) -> bool {
+    claim.spec.as_ref().is_some_and(|spec| spec.data_source.is_some() || spec.data_source_ref.is_some())
+}
+
 /// Whether a claim has never had a volume, and cannot get the one that the spec describes now, since Kubernetes allows no
 /// change of such a claim. Then it has to be created again, together with the StatefulSet of its broker, which has never
 /// started.
 pub fn has_to_be_recreated(storage: &Storage, claim: &PersistentVolumeClaim, pod: Option<&Pod>) -> bool {
     let Storage::PersistentClaim { size, class } = storage else { return false };
-    // A volume that is restored from a snapshot has records, although it does not exist yet.
-    let is_restored =
-        claim.spec.as_ref().is_some_and(|spec| spec.data_source.is_some() || spec.data_source_ref.is_some());
-    let Some(requested) = claim.annotations().get(names::CLASS_ANNOTATION).filter(|_| !is_restored) else {
+    let Some(requested) = claim.annotations().get(names::CLASS_ANNOTATION).filter(|_| !is_restored(claim)) else {
         return false;
     };
     let is_same = requested == class.as_deref().unwrap_or_default()

@@ -5,6 +5,7 @@ mod access;
 mod broker_config;
 mod disruption_budget;
 mod listener_security;
+mod scheduling;
 mod services;
 mod stateful_set;
 mod volume_claim;
@@ -25,6 +26,7 @@ pub use access::secret;
 pub use broker_config::{advertised_of, settings_of};
 pub use disruption_budget::disruption_budget;
 pub use services::external_services;
+pub(super) use stateful_set::{DATA_VOLUME, RESERVED_PATHS, RESERVED_VARIABLES, RESERVED_VOLUMES};
 pub use stateful_set::{VERSION_SOURCE, image_of, restart_of, secret_of, spec_hash, version_of};
 pub use volume_reader::volume_reader;
 
@@ -55,7 +57,7 @@ pub struct BrokerObjects {
     pub lease: Lease,
     /// The volume; `None` for ephemeral storage.
     pub volume_claim: Option<PersistentVolumeClaim>,
-    /// What a rollout changes; `None` if its image or settings are unknown, since the spec was refused.
+    /// What a rollout changes; `None` if its image, settings or additions are unknown, since the spec was refused.
     pub workload: Option<Workload>,
 }
 
@@ -86,9 +88,10 @@ pub fn broker(valid: &ValidatedCluster, broker: &Broker) -> BrokerObjects {
         service: services::broker_service(valid, broker.id),
         lease: access::broker_lease(valid, broker.id),
         volume_claim: volume_claim::volume_claim(valid, broker),
-        workload: config_map.zip(broker.image.as_ref()).map(|(config_map, image)| Workload {
-            stateful_set: stateful_set::stateful_set(valid, broker, image, &config_map),
-            config_map,
+        workload: config_map.zip(broker.image.as_ref()).and_then(|(config_map, image)| {
+            let additions = valid.pod_additions.of(broker.id)?;
+            let stateful_set = stateful_set::stateful_set(valid, broker, image, additions, &config_map);
+            Some(Workload { config_map, stateful_set })
         }),
     }
 }

@@ -2,14 +2,14 @@
 //! Builds a broker's StatefulSet. Its pod template depends only on the spec, the version of the broker and its zone, so
 //! that neither other brokers nor an update of the operator restart the pod.
 
+use k8s_openapi::DeepMerge;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetUpdateStrategy};
 use k8s_openapi::api::core::v1::{
-    Affinity, Capabilities, ConfigMap, ConfigMapProjection, ConfigMapVolumeSource, Container, ContainerPort,
+    Capabilities, ConfigMap, ConfigMapProjection, ConfigMapVolumeSource, Container, ContainerPort,
     DownwardAPIProjection, DownwardAPIVolumeFile, EmptyDirVolumeSource, EnvVar, EnvVarSource, HTTPGetAction, KeyToPath,
-    LocalObjectReference, NodeAffinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, ObjectFieldSelector,
-    PersistentVolumeClaimVolumeSource, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec, PodTemplateSpec,
-    Probe, ProjectedVolumeSource, SeccompProfile, SecretProjection, SecretVolumeSource, SecurityContext,
-    ServiceAccountTokenProjection, Toleration, Volume, VolumeMount, VolumeProjection, WeightedPodAffinityTerm,
+    LocalObjectReference, ObjectFieldSelector, PersistentVolumeClaimVolumeSource, PodSecurityContext, PodSpec,
+    PodTemplateSpec, Probe, ProjectedVolumeSource, SeccompProfile, SecretProjection, SecretVolumeSource,
+    SecurityContext, ServiceAccountTokenProjection, Toleration, Volume, VolumeMount, VolumeProjection,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
@@ -19,13 +19,40 @@ use odradek_crds::template::PodTemplate;
 
 use super::broker_config::{CERTIFICATES_FOLDER, DATA_FOLDER, FILE, SECRET_FOLDER, client_listeners};
 use super::listener_security::{AUTHORITY_FILE, CERTIFICATE_FILE, CLIENTS_AUTHORITY_FILE, KEY_FILE};
-use super::{broker_selector, cluster_selector, labels, owned_metadata};
+use super::{broker_selector, labels, owned_metadata, scheduling};
 use crate::cluster::certificates::OPERATOR_KEYS_FILE;
 use crate::cluster::external::{NODE_IP_VARIABLE, advertises_node};
 use crate::cluster::pod::CONTAINER;
+use crate::cluster::pod_additions::{ADDITIONS_ANNOTATION, PodAdditions};
 use crate::cluster::validate::{Broker, Image, Storage, ValidatedCluster};
 use crate::fingerprint;
 
+/// Name of the volume with the broker's records.
+pub(crate) const DATA_VOLUME: &str = "data";
+/// The volumes that the operator gives to each pod.
+pub(crate) const RESERVED_VOLUMES: [&str; 5] = [DATA_VOLUME, "config", SECRET_VOLUME, CERTIFICATES_VOLUME, "identity"];
+/// The variables that the operator sets, and those by which a broker finds its Leases.
+pub(crate) const RESERVED_VARIABLES: [&str; 7] = [
+    "POD_NAME",
+    "POD_UID",
+    "POD_NAMESPACE",
+    "NODE_NAME",
+    NODE_IP_VARIABLE,
+    "KUBERNETES_SERVICE_HOST",
+    "KUBERNETES_SERVICE_PORT",
+];
+/// The files and folders that a broker needs: its mounts, its program, and those of the kernel.
+pub(crate) const RESERVED_PATHS: [&str; 9] = [
+    DATA_FOLDER,
+    CONFIG_FOLDER,
+    SECRET_FOLDER,
+    CERTIFICATES_FOLDER,
+    IDENTITY_FOLDER,
+    "/usr/bin/odradek-broker",
+    "/dev/termination-log",
+    "/proc",
+    "/sys",
+];
 /// Name of the volume with the secret that the brokers share.
 const SECRET_VOLUME: &str = "secret";
 /// Name of the volume with the broker's certificate and what it trusts.
@@ -53,10 +80,12 @@ pub(super) fn stateful_set(
     valid: &ValidatedCluster,
     broker: &Broker,
     image: &Image,
+    additions: &PodAdditions,
     config_map: &ConfigMap,
 ) -> StatefulSet {
     let selector = broker_selector(valid, broker.id);
-    let template = pod_template(valid, broker, image, config_map);
+    let mut template = pod_template(valid, broker, image, config_map);
+    add_to_pod(template.spec.get_or_insert_default(), valid, broker, additions);
     let spec_hash = fingerprint::of(&serde_json::to_value(&template).expect("Kubernetes objects are plain JSON"));
     let mut metadata = owned_metadata(valid, names::broker(&valid.name, broker.id), None);
     metadata.labels.get_or_insert_default().extend(selector.clone());
@@ -67,6 +96,10 @@ pub(super) fn stateful_set(
         (names::VERSION_ANNOTATION.to_owned(), version_of(image, &valid.version).to_owned()),
     ]);
     annotations.extend(broker.zone.clone().map(|zone| (names::ZONE_ANNOTATION.to_owned(), zone)));
+    if *additions != PodAdditions::default() {
+        let json = serde_json::to_string(additions).expect("Kubernetes objects are plain JSON");
+        annotations.insert(ADDITIONS_ANNOTATION.to_owned(), json);
+    }
     // It outlives the claim.
     annotations.extend(broker.released.clone().map(|request| (names::RELEASED_ANNOTATION.to_owned(), request)));
     StatefulSet {
@@ -131,6 +164,7 @@ fn pod_template(valid: &ValidatedCluster, broker: &Broker, image: &Image, config
     let mut all_labels = additions.labels;
     all_labels.extend(labels(valid));
     all_labels.extend(broker_selector(valid, broker.id));
+    all_labels.extend(scheduling::host_spread_label(valid));
     let mut annotations = additions.annotations;
     let config = serde_json::to_value(&config_map.data).expect("texts are plain JSON");
     annotations.insert(CONFIG_ANNOTATION.into(), fingerprint::of(&config));
@@ -149,7 +183,6 @@ fn pod_spec(valid: &ValidatedCluster, broker: &Broker, image: &Image, given: &Po
     PodSpec {
         service_account_name: Some(names::service_account(&valid.name)),
         termination_grace_period_seconds: Some(TERMINATION_SECONDS),
-        affinity: Some(affinity(valid, broker)),
         containers: vec![container(valid, broker, image)],
         volumes: Some(vec![
             data_volume(valid, broker),
@@ -174,6 +207,18 @@ fn pod_spec(valid: &ValidatedCluster, broker: &Broker, image: &Image, given: &Po
         ]),
         ..restricted_pod(valid, given)
     }
+}
+
+/// Adds the rules for scheduling, and what the user has given. The broker's container stays the first one.
+fn add_to_pod(pod: &mut PodSpec, valid: &ValidatedCluster, broker: &Broker, additions: &PodAdditions) {
+    pod.affinity = Some(scheduling::affinity(valid, broker, additions));
+    pod.topology_spread_constraints = scheduling::spread_constraints(valid, additions);
+    pod.security_context.merge_from(Some(additions.security_context.clone()));
+    pod.volumes.get_or_insert_default().extend_from_slice(&additions.volumes);
+    let own = &mut pod.containers[0];
+    own.env.get_or_insert_default().extend_from_slice(&additions.env);
+    own.volume_mounts.get_or_insert_default().extend_from_slice(&additions.volume_mounts);
+    pod.containers.extend(additions.sidecars.iter().map(sidecar));
 }
 
 /// What all pods with a volume of the Cluster have in common: where they may run, and as which user.
@@ -213,39 +258,10 @@ pub(super) fn restricted_container() -> SecurityContext {
     }
 }
 
-/// Requires the broker's zone, and prefers a node without another broker of the Cluster.
-fn affinity(valid: &ValidatedCluster, broker: &Broker) -> Affinity {
-    let zone = valid.zone_label.as_ref().zip(broker.zone.as_ref()).map(|(label, zone)| NodeAffinity {
-        required_during_scheduling_ignored_during_execution: Some(NodeSelector {
-            node_selector_terms: vec![NodeSelectorTerm {
-                match_expressions: Some(vec![NodeSelectorRequirement {
-                    key: label.clone(),
-                    operator: "In".into(),
-                    values: Some(vec![zone.clone()]),
-                }]),
-                ..NodeSelectorTerm::default()
-            }],
-        }),
-        ..NodeAffinity::default()
-    });
-    Affinity {
-        node_affinity: zone,
-        pod_anti_affinity: Some(PodAntiAffinity {
-            preferred_during_scheduling_ignored_during_execution: Some(vec![WeightedPodAffinityTerm {
-                weight: 100,
-                pod_affinity_term: PodAffinityTerm {
-                    topology_key: "kubernetes.io/hostname".into(),
-                    label_selector: Some(LabelSelector {
-                        match_labels: Some(cluster_selector(valid)),
-                        ..LabelSelector::default()
-                    }),
-                    ..PodAffinityTerm::default()
-                },
-            }]),
-            ..PodAntiAffinity::default()
-        }),
-        ..Affinity::default()
-    }
+/// A container of the user. Without a security context of its own, it meets the restricted Pod Security Standard.
+fn sidecar(given: &Container) -> Container {
+    let restricted = || SecurityContext { read_only_root_filesystem: None, ..restricted_container() };
+    Container { security_context: Some(given.security_context.clone().unwrap_or_else(restricted)), ..given.clone() }
 }
 
 /// The broker's certificate, and the certificates and keys that it trusts. The kubelet updates the files when the
@@ -345,7 +361,7 @@ fn container(valid: &ValidatedCluster, broker: &Broker, image: &Image) -> Contai
         resources: valid.resources.clone(),
         security_context: Some(restricted_container()),
         volume_mounts: Some(vec![
-            VolumeMount { name: "data".into(), mount_path: DATA_FOLDER.into(), ..VolumeMount::default() },
+            VolumeMount { name: DATA_VOLUME.into(), mount_path: DATA_FOLDER.into(), ..VolumeMount::default() },
             read_only("config", CONFIG_FOLDER),
             read_only(SECRET_VOLUME, SECRET_FOLDER),
             read_only(CERTIFICATES_VOLUME, CERTIFICATES_FOLDER),
@@ -368,7 +384,7 @@ fn read_only(volume: &str, path: &str) -> VolumeMount {
 }
 
 fn data_volume(valid: &ValidatedCluster, broker: &Broker) -> Volume {
-    let volume = Volume { name: "data".into(), ..Volume::default() };
+    let volume = Volume { name: DATA_VOLUME.into(), ..Volume::default() };
     match &valid.storage {
         Storage::PersistentClaim { .. } => Volume {
             persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {

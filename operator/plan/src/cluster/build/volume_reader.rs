@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Builds the pod that reads from a volume to which Kafka cluster it belongs.
 
-use k8s_openapi::api::core::v1::{Container, PersistentVolumeClaimVolumeSource, Pod, PodSpec, Volume, VolumeMount};
+use k8s_openapi::DeepMerge;
+use k8s_openapi::api::core::v1::{
+    Affinity, Container, PersistentVolumeClaimVolumeSource, Pod, PodSpec, Volume, VolumeMount,
+};
 use odradek_crds::names;
 
 use super::broker_config::DATA_FOLDER;
@@ -19,6 +22,13 @@ pub fn volume_reader(valid: &ValidatedCluster, claim: &str, image: &Image) -> Po
     let component = ("app.kubernetes.io/component".to_owned(), "volume-reader".to_owned());
     metadata.labels.get_or_insert_default().extend([component]);
     let given = valid.template.pod.clone().unwrap_or_default();
+    let mut restricted = restricted_pod(valid, &given);
+    // There are no brokers yet, so all ids have the same additions.
+    if let Some(additions) = valid.pod_additions.of(0) {
+        restricted.security_context.merge_from(Some(additions.security_context.clone()));
+        let nodes = additions.affinity.node_affinity.clone();
+        restricted.affinity = nodes.map(|nodes| Affinity { node_affinity: Some(nodes), ..Affinity::default() });
+    }
     Pod {
         metadata,
         spec: Some(PodSpec {
@@ -46,7 +56,7 @@ pub fn volume_reader(valid: &ValidatedCluster, claim: &str, image: &Image) -> Po
                 }),
                 ..Volume::default()
             }]),
-            ..restricted_pod(valid, &given)
+            ..restricted
         }),
         ..Pod::default()
     }

@@ -58,6 +58,11 @@ fn broker_status(valid: &ValidatedCluster, broker: &Broker, report: &ReconcileRe
         }
         None => ("Missing".into(), None),
     };
+    let zone = broker.zone.as_ref().filter(|_| valid.zone_label.is_some() && state == "Unschedulable");
+    let problem = match zone {
+        Some(zone) => Some(format!("it needs a node in zone {zone}: {}", problem.unwrap_or_default())),
+        None => problem,
+    };
     let state = if report.scaling.retiring.contains(&id) {
         "Retiring".to_owned()
     } else if state == "Running" && report.scaling.blocked.is_none() && valid.leaving.contains(&id) {
