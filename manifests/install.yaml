@@ -312,8 +312,8 @@ spec:
                         rule: (self.type == 'oauth') == has(self.oauth)
                     configuration:
                       description: >-
-                        How clients outside of Kubernetes reach the listener. Only for the types
-                        nodeport and loadbalancer.
+                        Addresses, Services and certificate. The type internal has only
+                        alternativeNames and brokerCertChainAndKey.
                       properties:
                         advertisedHostTemplate:
                           description: |-
@@ -337,7 +337,83 @@ spec:
                               maxItems: 16
                               type: array
                               x-kubernetes-list-type: set
+                            annotations:
+                              additionalProperties:
+                                maxLength: 1024
+                                type: string
+                              description: Annotations of the listener's bootstrap Service.
+                              maxProperties: 64
+                              type: object
+                            nodePort:
+                              description: >-
+                                Node port of that Service. Defaults to its present one, or to one that
+                                Kubernetes chooses.
+                              format: int32
+                              maximum: 65535
+                              minimum: 1
+                              type: integer
                           type: object
+                        brokerCertChainAndKey:
+                          description: |-
+                            The certificate that the brokers present on this listener, instead of one of the cluster CA. Brokers use a renewed
+                            one without a restart.
+                          properties:
+                            certificate:
+                              description: >-
+                                Entry of the Secret with the certificate, followed by the intermediate ones.
+                                Defaults to tls.crt.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            key:
+                              description: Entry of the Secret with the key. Defaults to tls.key.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            secretName:
+                              description: >-
+                                Name of the Secret, in the namespace of the Cluster. If it has ca.crt, Users
+                                get that as the certificate to trust.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              type: string
+                          required:
+                          - secretName
+                          type: object
+                        brokers:
+                          description: >-
+                            Additions to the Services of single brokers. Ids of brokers that do not exist
+                            are ignored.
+                          items:
+                            description: Additions to the Service of one broker.
+                            properties:
+                              annotations:
+                                additionalProperties:
+                                  maxLength: 1024
+                                  type: string
+                                description: Annotations. They take precedence over perBrokerAnnotationsTemplate.
+                                maxProperties: 64
+                                type: object
+                              broker:
+                                description: Broker id.
+                                format: int32
+                                minimum: 0
+                                type: integer
+                              nodePort:
+                                description: Node port. Defaults to the present one, or to one that Kubernetes chooses.
+                                format: int32
+                                maximum: 65535
+                                minimum: 1
+                                type: integer
+                            required:
+                            - broker
+                            type: object
+                          maxItems: 200
+                          type: array
+                          x-kubernetes-list-map-keys:
+                          - broker
+                          x-kubernetes-list-type: map
                         class:
                           description: |-
                             Class of the load balancers (loadBalancerClass of the Services). Another class creates new load balancers, with
@@ -357,12 +433,136 @@ spec:
                           maxItems: 64
                           type: array
                           x-kubernetes-list-type: set
+                        perBrokerAnnotationsTemplate:
+                          additionalProperties:
+                            maxLength: 1024
+                            type: string
+                          description: >-
+                            Annotations of each broker's Service. {nodeId} in a value is replaced by the
+                            broker id.
+                          maxProperties: 64
+                          type: object
                       type: object
                     name:
                       description: Name of the listener, unique within the Cluster.
                       maxLength: 11
                       pattern: ^[a-z][a-z0-9]{0,10}$
                       type: string
+                    networkPolicyPeers:
+                      description: The sources that may connect to the listener. Defaults to all.
+                      items:
+                        description: A source of connections, with the fields of a peer in a NetworkPolicy.
+                        properties:
+                          ipBlock:
+                            description: Selects IP addresses.
+                            properties:
+                              cidr:
+                                description: The range, such as 203.0.113.0/24.
+                                maxLength: 64
+                                pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                                type: string
+                              except:
+                                description: Ranges within it that are excluded.
+                                items:
+                                  maxLength: 64
+                                  type: string
+                                maxItems: 64
+                                type: array
+                                x-kubernetes-list-type: atomic
+                            required:
+                            - cidr
+                            type: object
+                          namespaceSelector:
+                            description: Selects namespaces.
+                            properties:
+                              matchExpressions:
+                                description: Requirements that an object must meet.
+                                items:
+                                  description: A requirement for one label.
+                                  properties:
+                                    key:
+                                      description: Name of the label.
+                                      maxLength: 317
+                                      minLength: 1
+                                      type: string
+                                    operator:
+                                      description: In, NotIn, Exists or DoesNotExist.
+                                      maxLength: 16
+                                      pattern: ^(In|NotIn|Exists|DoesNotExist)$
+                                      type: string
+                                    values:
+                                      description: The values for In and NotIn.
+                                      items:
+                                        maxLength: 63
+                                        type: string
+                                      maxItems: 64
+                                      type: array
+                                      x-kubernetes-list-type: atomic
+                                  required:
+                                  - key
+                                  - operator
+                                  type: object
+                                maxItems: 16
+                                type: array
+                                x-kubernetes-list-type: atomic
+                              matchLabels:
+                                additionalProperties:
+                                  maxLength: 1024
+                                  type: string
+                                description: Labels that an object must have.
+                                maxProperties: 64
+                                type: object
+                            type: object
+                          podSelector:
+                            description: >-
+                              Selects pods. Without namespaceSelector, these are in the namespace of the
+                              Cluster.
+                            properties:
+                              matchExpressions:
+                                description: Requirements that an object must meet.
+                                items:
+                                  description: A requirement for one label.
+                                  properties:
+                                    key:
+                                      description: Name of the label.
+                                      maxLength: 317
+                                      minLength: 1
+                                      type: string
+                                    operator:
+                                      description: In, NotIn, Exists or DoesNotExist.
+                                      maxLength: 16
+                                      pattern: ^(In|NotIn|Exists|DoesNotExist)$
+                                      type: string
+                                    values:
+                                      description: The values for In and NotIn.
+                                      items:
+                                        maxLength: 63
+                                        type: string
+                                      maxItems: 64
+                                      type: array
+                                      x-kubernetes-list-type: atomic
+                                  required:
+                                  - key
+                                  - operator
+                                  type: object
+                                maxItems: 16
+                                type: array
+                                x-kubernetes-list-type: atomic
+                              matchLabels:
+                                additionalProperties:
+                                  maxLength: 1024
+                                  type: string
+                                description: Labels that an object must have.
+                                maxProperties: 64
+                                type: object
+                            type: object
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a peer needs either ipBlock, or podSelector and/or namespaceSelector
+                          rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
+                      maxItems: 32
+                      type: array
+                      x-kubernetes-list-type: atomic
                     port:
                       description: Port of the brokers and their Services.
                       format: int32
@@ -373,9 +573,9 @@ spec:
                       - message: ports 9090 (brokers and operator) and 9404 (HTTP) are reserved
                         rule: self != 9090 && self != 9404
                     tls:
-                      description: >-
-                        Whether connections are encrypted. Clients have to trust ca.crt in the Secret
-                        <cluster>-cluster-ca-cert.
+                      description: |-
+                        Whether connections are encrypted. Clients have to trust ca.crt in the Secret <cluster>-cluster-ca-cert, unless the
+                        listener has a certificate of its own.
                       type: boolean
                     type:
                       description: How clients reach the listener.
@@ -392,8 +592,17 @@ spec:
                   x-kubernetes-validations:
                   - message: "authentication by tls or plain needs tls: true"
                     rule: "!has(self.authentication) || !(self.authentication.type in ['tls', 'plain']) || (has(self.tls) && self.tls)"
-                  - message: configuration is only for the types nodeport and loadbalancer
-                    rule: self.type != 'internal' || !has(self.configuration)
+                  - message: >-
+                      advertisedHostTemplate, brokers, annotations and nodePort are only for the
+                      types nodeport and loadbalancer
+                    rule: >-
+                      self.type != 'internal' || !has(self.configuration) ||
+                      !(has(self.configuration.advertisedHostTemplate) || has(self.configuration.brokers) ||
+                      has(self.configuration.perBrokerAnnotationsTemplate) || (has(self.configuration.bootstrap) &&
+                      (has(self.configuration.bootstrap.annotations) ||
+                      has(self.configuration.bootstrap.nodePort))))
+                  - message: "brokerCertChainAndKey needs tls: true"
+                    rule: "!has(self.configuration) || !has(self.configuration.brokerCertChainAndKey) || (has(self.tls) && self.tls)"
                   - message: loadBalancerSourceRanges and class are only for the type loadbalancer
                     rule: >-
                       self.type == 'loadbalancer' || !has(self.configuration) ||
@@ -414,6 +623,123 @@ spec:
                 x-kubernetes-validations:
                 - message: each listener needs a unique port
                   rule: self.all(a, self.exists_one(b, b.port == a.port))
+              metricsNetworkPolicyPeers:
+                description: >-
+                  The sources that may connect to port 9404 (metrics and probes), beside the
+                  operator. Defaults to all.
+                items:
+                  description: A source of connections, with the fields of a peer in a NetworkPolicy.
+                  properties:
+                    ipBlock:
+                      description: Selects IP addresses.
+                      properties:
+                        cidr:
+                          description: The range, such as 203.0.113.0/24.
+                          maxLength: 64
+                          pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                          type: string
+                        except:
+                          description: Ranges within it that are excluded.
+                          items:
+                            maxLength: 64
+                            type: string
+                          maxItems: 64
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - cidr
+                      type: object
+                    namespaceSelector:
+                      description: Selects namespaces.
+                      properties:
+                        matchExpressions:
+                          description: Requirements that an object must meet.
+                          items:
+                            description: A requirement for one label.
+                            properties:
+                              key:
+                                description: Name of the label.
+                                maxLength: 317
+                                minLength: 1
+                                type: string
+                              operator:
+                                description: In, NotIn, Exists or DoesNotExist.
+                                maxLength: 16
+                                pattern: ^(In|NotIn|Exists|DoesNotExist)$
+                                type: string
+                              values:
+                                description: The values for In and NotIn.
+                                items:
+                                  maxLength: 63
+                                  type: string
+                                maxItems: 64
+                                type: array
+                                x-kubernetes-list-type: atomic
+                            required:
+                            - key
+                            - operator
+                            type: object
+                          maxItems: 16
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        matchLabels:
+                          additionalProperties:
+                            maxLength: 1024
+                            type: string
+                          description: Labels that an object must have.
+                          maxProperties: 64
+                          type: object
+                      type: object
+                    podSelector:
+                      description: >-
+                        Selects pods. Without namespaceSelector, these are in the namespace of the
+                        Cluster.
+                      properties:
+                        matchExpressions:
+                          description: Requirements that an object must meet.
+                          items:
+                            description: A requirement for one label.
+                            properties:
+                              key:
+                                description: Name of the label.
+                                maxLength: 317
+                                minLength: 1
+                                type: string
+                              operator:
+                                description: In, NotIn, Exists or DoesNotExist.
+                                maxLength: 16
+                                pattern: ^(In|NotIn|Exists|DoesNotExist)$
+                                type: string
+                              values:
+                                description: The values for In and NotIn.
+                                items:
+                                  maxLength: 63
+                                  type: string
+                                maxItems: 64
+                                type: array
+                                x-kubernetes-list-type: atomic
+                            required:
+                            - key
+                            - operator
+                            type: object
+                          maxItems: 16
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        matchLabels:
+                          additionalProperties:
+                            maxLength: 1024
+                            type: string
+                          description: Labels that an object must have.
+                          maxProperties: 64
+                          type: object
+                      type: object
+                  type: object
+                  x-kubernetes-validations:
+                  - message: a peer needs either ipBlock, or podSelector and/or namespaceSelector
+                    rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: atomic
               paused:
                 description: |-
                   If true, the operator applies no changes of the spec, and neither restarts brokers nor moves replicas. It still renews

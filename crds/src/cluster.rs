@@ -14,7 +14,8 @@ use serde_json::Value;
 
 use crate::DeletionPolicy;
 use crate::access::AccessRule;
-use crate::listener::ListenerConfiguration;
+use crate::listener::{CertificateSource, ListenerConfiguration};
+use crate::network::NetworkPolicyPeer;
 use crate::schema;
 use crate::security::{Authorization, CertificateAuthority, ListenerAuthentication};
 use crate::template::{HostSpread, Resources, Template};
@@ -82,6 +83,11 @@ pub struct ClusterSpec {
     #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, b.port == a.port))").message("each listener needs a unique port"))]
     pub listeners: Vec<Listener>,
 
+    /// The sources that may connect to port 9404 (metrics and probes), beside the operator. Defaults to all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
+    pub metrics_network_policy_peers: Vec<NetworkPolicyPeer>,
+
     /// Kafka's broker settings. Values are strings, numbers or booleans.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "schema::settings")]
@@ -147,7 +153,8 @@ pub struct ClusterSpec {
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("!has(self.authentication) || !(self.authentication.type in ['tls', 'plain']) || (has(self.tls) && self.tls)").message("authentication by tls or plain needs tls: true"),
-    validation = Rule::new("self.type != 'internal' || !has(self.configuration)").message("configuration is only for the types nodeport and loadbalancer"),
+    validation = Rule::new("self.type != 'internal' || !has(self.configuration) || !(has(self.configuration.advertisedHostTemplate) || has(self.configuration.brokers) || has(self.configuration.perBrokerAnnotationsTemplate) || (has(self.configuration.bootstrap) && (has(self.configuration.bootstrap.annotations) || has(self.configuration.bootstrap.nodePort))))").message("advertisedHostTemplate, brokers, annotations and nodePort are only for the types nodeport and loadbalancer"),
+    validation = Rule::new("!has(self.configuration) || !has(self.configuration.brokerCertChainAndKey) || (has(self.tls) && self.tls)").message("brokerCertChainAndKey needs tls: true"),
     validation = Rule::new("self.type == 'loadbalancer' || !has(self.configuration) || !(has(self.configuration.loadBalancerSourceRanges) || has(self.configuration.class))").message("loadBalancerSourceRanges and class are only for the type loadbalancer"),
     validation = Rule::new("self.type != 'loadbalancer' || !has(self.configuration) || !has(self.configuration.advertisedHostTemplate) || self.configuration.advertisedHostTemplate.contains('{nodeId}')").message("advertisedHostTemplate needs {nodeId}, since each broker has its own load balancer")
 )]
@@ -165,7 +172,8 @@ pub struct Listener {
     #[serde(rename = "type")]
     pub type_: ListenerType,
 
-    /// Whether connections are encrypted. Clients have to trust ca.crt in the Secret <cluster>-cluster-ca-cert.
+    /// Whether connections are encrypted. Clients have to trust ca.crt in the Secret <cluster>-cluster-ca-cert, unless the
+    /// listener has a certificate of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<bool>,
 
@@ -173,9 +181,21 @@ pub struct Listener {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authentication: Option<ListenerAuthentication>,
 
-    /// How clients outside of Kubernetes reach the listener. Only for the types nodeport and loadbalancer.
+    /// Addresses, Services and certificate. The type internal has only alternativeNames and brokerCertChainAndKey.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub configuration: Option<ListenerConfiguration>,
+
+    /// The sources that may connect to the listener. Defaults to all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
+    pub network_policy_peers: Vec<NetworkPolicyPeer>,
+}
+
+impl Listener {
+    /// The Secret with the listener's own certificate; `None` if the brokers present that of the cluster CA.
+    pub fn own_certificate(&self) -> Option<&CertificateSource> {
+        self.configuration.as_ref()?.broker_cert_chain_and_key.as_ref()
+    }
 }
 
 /// How clients reach a listener.

@@ -12,6 +12,7 @@ pub mod cluster;
 mod definitions;
 pub mod listener;
 pub mod names;
+pub mod network;
 pub mod render;
 mod schema;
 pub mod security;

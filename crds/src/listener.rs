@@ -1,19 +1,38 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The fields of a listener for clients outside of Kubernetes. Types and validation rules only.
+//! The addresses, Services and certificate of a listener. Types and validation rules only.
 
 // The schema derive repeats each struct inside of a function, where `pub` is unreachable.
 #![allow(unreachable_pub)]
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How clients outside of Kubernetes reach a listener.
+use crate::schema;
+
+/// How clients reach a listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ListenerConfiguration {
     /// The address to which clients connect first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<ListenerBootstrap>,
+
+    /// Additions to the Services of single brokers. Ids of brokers that do not exist are ignored.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["broker"]))]
+    pub brokers: Vec<ListenerBroker>,
+
+    /// Annotations of each broker's Service. {nodeId} in a value is replaced by the broker id.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "schema::string_map")]
+    pub per_broker_annotations_template: BTreeMap<String, String>,
+
+    /// The certificate that the brokers present on this listener, instead of one of the cluster CA. Brokers use a renewed
+    /// one without a restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub broker_cert_chain_and_key: Option<CertificateSource>,
 
     /// Host that each broker advertises, such as broker-{nodeId}.example.com. {nodeId} is replaced by the broker id.
     /// Defaults to the address of the load balancer, or to the internal address of the broker's node.
@@ -44,4 +63,52 @@ pub struct ListenerBootstrap {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(max = 253), regex(pattern = r"^(\*\.)?[a-z0-9][a-z0-9.:-]*$")), extend("x-kubernetes-list-type" = "set"))]
     pub alternative_names: Vec<String>,
+
+    /// Annotations of the listener's bootstrap Service.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "schema::string_map")]
+    pub annotations: BTreeMap<String, String>,
+
+    /// Node port of that Service. Defaults to its present one, or to one that Kubernetes chooses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub node_port: Option<i32>,
+}
+
+/// Additions to the Service of one broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ListenerBroker {
+    /// Broker id.
+    #[schemars(range(min = 0))]
+    pub broker: i32,
+
+    /// Annotations. They take precedence over perBrokerAnnotationsTemplate.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "schema::string_map")]
+    pub annotations: BTreeMap<String, String>,
+
+    /// Node port. Defaults to the present one, or to one that Kubernetes chooses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub node_port: Option<i32>,
+}
+
+/// A certificate and its key in a Secret, both in PEM.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct CertificateSource {
+    /// Name of the Secret, in the namespace of the Cluster. If it has ca.crt, Users get that as the certificate to trust.
+    #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
+    pub secret_name: String,
+
+    /// Entry of the Secret with the certificate, followed by the intermediate ones. Defaults to tls.crt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub certificate: Option<String>,
+
+    /// Entry of the Secret with the key. Defaults to tls.key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub key: Option<String>,
 }

@@ -8,13 +8,15 @@ mod support;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};
 use odradek_crds::Cluster;
 use odradek_crds::cluster::ListenerAddress;
+use odradek_e2e::certificates::Authority;
 use odradek_e2e::control_plane::{ControlPlane, ControlPlaneOptions};
 use odradek_plan::certificates::Certificate;
-use odradek_plan::cluster::certificates::tls_identity;
+use odradek_plan::cluster::certificates::{text_of, tls_identity};
 use serde_json::{Value, json};
 use support::{TestEnvironment, cluster_condition, condition, install_definitions, small_cluster, until};
 
@@ -32,6 +34,11 @@ async fn listeners_outside_of_kubernetes() {
     Box::pin(a_node_port_is_advertised_from_the_first_start_on(&test)).await;
     Box::pin(a_load_balancer_is_advertised_once_it_has_an_address(&test)).await;
     Box::pin(another_class_replaces_the_services_which_go_with_the_listener(&test)).await;
+
+    let test = test.beside("fixed").await;
+    test.create::<Cluster>(&small_cluster("c").replace("type: internal}]", &format!("type: internal}}{web}"))).await;
+    Box::pin(node_ports_can_be_fixed_and_released(&test)).await;
+    Box::pin(an_own_certificate_and_peers_reach_the_objects(&test)).await;
 }
 
 async fn node_port(test: &TestEnvironment, service: &str) -> i32 {
@@ -163,4 +170,63 @@ async fn another_class_replaces_the_services_which_go_with_the_listener(test: &T
     change_listener(test, json!({"type": "internal"})).await;
     assert!(services.get_opt(BROKER).await.unwrap().is_none() && services.get_opt(BOOTSTRAP).await.unwrap().is_none());
     assert!(configuration_file(test).await.contains("advertised: c-0.outside.svc:9094"));
+}
+
+async fn node_ports_can_be_fixed_and_released(test: &TestEnvironment) {
+    let ports = async || {
+        let ports = test.api::<Service>().get(BROKER).await.unwrap().spec.unwrap().ports.unwrap();
+        ports.iter().map(|port| port.node_port.unwrap()).collect::<Vec<_>>()
+    };
+    test.reconcile("c").await;
+    let chosen = node_port(test, BROKER).await;
+    // Kubernetes chooses the lowest ports of the range last.
+    let broker = json!({"broker": 0, "nodePort": 30020, "annotations": {"dns": "b0"}});
+    let fixed = json!({"bootstrap": {"nodePort": 30010}, "brokers": [broker]});
+    change_listener(test, json!({"configuration": fixed})).await;
+    assert_eq!((node_port(test, BOOTSTRAP).await, ports().await), (30010, vec![30020, chosen]));
+    assert_eq!(test.api::<Service>().get(BROKER).await.unwrap().annotations()["dns"], "b0");
+    assert!(configuration_file(test).await.contains("${NODE_IP}:30020"));
+    test.reconcile("c").await;
+    assert_eq!(ports().await, [30020]);
+
+    change_listener(test, json!({"configuration": {"brokers": [{"broker": 0, "nodePort": 30010}]}})).await;
+    let status = test.cluster("c").await.status.unwrap();
+    let message = &condition(&status.conditions, "Stalled").message;
+    assert!(message.contains(BROKER) && message.contains("already allocated"), "{message}");
+    change_listener(test, json!({"configuration": null})).await;
+    assert_eq!(cluster_condition(&test.cluster("c").await, "ConfigurationApplied"), "True/Applied");
+    assert_eq!((node_port(test, BOOTSTRAP).await, ports().await), (30010, vec![30020]));
+    assert!(!test.api::<Service>().get(BROKER).await.unwrap().annotations().contains_key("dns"));
+}
+
+async fn an_own_certificate_and_peers_reach_the_objects(test: &TestEnvironment) {
+    let own = |secret: &str| json!({"configuration": {"brokerCertChainAndKey": {"secretName": secret}}});
+    change_listener(test, own("first")).await;
+    assert_eq!(cluster_condition(&test.cluster("c").await, "Stalled"), "True/InvalidListenerCertificate");
+    assert!(configuration_file(test).await.contains("/listener-web.crt"));
+    let generation = async || test.api::<StatefulSet>().get("c-0").await.unwrap().metadata.generation;
+    let before = generation().await;
+    let authority = Authority::generate().unwrap();
+    for name in ["first", "second"] {
+        let identity = authority.server(name, &["kafka.example.com".into()]).unwrap();
+        let files =
+            json!({"tls.crt": identity.certificate, "tls.key": identity.key, "ca.crt": authority.certificate()});
+        test.create::<Secret>(&json!({"metadata": {"name": name}, "stringData": files}).to_string()).await;
+        change_listener(test, own(name)).await;
+        let copy = text_of(&test.api::<Secret>().get("c-0-tls").await.unwrap(), "listener-web.crt");
+        assert_eq!(copy, Some(identity.certificate));
+        let cluster = test.cluster("c").await;
+        assert_eq!(cluster_condition(&cluster, "CertificatesValid"), "True/Valid");
+        assert_eq!(cluster.status.unwrap().listeners[1].certificates, [authority.certificate()]);
+    }
+
+    let name = odradek_crds::names::network_policy("c");
+    let rules = async || json!(test.api::<NetworkPolicy>().get(&name).await.unwrap().spec.unwrap().ingress);
+    let open = rules().await;
+    let peers = json!([{"podSelector": {}}]);
+    change_listener(test, json!({"networkPolicyPeers": peers})).await;
+    assert_eq!(rules().await[1], json!({"from": peers, "ports": [{"port": 9094, "protocol": "TCP"}]}));
+    change_listener(test, json!({"networkPolicyPeers": null})).await;
+    assert_eq!(rules().await, open);
+    assert_eq!(generation().await, before, "no broker restarts");
 }

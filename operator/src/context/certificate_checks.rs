@@ -5,14 +5,15 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use odradek_crds::listener::CertificateSource;
 use odradek_plan::cluster::certificates::{AuthoritySource, CertificateState};
 use odradek_plan::cluster::validate::ValidatedCluster;
 use odradek_plan::kafka::ClusterKey;
 
 /// How long the Secrets are not read again. Certificates are renewed days before they expire.
 const CHECK_INTERVAL: Duration = Duration::from_mins(10);
-/// The interval while a pod does not start or the brokers cannot be reached, since a Secret may have been deleted, and
-/// while a new CA or key reaches the brokers.
+/// The interval while a pod does not start or the brokers cannot be reached, since a Secret may have been deleted,
+/// while a new CA or key reaches the brokers, and if a listener has a certificate that the user renews.
 const SHORT_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// What the certificates depend on, apart from time.
@@ -24,6 +25,8 @@ struct Inputs {
     external_hosts: (BTreeSet<String>, Vec<BTreeSet<String>>),
     brokers: Vec<i32>,
     authorities: [AuthoritySource; 2],
+    /// The own certificates, with the names of their listeners.
+    listeners: Vec<(String, CertificateSource)>,
 }
 
 impl Inputs {
@@ -37,6 +40,9 @@ impl Inputs {
             ),
             brokers: valid.brokers.iter().map(|broker| broker.id).collect(),
             authorities: [valid.cluster_ca.clone(), valid.clients_ca.clone()],
+            listeners: (valid.listeners.iter())
+                .filter_map(|listener| Some((listener.name.clone(), listener.own_certificate()?.clone())))
+                .collect(),
         }
     }
 }

@@ -1,4 +1,4 @@
-# configuration is only for the types nodeport and loadbalancer
+# nodePort are only for the types nodeport and loadbalancer
 {
   "apiVersion": "odradek.dev/v1alpha1",
   "kind": "Cluster",
@@ -15,9 +15,7 @@
         "type": "internal",
         "configuration": {
           "bootstrap": {
-            "alternativeNames": [
-              "kafka.example.com"
-            ]
+            "nodePort": 31000
           }
         }
       }

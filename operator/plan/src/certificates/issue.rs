@@ -36,8 +36,7 @@ pub fn why_due(
     let (Some(certificate), Some(issuer)) = (first_of(present), first_of(signer)) else {
         return Some("it is unreadable");
     };
-    let is_own = |key: KeyPair| key.subject_public_key_info() == certificate.public_key;
-    if !KeyPair::from_pem(&present.key).is_ok_and(is_own) {
+    if check_key(&certificate, &present.key).is_err() {
         Some("its key is another one")
     } else if certificate.hosts != request.hosts {
         Some("the names have changed")
@@ -59,6 +58,12 @@ pub fn has_other_issuer(present: &Identity, signer: &Identity) -> bool {
 /// The certificate itself, without the intermediate ones.
 fn first_of(identity: &Identity) -> Option<Certificate> {
     Certificate::parse_all(&identity.certificate).ok()?.into_iter().next()
+}
+
+/// Checks that a private key in PEM belongs to a certificate.
+pub fn check_key(certificate: &Certificate, key: &str) -> Result<(), CertificateError> {
+    let is_own = KeyPair::from_pem(key)?.subject_public_key_info() == certificate.public_key;
+    if is_own { Ok(()) } else { Err(CertificateError::OtherKey) }
 }
 
 /// Creates a private key, in PEM.

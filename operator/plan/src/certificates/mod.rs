@@ -20,7 +20,7 @@ use thiserror::Error;
 
 pub use authority::{AuthoritySettings, GeneratedAuthority, KeyReplacement};
 pub use certificate::Certificate;
-pub use issue::{CertificateRequest, generate_key, has_other_issuer, public_key, sign, sign_key, why_due};
+pub use issue::{CertificateRequest, check_key, generate_key, has_other_issuer, public_key, sign, sign_key, why_due};
 pub use trust::TrustBundle;
 
 /// Time until a changed Secret has reached all brokers. The kubelet updates mounted Secrets within two minutes, and

@@ -125,7 +125,9 @@ impl ExternalAddresses<'_> {
             let given = bootstrap.alternative_names.into_iter().map(|name| canonical(&name));
             load_balancer_hosts(self.service(&name)).into_iter().chain(given)
         };
-        let mut hosts: BTreeSet<String> = self.encrypted().flat_map(of_listener).collect();
+        // An internal listener has alternative names too.
+        let with_tls = self.listeners.iter().filter(|listener| listener.tls == Some(true));
+        let mut hosts: BTreeSet<String> = with_tls.flat_map(of_listener).collect();
         if self.encrypted().any(|listener| listener.type_ == ListenerType::NodePort) {
             hosts.extend(self.nodes());
         }
@@ -235,7 +237,7 @@ fn node_of(pod: &Pod) -> Option<&str> {
 }
 
 /// The port on all nodes that the API server has allocated.
-fn node_port(service: &Service, listener: &Listener) -> Option<i32> {
+pub(super) fn node_port(service: &Service, listener: &Listener) -> Option<i32> {
     let mut ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
     ports.find(|port| port.name.as_ref() == Some(&listener.name))?.node_port.filter(|port| *port > 0)
 }

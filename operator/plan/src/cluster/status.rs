@@ -415,12 +415,14 @@ fn listeners(valid: &ValidatedCluster, report: &ReconcileReport, previous: &[Lis
         }
         format!("{}:{}", names::bootstrap_host(&valid.name, &valid.namespace), listener.port)
     };
-    // While the certificates cannot be read, those of the previous status stay.
-    let read = &report.certificates.authority;
-    let known = previous.iter().map(|listener| &listener.certificates).find(|known| !known.is_empty());
-    let trusted = known.filter(|_| read.is_empty()).unwrap_or(read);
-    // The schema allows no longer list. The Secret has all certificates.
-    let trusted: Vec<String> = trusted.iter().take(LISTENER_CERTIFICATES_MAX).cloned().collect();
+    let trusted = |listener: &Listener| {
+        let state = &report.certificates;
+        let read = state.listeners.get(&listener.name).map_or(&state.authority, |own| &own.authority);
+        // While the certificates cannot be read, those of the previous status stay.
+        let known = previous.iter().find(|status| status.name == listener.name && state.authority.is_empty());
+        // The schema allows no longer list. The Secret has all certificates.
+        known.map_or(read, |status| &status.certificates).iter().take(LISTENER_CERTIFICATES_MAX).cloned().collect()
+    };
     valid
         .listeners
         .iter()
@@ -429,7 +431,7 @@ fn listeners(valid: &ValidatedCluster, report: &ReconcileReport, previous: &[Lis
             bootstrap_servers: bootstrap_servers(listener),
             blocked_by: external.missing(listener, brokers().map(|broker| broker.id)),
             addresses: brokers().filter_map(|broker| address(broker, listener)).collect(),
-            certificates: if listener.tls == Some(true) { trusted.clone() } else { Vec::new() },
+            certificates: if listener.tls == Some(true) { trusted(listener) } else { Vec::new() },
         })
         .collect()
 }

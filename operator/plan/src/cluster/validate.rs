@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::{Resource, ResourceExt};
 use odradek_crds::cluster::{Listener, ListenerAddress, StorageType};
+use odradek_crds::network::NetworkPolicyPeer;
 use odradek_crds::security::{Authorization, CertificateAuthority};
 use odradek_crds::template::{HostSpread, Resources, Template};
 use odradek_crds::{Cluster, names};
@@ -135,6 +136,8 @@ pub struct ValidatedCluster {
     pub newer_version: Option<String>,
     /// Listeners for clients.
     pub listeners: Vec<Listener>,
+    /// The sources that may connect to the HTTP port; empty for all.
+    pub metrics_peers: Vec<NetworkPolicyPeer>,
     /// Names and IP addresses outside of Kubernetes that the certificates of all brokers need.
     pub external_hosts: BTreeSet<String>,
     /// What clients may do; `None` for everything.
@@ -264,6 +267,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         version: target.version,
         newer_version: target.newer,
         listeners: spec.listeners.clone(),
+        metrics_peers: spec.metrics_network_policy_peers.clone(),
         external_hosts,
         authorization: spec.authorization.clone(),
         cluster_ca,

@@ -9,7 +9,7 @@ use odradek_crds::security::AuthenticationType;
 use serde::Serialize;
 
 use super::broker_config::CERTIFICATES_FOLDER;
-use crate::cluster::certificates::OPERATOR_KEYS_FILE;
+use crate::cluster::certificates::{OPERATOR_KEYS_FILE, listener_files};
 use crate::cluster::validate::ValidatedCluster;
 
 /// File with the broker's certificate.
@@ -79,7 +79,10 @@ pub(super) fn private() -> Tls {
 pub(super) fn of(listener: &Listener) -> (Option<Tls>, Option<Sasl>) {
     let type_ = listener.authentication.as_ref().map(|authentication| authentication.type_);
     let authority = (type_ == Some(AuthenticationType::Tls)).then_some(CLIENTS_AUTHORITY_FILE);
-    let tls = (listener.tls == Some(true)).then(|| tls(authority));
+    let mut tls = (listener.tls == Some(true)).then(|| tls(authority));
+    if let Some(tls) = tls.as_mut().filter(|_| listener.own_certificate().is_some()) {
+        [tls.certificate, tls.key] = listener_files(&listener.name).map(|file| path(&file));
+    }
     let mechanism = match type_ {
         None | Some(AuthenticationType::Tls) => return (tls, None),
         Some(AuthenticationType::ScramSha512) => "SCRAM-SHA-512",

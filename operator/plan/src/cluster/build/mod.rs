@@ -5,6 +5,7 @@ mod access;
 mod broker_config;
 mod disruption_budget;
 mod listener_security;
+mod network_policy;
 mod scheduling;
 mod services;
 mod stateful_set;
@@ -42,7 +43,7 @@ pub struct ClusterObjects {
     pub role: Role,
     /// Gives the Role to the ServiceAccount.
     pub role_binding: RoleBinding,
-    /// Protects the private listeners.
+    /// Limits the sources of connections to the brokers.
     pub network_policy: NetworkPolicy,
     /// Services for bootstrapping and for finding brokers.
     pub services: Vec<Service>,
@@ -76,7 +77,7 @@ pub fn cluster(valid: &ValidatedCluster) -> ClusterObjects {
         service_account: access::service_account(valid),
         role: access::role(valid),
         role_binding: access::role_binding(valid),
-        network_policy: access::network_policy(valid),
+        network_policy: network_policy::network_policy(valid),
         services: services::cluster_services(valid),
     }
 }

@@ -2,14 +2,17 @@
 //! Builds the Services of a Cluster: one for bootstrapping, a headless one, and one per broker. Each listener for
 //! clients outside of Kubernetes has another one for bootstrapping, and one per broker.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use odradek_crds::cluster::{Listener, ListenerType};
 use odradek_crds::names;
+use odradek_crds::template::TemplateMetadata;
 
-use super::{broker_selector, cluster_selector, owned_metadata};
+use super::{advertised_of, broker_selector, cluster_selector, owned_metadata};
 use crate::cluster::ObservedCluster;
-use crate::cluster::external::is_external;
+use crate::cluster::external::{is_external, node_port};
 use crate::cluster::validate::ValidatedCluster;
 
 pub(super) fn cluster_services(valid: &ValidatedCluster) -> Vec<Service> {
@@ -57,30 +60,67 @@ pub(super) fn broker_service(valid: &ValidatedCluster, id: i32) -> Service {
 pub fn external_services(valid: &ValidatedCluster, observed: &ObservedCluster) -> Vec<Service> {
     let listeners = valid.listeners.iter().filter(|listener| is_external(listener));
     let of_listener = |listener: &Listener| {
-        let bootstrap = ServiceSpec { selector: Some(cluster_selector(valid)), ..ServiceSpec::default() };
-        let mut all = vec![(names::external_bootstrap_service(&valid.name, &listener.name), bootstrap)];
-        all.extend(valid.brokers.iter().map(|broker| {
+        let given = listener.configuration.clone().unwrap_or_default();
+        let bootstrap = given.bootstrap.unwrap_or_default();
+        let spec = ServiceSpec {
+            selector: Some(cluster_selector(valid)),
+            ports: Some(vec![ServicePort { node_port: bootstrap.node_port, ..port(&listener.name, listener.port) }]),
+            ..ServiceSpec::default()
+        };
+        let name = names::external_bootstrap_service(&valid.name, &listener.name);
+        let mut all = vec![external_service(valid, observed, listener, name, spec, bootstrap.annotations)];
+        for id in valid.brokers.iter().map(|broker| broker.id) {
+            let name = names::external_service(&valid.name, &listener.name, id);
+            let own = given.brokers.iter().find(|own| own.broker == id).cloned().unwrap_or_default();
+            let current = ServicePort { node_port: own.node_port, ..port(&listener.name, listener.port) };
+            let former = former_port(observed, listener, id, &name, own.node_port);
             let spec = ServiceSpec {
                 publish_not_ready_addresses: Some(true),
-                selector: Some(broker_selector(valid, broker.id)),
+                selector: Some(broker_selector(valid, id)),
+                ports: Some(std::iter::once(current).chain(former).collect()),
                 ..ServiceSpec::default()
             };
-            (names::external_service(&valid.name, &listener.name, broker.id), spec)
-        }));
-        let build = |(name, spec)| external_service(valid, observed, listener, name, spec);
-        all.into_iter().map(build).collect::<Vec<_>>()
+            let template = given.per_broker_annotations_template.iter();
+            let annotations = template.map(|(name, value)| (name.clone(), value.replace("{nodeId}", &id.to_string())));
+            let annotations = annotations.chain(own.annotations).collect();
+            all.push(external_service(valid, observed, listener, name, spec, annotations));
+        }
+        all
     };
     listeners.flat_map(of_listener).collect()
 }
 
+/// Keeps the node port that a broker still advertises, until the rollout reaches the broker. Otherwise other ports in the
+/// spec would make all brokers unreachable at once.
+fn former_port(
+    observed: &ObservedCluster,
+    listener: &Listener,
+    broker: i32,
+    service: &str,
+    wanted: Option<i32>,
+) -> Option<ServicePort> {
+    let live = observed.services.get(service).filter(|_| listener.type_ == ListenerType::NodePort)?;
+    let advertised = advertised_of(observed.config_maps.get(&broker)?, &listener.name)?.port;
+    let mut ports = live.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+    let is_allocated = ports.any(|port| port.node_port == Some(advertised));
+    let is_replaced = wanted.or_else(|| node_port(live, listener)).is_some_and(|current| current != advertised);
+    // No listener has this name or this number. Connections go to the port of the listener.
+    (is_allocated && is_replaced).then(|| ServicePort {
+        node_port: Some(advertised),
+        port: names::PRIVATE_PORT,
+        ..port("former-port", listener.port)
+    })
+}
+
+/// `annotations` take precedence over those for all Services, but not over the operator's.
 fn external_service(
     valid: &ValidatedCluster,
     observed: &ObservedCluster,
     listener: &Listener,
     name: String,
     mut spec: ServiceSpec,
+    annotations: BTreeMap<String, String>,
 ) -> Service {
-    spec.ports = Some(vec![port(&listener.name, listener.port)]);
     // With `Local`, a load balancer finds a restarted broker only by its health checks, which take up to a minute. The
     // rollout would go on in the meantime, and clients would miss two brokers. The price: brokers do not see the
     // addresses of clients.
@@ -96,14 +136,19 @@ fn external_service(
     } else {
         spec.type_ = Some("NodePort".into());
     }
-    service(valid, name, spec)
+    let mut additions = common_additions(valid).cloned().unwrap_or_default();
+    additions.annotations.extend(annotations);
+    Service { metadata: owned_metadata(valid, name, Some(&additions)), spec: Some(spec), status: None }
+}
+
+fn common_additions(valid: &ValidatedCluster) -> Option<&TemplateMetadata> {
+    valid.template.service.as_ref()?.metadata.as_ref()
 }
 
 fn service(valid: &ValidatedCluster, name: String, spec: ServiceSpec) -> Service {
-    let additions = valid.template.service.as_ref().and_then(|service| service.metadata.as_ref());
     Service {
-        metadata: owned_metadata(valid, name, additions),
-        spec: Some(ServiceSpec { type_: spec.type_.clone().or_else(|| Some("ClusterIP".into())), ..spec }),
+        metadata: owned_metadata(valid, name, common_additions(valid)),
+        spec: Some(ServiceSpec { type_: Some("ClusterIP".into()), ..spec }),
         status: None,
     }
 }

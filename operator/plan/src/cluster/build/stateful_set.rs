@@ -20,7 +20,7 @@ use odradek_crds::template::PodTemplate;
 use super::broker_config::{CERTIFICATES_FOLDER, DATA_FOLDER, FILE, SECRET_FOLDER, client_listeners};
 use super::listener_security::{AUTHORITY_FILE, CERTIFICATE_FILE, CLIENTS_AUTHORITY_FILE, KEY_FILE};
 use super::{broker_selector, labels, owned_metadata, scheduling};
-use crate::cluster::certificates::OPERATOR_KEYS_FILE;
+use crate::cluster::certificates::{OPERATOR_KEYS_FILE, listener_files};
 use crate::cluster::external::{NODE_IP_VARIABLE, advertises_node};
 use crate::cluster::pod::CONTAINER;
 use crate::cluster::pod_additions::{ADDITIONS_ANNOTATION, PodAdditions};
@@ -275,14 +275,15 @@ fn certificates_volume(valid: &ValidatedCluster, broker: &Broker) -> Volume {
         }),
         ..VolumeProjection::default()
     };
+    let with_own = valid.listeners.iter().filter(|listener| listener.own_certificate().is_some());
+    let copies: Vec<String> = with_own.flat_map(|listener| listener_files(&listener.name)).collect();
+    let mut presented = vec![("tls.crt", CERTIFICATE_FILE), ("tls.key", KEY_FILE)];
+    presented.extend(copies.iter().map(|file| (file.as_str(), file.as_str())));
     Volume {
         name: CERTIFICATES_VOLUME.into(),
         projected: Some(ProjectedVolumeSource {
             sources: Some(vec![
-                secret(
-                    names::broker_certificate(&valid.name, broker.id),
-                    &[("tls.crt", CERTIFICATE_FILE), ("tls.key", KEY_FILE)],
-                ),
+                secret(names::broker_certificate(&valid.name, broker.id), &presented),
                 secret(
                     names::private_trust(&valid.name),
                     &[("ca.crt", AUTHORITY_FILE), (OPERATOR_KEYS_FILE, OPERATOR_KEYS_FILE)],

@@ -6,6 +6,7 @@
 //! those of clients. The keys of a CA belong to the data of the cluster, as its volumes do: without them, clients would
 //! have to trust another CA. The private listener trusts less (`private_trust.rs`).
 
+mod listeners;
 mod private_trust;
 mod secrets;
 mod state;
@@ -19,10 +20,12 @@ use k8s_openapi::jiff::Timestamp;
 use odradek_crds::names;
 use odradek_crds::security::CertificateAuthority;
 
+use self::listeners::OwnCertificate;
+pub use self::listeners::listener_files;
 pub use self::private_trust::OPERATOR_KEYS_FILE;
 pub use self::secrets::text_of;
 use self::secrets::{AUTHORITY_FILE, KEY_FILE, SecretWriter, annotation, read_identity};
-pub use self::state::CertificateState;
+pub use self::state::{CertificateState, ListenerCertificate};
 use super::ObservedCluster;
 use super::external::is_external_with_tls;
 use super::status::PhaseFailure;
@@ -121,6 +124,7 @@ pub fn authority_secret_names(cluster: &str) -> Vec<String> {
 /// The names of all Secrets that [`plan`] depends on.
 pub fn secret_names(valid: &ValidatedCluster) -> Vec<String> {
     let own = [&valid.cluster_ca, &valid.clients_ca].into_iter().filter_map(|source| source.secret.clone());
+    let own = own.chain(valid.listeners.iter().filter_map(|of| Some(of.own_certificate()?.secret_name.clone())));
     let brokers = valid.brokers.iter().map(|broker| names::broker_certificate(&valid.name, broker.id));
     let private = [names::operator_certificate(&valid.name), names::private_trust(&valid.name)];
     authority_secret_names(&valid.name).into_iter().chain(private).chain(brokers).chain(own).collect()
@@ -317,6 +321,7 @@ impl Planner<'_> {
     fn issue_all(&mut self, authority: &PublishedAuthority, issued: &[Vec<Certificate>], brokers: &[(i32, String)]) {
         let trusted = &authority.bundle.certificates;
         self.state.authority = trusted.iter().map(|certificate| certificate.pem.clone()).collect();
+        let own = self.own_certificates();
         let Some(signer) = &authority.signer else {
             self.state.fail(PhaseFailure {
                 reason: "InvalidAuthority",
@@ -341,7 +346,7 @@ impl Planner<'_> {
                 hosts.extend(former);
             }
             let request = CertificateRequest { name: names::broker(&self.valid.name, *id), hosts, validity, renewal };
-            match self.issue(secret, &request, signer, is_trusted) {
+            match self.issue(*id, &request, signer, is_trusted, &own) {
                 Ok(expires_at) => {
                     self.state.brokers.insert(*id);
                     let first = self.state.expiry.entry(BROKERS).or_insert(expires_at);
@@ -352,14 +357,16 @@ impl Planner<'_> {
         }
     }
 
-    /// Signs the certificate of a broker if it is due. Returns the end of its validity.
+    /// Signs the certificate of a broker if it is due, and adds those of listeners. Returns the end of its validity.
     fn issue(
         &mut self,
-        name: &str,
+        broker: i32,
         request: &CertificateRequest,
         signer: &Identity,
         is_trusted: bool,
+        own: &BTreeMap<String, Option<OwnCertificate>>,
     ) -> Result<Timestamp, PhaseFailure> {
+        let name = &names::broker_certificate(&self.valid.name, broker);
         let live = self.secrets.get(name);
         self.writer.check_owned(live)?;
         let present = live.and_then(|secret| read_identity(secret, "tls"));
@@ -375,7 +382,9 @@ impl Planner<'_> {
         };
         let expires_at = Certificate::parse_all(&identity.certificate)
             .map_or(self.now, |chain| chain.first().map_or(self.now, |certificate| certificate.not_after));
-        let files = [("tls.crt", identity.certificate), (KEY_FILE, identity.key)].into();
+        let copies = self.copies(broker, live, own, &identity);
+        let copies = copies.iter().map(|(file, text)| (file.as_str(), text.clone()));
+        let files = copies.chain([("tls.crt", identity.certificate), (KEY_FILE, identity.key)]).collect();
         self.writer.write_owned(name, live, "kubernetes.io/tls", files, &[]);
         Ok(expires_at)
     }

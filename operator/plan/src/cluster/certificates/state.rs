@@ -18,12 +18,23 @@ pub struct CertificateState {
     pub authority: Vec<String>,
     /// When the CAs and the first certificate of a broker expire.
     pub expiry: BTreeMap<&'static str, Timestamp>,
+    /// The own certificates that the brokers present, by listener.
+    pub listeners: BTreeMap<String, ListenerCertificate>,
     /// The first failure.
     pub failure: Option<PhaseFailure>,
     /// The step of a replacement of a key, and what the user does next.
     pub replacement: Option<String>,
     /// Whether nothing is left to do until a certificate is due.
     pub is_settled: bool,
+}
+
+/// The own certificate of a listener.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListenerCertificate {
+    /// The certificates that clients have to trust, in PEM; empty if its Secret has none.
+    pub authority: Vec<String>,
+    /// End of its validity.
+    pub expires_at: Timestamp,
 }
 
 impl CertificateState {
@@ -53,8 +64,10 @@ impl CertificateState {
     /// The condition `CertificatesValid`.
     pub fn condition(&self, now: Timestamp) -> NewCondition {
         let type_ = "CertificatesValid";
-        let first = self.expiry.iter().min_by_key(|(_, expires_at)| **expires_at);
-        if let Some((name, expires_at)) = first.filter(|(_, expires_at)| **expires_at <= now) {
+        let signed = self.expiry.iter().map(|(name, expires_at)| ((*name).to_owned(), *expires_at));
+        let own = self.listeners.iter().map(|(name, own)| (format!("listener {name}"), own.expires_at));
+        let first = signed.chain(own).min_by_key(|(_, expires_at)| *expires_at);
+        if let Some((name, expires_at)) = first.as_ref().filter(|(_, expires_at)| *expires_at <= now) {
             return new_condition(
                 type_,
                 false,

@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The own certificates of listeners (`brokerCertChainAndKey`).
+//!
+//! Pods do not mount the user's Secret. The operator checks it, and copies it into the Secret of each broker, so that a
+//! missing or invalid one never keeps a broker from starting. Brokers then present the last valid copy, or without one
+//! their certificate of the cluster CA.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::{PodSpec, Secret};
+use k8s_openapi::jiff::Timestamp;
+use odradek_crds::listener::CertificateSource;
+use odradek_crds::names;
+
+use super::Planner;
+use super::secrets::{AUTHORITY_FILE, KEY_FILE, read_identity, text_of};
+use super::state::ListenerCertificate;
+use crate::certificates::{Certificate, Identity, check_key};
+use crate::cluster::status::PhaseFailure;
+
+/// Begins the names of the copies in a broker's Secret.
+const PREFIX: &str = "listener-";
+
+/// The files with the certificate and the key of a listener, in a broker's Secret and in its pod.
+pub fn listener_files(listener: &str) -> [String; 2] {
+    ["crt", "key"].map(|ending| format!("{PREFIX}{listener}.{ending}"))
+}
+
+/// The file with the certificates that the clients of a listener have to trust.
+fn authority_file(listener: &str) -> String {
+    format!("{PREFIX}{listener}.ca")
+}
+
+/// A valid certificate of the user.
+pub(super) struct OwnCertificate {
+    identity: Identity,
+    expires_at: Timestamp,
+    /// Empty if clients need no more than the public CAs.
+    authority: Vec<Certificate>,
+}
+
+impl OwnCertificate {
+    /// Reads these entries of a Secret. The error says what is wrong with them.
+    fn read(secret: &Secret, [certificate, key]: [&str; 2], authority: &str) -> Result<Self, String> {
+        let file = |name: &str| text_of(secret, name).ok_or_else(|| format!("{name} is missing, or not in PEM format"));
+        let identity = Identity { certificate: file(certificate)?, key: file(key)? };
+        let chain = Certificate::parse_all(&identity.certificate).map_err(|error| format!("{certificate}: {error}"))?;
+        check_key(&chain[0], &identity.key).map_err(|error| format!("{key}: {error}"))?;
+        let trusted = text_of(secret, authority).filter(|text| !text.trim().is_empty());
+        let trusted = trusted.map(|text| Certificate::parse_all(&text)).transpose();
+        let authority = trusted.map_err(|error| format!("{authority}: {error}"))?.unwrap_or_default();
+        Ok(Self { identity, expires_at: chain[0].not_after, authority })
+    }
+}
+
+impl Planner<'_> {
+    /// The certificate of each listener that has its own; `None` while there has been no valid one.
+    pub(super) fn own_certificates(&mut self) -> BTreeMap<String, Option<OwnCertificate>> {
+        let (valid, mut all) = (self.valid, BTreeMap::new());
+        for listener in &valid.listeners {
+            let Some(source) = listener.own_certificate() else { continue };
+            // Secrets are not watched, and the user may renew this one at any time.
+            self.state.is_settled = false;
+            let own = match self.given_certificate(source) {
+                Ok(own) => Some(own),
+                Err(problem) => {
+                    let last = self.last_copy(&listener.name);
+                    let present = if last.is_some() { "the last valid one" } else { "one of the cluster CA" };
+                    let message = format!(
+                        "listener {}: configuration.brokerCertChainAndKey: Secret {}: {problem}; correct the Secret or \
+                         this field. Until then the brokers present {present}",
+                        listener.name, source.secret_name
+                    );
+                    self.state.fail(PhaseFailure { reason: "InvalidListenerCertificate", message, stalled: true });
+                    last
+                }
+            };
+            if let Some(own) = &own {
+                let authority = own.authority.iter().map(|certificate| certificate.pem.clone()).collect();
+                let state = ListenerCertificate { authority, expires_at: own.expires_at };
+                self.state.listeners.insert(listener.name.clone(), state);
+            }
+            all.insert(listener.name.clone(), own);
+        }
+        all
+    }
+
+    fn given_certificate(&self, source: &CertificateSource) -> Result<OwnCertificate, String> {
+        let secret = self.secrets.get(&source.secret_name).ok_or("it does not exist")?;
+        let files = [source.certificate.as_deref().unwrap_or("tls.crt"), source.key.as_deref().unwrap_or(KEY_FILE)];
+        let own = OwnCertificate::read(secret, files, AUTHORITY_FILE)?;
+        if own.expires_at <= self.now {
+            return Err(format!("the certificate expired at {}", own.expires_at));
+        }
+        Ok(own)
+    }
+
+    /// The copy in the Secret of any broker, so that a new broker gets it too.
+    fn last_copy(&self, listener: &str) -> Option<OwnCertificate> {
+        let [certificate, key] = listener_files(listener);
+        self.valid.brokers.iter().find_map(|broker| {
+            let secret = self.secrets.get(&names::broker_certificate(&self.valid.name, broker.id))?;
+            let copy = OwnCertificate::read(secret, [&certificate, &key], &authority_file(listener)).ok()?;
+            (read_identity(secret, "tls").as_ref() != Some(&copy.identity)).then_some(copy)
+        })
+    }
+
+    /// The files for listeners in the Secret of a broker. `signed` is its certificate of the cluster CA.
+    pub(super) fn copies(
+        &self,
+        broker: i32,
+        live: Option<&Secret>,
+        own: &BTreeMap<String, Option<OwnCertificate>>,
+        signed: &Identity,
+    ) -> BTreeMap<String, String> {
+        // Until the rollout reaches the broker, its pod mounts files that the spec no longer has. Without them, the
+        // kubelet would not start the pod, nor update its other certificates.
+        let observed = self.writer.observed;
+        let template = observed.stateful_sets.get(&broker).and_then(|live| live.spec.as_ref()?.template.spec.as_ref());
+        let pod = observed.pods.get(&broker).and_then(|pod| pod.spec.as_ref());
+        let mounted = template.into_iter().chain(pod).flat_map(projected_files).filter(|name| name.starts_with(PREFIX));
+        let mut files: BTreeMap<String, String> =
+            mounted.filter_map(|name| Some((name.clone(), text_of(live?, name)?))).collect();
+        for (listener, own) in own {
+            let identity = own.as_ref().map_or(signed, |own| &own.identity).clone();
+            files.extend(listener_files(listener).into_iter().zip([identity.certificate, identity.key]));
+            if let Some(own) = own.as_ref().filter(|own| !own.authority.is_empty()) {
+                let trusted = own.authority.iter().map(|certificate| certificate.pem.as_str());
+                files.insert(authority_file(listener), trusted.collect());
+            }
+        }
+        files
+    }
+}
+
+/// The entries of Secrets in the projected volumes of a pod.
+fn projected_files(pod: &PodSpec) -> impl Iterator<Item = &String> {
+    let sources = pod.volumes.iter().flatten().filter_map(|volume| volume.projected.as_ref()?.sources.as_ref());
+    sources.flatten().filter_map(|source| source.secret.as_ref()?.items.as_ref()).flatten().map(|item| &item.key)
+}
