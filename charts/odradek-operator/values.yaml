@@ -22,6 +22,12 @@ replicaCount: 1
 # Namespaces to watch, with a Role in each. If empty, the operator watches all namespaces with a ClusterRole.
 watchNamespaces: []
 
+# If false, the operator writes no objects of this kind, and has no rights for them. Delete those that it wrote before.
+networkPolicies:
+  enabled: true
+podDisruptionBudgets:
+  enabled: true
+
 # Log format: text or json.
 logFormat: json
 

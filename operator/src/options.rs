@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{ArgAction, Parser, Subcommand, ValueEnum};
 
 /// The command line.
 #[derive(Parser, Debug)]
@@ -56,6 +56,14 @@ pub struct Options {
     /// Pull policy of the broker image: Always, IfNotPresent or Never; the default of Kubernetes if empty.
     #[arg(long, env = "ODRADEK_BROKER_IMAGE_PULL_POLICY", value_parser = ["", "Always", "IfNotPresent", "Never"], default_value = "")]
     pub broker_image_pull_policy: String,
+
+    /// Whether to write a NetworkPolicy for each Cluster.
+    #[arg(long, env = "ODRADEK_NETWORK_POLICIES", action = ArgAction::Set, default_value_t = true)]
+    pub network_policies: bool,
+
+    /// Whether to write a PodDisruptionBudget for each Cluster.
+    #[arg(long, env = "ODRADEK_POD_DISRUPTION_BUDGETS", action = ArgAction::Set, default_value_t = true)]
+    pub pod_disruption_budgets: bool,
 
     /// Address and port for probes and metrics.
     #[arg(long, env = "ODRADEK_HTTP", default_value = "[::]:8080")]

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use kube::{Client, Config};
+use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::validate::OperatorSettings;
 use odradek_plan::kafka::wire::WireKafka;
 use tokio::signal::unix::{SignalKind, signal};
@@ -61,6 +62,10 @@ pub async fn run(options: Options, version: &str) -> anyhow::Result<()> {
         pull_policy: (!options.broker_image_pull_policy.is_empty()).then(|| options.broker_image_pull_policy.clone()),
         namespace: options.namespace.clone(),
         assigns_users,
+        omitted: OmittedKinds {
+            network_policies: !options.network_policies,
+            disruption_budgets: !options.pod_disruption_budgets,
+        },
     };
     health.set_ready(true);
 

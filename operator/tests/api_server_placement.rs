@@ -1,18 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Tests of zones and of additions to the pod template, with a real API server.
+//! Tests of zones, of additions to the pod template, and of kinds that are switched off, with a real API server.
 
 #![allow(clippy::unwrap_used)]
 
 mod support;
 
+use std::sync::Arc;
+
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, PersistentVolumeClaim, PodSpec};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use odradek_crds::{Cluster, names};
 use odradek_e2e::control_plane::ControlPlane;
+use odradek_plan::cluster::omitted::OmittedKinds;
 use serde_json::{Value, json};
-use support::{TestEnvironment, cluster_condition, install_definitions, small_cluster};
+use support::{TestEnvironment, cluster_condition, condition, install_definitions, small_cluster};
 
 #[tokio::test]
 async fn placement_of_brokers() {
@@ -22,6 +27,7 @@ async fn placement_of_brokers() {
     let test = TestEnvironment::new(&client, "placement").await;
     Box::pin(a_broker_that_never_started_follows_the_nodes_that_admit_it(&test)).await;
     Box::pin(additions_stay_while_others_are_refused_and_can_be_removed(&test)).await;
+    Box::pin(omitted_kinds_are_not_written_and_the_status_says_so(test)).await;
 }
 
 async fn edit(test: &TestEnvironment, name: &str, spec: Value) {
@@ -93,4 +99,22 @@ async fn additions_stay_while_others_are_refused_and_can_be_removed(test: &TestE
     assert_eq!(pod_template(test, "c-0").await, added);
     edit(test, "c", json!({"hostSpread": null, "template": null})).await;
     assert_eq!(pod_template(test, "c-0").await, plain);
+}
+
+async fn omitted_kinds_are_not_written_and_the_status_says_so(mut test: TestEnvironment) {
+    for (name, network_policies, disruption_budgets) in [("no-budget", false, true), ("no-policy", true, false)] {
+        Arc::get_mut(&mut test.context).unwrap().settings.omitted =
+            OmittedKinds { network_policies, disruption_budgets };
+        test.create::<Cluster>(&small_cluster(name)).await;
+        test.reconcile(name).await;
+        let policy = test.api::<NetworkPolicy>().get_opt(&names::network_policy(name)).await.unwrap();
+        let budget = test.api::<PodDisruptionBudget>().get_opt(&names::disruption_budget(name)).await.unwrap();
+        assert_eq!((policy.is_none(), budget.is_none()), (network_policies, disruption_budgets));
+        let status = test.cluster(name).await.status.unwrap();
+        let message = &condition(&status.conditions, "ConfigurationApplied").message;
+        let named = (message.contains("kubectl delete networkpolicy"), message.contains("kubectl delete pdb"));
+        assert_eq!(named, (network_policies, disruption_budgets), "{message}");
+    }
+    edit(&test, "no-policy", json!({"metricsNetworkPolicyPeers": [{"podSelector": {}}]})).await;
+    assert_eq!(cluster_condition(&test.cluster("no-policy").await, "ConfigurationApplied"), "False/NoNetworkPolicy");
 }

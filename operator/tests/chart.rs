@@ -157,12 +157,32 @@ fn secrets_are_read_by_name_only_and_there_are_no_wildcards() {
 }
 
 #[test]
+fn a_kind_that_is_switched_off_has_no_rights() {
+    let kinds = [
+        ("networkPolicies.enabled=false", "networkpolicies", "ODRADEK_NETWORK_POLICIES"),
+        ("podDisruptionBudgets.enabled=false", "poddisruptionbudgets", "ODRADEK_POD_DISRUPTION_BUDGETS"),
+    ];
+    for (setting, ..) in kinds {
+        for mode in ["logFormat=json", "watchNamespaces={team-a}"] {
+            let text = Value::from(rendered(&[setting, mode]).unwrap()).to_string();
+            for (other, resource, variable) in kinds {
+                let is_off = other == setting;
+                assert_eq!(text.contains(resource), !is_off, "{resource} with {setting}, {mode}");
+                let entry = serde_json::json!({"name": variable, "value": "false"}).to_string();
+                assert_eq!(text.contains(&entry), is_off, "{variable} with {setting}, {mode}");
+            }
+        }
+    }
+}
+
+#[test]
 fn invalid_values_are_refused() {
     for (setting, word) in [
         ("logFormat=xml", "logFormat"),
         ("replicaCount=two", "replicaCount"),
         ("image.pullPolicy=Sometimes", "pullPolicy"),
         ("watchNamespaces={Team_A}", "watchNamespaces"),
+        ("networkPolicies.enabled=no", "networkPolicies"),
         ("imagee.tag=1", "imagee"),
     ] {
         let error = rendered(&[setting]).unwrap_err();

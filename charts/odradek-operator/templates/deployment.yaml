@@ -74,6 +74,14 @@ spec:
           value: {{ .Values.image.pullPolicy }}
         - name: ODRADEK_LOG_FORMAT
           value: {{ .Values.logFormat }}
+        {{- if not .Values.networkPolicies.enabled }}
+        - name: ODRADEK_NETWORK_POLICIES
+          value: "false"
+        {{- end }}
+        {{- if not .Values.podDisruptionBudgets.enabled }}
+        - name: ODRADEK_POD_DISRUPTION_BUDGETS
+          value: "false"
+        {{- end }}
         {{- with .Values.extraEnv }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

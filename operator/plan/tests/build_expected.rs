@@ -11,6 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use odradek_crds::{Cluster, names};
 use odradek_plan::cluster::build::{self, BrokerObjects, Workload};
+use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::validate::{OperatorSettings, ValidatedCluster};
 use odradek_plan::cluster::{ObservedCluster, validate};
 use serde::Serialize;
@@ -22,6 +23,7 @@ fn settings() -> OperatorSettings {
         pull_policy: Some("IfNotPresent".into()),
         namespace: "odradek-system".into(),
         assigns_users: false,
+        omitted: OmittedKinds::default(),
     }
 }
 
@@ -146,6 +148,7 @@ fn another_operator_does_not_restart_brokers() {
         pull_policy: Some("Always".into()),
         namespace: "elsewhere".into(),
         assigns_users: false,
+        omitted: OmittedKinds::default(),
     };
     let stateful_set = |cluster: &Cluster, observed: &ObservedCluster| {
         let valid = validate::validate(cluster, observed, &moved);

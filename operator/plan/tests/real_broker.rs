@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use odradek_crds::Cluster;
+use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::validate::OperatorSettings;
 use odradek_plan::cluster::{ObservedCluster, build, validate};
 use odradek_plan::kafka::wire::{Addresses, TlsClient, TlsFiles, WireKafka};
@@ -169,6 +170,7 @@ fn a_broker_accepts_the_configuration_file_of_the_operator() {
         pull_policy: None,
         namespace: "odradek-system".into(),
         assigns_users: false,
+        omitted: OmittedKinds::default(),
     };
     let valid = validate::validate(&cluster, &ObservedCluster::default(), &settings);
     let workload = build::broker(&valid, &valid.brokers[0]).workload.unwrap();

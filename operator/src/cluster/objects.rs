@@ -58,10 +58,13 @@ impl Writer<'_> {
             let live = observed.services.get(&service.name_any());
             failures.extend(self.write(service, live).await.err());
         }
-        let (account, policy) = futures::join!(
-            self.write_unlisted(&objects.service_account),
-            self.write_unlisted(&objects.network_policy),
-        );
+        let policy = async {
+            if self.valid.omitted.network_policies {
+                return Ok(());
+            }
+            self.write_unlisted(&objects.network_policy).await.map(drop)
+        };
+        let (account, policy) = futures::join!(self.write_unlisted(&objects.service_account), policy);
         failures.extend(account.err().into_iter().chain(policy.err()));
         if leases_are_ours {
             let (role, binding) =
@@ -84,6 +87,9 @@ impl Writer<'_> {
         brokers: &[BrokerState],
         view: Option<&ClusterView>,
     ) -> Option<PhaseFailure> {
+        if self.valid.omitted.disruption_budgets {
+            return None;
+        }
         let budget = build::disruption_budget(self.valid, rollout::min_available(brokers, view));
         let failure = self.write_unlisted(&budget).await.err();
         failure.as_ref().map(phase_failure)

@@ -177,7 +177,12 @@ impl Restarter<'_> {
                 reason: "WaitingForDisruptionBudget",
                 message: format!(
                     "the PodDisruptionBudget does not allow to evict pod {name}: another one is not ready, or was \
-                     evicted shortly before"
+                     evicted shortly before{}",
+                    self.valid
+                        .omitted
+                        .former_budget(&self.valid.name)
+                        .map(|note| format!("; {note}"))
+                        .unwrap_or_default()
                 ),
                 stalled: false,
             }),

@@ -21,6 +21,7 @@ use odradek_crds::{Cluster, Topic, User, names};
 use odradek_operator::cluster;
 use odradek_operator::context::Context;
 use odradek_operator::metrics::Metrics;
+use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::validate::OperatorSettings;
 use odradek_plan::fingerprint;
 use odradek_plan::kafka::{
@@ -353,6 +354,7 @@ impl TestEnvironment {
             pull_policy: None,
             namespace: "odradek-system".into(),
             assigns_users: false,
+            omitted: OmittedKinds::default(),
         };
         let port: Arc<dyn Kafka> = Arc::<FakeKafka>::clone(&kafka);
         let context = Arc::new(Context::new(client.clone(), port, settings, Metrics::default(), "test"));

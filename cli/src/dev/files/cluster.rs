@@ -11,6 +11,7 @@ use odradek_crds::security::AuthenticationType;
 use odradek_crds::topic::ClusterRef;
 use odradek_crds::{Cluster, ClusterStatus, names};
 use odradek_plan::cluster::certificates::{self, trusted_certificates};
+use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::validate::{Broker, OperatorSettings, ValidatedCluster, validate};
 use odradek_plan::cluster::{ObservedCluster, build};
 use odradek_plan::kafka::ClusterKey;
@@ -109,6 +110,7 @@ impl LocalCluster {
             pull_policy: None,
             namespace: String::new(),
             assigns_users: false,
+            omitted: OmittedKinds::default(),
         };
         let valid = validate(&self.cluster, &ObservedCluster::default(), &operator);
         let errors: Vec<&str> = valid.errors.iter().map(|error| error.message.as_str()).collect();

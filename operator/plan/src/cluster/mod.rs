@@ -9,6 +9,7 @@ pub mod crash;
 pub mod external;
 pub mod lease;
 pub mod nodes;
+pub mod omitted;
 pub mod pod;
 pub mod pod_additions;
 pub mod rebalance;

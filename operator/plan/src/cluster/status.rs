@@ -222,7 +222,7 @@ fn new_conditions(
         None if valid.pause == Pause::Everything => {
             new_condition("ConfigurationApplied", ConditionStatus::Unknown, "Paused", "spec.paused is true")
         }
-        None => new_condition("ConfigurationApplied", true, "Applied", "all objects match the spec"),
+        None => new_condition("ConfigurationApplied", true, "Applied", valid.omitted.applied_message(&valid.name)),
     };
     let brokers_ready = brokers::condition(cluster, valid, brokers);
     let (balanced, scaled_in) = (scaling::balanced(report), scaling::scaled_in(valid, report));

@@ -19,6 +19,7 @@ use super::brokers::BrokerSet;
 use super::build::VERSION_SOURCE;
 use super::certificates::AuthoritySource;
 use super::external::ExternalAddresses;
+use super::omitted::OmittedKinds;
 use super::pod_additions::Additions;
 use super::status::PhaseFailure;
 use super::version::{self, TargetVersion};
@@ -41,6 +42,8 @@ pub struct OperatorSettings {
     pub namespace: String,
     /// Whether the API server assigns the user ids of pods, and refuses others, as OpenShift does.
     pub assigns_users: bool,
+    /// The kinds of objects that the operator does not write.
+    pub omitted: OmittedKinds,
 }
 
 /// Validated storage.
@@ -175,6 +178,8 @@ pub struct ValidatedCluster {
     pub operator_namespace: String,
     /// See [`OperatorSettings::assigns_users`].
     pub assigns_users: bool,
+    /// See [`OperatorSettings::omitted`].
+    pub omitted: OmittedKinds,
     /// The refused fields. All others are applied.
     pub errors: Vec<ValidationError>,
 }
@@ -228,6 +233,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         ));
         may_create = false;
     }
+    errors.extend(operator.omitted.refuse_peers(spec).map(|message| invalid("NoNetworkPolicy", message)));
     let pod_additions = Additions::resolve(cluster, observed, &mut errors);
     may_create &= set.zones.keys().all(|id| pod_additions.of(*id).is_some());
     let storage = storage(cluster).unwrap_or_else(|error| {
@@ -286,6 +292,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         pause,
         operator_namespace: operator.namespace.clone(),
         assigns_users: operator.assigns_users,
+        omitted: operator.omitted,
         errors,
         name,
     }

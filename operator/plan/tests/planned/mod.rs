@@ -6,6 +6,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use odradek_crds::{Cluster, ClusterStatus};
+use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::status::{self, ReconcileReport};
 use odradek_plan::cluster::validate::{self, OperatorSettings, ValidatedCluster};
 use odradek_plan::cluster::{ObservedCluster, build};
@@ -38,6 +39,7 @@ pub fn settings() -> OperatorSettings {
         pull_policy: None,
         namespace: "odradek-system".into(),
         assigns_users: false,
+        omitted: OmittedKinds::default(),
     }
 }
 

@@ -14,6 +14,7 @@ use k8s_openapi::jiff::Timestamp;
 use odradek_crds::{Cluster, names};
 use odradek_plan::certificates::Identity;
 use odradek_plan::cluster::certificates::{self, tls_identity, trusted_certificates};
+use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::validate::{OperatorSettings, ValidatedCluster};
 use odradek_plan::cluster::{ObservedCluster, build, validate};
 use odradek_plan::kafka::ClusterKey;
@@ -45,6 +46,7 @@ impl LocalBroker {
             pull_policy: None,
             namespace: "o".into(),
             assigns_users: false,
+            omitted: OmittedKinds::default(),
         };
         let mut valid = validate::validate(&cluster, &ObservedCluster::default(), &settings);
         valid.external_hosts = hosts.iter().map(|host| (*host).to_owned()).collect();

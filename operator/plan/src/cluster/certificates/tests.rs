@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::certificates::{PROPAGATION, public_key};
+use crate::cluster::omitted::OmittedKinds;
 use crate::cluster::validate::{self, OperatorSettings};
 
 /// The Secrets that exist, and the time.
@@ -49,6 +50,7 @@ impl Store {
             pull_policy: None,
             namespace: "o".into(),
             assigns_users: false,
+            omitted: OmittedKinds::default(),
         };
         validate::validate(&self.cluster, &self.observed, &settings)
     }

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::cluster::build::Workload;
+use crate::cluster::omitted::OmittedKinds;
 use crate::cluster::status::{ReconcileReport, status};
 use crate::cluster::validate::{self, OperatorSettings, ValidatedCluster};
 use crate::conditions;
@@ -30,6 +31,7 @@ fn validated(cluster: &Cluster, observed: &ObservedCluster) -> ValidatedCluster 
         pull_policy: None,
         namespace: "o".into(),
         assigns_users: false,
+        omitted: OmittedKinds::default(),
     };
     validate::validate(cluster, observed, &settings)
 }

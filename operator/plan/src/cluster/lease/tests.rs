@@ -6,6 +6,7 @@ use odradek_crds::Cluster;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::cluster::omitted::OmittedKinds;
 use crate::cluster::validate::{self, OperatorSettings};
 
 fn valid(storage: &str, observed: &ObservedCluster) -> ValidatedCluster {
@@ -25,6 +26,7 @@ fn valid(storage: &str, observed: &ObservedCluster) -> ValidatedCluster {
         pull_policy: None,
         namespace: "o".into(),
         assigns_users: false,
+        omitted: OmittedKinds::default(),
     };
     validate::validate(&cluster, observed, &settings)
 }

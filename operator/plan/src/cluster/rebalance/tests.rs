@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::cluster::ObservedCluster;
+use crate::cluster::omitted::OmittedKinds;
 use crate::cluster::validate::{self, OperatorSettings};
 use crate::placement::{LayoutBroker, LayoutPartition};
 
@@ -58,6 +59,7 @@ impl Scene {
             pull_policy: None,
             namespace: "o".into(),
             assigns_users: false,
+            omitted: OmittedKinds::default(),
         };
         validate::validate(&self.cluster, &self.observed, &settings)
     }

@@ -6,6 +6,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::cluster::omitted::OmittedKinds;
 use crate::cluster::validate::{self, OperatorSettings};
 use crate::cluster::{build, rollout as planner};
 use crate::kafka::BrokerView;
@@ -45,6 +46,7 @@ fn validated(cluster: &Cluster, observed: &ObservedCluster) -> ValidatedCluster 
         pull_policy: None,
         namespace: "o".into(),
         assigns_users: false,
+        omitted: OmittedKinds::default(),
     };
     validate::validate(cluster, observed, &settings)
 }
