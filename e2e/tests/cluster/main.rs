@@ -10,6 +10,7 @@ mod first_start;
 mod full_volume;
 mod interrupted_scale_in;
 mod killed_broker;
+mod listener_options;
 mod lost_node;
 mod many;
 mod mistakes;
@@ -17,6 +18,7 @@ mod new_authority;
 mod outage_status;
 mod ownership;
 mod placeholder;
+mod placement;
 mod private_listener;
 mod records;
 mod recovery;
@@ -177,6 +179,20 @@ const SCENARIOS: &[Scenario] = &[
         needs_operator: true,
         is_long: true,
         run: |cluster| new_authority::clients_survive_another_authority(cluster).boxed_local(),
+    },
+    Scenario {
+        name: "brokers_run_where_and_how_the_spec_says",
+        needs: Reach::Nodes,
+        needs_operator: true,
+        is_long: true,
+        run: |cluster| placement::brokers_run_where_and_how_the_spec_says(cluster).boxed_local(),
+    },
+    Scenario {
+        name: "listeners_have_their_certificates_ports_and_peers",
+        needs: Reach::Nodes,
+        needs_operator: true,
+        is_long: true,
+        run: |cluster| listener_options::listeners_have_their_certificates_ports_and_peers(cluster).boxed_local(),
     },
     Scenario {
         name: "every_mistake_can_be_corrected",
