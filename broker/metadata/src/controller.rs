@@ -58,12 +58,14 @@ pub use alter_scram_credentials::{AlterScramCredentials, AlterScramCredentialsEr
 pub use alter_settings::{AlterSettings, AlterSettingsError, ResourceChanges, SettingOperation, SettingsResource};
 pub use broker_state::{BrokerState, BrokerStateError, ChangeBrokerState, UnregisterBroker};
 pub use create_partitions::{CreatePartitions, CreatePartitionsError, NewPartitions};
-pub use create_topics::{CreateTopicError, CreateTopics, CreatedTopic, MAX_PARTITIONS_PER_REQUEST, NewTopic};
+pub use create_topics::{
+    CreateTopicError, CreateTopics, CreatedTopic, MAX_PARTITIONS_PER_REQUEST, NewTopic, default_replication_factor,
+};
 pub use delete_topics::{DeleteTopicError, DeleteTopics, DeletedTopic, TopicReference};
 pub use elect_leaders::{ElectLeaders, ElectLeadersError, ElectionKind};
 pub use feature_level::{UpdateFeatureLevel, UpdateFeatureLevelError};
 pub use may_stop::{AffectedPartition, AffectedPartitions, MayStop, StopReason, StopVerdict, may_stop};
-pub use min_isr::{default_min_isr, effective_min_isr};
+pub use min_isr::{default_min_isr, default_min_isr_for_replicas, effective_min_isr};
 use odradek_model::{BrokerEpoch, ClusterId, Timestamp, TopicDefaults, TopicOverrides};
 use odradek_security::acl::Acl;
 pub use partition_health::PartitionHealth;

@@ -34,8 +34,8 @@ pub use controller::{
     RegisterBroker, RegisterBrokerError, ReplicaLogEnd, ResourceChanges, SESSION_TIMEOUT_MS, ScramCredentialChange,
     SettingOperation, SettingsResource, StaleHeartbeat, StopReason, StopVerdict, TopicReference, TypedCommand,
     UNCLEAN_RECOVERY_TIMEOUT_MS, UnregisterBroker, UpdateFeatureLevel, UpdateFeatureLevelError, bootstrap, decide,
-    default_min_isr, effective_min_isr, is_topic_setting_supported, leaderless_logs, may_stop, ongoing_reassignments,
-    typed_reply,
+    default_min_isr, default_min_isr_for_replicas, default_replication_factor, effective_min_isr,
+    is_topic_setting_supported, leaderless_logs, may_stop, ongoing_reassignments, typed_reply,
 };
 pub use image::{
     ApplyError, BrokerImage, BrokerSettingsScope, COMPACTION_FEATURE_LEVEL, ControllerImage, Endpoint, Image,

@@ -24,7 +24,9 @@ feature level 2 need [level 3](operating.md#versions-and-the-feature-level).
 
 const BROKERS: &str = "
 `min.insync.replicas` defaults to one less than the replicas of a topic, and at least 1. `default.replication.factor` defaults to
-3, or to the number of brokers if there are fewer.
+3, or to the number of brokers if there are fewer. A broker describes both as a new topic would get them. It also describes
+`listeners`, `advertised.listeners`, `listener.security.protocol.map`, `log.dirs`, `broker.rack` and `node.id`, which follow
+from other keys of its configuration.
 
 ## Brokers
 

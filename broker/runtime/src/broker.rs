@@ -40,7 +40,7 @@ use crate::error::StartError;
 use crate::host_resources::HostResources;
 
 pub use self::running::RunningBroker;
-use self::sockets::Sockets;
+use self::sockets::{Addresses, Sockets};
 
 /// How long a start may take to end after a request to stop: the metadata node ends within 5 s, and a call for the broker
 /// Lease too.
@@ -95,7 +95,7 @@ async fn start_process(
 
     let (controller, inbox) = controller::channel();
     let peers = peers::new(&process, &storage, controller.clone())?;
-    let broker = new_broker(&process, controller, peers, folder);
+    let broker = new_broker(&process, &addresses, controller, peers, folder);
     let requests = request_budget(&process);
     if let Some(socket) = http {
         http::start(socket, &process, &broker, &requests);
@@ -129,6 +129,7 @@ async fn start_process(
 /// The state that requests work on.
 fn new_broker(
     process: &Process,
+    addresses: &Addresses,
     controller: ControllerHandle,
     peers: Arc<Peers>,
     folder: ReplicaFolder,
@@ -139,6 +140,7 @@ fn new_broker(
         id: BrokerId(process.config.broker_id),
         cluster_id: peers.identity().cluster_id.clone(),
         settings: process.config.settings.clone(),
+        listeners: addresses.listeners.clone(),
         clock: Arc::clone(&process.clock),
         random: Arc::clone(&process.random),
         metrics: Arc::new(Metrics::new(public.chain(private))),

@@ -13,6 +13,7 @@ mod reconnections;
 mod transactions;
 
 use std::collections::HashSet;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use odradek_coordinators::{GroupCoordinators, group_settings};
@@ -59,6 +60,8 @@ pub struct Broker {
     pub cluster_id: ClusterId,
     /// The settings.
     pub settings: BrokerSettings,
+    /// The bound addresses, by listener name.
+    pub listeners: Vec<(String, SocketAddr)>,
     /// The clock.
     pub clock: Arc<dyn Clock>,
     /// The source of random numbers.
@@ -139,6 +142,7 @@ pub struct BrokerParts {
     pub id: BrokerId,
     pub cluster_id: ClusterId,
     pub settings: BrokerSettings,
+    pub listeners: Vec<(String, SocketAddr)>,
     pub clock: Arc<dyn Clock>,
     pub random: Arc<dyn Random>,
     pub metrics: Arc<Metrics>,
@@ -181,6 +185,7 @@ impl Broker {
             id: parts.id,
             cluster_id: parts.cluster_id,
             settings: parts.settings,
+            listeners: parts.listeners,
             clock: parts.clock,
             random: parts.random,
             metrics: parts.metrics,

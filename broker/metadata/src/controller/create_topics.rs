@@ -253,7 +253,7 @@ impl Request<'_> {
             if topic.partitions == -1 { self.settings.default_partitions.max(1) } else { topic.partitions };
         let factor = match (topic.replication_factor, self.settings.default_replication_factor) {
             (-1, Some(default)) => default,
-            (-1, None) => self.image.brokers().filter(|broker| broker.is_active()).count().clamp(1, 3) as i16,
+            (-1, None) => default_replication_factor(self.image),
             (given, _) => given,
         };
         self.placer
@@ -293,4 +293,10 @@ impl Request<'_> {
 fn has_min_isr(overrides: &TopicOverrides, settings: &ControllerSettings) -> bool {
     let name = "min.insync.replicas";
     overrides.contains_key(name) || settings.topic_defaults.overrides.contains_key(name)
+}
+
+/// The replicas of a topic that is created without a number, unless `default.replication.factor` is configured: 3, or the
+/// number of active brokers if there are fewer.
+pub fn default_replication_factor(image: &Image) -> i16 {
+    image.brokers().filter(|broker| broker.is_active()).count().clamp(1, 3) as i16
 }

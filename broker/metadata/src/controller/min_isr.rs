@@ -24,7 +24,7 @@ pub fn default_min_isr(topic: &TopicImage) -> usize {
 }
 
 /// The default of `min.insync.replicas` for a number of replicas.
-pub(super) fn default_min_isr_for_replicas(replicas: usize) -> usize {
+pub fn default_min_isr_for_replicas(replicas: usize) -> usize {
     replicas.saturating_sub(1).max(1)
 }
 

@@ -11,8 +11,8 @@ use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression};
 use odradek_wire::Records;
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{
-    FindCoordinatorRequest, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-    OffsetFetchRequest, OffsetFetchRequestTopic,
+    ConfigResourceType, DescribeConfigsRequest, DescribeConfigsResource, FindCoordinatorRequest, OffsetCommitRequest,
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetFetchRequest, OffsetFetchRequestTopic,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -271,6 +271,31 @@ async fn the_journal_of_groups_is_compacted_and_survives_a_restart() {
     assert_eq!(answer.topics[0].partitions.len(), COMMITTED as usize);
     for partition in &answer.topics[0].partitions {
         assert_eq!(partition.committed_offset, 100_000 + i64::from(partition.partition_index));
+    }
+    broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_describes_its_addresses_and_its_folder() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = start_with(folder.path(), &[]).await;
+    let address = broker.address("plain").unwrap();
+    let resource = DescribeConfigsResource {
+        resource_type: ConfigResourceType::Broker.into(),
+        resource_name: "0".into(),
+        configuration_keys: None,
+    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
+    let configs = connect(address).await.call(request).await.unwrap().results.remove(0).configs;
+    for (name, expected) in [
+        ("listeners", format!("plain://{address}")),
+        ("advertised.listeners", format!("plain://{address}")),
+        ("listener.security.protocol.map", "plain:PLAINTEXT".to_owned()),
+        ("log.dirs", folder.path().display().to_string()),
+    ] {
+        let config = configs.iter().find(|config| *config.name == *name).unwrap();
+        let value = config.value.as_deref().unwrap();
+        assert!(config.read_only && value.split(',').any(|item| item == expected), "{name} is {value}");
     }
     broker.shutdown().await;
 }

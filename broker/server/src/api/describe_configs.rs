@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! DescribeConfigs (32): the settings of topics, of this broker and of all brokers, with the source of each value
 //! and its defaults (synonyms).
+mod effective;
+
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use odradek_metadata::setting_values::{BrokerLayers, SettingValue, Source, Synonym, is_read_only};
+use odradek_metadata::setting_values::{BrokerLayers, SettingValue, Source, is_read_only};
 use odradek_metadata::{TopicImage, default_min_isr, is_topic_setting_supported};
 use odradek_model::{SettingKind, TopicName, TopicSettings};
 use odradek_security::acl::Operation;
@@ -151,22 +153,12 @@ fn this_broker(broker: &Broker, name: &str) -> Outcome {
             if has_no_default(setting.name) {
                 setting.value.synonyms.retain(|synonym| synonym.source != Source::Default);
             }
+            effective::resolve_default(broker, &image, setting.name, &mut setting.value);
             let read_only = is_read_only(setting.name);
             describe(setting.name, setting.value, setting.kind, setting.documentation, read_only)
         })
         .collect();
-    let rack = image.broker(broker.id).and_then(|own| own.rack.clone());
-    let own = [
-        ("broker.id", Some(broker.id.to_string()), "The id of this broker."),
-        ("broker.rack", rack, "The rack of this broker."),
-        ("node.id", Some(broker.id.to_string()), "The id of this broker."),
-    ];
-    configs.extend(own.map(|(name, value, meaning)| {
-        let set = value.clone().map(|value| Synonym { name, value, source: Source::Static });
-        let value = SettingValue { value, synonyms: set.into_iter().collect() };
-        let kind = if name == "broker.rack" { SettingKind::Text } else { SettingKind::int_from(0) };
-        describe(name, value, kind, meaning.to_owned(), true)
-    }));
+    configs.extend(effective::identity(broker, &image));
     configs.sort_by_key(|config| config.name.to_string());
     Ok(configs)
 }

@@ -407,3 +407,20 @@ async fn resources_with_settings_are_listed_by_type() {
     assert_eq!(listed(1, &[8, 16, 32]).await, (0, Vec::new()));
     assert_eq!(listed(1, &[TOPIC, 3]).await, (35, Vec::new()));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_describes_the_defaults_that_new_topics_get() {
+    let defaults = async |cluster: Cluster| {
+        let mut found = Vec::new();
+        for name in ["default.replication.factor", "min.insync.replicas"] {
+            let config = described(&cluster, BROKER, "0", name).await.unwrap();
+            assert_eq!(config.synonyms[0].value, config.value, "{name}");
+            found.push(config.value.unwrap().to_string());
+        }
+        found
+    };
+    assert_eq!(defaults(Cluster::new(2)).await, ["2", "1"]);
+    assert_eq!(defaults(Cluster::new(5)).await, ["3", "2"]);
+    assert_eq!(defaults(Cluster::with_settings(5, &[("default.replication.factor", "5")])).await, ["5", "4"]);
+    assert_eq!(defaults(Cluster::with_settings(3, &[("min.insync.replicas", "1")])).await, ["3", "1"]);
+}

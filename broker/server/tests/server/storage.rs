@@ -174,6 +174,7 @@ impl Rig {
             id: BrokerId(1),
             cluster_id: ClusterId::new("test").unwrap(),
             settings: BrokerSettings::parse(BTreeMap::new()).unwrap(),
+            listeners: Vec::new(),
             clock: Arc::new(FixedClock),
             random: Arc::new(SequentialRandom::default()),
             metrics: Arc::new(Metrics::new(std::iter::empty())),

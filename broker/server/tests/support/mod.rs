@@ -204,6 +204,7 @@ impl Folder {
             id: BrokerId(id),
             cluster_id: ClusterId::new("test").unwrap(),
             settings: BrokerSettings::parse(settings.collect()).unwrap(),
+            listeners: Vec::new(),
             clock,
             random: Arc::new(SequentialRandom::default()),
             metrics: Arc::new(Metrics::new([])),
