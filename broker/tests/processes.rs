@@ -58,6 +58,7 @@ impl Site {
         let child = Command::new(BINARY)
             .args(["run", "--config"])
             .arg(self.config_file())
+            .env_remove("RUST_LOG")
             .stdin(Stdio::null())
             .stdout(file.try_clone().unwrap())
             .stderr(file)
@@ -290,4 +291,25 @@ fn brokers_recover_without_a_lost_voter_once_it_is_excluded() {
     for (process, site) in processes.iter_mut().zip(&sites) {
         process.until("the exclusion to be removed", |_| !site.folder.join("recover-without").exists());
     }
+}
+
+#[test]
+fn a_broker_without_a_controller_follows_its_file_with_log_levels() {
+    let root = tempfile::tempdir().unwrap();
+    let (site, absent) = (Site::new(root.path(), "a", 0), Site::new(root.path(), "b", 1));
+    site.configure(root.path(), "c", &[&site, &absent]);
+    let levels = root.path().join("log-level");
+    let config = std::fs::read_to_string(site.config_file()).unwrap();
+    std::fs::write(site.config_file(), format!("{config}log: {{levelFile: {}}}\n", levels.display())).unwrap();
+    let mut process = site.start();
+    process.until("probes", |process| process.get("/livez").is_some());
+    assert!(!process.log().contains("DEBUG"), "{}", process.log());
+    std::fs::write(&levels, "info,odradek_net=debug\n").unwrap();
+    process.wait_for_log("levels=\"info,odradek_net=debug\"");
+    process.until("a line of that level", |process| {
+        drop(TcpStream::connect(("127.0.0.1", site.private)));
+        process.log().contains("DEBUG odradek_net")
+    });
+    std::fs::remove_file(&levels).unwrap();
+    process.wait_for_log("levels=\"info\"");
 }

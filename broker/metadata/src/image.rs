@@ -33,6 +33,8 @@ pub(crate) use scram_credentials::scram_credential_record;
 pub(crate) use snapshot::{acl_record, last_known_record, partition_record};
 use uuid::Uuid;
 
+use crate::records::BrokerSettingRecord;
+
 /// The highest feature level that this version supports. Level 1: one broker, which registers unfenced and has no
 /// session. Level 2 ([`REPLICATION_FEATURE_LEVEL`]): several brokers. Level 3 ([`COMPACTION_FEATURE_LEVEL`]): compacted
 /// topics, and all settings of topics. Level 4 ([`SECURITY_FEATURE_LEVEL`]): ACLs, credentials and quotas. Level 5
@@ -220,6 +222,33 @@ pub enum BrokerSettingsScope {
     AllBrokers,
     /// One broker, which need not be registered.
     Broker(BrokerId),
+    /// The operator's settings, for all brokers. The other scopes take precedence.
+    Operator,
+}
+
+/// Begins the names of the operator's settings in records. A version that does not know that scope keeps them as settings
+/// of all brokers that have no effect, so they need no feature level.
+const OPERATOR_PREFIX: &str = "operator/";
+
+impl BrokerSettingsScope {
+    /// The record that changes a setting in this scope.
+    pub(crate) fn record(self, name: &str, value: Option<String>) -> BrokerSettingRecord {
+        let (broker_id, prefix) = match self {
+            Self::AllBrokers => (-1, ""),
+            Self::Broker(id) => (id.0, ""),
+            Self::Operator => (-1, OPERATOR_PREFIX),
+        };
+        BrokerSettingRecord { broker_id, name: format!("{prefix}{name}"), value }
+    }
+
+    /// The scope and the name of the setting that a record changes; `None` if its broker id is invalid.
+    fn of_record(record: &BrokerSettingRecord) -> Option<(Self, &str)> {
+        match (record.broker_id, record.name.strip_prefix(OPERATOR_PREFIX)) {
+            (-1, Some(name)) => Some((Self::Operator, name)),
+            (-1, None) => Some((Self::AllBrokers, &record.name)),
+            (id, _) => (id >= 0).then_some((Self::Broker(BrokerId(id)), &record.name)),
+        }
+    }
 }
 
 /// The controller named by the newest epoch record.
@@ -403,11 +432,12 @@ impl Image {
         &self.acls
     }
 
-    /// The defaults of topic settings: those in the configuration, replaced by dynamic ones of all brokers and of one
-    /// broker. The controller has no broker here, since its decisions must not depend on where it runs.
+    /// The defaults of topic settings: those in the configuration, replaced by the operator's, and by dynamic ones of all
+    /// brokers and of one broker. The controller has no broker here, since its decisions must not depend on where it runs.
     pub fn topic_defaults(&self, configured: &TopicDefaults, broker: Option<BrokerId>) -> TopicDefaults {
-        let scopes = [Some(BrokerSettingsScope::AllBrokers), broker.map(BrokerSettingsScope::Broker)];
-        let dynamic = scopes.into_iter().flatten().filter_map(|scope| self.broker_settings(scope));
+        let scopes = [BrokerSettingsScope::Operator, BrokerSettingsScope::AllBrokers].into_iter();
+        let dynamic =
+            scopes.chain(broker.map(BrokerSettingsScope::Broker)).filter_map(|scope| self.broker_settings(scope));
         dynamic.fold(configured.clone(), TopicDefaults::with_broker_settings)
     }
 

@@ -18,7 +18,7 @@ pub enum Source {
     Broker,
     /// Dynamic settings of all brokers.
     AllBrokers,
-    /// The broker's configuration file.
+    /// The broker's configuration: the operator's settings, or its file.
     Static,
     Default,
 }
@@ -64,7 +64,7 @@ impl BrokerSettings {
 }
 
 /// The settings of a broker by source, in the order of their precedence.
-pub struct BrokerLayers<'a>([(Option<&'a BTreeMap<String, String>>, Source); 3]);
+pub struct BrokerLayers<'a>([(Option<&'a BTreeMap<String, String>>, Source); 4]);
 
 impl<'a> BrokerLayers<'a> {
     /// The settings of a broker with this configuration.
@@ -72,6 +72,7 @@ impl<'a> BrokerLayers<'a> {
         Self([
             (image.broker_settings(BrokerSettingsScope::Broker(broker)), Source::Broker),
             (image.broker_settings(BrokerSettingsScope::AllBrokers), Source::AllBrokers),
+            (image.broker_settings(BrokerSettingsScope::Operator), Source::Static),
             (Some(configured), Source::Static),
         ])
     }
@@ -79,7 +80,7 @@ impl<'a> BrokerLayers<'a> {
     /// Only the dynamic settings of all brokers.
     pub fn for_all_brokers(image: &'a Image) -> Self {
         let dynamic = image.broker_settings(BrokerSettingsScope::AllBrokers);
-        Self([(None, Source::Broker), (dynamic, Source::AllBrokers), (None, Source::Static)])
+        Self([(None, Source::Broker), (dynamic, Source::AllBrokers), (None, Source::Static), (None, Source::Static)])
     }
 
     /// The value of one broker setting, if it is set.
@@ -122,8 +123,10 @@ impl<'a> BrokerLayers<'a> {
             synonyms.insert(0, Synonym { name: setting.name, value, source: Source::Topic });
         }
         let of_brokers = || {
-            let mut set = setting.broker_settings.iter().filter_map(|synonym| Some((synonym, self.get(synonym.name)?)));
-            set.find_map(|(synonym, value)| synonym.convert(setting, value).ok())
+            self.0.iter().filter_map(|(settings, _)| *settings).find_map(|settings| {
+                let mut names = setting.broker_settings.iter();
+                names.find_map(|synonym| synonym.convert(setting, settings.get(synonym.name)?).ok())
+            })
         };
         SettingValue { value: Some(own.or_else(of_brokers).unwrap_or_else(|| default.to_owned())), synonyms }
     }

@@ -6,6 +6,7 @@
 
 mod broker_settings;
 mod identity;
+mod operator_settings;
 mod principal;
 mod producer;
 mod quorum;
@@ -21,6 +22,7 @@ pub use broker_settings::{
 pub use identity::{
     BrokerId, ClusterId, ClusterIdError, DirectoryId, NamedPartition, TopicId, TopicIdPartition, TopicPartition,
 };
+pub use operator_settings::{LOG_LEVEL, OPERATOR_RESOURCE, operator_setting};
 pub use principal::{InvalidPrincipal, Principal};
 pub use producer::{
     NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, ProducerEpoch, ProducerId, ProducerIdAndEpoch, TransactionVersion,

@@ -6,6 +6,7 @@ mod data_folder;
 mod http;
 mod leases;
 mod listeners;
+mod log_levels;
 mod node;
 mod peers;
 mod process;
@@ -86,6 +87,7 @@ async fn start_process(
 ) -> Result<RunningBroker, StartError> {
     let HostResources { disk, gate, sockets, clients } = resources;
     let process = Process::new(config, disk, gate, clients, stop_request);
+    log_levels::follow_file(&process);
     let Sockets { listeners, http, addresses } = Sockets::bind(&process.config, sockets).await?;
 
     let lease = ConfiguredLease::new(&process.config, &process.disk);
@@ -96,6 +98,7 @@ async fn start_process(
     let (controller, inbox) = controller::channel();
     let peers = peers::new(&process, &storage, controller.clone())?;
     let broker = new_broker(&process, &addresses, controller, peers, folder);
+    log_levels::follow_metadata(&process, &broker);
     let requests = request_budget(&process);
     if let Some(socket) = http {
         http::start(socket, &process, &broker, &requests);

@@ -56,7 +56,10 @@
 //! memoryLimitBytes: 536870912            # optional; default: the cgroup's limit, else the machine's memory
 //! workerThreads: 2                       # optional; default: the cores this process may use
 //! bootIdFile: /srv/boot-id               # optional; for tests; default: the kernel's, which changes with each boot
-//! log: {format: json, level: info}       # optional; format is text or json, level has the syntax of RUST_LOG
+//! log:                                   # optional
+//!   format: json                         # text (default) or json
+//!   level: info                          # in the syntax of RUST_LOG
+//!   levelFile: /etc/odradek/log-level    # replaces the level while it exists; read again when it changes
 //! config:                                # optional; Kafka's broker settings; values are text, numbers or booleans
 //!   auto.create.topics.enable: false
 //! ```
@@ -195,6 +198,8 @@ pub struct LogConfig {
     pub format: LogFormat,
     /// Filter in the syntax of RUST_LOG; `None` for `info`.
     pub level: Option<String>,
+    /// File with a filter that replaces `level` and RUST_LOG while it exists. It is read again when it changes.
+    pub level_file: Option<PathBuf>,
 }
 
 /// Format of a log line.

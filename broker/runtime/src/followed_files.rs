@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Small files that are used again whenever they change, while the broker runs: certificates, keys, the cluster secret.
+//! Small files that are used again whenever they change, while the broker runs: certificates, keys, the cluster secret,
+//! log levels.
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,7 @@ pub(crate) async fn follow<T: PartialEq + Send + 'static>(
             match present.as_ref().map_err(Clone::clone).and_then(&replace) {
                 // The first files are those of the start.
                 Ok(()) if last.is_none() => {}
-                Ok(()) => tracing::info!(what, "files replaced; new connections use them"),
+                Ok(()) => tracing::info!(what, "files replaced; using the new ones"),
                 Err(error) => tracing::warn!(what, %error, "cannot use the new files; keeping the present ones"),
             }
             last = Some(present);

@@ -1,13 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 //! This broker's view of the cluster, for administrators and the operator: brokers, voters, and the partitions that
 //! lack a leader or in-sync replicas. Must not depend on HTTP.
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use odradek_metadata::BrokerImage;
+use odradek_metadata::{BrokerImage, BrokerSettingsScope, Image};
 use odradek_model::TopicPartition;
-use odradek_status_api::{BrokerView, ClusterView, ControllerView, PartitionCounts};
+use odradek_status_api::{BrokerView, ClusterView, ControllerView, DynamicSettingView, PartitionCounts};
 
 use crate::broker::Broker;
+
+/// Maximum number of brokers that are listed for a dynamic setting, so that the size of the view does not depend on them.
+const LISTED_BROKERS_MAX: usize = 10;
 
 impl Broker {
     /// The cluster according to the newest committed metadata that this broker has applied. `None` while the metadata
@@ -47,6 +51,25 @@ impl Broker {
             },
             leaderless_partitions: names(&health.leaderless_partitions),
             under_min_in_sync_partitions: names(&health.under_min_in_sync_partitions),
+            operator_settings: image.broker_settings(BrokerSettingsScope::Operator).cloned().unwrap_or_default(),
+            dynamic_settings: dynamic_settings(&image),
         })
     }
+}
+
+fn dynamic_settings(image: &Image) -> BTreeMap<String, DynamicSettingView> {
+    let names = |scope| image.broker_settings(scope).into_iter().flat_map(BTreeMap::keys).cloned();
+    let mut found: BTreeMap<String, DynamicSettingView> = BTreeMap::new();
+    for name in names(BrokerSettingsScope::AllBrokers) {
+        found.entry(name).or_default().all_brokers = true;
+    }
+    for broker in image.brokers() {
+        for name in names(BrokerSettingsScope::Broker(broker.id)) {
+            let brokers = &mut found.entry(name).or_default().brokers;
+            if brokers.len() < LISTED_BROKERS_MAX {
+                brokers.push(broker.id.0);
+            }
+        }
+    }
+    found
 }

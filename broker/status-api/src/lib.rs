@@ -5,6 +5,8 @@
 //! Brokers and operators of different versions exchange these documents. So a field keeps its name and meaning, a new
 //! field has a default, and readers ignore unknown fields.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// The cluster according to the newest committed metadata of one broker: the JSON of `/cluster`.
@@ -29,6 +31,22 @@ pub struct ClusterView {
     pub leaderless_partitions: Vec<String>,
     /// Partitions with a leader and fewer in-sync replicas than `min.insync.replicas`; at most 10.
     pub under_min_in_sync_partitions: Vec<String>,
+    /// The operator's settings, by name; at most 16 KiB of values.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub operator_settings: BTreeMap<String, String>,
+    /// For which brokers dynamic settings exist, by their name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub dynamic_settings: BTreeMap<String, DynamicSettingView>,
+}
+
+/// The brokers for which a dynamic setting exists.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DynamicSettingView {
+    /// Whether there is a default for all brokers.
+    pub all_brokers: bool,
+    /// Registered brokers with a value of their own; at most 10.
+    pub brokers: Vec<i32>,
 }
 
 /// The active controller.
@@ -176,7 +194,8 @@ mod tests {
             r#""voters":[0,1,2],"brokers":[{"id":0,"fenced":false,"shuttingDown":true,"version":"0.1.0","#,
             r#""inSync":true,"cordoned":false,"replicas":104}],"partitions":{"total":300,"leaderless":1,"#,
             r#""underMinInSync":2,"atMinInSync":3,"underReplicated":4},"leaderlessPartitions":["a-0"],"#,
-            r#""underMinInSyncPartitions":["b-1","b-2"]}"#
+            r#""underMinInSyncPartitions":["b-1","b-2"],"operatorSettings":{"log.level":"debug"},"#,
+            r#""dynamicSettings":{"log.retention.ms":{"allBrokers":true,"brokers":[2]}}}"#
         ));
         assert_eq!((view.partitions.at_min_in_sync, view.brokers[0].replicas), (3, 104));
 

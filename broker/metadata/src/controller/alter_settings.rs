@@ -13,7 +13,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_model::{
-    BrokerId, CORDONED_LOG_DIRS, DynamicScope, SettingError, TopicOverrides, TopicSettings, dynamic_broker_setting,
+    BrokerId, CORDONED_LOG_DIRS, DynamicScope, LOG_LEVEL, SettingError, SettingKind, TopicDefaults, TopicOverrides,
+    TopicSettings, dynamic_broker_setting, operator_setting,
 };
 use thiserror::Error;
 
@@ -21,20 +22,23 @@ use super::partition_change::leave_elr;
 use super::topic_settings::validate_topic_settings;
 use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, cordoning};
 use crate::image::partition_record;
-use crate::records::{BrokerSettingRecord, TopicSettingRecord};
+use crate::records::TopicSettingRecord;
 use crate::{BrokerSettingsScope, COMPACTION_FEATURE_LEVEL, Image, PartitionImage, Record, TopicImage};
 
 /// Maximum number of changes per request. More than all settings of a thousand topics.
 const MAX_SETTING_CHANGES: usize = 20_000;
 /// Maximum length of a value, as in Kafka.
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
+/// Maximum length of all values of the operator's settings, which are part of `/cluster`. 32 loggers need less than 5 KiB,
+/// and 50 numbers 1 KiB.
+const MAX_OPERATOR_BYTES: usize = 16 * 1024;
 
 /// The resource that settings belong to.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SettingsResource {
     /// A topic, by name.
     Topic(String),
-    /// One broker, or the default for all brokers.
+    /// One broker, the default for all brokers, or the operator's settings.
     Broker(BrokerSettingsScope),
 }
 
@@ -210,28 +214,15 @@ fn alter_broker(
     of: BrokerSettingsScope,
     changes: &[(String, SettingOperation)],
 ) -> Result<Vec<Record>, AlterSettingsError> {
-    let broker_id = match of {
-        BrokerSettingsScope::AllBrokers => -1,
-        BrokerSettingsScope::Broker(id) if image.broker(id).is_some() => id.0,
-        BrokerSettingsScope::Broker(id) => return Err(AlterSettingsError::UnknownBroker(id)),
+    let broker = match of {
+        BrokerSettingsScope::AllBrokers | BrokerSettingsScope::Operator => None,
+        BrokerSettingsScope::Broker(id) => Some(image.broker(id).ok_or(AlterSettingsError::UnknownBroker(id))?),
     };
     let mut records: Vec<Record> = Vec::new();
     let mut new_settings = image.broker_settings(of).cloned().unwrap_or_default();
     for (name, operation) in changes {
         let refuse = |reason: String| Err(AlterSettingsError::InvalidChange(reason));
-        let Some((kind, scope)) = dynamic_broker_setting(name) else {
-            let name: String = name.chars().take(100).collect();
-            return refuse(format!("broker setting {name:?} does not exist, or cannot be changed without a restart"));
-        };
-        match scope {
-            DynamicScope::AllBrokers if broker_id != -1 => {
-                return refuse(format!("{name} must be the same on all brokers; change the default for all of them"));
-            }
-            DynamicScope::SingleBroker if broker_id == -1 => {
-                return refuse(format!("{name} has no default for all brokers; change it for each broker by its id"));
-            }
-            _ => {}
-        }
+        let kind = kind_in_scope(name, of).map_err(AlterSettingsError::InvalidChange)?;
         let present = new_settings.get(name).cloned();
         let value = apply_operation(name, operation, present.as_deref(), kind.is_list(), "")?;
         if value == present {
@@ -251,24 +242,49 @@ fn alter_broker(
             None => drop(new_settings.remove(name)),
         }
         if name == CORDONED_LOG_DIRS
-            && let Some(broker) = image.broker(BrokerId(broker_id))
+            && let Some(broker) = broker
         {
             records.extend(cordoning::change(broker, value.as_deref()).map_err(AlterSettingsError::InvalidChange)?);
         }
-        records.push(BrokerSettingRecord { broker_id, name: name.clone(), value }.into());
+        records.push(of.record(name, value).into());
         if name == "min.insync.replicas" {
             let topics = image.topics().filter(|topic| !topic.overrides.contains_key(name));
             records.extend(topics.flat_map(|topic| clear_elrs(topic, &Bytes::copy_from_slice(topic.id.0.as_bytes()))));
         }
     }
+    if of == BrokerSettingsScope::Operator && new_settings.values().map(String::len).sum::<usize>() > MAX_OPERATOR_BYTES
+    {
+        let reason = format!("the operator's settings would be over {MAX_OPERATOR_BYTES} bytes");
+        return Err(AlterSettingsError::InvalidChange(reason));
+    }
     // As defaults of topics, the settings have to be valid together.
-    let for_all = match of {
-        BrokerSettingsScope::AllBrokers => settings.topic_defaults.clone(),
-        BrokerSettingsScope::Broker(_) => image.topic_defaults(&settings.topic_defaults, None),
-    };
-    let defaults = for_all.with_broker_settings(&new_settings);
+    let layer = |scope| if scope == of { Some(&new_settings) } else { image.broker_settings(scope) };
+    let for_all = [BrokerSettingsScope::Operator, BrokerSettingsScope::AllBrokers].into_iter().filter_map(layer);
+    let layers = for_all.chain(broker.map(|_| &new_settings));
+    let defaults = layers.fold(settings.topic_defaults.clone(), TopicDefaults::with_broker_settings);
     validate_topic_settings(image, &defaults, &TopicOverrides::new())?;
     Ok(records)
+}
+
+/// The type of a broker setting, or why it cannot be changed in this scope.
+fn kind_in_scope(name: &str, of: BrokerSettingsScope) -> Result<SettingKind, String> {
+    let unknown = || {
+        let name: String = name.chars().take(100).collect();
+        format!("broker setting {name:?} does not exist, or cannot be changed without a restart")
+    };
+    if of == BrokerSettingsScope::Operator {
+        return operator_setting(name).or((name == LOG_LEVEL).then_some(SettingKind::Text)).ok_or_else(unknown);
+    }
+    let (kind, scope) = dynamic_broker_setting(name).ok_or_else(unknown)?;
+    match (scope, of) {
+        (DynamicScope::AllBrokers, BrokerSettingsScope::Broker(_)) => {
+            Err(format!("{name} must be the same on all brokers; change the default for all of them"))
+        }
+        (DynamicScope::SingleBroker, BrokerSettingsScope::AllBrokers) => {
+            Err(format!("{name} has no default for all brokers; change it for each broker by its id"))
+        }
+        _ => Ok(kind),
+    }
 }
 
 /// The value after the operation; `None` if the default applies.

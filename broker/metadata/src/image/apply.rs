@@ -189,16 +189,13 @@ impl Image {
     }
 
     fn broker_setting(&mut self, record: &BrokerSettingRecord, unknown: &Bytes) -> Result<(), ApplyError> {
-        let of = match record.broker_id {
-            -1 => BrokerSettingsScope::AllBrokers,
-            id if id >= 0 => BrokerSettingsScope::Broker(BrokerId(id)),
-            other => return Err(inconsistent(format!("settings of broker {other}"))),
-        };
+        let (of, name) = BrokerSettingsScope::of_record(record)
+            .ok_or_else(|| inconsistent(format!("settings of broker {}", record.broker_id)))?;
         let mut settings = self.broker_settings.get(&of).cloned().unwrap_or_default();
         let changed = Arc::make_mut(&mut settings);
         match &record.value {
-            Some(value) => changed.insert(record.name.clone(), value.clone()),
-            None => changed.remove(&record.name),
+            Some(value) => changed.insert(name.to_owned(), value.clone()),
+            None => changed.remove(name),
         };
         if changed.is_empty() {
             self.broker_settings.remove_mut(&of);

@@ -7,11 +7,10 @@ use odradek_model::{ControllerEpoch, Offset};
 use odradek_security::acl::Acl;
 
 use super::apply::{acl_key, broker_setting_key, setting_key};
-use super::{ApplyError, BrokerImage, BrokerSettingsScope, Image, LastKnownReplica, PartitionImage, TopicImage};
+use super::{ApplyError, BrokerImage, Image, LastKnownReplica, PartitionImage, TopicImage};
 use crate::records::{
-    AclRecord, BrokerSettingRecord, ClusterRecord, ControllerChangeRecord, EndpointRecord, FeatureLevelRecord,
-    LastKnownReplicaRecord, PartitionRecord, ProducerIdsRecord, Record, RegisterBrokerRecord, TopicRecord,
-    TopicSettingRecord,
+    AclRecord, ClusterRecord, ControllerChangeRecord, EndpointRecord, FeatureLevelRecord, LastKnownReplicaRecord,
+    PartitionRecord, ProducerIdsRecord, Record, RegisterBrokerRecord, TopicRecord, TopicSettingRecord,
 };
 
 impl Image {
@@ -75,13 +74,9 @@ impl Image {
 
     fn broker_setting_records(&self, records: &mut Vec<Record>) {
         for (of, settings) in &self.broker_settings {
-            let broker_id = match of {
-                BrokerSettingsScope::AllBrokers => -1,
-                BrokerSettingsScope::Broker(id) => id.0,
-            };
             for (name, value) in settings.as_ref() {
-                let record = BrokerSettingRecord { broker_id, name: name.clone(), value: Some(value.clone()) };
-                let key = broker_setting_key(broker_id, name);
+                let record = of.record(name, Some(value.clone()));
+                let key = broker_setting_key(record.broker_id, &record.name);
                 records.push(self.with_unknown("BrokerSetting", key, record.into()));
             }
         }

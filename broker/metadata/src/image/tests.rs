@@ -257,6 +257,23 @@ fn broker_changes_settings_and_unregistration_are_applied() {
 }
 
 #[test]
+fn a_snapshot_keeps_the_settings_of_the_operator_apart_from_the_dynamic_ones() {
+    let settings = [(BrokerSettingsScope::Operator, "1"), (BrokerSettingsScope::AllBrokers, "2")];
+    let mut image = Image::empty();
+    image.apply_mut(1, &FeatureLevelRecord { level: SUPPORTED_FEATURE_LEVEL }.into()).expect("record is valid");
+    for (scope, value) in settings {
+        image.apply_mut(1, &scope.record("rate", Some(value.into())).into()).expect("record is valid");
+    }
+    let mut restored = Image::empty();
+    for record in image.to_records() {
+        restored.apply_mut(1, &record).expect("record is valid");
+    }
+    for (scope, value) in settings {
+        assert_eq!(restored.broker_settings(scope), Some(&BTreeMap::from([("rate".to_owned(), value.to_owned())])));
+    }
+}
+
+#[test]
 fn a_newer_feature_level_is_refused_by_name() {
     let record = FeatureLevelRecord { level: SUPPORTED_FEATURE_LEVEL + 1 }.into();
     let error = apply(&Image::empty(), 1, &record).expect_err("newer");

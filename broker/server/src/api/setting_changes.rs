@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use odradek_metadata::{
     AlterSettings, AlterSettingsError, BrokerSettingsScope, ResourceChanges, SettingOperation, SettingsResource,
 };
-use odradek_model::{BrokerId, TopicName};
+use odradek_model::{BrokerId, OPERATOR_RESOURCE, TopicName};
 use odradek_security::acl::Operation;
 use odradek_wire::messages::{AlterConfigsResourceResponse, ConfigResourceType};
 use odradek_wire::{ErrorCode, Text};
@@ -118,6 +118,9 @@ fn resource(resource_type: i8, name: &str) -> Result<SettingsResource, ApiError>
         }
         Ok(ConfigResourceType::Broker) if name.is_empty() => {
             Ok(SettingsResource::Broker(BrokerSettingsScope::AllBrokers))
+        }
+        Ok(ConfigResourceType::Broker) if name == OPERATOR_RESOURCE => {
+            Ok(SettingsResource::Broker(BrokerSettingsScope::Operator))
         }
         Ok(ConfigResourceType::Broker) => match name.parse() {
             Ok(id) => Ok(SettingsResource::Broker(BrokerSettingsScope::Broker(BrokerId(id)))),

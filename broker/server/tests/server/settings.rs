@@ -424,3 +424,47 @@ async fn a_broker_describes_the_defaults_that_new_topics_get() {
     assert_eq!(defaults(Cluster::with_settings(5, &[("default.replication.factor", "5")])).await, ["5", "4"]);
     assert_eq!(defaults(Cluster::with_settings(3, &[("min.insync.replicas", "1")])).await, ["3", "1"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_settings_of_the_operator_are_below_the_dynamic_ones() {
+    let cluster = Cluster::new(1);
+    cluster.topic("t", &[&[0]]).await;
+    let ok = (0, String::new());
+    // What the replica obeys, and clients see.
+    let retention = async || {
+        let obeyed = cluster.broker.replicas.topic("t").unwrap().partition(0).unwrap().settings().retention_ms.unwrap();
+        let shown = described(&cluster, TOPIC, "t", "retention.ms").await.unwrap();
+        assert_eq!(shown.value.as_deref(), Some(obeyed.to_string().as_str()));
+        obeyed
+    };
+    let (hours, ms) = ("log.retention.hours", "log.retention.ms");
+    assert_eq!(alter_one(&cluster, changes(BROKER, "operator", &[(hours, SET, Some("1"))])).await, ok);
+    assert_eq!(retention().await, 3_600_000);
+    assert_eq!(described(&cluster, BROKER, "0", hours).await.unwrap().config_source, 4, "it is a static setting");
+    assert_eq!(described(&cluster, BROKER, "", hours).await, None, "it is no dynamic setting");
+    assert_eq!(alter_one(&cluster, changes(BROKER, "", &[(ms, SET, Some("2000"))])).await, ok);
+    assert_eq!(retention().await, 2000);
+    // AlterConfigs removes all dynamic settings.
+    assert_eq!(replace(&cluster, BROKER, "", &[]).await, 0);
+    assert_eq!(retention().await, 3_600_000);
+    assert_eq!(alter_one(&cluster, changes(BROKER, "operator", &[(hours, DELETE, None)])).await, ok);
+    assert_eq!(retention().await, 7 * 24 * 3_600_000);
+
+    let (min, max) = ("log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms");
+    assert_eq!(alter_one(&cluster, changes(BROKER, "", &[(min, SET, Some("9"))])).await, ok);
+    assert_eq!(alter_one(&cluster, changes(BROKER, "operator", &[(max, SET, Some("10"))])).await, ok);
+    let long = "x".repeat(20_000);
+    for (resource, name, value, expected) in [
+        ("operator", max, "8", "must not be above"),
+        ("", min, "11", "must not be above"),
+        ("0", min, "11", "must not be above"),
+        ("operator", "num.partitions", "3", "without a restart"),
+        ("operator", "cordoned.log.dirs", "*", "cordoned.log.dirs"),
+        ("operator", "log.level", &long, "16384 bytes"),
+        ("", "log.level", "debug", "does not exist"),
+        ("", "operator/log.retention.ms", "1", "does not exist"),
+    ] {
+        let (code, message) = alter_one(&cluster, changes(BROKER, resource, &[(name, SET, Some(value))])).await;
+        assert!(code != 0 && message.contains(expected), "{name} of {resource:?}: {code} {message}");
+    }
+}
