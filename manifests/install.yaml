@@ -227,7 +227,9 @@ spec:
               config:
                 additionalProperties:
                   x-kubernetes-preserve-unknown-fields: true
-                description: Kafka's broker settings. Values are strings, numbers or booleans.
+                description: |-
+                  Kafka's broker settings. Values are strings, numbers or booleans. Defaults of topics and other dynamic settings change
+                  without a restart.
                 maxProperties: 256
                 type: object
               decommission:
@@ -623,6 +625,50 @@ spec:
                 x-kubernetes-validations:
                 - message: each listener needs a unique port
                   rule: self.all(a, self.exists_one(b, b.port == a.port))
+              logging:
+                description: Log levels of the brokers. They change without a restart.
+                properties:
+                  level:
+                    description: The least severe lines that are logged.
+                    enum:
+                    - error
+                    - warn
+                    - info
+                    - debug
+                    - trace
+                    type: string
+                  loggers:
+                    description: Loggers with another level.
+                    items:
+                      description: The level of a part of the broker.
+                      properties:
+                        level:
+                          description: Its level.
+                          enum:
+                          - error
+                          - warn
+                          - info
+                          - debug
+                          - trace
+                          type: string
+                        name:
+                          description: >-
+                            The field target of its log lines, or the beginning of it, such as
+                            odradek_replicas.
+                          maxLength: 128
+                          minLength: 1
+                          pattern: ^[a-z][a-z0-9_]*(::[a-z0-9_]+)*$
+                          type: string
+                      required:
+                      - level
+                      - name
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                type: object
               metricsNetworkPolicyPeers:
                 description: >-
                   The sources that may connect to port 9404 (metrics and probes), beside the
@@ -1407,6 +1453,14 @@ spec:
                     description: The last value of the annotation odradek.dev/restart.
                     maxLength: 1024
                     type: string
+                  settings:
+                    description: The changed settings of spec.config for which brokers still have to restart.
+                    items:
+                      maxLength: 128
+                      type: string
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: atomic
                   target:
                     description: Version that is being rolled out.
                     maxLength: 253

@@ -15,6 +15,7 @@ use serde_json::Value;
 use crate::DeletionPolicy;
 use crate::access::AccessRule;
 use crate::listener::{CertificateSource, ListenerConfiguration};
+use crate::logging::Logging;
 use crate::network::NetworkPolicyPeer;
 use crate::schema;
 use crate::security::{Authorization, CertificateAuthority, ListenerAuthentication};
@@ -88,10 +89,15 @@ pub struct ClusterSpec {
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
     pub metrics_network_policy_peers: Vec<NetworkPolicyPeer>,
 
-    /// Kafka's broker settings. Values are strings, numbers or booleans.
+    /// Kafka's broker settings. Values are strings, numbers or booleans. Defaults of topics and other dynamic settings change
+    /// without a restart.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "schema::settings")]
     pub config: BTreeMap<String, Value>,
+
+    /// Log levels of the brokers. They change without a restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logging: Option<Logging>,
 
     /// Storage of the brokers.
     pub storage: Storage,
@@ -477,6 +483,10 @@ pub struct RolloutStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub restart: Option<String>,
+    /// The changed settings of spec.config for which brokers still have to restart.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), inner(length(max = 128)), extend("x-kubernetes-list-type" = "atomic"))]
+    pub settings: Vec<String>,
     /// Complete, Creating, Rolling, Scaling, Paused, BrokersNotReady, or what the rollout waits for.
     #[schemars(length(max = 128))]
     pub reason: String,

@@ -11,6 +11,7 @@ pub mod access;
 pub mod cluster;
 mod definitions;
 pub mod listener;
+pub mod logging;
 pub mod names;
 pub mod network;
 pub mod render;

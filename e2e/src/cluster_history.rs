@@ -18,6 +18,8 @@ use crate::wait::until;
 /// A status may describe a state that is this much older. The operator reads pods, asks the brokers, and then writes
 /// the status; its calls have deadlines of seconds.
 const STATUS_DELAY: Duration = Duration::from_secs(10);
+/// The settings of scenarios that need no restart, so that no ConfigMap has them.
+const DYNAMIC_SETTINGS: [&str; 1] = ["log.retention.ms"];
 const CLUSTER_LABEL: &str = "odradek.dev/cluster";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -289,7 +291,8 @@ impl<'a> State<'a> {
             // The pod c-0-0 has the ConfigMap c-0.
             let config_map = name.rsplit_once('-').map_or(*name, |(broker, _)| broker);
             let (settings, changed) = self.settings.get(config_map).context("a broker has no ConfigMap")?;
-            for (setting, value) in spec["config"].as_object().into_iter().flatten() {
+            let config = spec["config"].as_object().into_iter().flatten();
+            for (setting, value) in config.filter(|(setting, _)| !DYNAMIC_SETTINGS.contains(&setting.as_str())) {
                 ensure!(
                     settings.get(setting) == Some(&text(value)),
                     "ConfigMap {config_map} does not have {setting}={value}"

@@ -23,15 +23,14 @@ pub(crate) async fn a_corrected_spec_reaches_brokers_that_never_started(cluster:
     all_blocked(&history, "image").await?;
 
     let begun = Instant::now();
-    // The operator checks each setting alone, so only the brokers notice the contradiction.
-    let config = json!({"log.cleaner.min.compaction.lag.ms": 9, "log.cleaner.max.compaction.lag.ms": 8});
-    let spec = json!({"image": null, "config": config});
+    // Only the brokers notice that the super user has no name.
+    let spec = json!({"image": null, "authorization": {"type": "simple", "superUsers": ["User:"]}});
     product::edit_cluster(cluster, NAMESPACE, NAME, spec).await?;
-    all_blocked(&history, "min.compaction.lag.ms").await?;
+    all_blocked(&history, "super.users").await?;
     println!("  all brokers have the next spec after {:.1} s", begun.elapsed().as_secs_f64());
 
     let begun = Instant::now();
-    let spec = json!({"config": {"log.cleaner.max.compaction.lag.ms": null}});
+    let spec = json!({"authorization": null});
     let generation = product::edit_cluster(cluster, NAMESPACE, NAME, spec).await?;
     history.wait_until_ready(generation, LIMIT).await?;
     println!("  ready {:.1} s after the correction", begun.elapsed().as_secs_f64());

@@ -184,11 +184,10 @@ impl Run<'_> {
 
     async fn invalid_setting(&mut self) -> Result<()> {
         let begun = Instant::now();
-        // The operator checks each setting alone, so only the broker notices the contradiction.
-        let (min, max) = ("log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms");
-        self.edit(json!({"config": {min: 9, max: 8}})).await?;
-        self.wait_until_stopped("min.compaction.lag.ms").await?;
-        let generation = self.edit(json!({"config": {min: null, max: null}})).await?;
+        // Only the broker notices that the super user has no name.
+        self.edit(json!({"authorization": {"type": "simple", "superUsers": ["User:"]}})).await?;
+        self.wait_until_stopped("super.users").await?;
+        let generation = self.edit(json!({"authorization": null})).await?;
         self.history.wait_until_ready(generation, ROLLOUT_LIMIT).await?;
         self.report("settings that no broker accepts, then none", begun, 2, 1)
     }

@@ -11,7 +11,7 @@ pub mod wire;
 use std::collections::BTreeMap;
 
 use futures::future::BoxFuture;
-pub use odradek_status_api::{BrokerView, ClusterView, StopBlocker, StopCheck};
+pub use odradek_status_api::{BrokerView, ClusterView, DynamicSettingView, StopBlocker, StopCheck};
 use thiserror::Error;
 
 use self::users::KafkaUsers;
@@ -97,6 +97,14 @@ pub trait Kafka: KafkaUsers + Send + Sync {
     fn bootstrap<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, Vec<i32>>;
     /// Moves the leadership of all partitions to their preferred replicas, if those are in sync.
     fn elect_preferred_leaders<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, ()>;
+
+    /// Changes the operator's settings through this broker, all of them or none. `None` removes a setting.
+    fn alter_operator_settings<'a>(
+        &'a self,
+        cluster: &'a ClusterKey,
+        broker: i32,
+        changes: &'a BTreeMap<String, Option<String>>,
+    ) -> KafkaFuture<'a, ()>;
 
     /// Describes a topic; `None` if it does not exist.
     fn topic<'a>(&'a self, cluster: &'a ClusterKey, name: &'a str) -> KafkaFuture<'a, Option<TopicView>>;

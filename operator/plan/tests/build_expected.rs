@@ -280,3 +280,14 @@ fn the_removal_of_a_request_restarts_no_broker() {
     cluster.metadata.annotations = None;
     assert_eq!(workload(&cluster, &existing).stateful_set.spec, before.spec);
 }
+
+#[test]
+fn dynamic_settings_and_log_levels_restart_no_broker() {
+    let mut cluster = fixture("small.yaml");
+    let existing = observed(built(&cluster, &ObservedCluster::default()));
+    cluster.spec.config.insert("log.retention.hours".into(), serde_json::json!(3));
+    cluster.spec.logging = serde_yaml::from_str("level: debug").unwrap();
+    let after = workload(&cluster, &existing);
+    assert_eq!(after.stateful_set, existing.stateful_sets[&0]);
+    assert_eq!(after.config_map.data.unwrap()["log-level"], "debug");
+}

@@ -176,3 +176,23 @@ fn a_broker_accepts_the_configuration_file_of_the_operator() {
     let workload = build::broker(&valid, &valid.brokers[0]).workload.unwrap();
     Config::parse(&workload.config_map.data.unwrap()["broker.yaml"]).unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_gets_the_settings_that_need_no_restart() {
+    let config = "logging: {level: debug}\n  config: {log.retention.hours: 2, follower.replication.throttled.rate: 9}";
+    let broker = LocalBroker::start(&CLUSTER.replace("config: {num.partitions: 6}", config), &["127.0.0.1"]).await;
+    let (kafka, settings) = (broker.operator(), &broker.valid.settings);
+    let changes = settings.changes(&kafka.view(&key(), &[0]).await.unwrap());
+    assert_eq!(changes.len(), 3);
+    kafka.alter_operator_settings(&key(), 0, &changes).await.unwrap();
+    kafka.limit_copying(&key(), Some(5)).await.unwrap();
+    let view = kafka.view(&key(), &[0]).await.unwrap();
+    assert!(settings.changes(&view).is_empty(), "{view:?}");
+    let dynamic: Vec<_> = view.dynamic_settings.iter().map(|(name, of)| (name.as_str(), of.all_brokers)).collect();
+    assert_eq!(dynamic, [("follower.replication.throttled.rate", true)]);
+
+    let unknown = [("num.partitions".to_owned(), Some("3".to_owned()))].into();
+    let refused = kafka.alter_operator_settings(&key(), 0, &unknown).await;
+    assert!(matches!(refused, Err(KafkaError::Refused { retriable: false, .. })), "{refused:?}");
+    broker.running.shutdown().await;
+}

@@ -12,6 +12,7 @@ mod objects;
 mod restart;
 mod rollout;
 mod scaling;
+mod settings;
 mod startup;
 mod volumes;
 
@@ -133,6 +134,7 @@ async fn reconcile_objects(
     if let Some(view) = view
         && may_write(all)
     {
+        report.fail(settings::apply(cluster, all, view, context).await);
         let scaler = Scaler { cluster, valid: all, observed: &report.observed, context, ask: &ask };
         (report.scaling, report.nearly_full) = scaler.scale(view).await;
     }
@@ -220,6 +222,8 @@ fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
             reason if reason == "Paused" || reason.starts_with("Waiting") => Some(EventType::Normal),
             _ => Some(EventType::Warning),
         },
+        ("ConfigurationApplied", "False") if condition.reason == "RestartRequired" => Some(EventType::Normal),
+        ("ConfigurationApplied", "False") if condition.reason == "Overridden" => Some(EventType::Warning),
         ("CertificatesValid", "False") => Some(EventType::Warning),
         ("StorageReady", "False") if condition.reason != "Pending" => Some(EventType::Warning),
         ("Reconciling", "True") if condition.reason == status::VOLUME_MOUNTED => Some(EventType::Warning),

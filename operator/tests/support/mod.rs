@@ -137,6 +137,11 @@ impl FakeKafka {
         state.serving.insert(key(namespace, name), view);
     }
 
+    /// Reads or changes what the brokers say about their cluster.
+    pub fn with_view<T>(&self, namespace: &str, name: &str, f: impl FnOnce(&mut ClusterView) -> T) -> T {
+        f(self.state.lock().unwrap().serving.get_mut(&key(namespace, name)).unwrap())
+    }
+
     /// Makes the brokers unreachable.
     pub fn disconnect(&self, namespace: &str, name: &str) {
         self.state.lock().unwrap().serving.remove(&key(namespace, name));
@@ -194,6 +199,15 @@ pub fn key(namespace: &str, name: &str) -> ClusterKey {
     ClusterKey { namespace: namespace.into(), name: name.into() }
 }
 
+fn alter(settings: &mut BTreeMap<String, String>, changes: &BTreeMap<String, Option<String>>) {
+    for (name, value) in changes {
+        match value {
+            Some(value) => settings.insert(name.clone(), value.clone()),
+            None => settings.remove(name),
+        };
+    }
+}
+
 impl Kafka for FakeKafka {
     fn view<'a>(&'a self, cluster: &'a ClusterKey, _: &'a [i32]) -> KafkaFuture<'a, ClusterView> {
         Box::pin(async move {
@@ -241,6 +255,19 @@ impl Kafka for FakeKafka {
         Box::pin(async move { self.reached(cluster, |_| ()) })
     }
 
+    fn alter_operator_settings<'a>(
+        &'a self,
+        cluster: &'a ClusterKey,
+        _: i32,
+        changes: &'a BTreeMap<String, Option<String>>,
+    ) -> KafkaFuture<'a, ()> {
+        Box::pin(async move {
+            self.reached(cluster, |state| {
+                alter(&mut state.serving.get_mut(cluster).unwrap().operator_settings, changes)
+            })
+        })
+    }
+
     fn topic<'a>(&'a self, cluster: &'a ClusterKey, name: &'a str) -> KafkaFuture<'a, Option<TopicView>> {
         Box::pin(async move {
             self.reached(cluster, |state| state.topics.get(&(cluster.clone(), name.to_owned())).cloned())
@@ -280,13 +307,7 @@ impl Kafka for FakeKafka {
     ) -> KafkaFuture<'a, ()> {
         Box::pin(async move {
             self.reached(cluster, |state| {
-                let config = &mut state.topics.get_mut(&(cluster.clone(), topic.to_owned())).unwrap().config;
-                for (name, value) in changes {
-                    match value {
-                        Some(value) => config.insert(name.clone(), value.clone()),
-                        None => config.remove(name),
-                    };
-                }
+                alter(&mut state.topics.get_mut(&(cluster.clone(), topic.to_owned())).unwrap().config, changes);
             })
         })
     }

@@ -141,9 +141,11 @@ impl LocalCluster {
     }
 
     fn configuration(&self, valid: &ValidatedCluster, broker: &Broker, secrets: &SecretFolder) -> Result<Config> {
+        // No operator follows with the settings that need no restart, so the file has all.
+        let broker = &Broker { config: valid.settings.accepted().clone(), ..broker.clone() };
         let workload = build::broker(valid, broker).workload;
-        let files = workload.and_then(|workload| workload.config_map.data).unwrap_or_default();
-        let yaml = files.values().next().context("the broker has no configuration")?;
+        let yaml = workload.as_ref().and_then(|workload| build::file_of(&workload.config_map));
+        let yaml = yaml.context("the broker has no configuration")?;
         let mut config = Config::parse(yaml).with_context(|| self.source.clone())?;
         let name = &valid.name;
         for tls in config.listeners.iter_mut().filter_map(|listener| listener.tls.as_mut()) {
@@ -272,6 +274,14 @@ spec:
             let error = format!("{:#}", configurations.unwrap_err());
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn brokers_start_with_the_settings_that_need_no_restart() {
+        let folder = tempfile::tempdir().unwrap();
+        let (cluster, _) = local(&CLUSTER.replace("num.partitions: 6", "log.retention.ms: 5"), None).unwrap();
+        let configurations = cluster.configurations(folder.path(), &["localhost".to_owned()]).unwrap();
+        assert_eq!(configurations[0].settings.configured["log.retention.ms"], "5");
     }
 
     #[test]

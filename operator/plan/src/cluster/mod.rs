@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Decisions about a `Cluster`: validate -> build -> plan -> status. Does no I/O.
 
+pub mod broker_settings;
 pub mod brokers;
 pub mod build;
 pub mod certificates;

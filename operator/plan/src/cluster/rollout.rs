@@ -165,12 +165,8 @@ pub fn broker_state(broker: &Broker, desired: Option<&Workload>, observed: &Obse
     let id = broker.id;
     let stateful_set = observed.stateful_sets.get(&id);
     let live_pod = observed.pods.get(&id);
-    let is_configured = |desired: &Workload| {
-        observed.config_maps.get(&id).is_some_and(|live| {
-            let files = desired.config_map.data.iter().flatten();
-            files.into_iter().all(|(name, text)| live.data.as_ref().and_then(|data| data.get(name)) == Some(text))
-        })
-    };
+    let live_file = observed.config_maps.get(&id).and_then(build::file_of);
+    let is_configured = |desired: &Workload| live_file == build::file_of(&desired.config_map);
     let workload = match (stateful_set, desired) {
         (None, _) => WorkloadState::Missing,
         (Some(_), Some(desired)) if !is_configured(desired) => WorkloadState::Outdated,

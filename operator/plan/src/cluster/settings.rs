@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Validates `spec.config` of Clusters and Topics. The broker validates all values again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_model::{BROKER_SETTINGS, TopicDefaults, TopicSettings, check_broker_settings};
+use odradek_model::{BROKER_SETTINGS, TopicDefaults, TopicOverrides, TopicSettings, check_broker_settings};
 use serde_json::Value;
 
 /// Settings that the operator controls, and what determines their values.
@@ -23,57 +23,79 @@ const OPERATOR_SETTINGS: &[(&str, &str)] = &[
 /// Maximum number of errors in a message.
 const ERRORS_MAX: usize = 8;
 
-/// Returns the settings as text, or an error message for each invalid one.
-pub(super) fn broker_settings(config: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, Vec<String>> {
-    let mut errors = Vec::new();
-    let mut settings = BTreeMap::new();
-    for (name, value) in config {
-        let path = format!("spec.config[{name:?}]");
-        if let Some((_, source)) = OPERATOR_SETTINGS.iter().find(|(setting, _)| setting == name) {
-            errors.push(format!("{path}: set by {source}; remove it"));
-            continue;
-        }
-        let setting = BROKER_SETTINGS.iter().find(|setting| setting.name == name);
-        let mut topic_defaults = TopicSettings::descriptions().iter().flat_map(|topic| topic.broker_settings);
-        if setting.is_none() && !topic_defaults.any(|synonym| synonym.name == name) {
-            errors.push(format!("{path}: unsupported setting; remove it{}", broker_name_hint(name)));
-            continue;
-        }
-        match text(value) {
-            Some(value) => {
-                if let Some(Err(allowed)) = setting.map(|setting| setting.normalize(&value)) {
-                    errors.push(format!("{path}: invalid value {value:?}: {allowed}"));
-                    continue;
-                }
-                let alone = BTreeMap::from([(name.clone(), value.clone())]);
-                if let Err((_, error)) = TopicDefaults::from_broker_settings(&alone) {
-                    errors.push(format!("{path}: {error}"));
-                    continue;
-                }
-                settings.insert(name.clone(), value);
-            }
-            None => errors.push(format!("{path}: must be a string, number or boolean")),
-        }
-    }
-    if errors.is_empty()
-        && let Err(error) = check_broker_settings(&settings)
-    {
-        errors.push(format!("spec.config: {error}"));
-    }
-    if errors.is_empty() { Ok(settings) } else { Err(limit_errors(errors)) }
+/// The keys of a Cluster's `spec.config`, each either accepted or refused.
+#[derive(Clone, Debug, Default)]
+pub(super) struct CheckedSettings {
+    /// The accepted settings as text.
+    pub(super) accepted: BTreeMap<String, String>,
+    /// The names of all others.
+    pub(super) refused: BTreeSet<String>,
+    /// Why they are refused.
+    pub(super) errors: Vec<String>,
 }
 
-/// Checks that partitions can have as many in-sync replicas as `min.insync.replicas` requires.
-pub(super) fn check_replicas(settings: &BTreeMap<String, String>, brokers: i32) -> Result<(), Vec<String>> {
-    let name = "min.insync.replicas";
-    let required = settings.get(name).and_then(|value| value.parse::<i32>().ok()).unwrap_or(1);
-    if required <= brokers {
-        return Ok(());
+/// Validates the settings for this number of brokers. Settings that contradict each other are all refused.
+pub(super) fn broker_settings(config: &BTreeMap<String, Value>, brokers: i32) -> CheckedSettings {
+    let (mut accepted, mut errors) = (BTreeMap::new(), Vec::new());
+    for (name, value) in config {
+        match broker_setting(name, value, brokers) {
+            Ok(value) => drop(accepted.insert(name.clone(), value)),
+            Err(error) => errors.push(format!("spec.config[{name:?}]: {error}")),
+        }
     }
-    Err(vec![format!(
-        "spec.config[{name:?}]: {required} is more than spec.replicas, {brokers}, so that no record could be written with \
-         acks=all; lower it, or raise spec.replicas"
-    )])
+    // Each round removes a setting, since the defaults do not contradict each other.
+    for _ in 0..accepted.len() {
+        let Some(error) = contradiction(&accepted) else { break };
+        let all = accepted.clone();
+        accepted.retain(|name, _| {
+            let mut others = all.clone();
+            others.remove(name);
+            contradiction(&others).as_ref() == Some(&error)
+        });
+        let paths =
+            all.keys().filter(|name| !accepted.contains_key(*name)).map(|name| format!("spec.config[{name:?}]"));
+        errors.push(format!("{}: {error}", paths.collect::<Vec<_>>().join(" and ")));
+    }
+    let refused = config.keys().filter(|name| !accepted.contains_key(*name)).cloned().collect();
+    CheckedSettings { accepted, refused, errors: limit_errors(errors) }
+}
+
+/// The value as text, or why it is refused.
+fn broker_setting(name: &str, value: &Value, brokers: i32) -> Result<String, String> {
+    if let Some(source) = controlled_by(name) {
+        return Err(format!("set by {source}; remove it"));
+    }
+    let setting = BROKER_SETTINGS.iter().find(|setting| setting.name == name);
+    let mut topic_defaults = TopicSettings::descriptions().iter().flat_map(|topic| topic.broker_settings);
+    if setting.is_none() && !topic_defaults.any(|synonym| synonym.name == name) {
+        return Err(format!("unsupported setting; remove it{}", broker_name_hint(name)));
+    }
+    let value = text(value).ok_or("must be a string, number or boolean")?;
+    if let Some(Err(allowed)) = setting.map(|setting| setting.normalize(&value)) {
+        return Err(format!("invalid value {value:?}: {allowed}"));
+    }
+    let alone = BTreeMap::from([(name.to_owned(), value.clone())]);
+    TopicDefaults::from_broker_settings(&alone).map_err(|(_, error)| error.to_string())?;
+    if name == "min.insync.replicas" && value.trim().parse().is_ok_and(|required: i32| required > brokers) {
+        return Err(format!(
+            "{value} is more than spec.replicas, {brokers}, so that no record could be written with acks=all; lower it, \
+             or raise spec.replicas"
+        ));
+    }
+    Ok(value)
+}
+
+/// What determines a setting that `spec.config` must not have.
+pub(super) fn controlled_by(name: &str) -> Option<&'static str> {
+    OPERATOR_SETTINGS.iter().find(|(setting, _)| *setting == name).map(|(_, source)| *source)
+}
+
+/// Why a broker would refuse these settings together, although each is valid alone.
+pub(super) fn contradiction(settings: &BTreeMap<String, String>) -> Option<String> {
+    let defaults = TopicDefaults::default().with_broker_settings(settings);
+    let of_topics =
+        TopicSettings::resolve(&TopicOverrides::new(), &defaults).and_then(|topic| topic.check_consistency());
+    check_broker_settings(settings).err().or_else(|| of_topics.err().map(|error| error.to_string()))
 }
 
 /// Returns a topic's settings as text, or an error message for each invalid one.
@@ -145,7 +167,7 @@ mod tests {
         let given = config(
             json!({"num.partitions": 3, "auto.create.topics.enable": false, "log.retention.ms": "-1", "fetch.max.bytes": 1e6}),
         );
-        let settings = broker_settings(&given).unwrap();
+        let settings = broker_settings(&given, 1).accepted;
         assert_eq!(settings["num.partitions"], "3");
         assert_eq!(settings["auto.create.topics.enable"], "false");
         assert_eq!(settings["fetch.max.bytes"], "1000000");
@@ -153,10 +175,21 @@ mod tests {
 
     #[test]
     fn more_in_sync_replicas_than_brokers_are_refused() {
-        let settings = |required: &str| BTreeMap::from([("min.insync.replicas".to_owned(), required.to_owned())]);
-        assert_eq!(check_replicas(&settings("3"), 3), Ok(()));
-        assert!(check_replicas(&settings("4"), 3).unwrap_err()[0].contains("4 is more than spec.replicas, 3"));
-        assert_eq!(check_replicas(&BTreeMap::new(), 1), Ok(()));
+        let errors = |required: i32| broker_settings(&config(json!({"min.insync.replicas": required})), 3).errors;
+        assert!(errors(3).is_empty());
+        assert!(errors(4)[0].contains("4 is more than spec.replicas, 3"));
+    }
+
+    #[test]
+    fn a_contradiction_refuses_only_the_settings_in_it() {
+        let given = config(json!({
+            "log.cleaner.min.compaction.lag.ms": 9, "log.cleaner.max.compaction.lag.ms": 8,
+            "replica.fetch.wait.max.ms": 40_000, "num.partitions": 3,
+        }));
+        let checked = broker_settings(&given, 1);
+        assert_eq!(checked.accepted.keys().collect::<Vec<_>>(), ["num.partitions"]);
+        assert!(checked.errors[0].starts_with("spec.config[\"replica.fetch.wait.max.ms\"]: "), "{checked:?}");
+        assert!(checked.errors[1].contains("and spec.config[\"log.cleaner.min.compaction.lag.ms\"]: "), "{checked:?}");
     }
 
     #[test]
@@ -164,7 +197,7 @@ mod tests {
         let given = config(
             json!({"listeners": "x", "num.partition": 1, "retention.ms": 5, "log.retention.ms": "soon", "num.partitions": [1]}),
         );
-        let errors = broker_settings(&given).unwrap_err().join("\n");
+        let errors = broker_settings(&given, 1).errors.join("\n");
         for expected in [
             "spec.config[\"listeners\"]: set by spec.listeners",
             "spec.config[\"num.partition\"]: unsupported setting",

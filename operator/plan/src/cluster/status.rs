@@ -2,6 +2,7 @@
 //! Derives the status of a Cluster from the results of a reconciliation. Does no I/O.
 
 mod brokers;
+mod configuration;
 mod placement;
 mod rollout;
 mod scaling;
@@ -217,19 +218,12 @@ fn new_conditions(
 ) -> Vec<NewCondition> {
     let available = available(report);
     let storage = storage_ready(valid, report);
-    let configuration = match &report.configuration {
-        Some(failure) => new_condition("ConfigurationApplied", false, failure.reason, failure.message.clone()),
-        None if valid.pause == Pause::Everything => {
-            new_condition("ConfigurationApplied", ConditionStatus::Unknown, "Paused", "spec.paused is true")
-        }
-        None => new_condition("ConfigurationApplied", true, "Applied", valid.omitted.applied_message(&valid.name)),
-    };
+    let configuration = configuration::written(valid, report);
     let brokers_ready = brokers::condition(cluster, valid, brokers);
     let (balanced, scaled_in) = (scaling::balanced(report), scaling::scaled_in(valid, report));
     let complete = rollout::condition(valid, report, rollout);
     let reachable = reachable(report);
-    let errors = valid.errors.iter().map(|error| error.message.as_str()).collect::<Vec<_>>().join("; ");
-    let refused = valid.errors.first().map(|first| (first.reason, errors));
+    let refused = configuration::refused(valid, report);
     let external = ExternalAddresses { cluster: &valid.name, listeners: &valid.listeners, observed: &report.observed };
     let listeners_ready = external.condition(&valid.brokers.iter().map(|broker| broker.id).collect::<Vec<_>>());
     let is_paused = valid.pause == Pause::Everything;
@@ -251,9 +245,8 @@ fn new_conditions(
     };
     // The other phases go on although a field was refused.
     let is_refused = !is_paused && (pending.is_none() || !has_brokers || !valid.may_create);
-    if let Some((reason, message)) = failed
-        .map(|failure| (failure.reason, failure.message.clone()))
-        .or_else(|| refused.clone().filter(|_| is_refused))
+    if let Some((reason, message)) =
+        failed.map(|failure| (failure.reason, failure.message.clone())).or_else(|| refused.filter(|_| is_refused))
     {
         summarize(
             new_condition("Ready", false, reason, message.clone()),
@@ -274,13 +267,7 @@ fn new_conditions(
             new_condition("Stalled", false, "Reconciled", ""),
         );
     }
-    // A refused field is visible at once, although the other phases go on.
-    let configuration = match refused {
-        Some((reason, message)) if configuration.status == ConditionStatus::True => {
-            new_condition("ConfigurationApplied", false, reason, message)
-        }
-        _ => configuration,
-    };
+    let configuration = configuration::condition(cluster, valid, report, rollout);
     all.extend([brokers_ready, storage, configuration, report.certificates.condition(now.0), complete]);
     all.extend(paused(cluster, valid));
     all.extend(listeners_ready);

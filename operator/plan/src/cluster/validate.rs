@@ -15,6 +15,7 @@ use odradek_crds::template::{HostSpread, Resources, Template};
 use odradek_crds::{Cluster, names};
 use uuid::Uuid;
 
+use super::broker_settings::BrokerSettings;
 use super::brokers::BrokerSet;
 use super::build::VERSION_SOURCE;
 use super::certificates::AuthoritySource;
@@ -23,7 +24,7 @@ use super::omitted::OmittedKinds;
 use super::pod_additions::Additions;
 use super::status::PhaseFailure;
 use super::version::{self, TargetVersion};
-use super::{ObservedCluster, brokers, build, pod, settings, volume};
+use super::{ObservedCluster, brokers, build, pod, volume};
 use crate::kafka::wire::kafka_id;
 
 /// Label of the nodes with their zone, unless the spec names another one.
@@ -85,8 +86,8 @@ pub struct Broker {
     pub version: Option<String>,
     /// The image; `None` if the version was refused and no broker has one yet.
     pub image: Option<Image>,
-    /// Kafka's broker settings as text; `None` if they were refused and no broker has any yet.
-    pub config: Option<BTreeMap<String, String>>,
+    /// Kafka's broker settings in its configuration file: those that need a restart.
+    pub config: BTreeMap<String, String>,
     /// Size to request for the volume: the larger one of the spec and the existing claim.
     pub volume_size: Option<String>,
     /// The class in the spec when its volume was created; empty for the default one.
@@ -143,6 +144,10 @@ pub struct ValidatedCluster {
     pub metrics_peers: Vec<NetworkPolicyPeer>,
     /// Names and IP addresses outside of Kubernetes that the certificates of all brokers need.
     pub external_hosts: BTreeSet<String>,
+    /// `spec.config` and `spec.logging`.
+    pub settings: BrokerSettings,
+    /// The keys of `spec.config` that the configuration file of an existing broker does not have yet, or still has.
+    pub changed_settings: BTreeSet<String>,
     /// What clients may do; `None` for everything.
     pub authorization: Option<Authorization>,
     /// The CA of the brokers' certificates.
@@ -219,10 +224,8 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     errors.extend(set.refusal.clone());
     let target = version::target(cluster, observed, &operator.version);
     errors.extend(target.refusal.clone());
-    let config = settings::broker_settings(&spec.config)
-        .and_then(|config| settings::check_replicas(&config, spec.replicas).map(|()| config))
-        .map_err(|faults| errors.push(invalid("InvalidConfig", faults.join("; "))))
-        .ok();
+    let settings = BrokerSettings::new(spec);
+    errors.extend(settings.refusal().map(|message| invalid("InvalidConfig", message)));
     let needs_zones = spec.rack.as_ref().is_some_and(|rack| rack.zones.is_empty());
     let mut may_create = true;
     if needs_zones && set.zones.iter().any(|(id, zone)| zone.is_none() && !observed.stateful_sets.contains_key(id)) {
@@ -256,14 +259,14 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     let images = Images { cluster, observed, operator, target: &target };
     let external = ExternalAddresses { cluster: &name, listeners: &spec.listeners, observed };
     let external_hosts = external.bootstrap_hosts();
-    let mut brokers = resolve_brokers(&set, config.as_ref(), &storage, &images, &external);
+    let mut brokers = resolve_brokers(&set, &settings, &storage, &images, &external);
     let pause = pause(cluster);
     if pause == Pause::Everything {
         // There will be no new ones.
         brokers.retain(|broker| set.had_volume.contains(&broker.id));
     }
     let volume_to_read = set.unidentified.and_then(|id| Some((names::volume_claim(&name, id), images.of(id)?)));
-    may_create &= brokers.iter().all(|broker| broker.image.is_some() && broker.config.is_some());
+    may_create &= brokers.iter().all(|broker| broker.image.is_some());
     ValidatedCluster {
         namespace: cluster.namespace().unwrap_or_default(),
         secret: shared_secret(observed).unwrap_or_else(|| names::cluster_secret(&name, &owner.uid)),
@@ -275,6 +278,8 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         listeners: spec.listeners.clone(),
         metrics_peers: spec.metrics_network_policy_peers.clone(),
         external_hosts,
+        changed_settings: changed_settings(&settings, observed),
+        settings,
         authorization: spec.authorization.clone(),
         cluster_ca,
         clients_ca,
@@ -325,10 +330,15 @@ fn shared_secret(observed: &ObservedCluster) -> Option<String> {
     counts.into_iter().max_by_key(|(_, count)| *count).map(|(secret, _)| secret.to_owned())
 }
 
-/// Resolves the values of all brokers. `config` is `None` if the spec was refused.
+fn changed_settings(settings: &BrokerSettings, observed: &ObservedCluster) -> BTreeSet<String> {
+    let files = observed.config_maps.values().filter_map(build::settings_of);
+    files.flat_map(|file| settings.changed_in_file(&file)).collect()
+}
+
+/// Resolves the values of all brokers.
 fn resolve_brokers(
     set: &BrokerSet,
-    config: Option<&BTreeMap<String, String>>,
+    settings: &BrokerSettings,
     storage: &Storage,
     images: &Images<'_>,
     external: &ExternalAddresses<'_>,
@@ -350,7 +360,8 @@ fn resolve_brokers(
                 zone: zone.clone(),
                 version: images.version_of(*id),
                 image: images.of(*id),
-                config: config.cloned().or_else(|| present(&observed.config_maps, *id).and_then(build::settings_of)),
+                config: settings
+                    .for_file(&present(&observed.config_maps, *id).and_then(build::settings_of).unwrap_or_default()),
                 volume_size: volume_size(storage, observed, *id),
                 requested_class: requested_class(storage, claim),
                 volume_kind: claim

@@ -12,6 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
+use odradek_model::OPERATOR_RESOURCE;
 pub use odradek_wire::client::TlsFiles;
 pub use odradek_wire::client::tls::TlsClient;
 use odradek_wire::client::{ClientError, Connection};
@@ -235,6 +236,23 @@ impl Kafka for WireKafka {
             let response = self.call(cluster, request).await?;
             // Partitions whose preferred replica is not in sync keep their leader.
             check_error(response.error_code, None)
+        })
+    }
+
+    fn alter_operator_settings<'a>(
+        &'a self,
+        cluster: &'a ClusterKey,
+        broker: i32,
+        changes: &'a BTreeMap<String, Option<String>>,
+    ) -> KafkaFuture<'a, ()> {
+        Box::pin(async move {
+            let changes = changes.iter().map(|(name, value)| (name.as_str(), value.as_deref()));
+            let request = requests::alter_settings(ConfigResourceType::Broker, OPERATOR_RESOURCE, changes);
+            // The bootstrap Service has no address until a broker is ready.
+            let response = self.connect_to(cluster, broker).await?.call(request).await;
+            let response = response.map_err(|error| unreachable(&self.addresses.private(cluster, broker), &error))?;
+            let result = only(response.responses)?;
+            check_error(result.error_code, result.error_message.as_deref())
         })
     }
 

@@ -16,6 +16,10 @@ use crate::cluster::validate::{Broker, ValidatedCluster};
 
 /// Name of the file in the ConfigMap.
 pub(super) const FILE: &str = "broker.yaml";
+/// Name of the file with the log levels, which the broker reads again when it changes.
+const LOG_LEVEL_FILE: &str = "log-level";
+/// Mount path of the ConfigMap.
+pub(super) const CONFIG_FOLDER: &str = "/etc/odradek";
 /// Mount path of the Secret that authenticates the brokers to each other.
 pub(super) const SECRET_FOLDER: &str = "/etc/odradek-secret";
 /// Mount path of the certificates.
@@ -78,6 +82,7 @@ struct Discovery {
 #[serde(rename_all = "camelCase")]
 struct LogConfig {
     format: &'static str,
+    level_file: String,
 }
 
 /// The listeners for clients that a broker has, with the address that it advertises. A listener for clients outside of
@@ -98,7 +103,7 @@ pub(super) fn client_listeners<'a>(
 }
 
 /// Builds the ConfigMap. It names no other broker, so that a new broker restarts none.
-pub(super) fn config_map(valid: &ValidatedCluster, broker: &Broker, config: &BTreeMap<String, String>) -> ConfigMap {
+pub(super) fn config_map(valid: &ValidatedCluster, broker: &Broker) -> ConfigMap {
     let listener = |name: &str, port: i32, advertised, (tls, sasl): (Option<Tls>, Option<Sasl>)| BrokerListener {
         name: name.to_owned(),
         bind: format!("0.0.0.0:{port}"),
@@ -122,15 +127,21 @@ pub(super) fn config_map(valid: &ValidatedCluster, broker: &Broker, config: &BTr
         cluster_secret_file: format!("{SECRET_FOLDER}/{SECRET_FILE}"),
         coordination: Coordination { kubernetes: KubernetesCoordination { cluster_name: &valid.name } },
         discovery: Discovery { host: names::brokers_host(&valid.name, &valid.namespace), port: names::PRIVATE_PORT },
-        log: LogConfig { format: "json" },
-        config: listener_security::with_authorization(config, valid),
+        log: LogConfig { format: "json", level_file: format!("{CONFIG_FOLDER}/{LOG_LEVEL_FILE}") },
+        config: listener_security::with_authorization(&broker.config, valid),
     };
     let yaml = serde_yaml::to_string(&file).expect("texts and numbers are always valid YAML");
+    let levels = valid.settings.log_levels.clone().map(|levels| (LOG_LEVEL_FILE.to_owned(), levels));
     ConfigMap {
         metadata: owned_metadata(valid, names::broker(&valid.name, broker.id), None),
-        data: Some([(FILE.to_owned(), yaml)].into()),
+        data: Some([(FILE.to_owned(), yaml)].into_iter().chain(levels).collect()),
         ..ConfigMap::default()
     }
+}
+
+/// The configuration file in a ConfigMap: the part whose change needs a restart.
+pub fn file_of(config_map: &ConfigMap) -> Option<&str> {
+    config_map.data.as_ref()?.get(FILE).map(String::as_str)
 }
 
 /// Kafka's settings in an existing ConfigMap.
@@ -140,8 +151,7 @@ pub fn settings_of(config_map: &ConfigMap) -> Option<BTreeMap<String, String>> {
         #[serde(default)]
         config: BTreeMap<String, String>,
     }
-    let file = config_map.data.as_ref()?.get(FILE)?;
-    serde_yaml::from_str::<Settings>(file).ok().map(|file| file.config)
+    serde_yaml::from_str::<Settings>(file_of(config_map)?).ok().map(|file| file.config)
 }
 
 /// The address that a broker advertises on a listener according to an existing ConfigMap.
@@ -155,6 +165,6 @@ pub fn advertised_of(config_map: &ConfigMap, listener: &str) -> Option<ListenerA
         name: String,
         advertised: String,
     }
-    let file: Listeners = serde_yaml::from_str(config_map.data.as_ref()?.get(FILE)?).ok()?;
+    let file: Listeners = serde_yaml::from_str(file_of(config_map)?).ok()?;
     parse_address(&file.listeners.iter().find(|present| present.name == listener)?.advertised)
 }

@@ -24,7 +24,7 @@ use odradek_crds::names;
 use odradek_crds::template::TemplateMetadata;
 
 pub use access::secret;
-pub use broker_config::{advertised_of, settings_of};
+pub use broker_config::{advertised_of, file_of, settings_of};
 pub use disruption_budget::disruption_budget;
 pub use services::external_services;
 pub(super) use stateful_set::{DATA_VOLUME, RESERVED_PATHS, RESERVED_VARIABLES, RESERVED_VOLUMES};
@@ -58,7 +58,7 @@ pub struct BrokerObjects {
     pub lease: Lease,
     /// The volume; `None` for ephemeral storage.
     pub volume_claim: Option<PersistentVolumeClaim>,
-    /// What a rollout changes; `None` if its image, settings or additions are unknown, since the spec was refused.
+    /// What a rollout changes; `None` if its image or additions are unknown, since the spec was refused.
     pub workload: Option<Workload>,
 }
 
@@ -84,15 +84,14 @@ pub fn cluster(valid: &ValidatedCluster) -> ClusterObjects {
 
 /// Builds the objects of a broker.
 pub fn broker(valid: &ValidatedCluster, broker: &Broker) -> BrokerObjects {
-    let config_map = broker.config.as_ref().map(|config| broker_config::config_map(valid, broker, config));
+    let config_map = broker_config::config_map(valid, broker);
     BrokerObjects {
         service: services::broker_service(valid, broker.id),
         lease: access::broker_lease(valid, broker.id),
         volume_claim: volume_claim::volume_claim(valid, broker),
-        workload: config_map.zip(broker.image.as_ref()).and_then(|(config_map, image)| {
-            let additions = valid.pod_additions.of(broker.id)?;
-            let stateful_set = stateful_set::stateful_set(valid, broker, image, additions, &config_map);
-            Some(Workload { config_map, stateful_set })
+        workload: broker.image.as_ref().zip(valid.pod_additions.of(broker.id)).map(|(image, additions)| Workload {
+            stateful_set: stateful_set::stateful_set(valid, broker, image, additions, &config_map),
+            config_map,
         }),
     }
 }

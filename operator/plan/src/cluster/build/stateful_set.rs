@@ -17,7 +17,9 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use odradek_crds::names;
 use odradek_crds::template::PodTemplate;
 
-use super::broker_config::{CERTIFICATES_FOLDER, DATA_FOLDER, FILE, SECRET_FOLDER, client_listeners};
+use super::broker_config::{
+    CERTIFICATES_FOLDER, CONFIG_FOLDER, DATA_FOLDER, FILE, SECRET_FOLDER, client_listeners, file_of,
+};
 use super::listener_security::{AUTHORITY_FILE, CERTIFICATE_FILE, CLIENTS_AUTHORITY_FILE, KEY_FILE};
 use super::{broker_selector, labels, owned_metadata, scheduling};
 use crate::cluster::certificates::{OPERATOR_KEYS_FILE, listener_files};
@@ -57,8 +59,6 @@ pub(crate) const RESERVED_PATHS: [&str; 9] = [
 const SECRET_VOLUME: &str = "secret";
 /// Name of the volume with the broker's certificate and what it trusts.
 const CERTIFICATES_VOLUME: &str = "certificates";
-/// Mount path of the configuration.
-const CONFIG_FOLDER: &str = "/etc/odradek";
 /// Annotation of the pod template with a hash of the configuration, so that a change creates a new revision.
 const CONFIG_ANNOTATION: &str = "odradek.dev/config";
 /// Annotation of the StatefulSet with a hash of its pod template as the operator built it.
@@ -166,7 +166,7 @@ fn pod_template(valid: &ValidatedCluster, broker: &Broker, image: &Image, config
     all_labels.extend(broker_selector(valid, broker.id));
     all_labels.extend(scheduling::host_spread_label(valid));
     let mut annotations = additions.annotations;
-    let config = serde_json::to_value(&config_map.data).expect("texts are plain JSON");
+    let config = serde_json::Value::from(file_of(config_map));
     annotations.insert(CONFIG_ANNOTATION.into(), fingerprint::of(&config));
     annotations.extend(valid.restart.clone().map(|value| (names::RESTART_ANNOTATION.to_owned(), value)));
     PodTemplateSpec {

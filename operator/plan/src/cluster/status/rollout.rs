@@ -43,18 +43,30 @@ pub(super) fn status(previous: &ClusterStatus, valid: &ValidatedCluster, report:
         total: count(total),
         current: report.current.filter(|_| !is_complete),
         restart: valid.restart.clone(),
+        settings: settings_to_restart(previous, valid, report),
         reason,
     }
+}
+
+/// Whether the objects or the pod of a broker have an earlier spec.
+fn is_outdated(broker: &BrokerState) -> bool {
+    matches!(broker.workload, WorkloadState::Outdated | WorkloadState::Configured)
+        || broker.pod > PodState::Missing && broker.pod_updated != Some(true)
+}
+
+/// The changed settings for which brokers have to restart. The previous status has those that all files have already.
+fn settings_to_restart(previous: &ClusterStatus, valid: &ValidatedCluster, report: &ReconcileReport) -> Vec<String> {
+    let mut names = valid.changed_settings.clone();
+    if report.brokers.iter().any(is_outdated) {
+        names.extend(previous.rollout.iter().flat_map(|before| before.settings.clone()));
+    }
+    names.into_iter().collect()
 }
 
 /// Why brokers are not ready although nothing prevents it: they start, get another spec, or have failed.
 fn progress(previous: &ClusterStatus, report: &ReconcileReport) -> &'static str {
     let before = previous.rollout.as_ref().map(|before| before.reason.as_str()).unwrap_or_default();
     let is_new = |broker: &BrokerState| previous.brokers.iter().all(|known| known.id != broker.id);
-    let is_outdated = |broker: &BrokerState| {
-        matches!(broker.workload, WorkloadState::Outdated | WorkloadState::Configured)
-            || broker.pod > PodState::Missing && broker.pod_updated != Some(true)
-    };
     if previous.version.is_none() {
         "Creating"
     } else if report.brokers.iter().any(is_outdated) {

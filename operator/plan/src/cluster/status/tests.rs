@@ -187,3 +187,60 @@ fn a_cluster_that_clients_cannot_reach_is_not_ready() {
     assert_eq!(condition(&status, "Available"), "False/PartitionsOffline");
     assert_eq!(condition(&status, "Ready"), "False/PartitionsOffline");
 }
+
+fn configuration(status: &ClusterStatus) -> (String, &str) {
+    let message = &conditions::find(&status.conditions, "ConfigurationApplied").unwrap().message;
+    (condition(status, "ConfigurationApplied"), message)
+}
+
+#[test]
+fn settings_that_need_a_restart_are_named_until_the_last_broker_has_them() {
+    let mut cluster = cluster(1);
+    let mut before = report(&cluster, &[ready()]);
+    written(&mut cluster, &mut before, 10);
+    cluster.spec.config.extend([("num.partitions".into(), json!(3)), ("log.retention.ms".into(), json!(5))]);
+    // The file is written, and the pod is the old one.
+    let mut configured = report(&cluster, &[ready()]);
+    configured.observed.pods.get_mut(&0).unwrap().metadata.labels =
+        Some([("controller-revision-hash".to_owned(), "old".to_owned())].into());
+    for report in [&mut before, &mut configured] {
+        let status = written(&mut cluster, report, 20);
+        let (condition, message) = configuration(&status);
+        assert_eq!(condition, "False/RestartRequired");
+        assert!(message.contains("changes of num.partitions need a restart"), "{message}");
+    }
+    let mut after = report(&cluster, &[ready()]);
+    assert_eq!(configuration(&written(&mut cluster, &mut after, 30)).0, "True/Applied");
+}
+
+#[test]
+fn an_override_is_reported_with_the_command_that_removes_it() {
+    let mut cluster = cluster(1);
+    let mut healthy = report(&cluster, &[ready()]);
+    let Some(Ok(view)) = &mut healthy.view else { panic!("no view") };
+    view.dynamic_settings.entry("log.retention.ms".into()).or_default().brokers.push(0);
+    let status = written(&mut cluster, &mut healthy, 10);
+    assert_eq!(configuration(&status).0, "True/Applied");
+    assert!(configuration(&status).1.contains("kafka-configs has set log.retention.ms"), "{status:?}");
+
+    cluster.spec.config.insert("log.retention.hours".into(), json!(5));
+    let status = written(&mut cluster, &mut healthy, 20);
+    let (applied, message) = configuration(&status);
+    assert_eq!([applied, condition(&status, "Ready")], ["False/Overridden", "True/Reconciled"]);
+    assert!(message.starts_with("spec.config[\"log.retention.hours\"]"), "{message}");
+    assert!(message.ends_with("--entity-name 0 --delete-config log.retention.ms"), "{message}");
+}
+
+#[test]
+fn a_new_spec_is_not_applied_while_no_broker_answers() {
+    let mut cluster = cluster(1);
+    cluster.spec.config.insert("log.retention.ms".into(), json!(5));
+    let mut healthy = report(&cluster, &[ready()]);
+    let mut silent = ReconcileReport { view: None, ..healthy.clone() };
+    assert_eq!(configuration(&written(&mut cluster, &mut silent, 10)).0, "Unknown/WaitingForBrokers");
+    written(&mut cluster, &mut healthy, 20);
+    assert_eq!(configuration(&written(&mut cluster, &mut silent, 30)).0, "True/Applied");
+    cluster.spec.config.clear();
+    cluster.metadata.generation = Some(2);
+    assert_eq!(configuration(&written(&mut cluster, &mut silent, 40)).0, "Unknown/WaitingForBrokers");
+}

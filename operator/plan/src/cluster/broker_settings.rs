@@ -1,0 +1,144 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Decides how `spec.config` and `spec.logging` reach the brokers (docs/decisions/0012). Does no I/O.
+//!
+//! Settings that need a restart are in the configuration file. All others are only in the operator's settings in the
+//! brokers' metadata, so that a removed one returns to its default.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use odradek_crds::ClusterSpec;
+use odradek_crds::logging::Logging;
+use odradek_model::{LOG_LEVEL, TopicSettings, operator_setting};
+
+use super::settings::{self, CheckedSettings};
+use crate::kafka::{ClusterView, DynamicSettingView};
+
+/// Begin the names of the settings that determine which records are deleted.
+const RETENTION_SETTINGS: [&str; 4] =
+    ["log.retention.", "log.cleanup.policy", "log.cleaner.delete.retention.ms", "log.cleaner.min.compaction.lag.ms"];
+/// The dynamic setting of all brokers that `spec.rebalance.throttleBytesPerSec` determines.
+const COPY_RATE: &str = "follower.replication.throttled.rate";
+
+/// The settings and log levels in the spec of a Cluster.
+#[derive(Clone, Debug, Default)]
+pub struct BrokerSettings {
+    checked: CheckedSettings,
+    /// `spec.logging` in the syntax of RUST_LOG.
+    pub log_levels: Option<String>,
+    /// Whether the operator sets [`COPY_RATE`].
+    limits_copying: bool,
+}
+
+impl BrokerSettings {
+    /// Validates each key of `spec.config`.
+    pub(super) fn new(spec: &ClusterSpec) -> Self {
+        Self {
+            checked: settings::broker_settings(&spec.config, spec.replicas),
+            log_levels: spec.logging.as_ref().map(log_levels),
+            limits_copying: spec.rebalance.is_some_and(|rebalance| rebalance.throttle_bytes_per_sec.is_some()),
+        }
+    }
+
+    /// Why keys are refused; `None` if all are accepted.
+    pub(super) fn refusal(&self) -> Option<String> {
+        (!self.checked.errors.is_empty()).then(|| self.checked.errors.join("; "))
+    }
+
+    /// All accepted keys of `spec.config`.
+    pub fn accepted(&self) -> &BTreeMap<String, String> {
+        &self.checked.accepted
+    }
+
+    /// The settings for a configuration file. A refused key keeps its value in the `present` file.
+    pub(super) fn for_file(&self, present: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+        let accepted = self.accepted().iter().filter(|(name, _)| operator_setting(name).is_none());
+        let kept = present.iter().filter(|(name, _)| self.checked.refused.contains(*name));
+        let file = accepted.chain(kept).map(|(name, value)| (name.clone(), value.clone())).collect();
+        // A broker would not start if a kept value contradicts a new one.
+        if settings::contradiction(&file).is_some() { present.clone() } else { file }
+    }
+
+    /// The keys of `spec.config` that differ from those in a present file, so that its broker has to restart.
+    pub(super) fn changed_in_file(&self, present: &BTreeMap<String, String>) -> Vec<String> {
+        let file = self.for_file(present);
+        let changed = file.keys().chain(present.keys()).filter(|name| file.get(*name) != present.get(*name));
+        changed.filter(|name| settings::controlled_by(name).is_none()).cloned().collect()
+    }
+
+    /// The changes of the operator's settings that the brokers need; `None` removes a setting. They have to be applied
+    /// together.
+    pub fn changes(&self, view: &ClusterView) -> BTreeMap<String, Option<String>> {
+        let present = &view.operator_settings;
+        let accepted = self.accepted().iter().filter(|(name, _)| operator_setting(name).is_some());
+        let accepted = accepted.map(|(name, value)| (name.as_str(), value));
+        let wanted: BTreeMap<&str, &String> =
+            accepted.chain(self.log_levels.iter().map(|levels| (LOG_LEVEL, levels))).collect();
+        let removed = present.keys().filter(|name| {
+            let is_refused = self.checked.refused.contains(*name) && *name != LOG_LEVEL;
+            !wanted.contains_key(name.as_str()) && !is_refused && !self.postpones_removal(name)
+        });
+        let changed = wanted.iter().filter(|(name, value)| present.get(**name) != Some(**value));
+        let changed = changed.map(|(name, value)| ((*name).to_owned(), Some((*value).clone())));
+        changed.chain(removed.map(|name| (name.clone(), None))).collect()
+    }
+
+    /// Whether the brokers keep a setting that the spec does not have. A refused key may be its misspelt replacement, and
+    /// the default would delete records.
+    fn postpones_removal(&self, name: &str) -> bool {
+        let CheckedSettings { accepted, refused, .. } = &self.checked;
+        let is_removed = !accepted.contains_key(name) && !refused.contains(name);
+        is_removed && !refused.is_empty() && RETENTION_SETTINGS.iter().any(|start| name.starts_with(start))
+    }
+
+    /// The settings that the brokers keep as long as a key is refused, although the spec does not have them.
+    pub(super) fn postponed_removals<'a>(&self, view: &'a ClusterView) -> Vec<&'a str> {
+        view.operator_settings.keys().map(String::as_str).filter(|name| self.postpones_removal(name)).collect()
+    }
+
+    /// The dynamic settings of administrators that take precedence over the spec, each with the key of `spec.config`.
+    pub(super) fn overrides(&self, view: &ClusterView) -> Vec<(&str, DynamicSetting)> {
+        let with_key = |setting: DynamicSetting| Some((self.overridden_by(&setting.name)?, setting));
+        self.dynamic_settings(view).filter_map(with_key).collect()
+    }
+
+    /// The other dynamic settings of administrators, without those that tools set to move replicas.
+    pub(super) fn additions(&self, view: &ClusterView) -> BTreeSet<String> {
+        let is_for_moves = |name: &str| name.ends_with(".throttled.rate") || name.contains(".log.dirs");
+        let names = self.dynamic_settings(view).map(|setting| setting.name);
+        names.filter(|name| !is_for_moves(name) && self.overridden_by(name).is_none()).collect()
+    }
+
+    fn dynamic_settings(&self, view: &ClusterView) -> impl Iterator<Item = DynamicSetting> {
+        view.dynamic_settings.iter().flat_map(|(name, DynamicSettingView { all_brokers, brokers })| {
+            let is_own = self.limits_copying && name == COPY_RATE;
+            let scopes = (*all_brokers && !is_own).then_some(None).into_iter().chain(brokers.iter().copied().map(Some));
+            scopes.map(|broker| DynamicSetting { name: name.clone(), broker })
+        })
+    }
+
+    /// The key of `spec.config` for the same value as a dynamic setting, such as `log.retention.hours` for
+    /// `log.retention.ms`.
+    fn overridden_by(&self, dynamic: &str) -> Option<&str> {
+        let all = TopicSettings::descriptions().iter().map(|topic| topic.broker_settings);
+        let synonyms = all.filter(|synonyms| synonyms.iter().any(|synonym| synonym.name == dynamic)).flatten();
+        let mut names = std::iter::once(dynamic).chain(synonyms.map(|synonym| -> &str { synonym.name }));
+        names.find_map(|name| self.accepted().get_key_value(name)).map(|(name, _)| name.as_str())
+    }
+}
+
+/// A setting that was made with `kafka-configs` or an AdminClient.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct DynamicSetting {
+    pub(super) name: String,
+    /// `None` for all brokers.
+    pub(super) broker: Option<i32>,
+}
+
+fn log_levels(logging: &Logging) -> String {
+    let loggers = logging.loggers.iter().map(|logger| format!("{}={}", logger.name, logger.level.as_str()));
+    let default = logging.level.unwrap_or_default().as_str().to_owned();
+    std::iter::once(default).chain(loggers).collect::<Vec<_>>().join(",")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The condition `ConfigurationApplied`: whether the objects match the spec, and the brokers obey its settings.
+
+use odradek_crds::Cluster;
+use odradek_crds::cluster::RolloutStatus;
+
+use super::ReconcileReport;
+use crate::cluster::broker_settings::DynamicSetting;
+use crate::cluster::validate::{Pause, ValidatedCluster};
+use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
+use crate::kafka::ClusterView;
+
+const TYPE: &str = "ConfigurationApplied";
+/// Maximum number of overrides in a message, each of which has about 200 characters.
+const OVERRIDES_MAX: usize = 3;
+
+/// Whether the operator could write everything. This part of the condition is a part of `Ready`.
+pub(super) fn written(valid: &ValidatedCluster, report: &ReconcileReport) -> NewCondition {
+    match &report.configuration {
+        Some(failure) => new_condition(TYPE, false, failure.reason, failure.message.clone()),
+        None if valid.pause == Pause::Everything => {
+            new_condition(TYPE, ConditionStatus::Unknown, "Paused", "spec.paused is true")
+        }
+        None => new_condition(TYPE, true, "Applied", valid.omitted.applied_message(&valid.name)),
+    }
+}
+
+/// Reason and message for the refused fields; `None` if there are none.
+pub(super) fn refused(valid: &ValidatedCluster, report: &ReconcileReport) -> Option<(&'static str, String)> {
+    let reason = valid.errors.first()?.reason;
+    let mut messages: Vec<String> = valid.errors.iter().map(|error| error.message.clone()).collect();
+    let kept = view(report).map(|view| valid.settings.postponed_removals(view)).unwrap_or_default();
+    if !kept.is_empty() {
+        messages.push(format!("until then the brokers keep {}, which spec.config no longer has", kept.join(", ")));
+    }
+    Some((reason, messages.join("; ")))
+}
+
+/// The whole condition. A refused field is visible at once, although the other phases go on.
+pub(super) fn condition(
+    cluster: &Cluster,
+    valid: &ValidatedCluster,
+    report: &ReconcileReport,
+    rollout: &RolloutStatus,
+) -> NewCondition {
+    let written = written(valid, report);
+    if written.status != ConditionStatus::True {
+        return written;
+    }
+    let overridden = view(report).and_then(|view| overridden(valid, view)).map(|message| ("Overridden", message));
+    let restart = (!rollout.settings.is_empty()).then(|| {
+        let names = rollout.settings.join(", ");
+        (
+            "RestartRequired",
+            format!("spec.config: changes of {names} need a restart of each broker; see RolloutComplete"),
+        )
+    });
+    let problems = [refused(valid, report), overridden, restart].into_iter().flatten();
+    if let Some((reason, message)) = problems.reduce(|(reason, all), (_, next)| (reason, format!("{all}; {next}"))) {
+        return new_condition(TYPE, false, reason, message);
+    }
+    let Some(view) = view(report) else { return without_brokers(cluster, valid, written) };
+    let additions = Vec::from_iter(valid.settings.additions(view)).join(", ");
+    if additions.is_empty() {
+        return written;
+    }
+    let message = format!("{}; kafka-configs has set {additions}, which spec.config does not have", written.message);
+    new_condition(TYPE, true, written.reason, message)
+}
+
+fn view(report: &ReconcileReport) -> Option<&ClusterView> {
+    report.view.as_ref()?.as_ref().ok()
+}
+
+/// Names the keys of `spec.config` that dynamic settings override.
+fn overridden(valid: &ValidatedCluster, view: &ClusterView) -> Option<String> {
+    let overrides = valid.settings.overrides(view);
+    let describe = |(key, DynamicSetting { name, broker }): &(&str, DynamicSetting)| {
+        let (brokers, entity) = match broker {
+            Some(id) => (format!("broker {id}"), format!("--entity-name {id}")),
+            None => ("all brokers".to_owned(), "--entity-default".to_owned()),
+        };
+        format!(
+            "spec.config[{key:?}]: a dynamic setting of {brokers} takes precedence; remove that with kafka-configs --alter \
+             --entity-type brokers {entity} --delete-config {name}"
+        )
+    };
+    let mut messages: Vec<String> = overrides.iter().take(OVERRIDES_MAX).map(describe).collect();
+    if overrides.len() > OVERRIDES_MAX {
+        messages.push("and more".to_owned());
+    }
+    (!messages.is_empty()).then(|| messages.join("; "))
+}
+
+/// The condition while no broker answers. What the brokers have confirmed for this generation still holds.
+fn without_brokers(cluster: &Cluster, valid: &ValidatedCluster, written: NewCondition) -> NewCondition {
+    let status = cluster.status.as_ref();
+    let previous = status.and_then(|status| conditions::find(&status.conditions, TYPE));
+    let is_confirmed = previous
+        .is_some_and(|before| before.status == "True" && before.observed_generation == cluster.metadata.generation);
+    let has_never_answered = status.is_none_or(|status| status.feature_level.is_none());
+    if is_confirmed || has_never_answered && valid.settings.changes(&ClusterView::default()).is_empty() {
+        return written;
+    }
+    let message = "all objects match the spec; settings that need no restart are applied once the brokers answer";
+    new_condition(TYPE, ConditionStatus::Unknown, "WaitingForBrokers", message)
+}

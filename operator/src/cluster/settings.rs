@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Gives running brokers the settings and log levels that need no restart. `odradek_plan::cluster::broker_settings`
+//! decides which.
+
+use kube::Resource;
+use kube::runtime::events::EventType;
+use odradek_crds::Cluster;
+use odradek_plan::cluster::status::PhaseFailure;
+use odradek_plan::cluster::validate::ValidatedCluster;
+use odradek_plan::kafka::{ClusterView, KafkaError};
+use tracing::info;
+
+use super::{KIND, key};
+use crate::context::Context;
+
+/// Changes the settings in which the brokers differ from the spec. Returns why that failed.
+pub(super) async fn apply(
+    cluster: &Cluster,
+    valid: &ValidatedCluster,
+    view: &ClusterView,
+    context: &Context,
+) -> Option<PhaseFailure> {
+    let changes = valid.settings.changes(view);
+    if changes.is_empty() {
+        return None;
+    }
+    let names = changes.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+    // Each broker forwards the request to the controller.
+    let broker = view.controller.map(|controller| controller.id).or(view.brokers.first().map(|broker| broker.id));
+    if let Err(error) = context.kafka.alter_operator_settings(&key(cluster), broker.unwrap_or(0), &changes).await {
+        return Some(failure(&names, &error));
+    }
+    context.metrics.count_write(KIND);
+    info!(cluster = valid.name, namespace = valid.namespace, settings = names, "changed settings without a restart");
+    let note = format!("changed without a restart: {names}");
+    context.publish_event(&cluster.object_ref(&()), None, EventType::Normal, "ChangedSettings", "Apply", note).await;
+    None
+}
+
+fn failure(names: &str, error: &KafkaError) -> PhaseFailure {
+    let message = format!("spec.config: cannot change {names}: {error}");
+    match error {
+        KafkaError::Refused { retriable: false, .. } => PhaseFailure {
+            reason: "SettingsRefused",
+            message: format!("{message}; correct the spec, or the dynamic setting that contradicts it"),
+            stalled: true,
+        },
+        _ => PhaseFailure { reason: "BrokersUnreachable", message, stalled: false },
+    }
+}
