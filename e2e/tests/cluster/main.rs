@@ -24,6 +24,7 @@ mod records;
 mod recovery;
 mod scaling;
 mod secured;
+mod settings;
 mod three_brokers;
 mod versions;
 
@@ -193,6 +194,13 @@ const SCENARIOS: &[Scenario] = &[
         needs_operator: true,
         is_long: true,
         run: |cluster| listener_options::listeners_have_their_certificates_ports_and_peers(cluster).boxed_local(),
+    },
+    Scenario {
+        name: "settings_change_while_the_brokers_run",
+        needs: Reach::Pods,
+        needs_operator: true,
+        is_long: true,
+        run: |cluster| settings::settings_change_while_the_brokers_run(cluster).boxed_local(),
     },
     Scenario {
         name: "every_mistake_can_be_corrected",
