@@ -22,16 +22,17 @@ const FIRST_LISTS_TIMEOUT: Duration = Duration::from_secs(30);
 /// A store, with its namespace if it has only one.
 type NamespaceStore<K> = (Option<String>, Store<DeserializeGuard<K>>);
 
-/// The cached resources of kind `K`; one store for each controller.
+/// The cached resources of kind `K`; one store for each controller. Clones share the stores.
+#[derive(Clone)]
 pub struct Cache<K: Resource<DynamicType = ()> + 'static> {
     /// One for each watched namespace, or a single one without.
-    stores: Mutex<Vec<NamespaceStore<K>>>,
+    stores: Arc<Mutex<Vec<NamespaceStore<K>>>>,
     wait_until: Instant,
 }
 
 impl<K: Resource<DynamicType = ()> + 'static> Default for Cache<K> {
     fn default() -> Self {
-        Self { stores: Mutex::default(), wait_until: Instant::now() + FIRST_LISTS_TIMEOUT }
+        Self { stores: Arc::default(), wait_until: Instant::now() + FIRST_LISTS_TIMEOUT }
     }
 }
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The operator's Prometheus metrics.
 
+mod conditions;
+
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -13,6 +15,9 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+
+use self::conditions::ConditionCollector;
+pub use self::conditions::Resources;
 
 /// Label with the kind of the resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -50,6 +55,7 @@ pub struct Metrics {
     duration: Family<KindLabel, Histogram>,
     leader: Gauge,
     certificates: Family<CertificateLabels, Gauge>,
+    conditions: ConditionCollector,
 }
 
 impl Default for Metrics {
@@ -66,6 +72,7 @@ impl Default for Metrics {
             }),
             leader: Gauge::default(),
             certificates: Family::default(),
+            conditions: ConditionCollector::default(),
             registry: Arc::default(),
         };
         registry.register("reconciles", "Number of reconciliations", metrics.reconciles.clone());
@@ -83,6 +90,7 @@ impl Default for Metrics {
             "Unix time at which a CA expires, or the first certificate of the brokers",
             metrics.certificates.clone(),
         );
+        registry.register_collector(Box::new(metrics.conditions.clone()));
         Self { registry: Arc::new(Mutex::new(registry)), ..metrics }
     }
 }
@@ -93,10 +101,10 @@ impl Metrics {
         let label = KindLabel { kind };
         self.reconciles.get_or_create(&label).inc();
         self.duration.get_or_create(&label).observe(took.as_secs_f64());
+        // Also with 0: `rate()` misses the first error of a series that begins with it.
+        self.errors.get_or_create(&label).inc_by(u64::from(!ok));
         if ok {
             self.last_success.get_or_create(&label).set(now_seconds);
-        } else {
-            self.errors.get_or_create(&label).inc();
         }
     }
 
@@ -110,9 +118,19 @@ impl Metrics {
         self.writes.get_or_create(&KindLabel { kind }).get()
     }
 
-    /// Sets whether this process is the leader.
+    /// Sets whether this process is the leader. Only the leader reports resources: another process would not notice
+    /// that they change or are deleted.
     pub fn set_leader(&self, leader: bool) {
         self.leader.set(i64::from(leader));
+        if !leader {
+            self.conditions.set(None);
+            self.certificates.clear();
+        }
+    }
+
+    /// Reports the conditions of these resources, until this process is no longer the leader.
+    pub fn report_conditions(&self, resources: Resources) {
+        self.conditions.set(Some(resources));
     }
 
     /// Sets when a certificate of a Cluster expires, as Unix time.

@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The series `odradek_operator_condition`. A scrape reads it from the caches, so a deleted resource has no series.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::Resource;
+use odradek_crds::{Cluster, Topic, User};
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder};
+use prometheus_client::metrics::MetricType;
+
+use crate::caches::Cache;
+
+const STALLED: &str = "Stalled";
+
+/// The resources whose conditions are reported.
+#[derive(Clone, Debug)]
+pub struct Resources {
+    /// One series for each condition.
+    pub clusters: Cache<Cluster>,
+    /// One series for each Topic, that of `Stalled`, since there may be thousands.
+    pub topics: Cache<Topic>,
+    /// As for Topics.
+    pub users: Cache<User>,
+}
+
+/// Reports the conditions of the resources that it was given last.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ConditionCollector(Arc<Mutex<Option<Resources>>>);
+
+impl ConditionCollector {
+    pub(super) fn set(&self, resources: Option<Resources>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = resources;
+    }
+}
+
+impl Collector for ConditionCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        let Some(resources) = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone() else { return Ok(()) };
+        let help = "1 for the present status of each condition of a Cluster, and of Stalled of a Topic or User";
+        let mut series = encoder.encode_descriptor("condition", help, None, MetricType::Gauge)?;
+        // The API server accepts any text as a type, also from other programs, and labels are not escaped.
+        let is_plain = |type_: &str| !type_.contains(['"', '\\', '\n']);
+        let is_stalled = |type_: &str| type_ == STALLED;
+        encode(&mut series, &resources.clusters, |cluster| Some(&cluster.status.as_ref()?.conditions), is_plain)?;
+        encode(&mut series, &resources.topics, |topic| Some(&topic.status.as_ref()?.conditions), is_stalled)?;
+        encode(&mut series, &resources.users, |user| Some(&user.status.as_ref()?.conditions), is_stalled)
+    }
+}
+
+fn encode<K: Resource<DynamicType = ()> + Clone + 'static>(
+    series: &mut MetricEncoder,
+    cache: &Cache<K>,
+    conditions_of: fn(&K) -> Option<&[Condition]>,
+    is_reported: fn(&str) -> bool,
+) -> fmt::Result {
+    let kind = K::kind(&());
+    let mut result = Ok(());
+    cache.visit(|resource| {
+        let metadata = resource.map_or_else(|metadata| metadata, K::meta);
+        let mut report = |type_: &str, status: &str| {
+            let labels = [
+                ("kind", kind.as_ref()),
+                ("namespace", metadata.namespace.as_deref().unwrap_or_default()),
+                ("name", metadata.name.as_deref().unwrap_or_default()),
+                ("type", type_),
+                ("status", status),
+            ];
+            result = result.and_then(|()| series.encode_family(&labels)?.encode_gauge(&1_i64));
+        };
+        match resource {
+            Ok(resource) => {
+                let conditions = conditions_of(resource).unwrap_or_default().iter();
+                for condition in conditions.filter(|condition| is_reported(&condition.type_)) {
+                    report(&condition.type_, &condition.status);
+                }
+            }
+            // As in the status that the operator writes for a resource that it cannot deserialize.
+            Err(_) => report(STALLED, "True"),
+        }
+    });
+    result
+}
