@@ -122,8 +122,9 @@ dist: setup-base ## Lays out the root folders that the images are copied from.
 	setup/dist
 
 .PHONY: generate
-generate: ## Generates the CRDs, the CRD chart and manifests/install.yaml from the Rust types.
+generate: ## Generates the CRDs, the CRD chart and manifests/install.yaml from the Rust types; dashboards and manifests/monitoring.yaml.
 	cargo run --quiet --locked -p odradek-crds --example generate
+	cargo run --quiet --locked -p odradek-monitoring --example generate_monitoring
 
 .PHONY: lint
 lint: setup-lint ## Format, clippy with warnings denied, licences and sources of dependencies, spelling, TOML.

@@ -49,3 +49,22 @@ priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 affinity: {}
+
+# Objects for a Prometheus and a Grafana that you already have (docs/metrics.md).
+monitoring:
+  # PodMonitors for the operator, and for the brokers in the watched namespaces. They need prometheus-operator.
+  podMonitor:
+    enabled: false
+    # Labels by which Prometheus selects objects, often {release: NAME}.
+    labels: {}
+  # A PrometheusRule with the alerts. It needs prometheus-operator.
+  rules:
+    enabled: false
+    labels: {}
+    # Where the people on call can read docs/alerts.md. Each alert links to its heading there.
+    runbookUrl: docs/alerts.md
+  # ConfigMaps with the dashboards, for Grafana's sidecar.
+  dashboards:
+    enabled: false
+    labels:
+      grafana_dashboard: "1"

@@ -1,0 +1,191 @@
+# SPDX-License-Identifier: Apache-2.0
+# The alerts, as a rule file of Prometheus. docs/alerts.md explains them; monitoring/tests/rules.yaml tests them.
+# They wait longer than the restart of a broker takes, so that a rollout raises none.
+# Series with Kafka's names are selected by the label odradek_cluster, since Apache Kafka may be in the same Prometheus.
+groups:
+- name: odradek-brokers
+  rules:
+  - alert: OdradekPartitionsOffline
+    expr: |
+      sum by (namespace, odradek_cluster) (
+        kafka_controller_kafkacontroller_offlinepartitionscount{odradek_cluster!=""}
+      ) > 0
+    for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: "Cluster {{ $labels.odradek_cluster }} has {{ $value }} partitions without a leader."
+      runbook_url: docs/alerts.md#odradekpartitionsoffline
+  - alert: OdradekPartitionsUnderMinInSync
+    expr: |
+      sum by (namespace, odradek_cluster) (
+        kafka_server_replicamanager_underminisrpartitioncount{odradek_cluster!=""}
+      ) > 0
+    for: 2m
+    labels:
+      severity: critical
+    annotations:
+      summary: "Cluster {{ $labels.odradek_cluster }} has {{ $value }} partitions that refuse writes with acks=all."
+      runbook_url: docs/alerts.md#odradekpartitionsundermininsync
+  # A broker that does not answer counts as 0. Otherwise a cluster whose brokers are all down would raise no alert.
+  - alert: OdradekNoController
+    expr: |
+      sum by (namespace, odradek_cluster) (
+        kafka_controller_kafkacontroller_activecontrollercount{odradek_cluster!=""} or 0 * up{odradek_cluster!=""}
+      ) != 1
+    for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: "Cluster {{ $labels.odradek_cluster }} has {{ $value }} active controllers instead of one."
+      runbook_url: docs/alerts.md#odradeknocontroller
+  # After a loss of power the election can come before the first scrape of a new process, where increase() misses it.
+  - alert: OdradekRecordsMayBeLost
+    expr: |
+      sum by (namespace, odradek_cluster) (
+        increase(kafka_controller_controllerstats_uncleanleaderelections_total{odradek_cluster!=""}[10m]) > 0
+        or
+        kafka_controller_controllerstats_uncleanleaderelections_total{odradek_cluster!=""}
+        and time() - process_start_time_seconds < 600
+      ) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: "Cluster {{ $labels.odradek_cluster }} has elected leaders that may lack acknowledged records."
+      runbook_url: docs/alerts.md#odradekrecordsmaybelost
+  - alert: OdradekReplicaOffline
+    expr: kafka_server_replicamanager_offlinereplicacount{odradek_cluster!=""} > 0
+    for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Broker {{ $labels.instance }} has {{ $value }} offline replicas."
+      runbook_url: docs/alerts.md#odradekreplicaoffline
+  - alert: OdradekBrokerFenced
+    expr: |
+      sum by (namespace, odradek_cluster) (
+        kafka_controller_kafkacontroller_fencedbrokercount{odradek_cluster!=""}
+      ) > 0
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Cluster {{ $labels.odradek_cluster }} has {{ $value }} fenced brokers."
+      runbook_url: docs/alerts.md#odradekbrokerfenced
+  - alert: OdradekUnderReplicated
+    expr: |
+      sum by (namespace, odradek_cluster) (
+        kafka_server_replicamanager_underreplicatedpartitions{odradek_cluster!=""}
+      ) > 0
+    for: 20m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Cluster {{ $labels.odradek_cluster }} has {{ $value }} partitions with replicas that are not in sync."
+      runbook_url: docs/alerts.md#odradekunderreplicated
+  # The forecast counts only for a volume that is half full: a new one grows until retention begins to delete.
+  - alert: OdradekVolumeFull
+    expr: |
+      odradek_volume_available_bytes / odradek_volume_size_bytes < 0.1
+      or
+      odradek_volume_available_bytes / odradek_volume_size_bytes < 0.5
+      and predict_linear(odradek_volume_available_bytes[6h], 86400) < 0
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: "The volume of broker {{ $labels.instance }} has {{ $value | humanizePercentage }} left, and is or will soon be full."
+      runbook_url: docs/alerts.md#odradekvolumefull
+  # Without the broker's labels, so that the alert continues when the group gets another coordinator.
+  - alert: OdradekGroupFallsBehind
+    expr: |
+      max by (namespace, odradek_cluster, consumergroup, topic) (
+        odradek_consumergroup_lag_seconds > 300 and deriv(odradek_consumergroup_lag_seconds[10m]) > 0
+      )
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Group {{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in topic {{ $labels.topic }}, and the lag grows."
+      runbook_url: docs/alerts.md#odradekgroupfallsbehind
+  - alert: OdradekSlowProduce
+    expr: |
+      histogram_quantile(
+        0.99, sum by (namespace, odradek_cluster, le) (rate(odradek_request_seconds_bucket{request="Produce"}[5m]))
+      ) > 1
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: "One in a hundred Produce requests to cluster {{ $labels.odradek_cluster }} takes longer than a second."
+      runbook_url: docs/alerts.md#odradekslowproduce
+  - alert: OdradekLateTransactions
+    expr: |
+      sum by (namespace, odradek_cluster) (
+        kafka_server_replicamanager_partitionswithlatetransactionscount{odradek_cluster!=""}
+      ) > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Cluster {{ $labels.odradek_cluster }} has {{ $value }} partitions with a transaction that does not end."
+      runbook_url: docs/alerts.md#odradeklatetransactions
+  - alert: OdradekRequestMemory
+    expr: odradek_request_budget_used_bytes > 0.9 * odradek_request_budget_bytes
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Broker {{ $labels.instance }} has no memory for more requests, and slows down its clients."
+      runbook_url: docs/alerts.md#odradekrequestmemory
+  - alert: OdradekCompactionFails
+    expr: kafka_log_logcleanermanager_uncleanable_partitions_count{odradek_cluster!=""} > 0
+    for: 30m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Broker {{ $labels.instance }} cannot compact {{ $value }} logs."
+      runbook_url: docs/alerts.md#odradekcompactionfails
+  - alert: OdradekCertificateExpires
+    expr: |
+      odradek_certificate_expiry_timestamp_seconds - time() < 1209600
+      or
+      max by (namespace, cluster, certificate) (odradek_operator_certificate_expiry_timestamp_seconds) - time() < 1209600
+    for: 1h
+    labels:
+      severity: warning
+    annotations:
+      summary: "The certificate {{ or $labels.certificate $labels.listener }} of {{ or $labels.instance $labels.cluster }} expires within 14 days."
+      runbook_url: docs/alerts.md#odradekcertificateexpires
+  - alert: OdradekLeaseLost
+    expr: odradek_lease_lost == 1
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Broker {{ $labels.instance }} finds the controller Lease missing, replaced or rolled back."
+      runbook_url: docs/alerts.md#odradekleaselost
+# Without the labels of the operator's pod, so that an alert continues when another pod becomes the leader.
+- name: odradek-operator
+  rules:
+  - alert: OdradekResourceStalled
+    expr: max by (kind, namespace, name) (odradek_operator_condition{type="Stalled",status="True"}) == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: "{{ $labels.kind }} {{ $labels.name }} in namespace {{ $labels.namespace }} waits for a correction."
+      runbook_url: docs/alerts.md#odradekresourcestalled
+  # Kinds without resources have no reconciliations. An operator that is gone has no series, so the last day counts.
+  - alert: OdradekOperatorStopped
+    expr: |
+      time() - max by (kind) (max_over_time(odradek_operator_last_success_timestamp_seconds[1d])) > 1800
+      and on (kind) odradek_operator_condition
+      or
+      max(max_over_time(odradek_operator_leader[1d])) unless max(max_over_time(odradek_operator_leader[30m])) == 1
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: "The operator has reconciled no {{ or $labels.kind \"resource\" }} for 30 minutes."
+      runbook_url: docs/alerts.md#odradekoperatorstopped
