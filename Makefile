@@ -102,6 +102,10 @@ check-isolation: setup-base ## Attacks a broker with every request, with and wit
 	ODRADEK_BROKER_BIN=$(or $(ODRADEK_BROKER_BIN),$(CARGO_TARGET_DIR)/release/odradek-broker) \
 	$(CARGO_TARGET_DIR)/release/odradek-isolation $(ARGS)
 
+.PHONY: check-monitoring
+check-monitoring: setup-test ## A real Prometheus scrapes brokers and operator: dashboards, alerts with real faults, the cost of a scrape; ARGS=name.
+	setup/check-monitoring $(ARGS)
+
 .PHONY: bench
 bench: setup-bench ## Measures Odradek beside Apache Kafka in one run and prints the ratios; ARGS=--help for more.
 	cargo build --quiet --locked --profile dist --features odradek/jemalloc \
@@ -141,7 +145,7 @@ format: ## Formats the code.
 setup-base:
 	@setup/install base
 setup-test:
-	@setup/install base clients control-plane
+	@setup/install base clients control-plane monitoring
 setup-clients:
 	@setup/install base clients
 setup-ecosystem:

@@ -1,0 +1,28 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Checks metrics, alerts and dashboards with a real Prometheus, real brokers and a real API server. `make test` runs the
+//! short checks, `make check-monitoring` all.
+//!
+//! * `ODRADEK_CHECK_PARTITIONS` sets the partitions of the checks in `scrapers` (default 10,000);
+//! * `ODRADEK_CHECK_SECONDS` sets the duration of each of their phases;
+//! * `ODRADEK_BIN`, `ODRADEK_BROKER_BIN` and `ODRADEK_OPERATOR_BIN` are the programs; by default cargo builds them.
+
+#![expect(clippy::print_stdout, reason = "prints measurements")]
+
+// What the checks use.
+mod brokers;
+mod load;
+mod prometheus;
+mod scrape;
+mod sources;
+mod strimzi;
+mod wait;
+
+// The checks.
+mod chart;
+mod dashboards;
+mod faults;
+mod files;
+mod operator;
+mod scrapers;
+mod series;
+mod values;

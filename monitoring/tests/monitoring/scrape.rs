@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Scrapes a process directly, for checks of single scrapes.
+
+use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use odradek_client_tests::http;
+
+/// The default `scrape_timeout` of Prometheus.
+const LIMIT: Duration = Duration::from_secs(10);
+
+/// The text of a scrape.
+pub(crate) struct Scrape(String);
+
+impl Scrape {
+    pub(crate) fn of(address: SocketAddr) -> Result<Self> {
+        let response = http::request(address, LIMIT, "GET", "/metrics", "")?;
+        ensure!(response.status == 200, "status {}: {}", response.status, response.body);
+        Ok(Self(response.body))
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn series_count(&self) -> usize {
+        self.0.lines().filter(|line| !line.starts_with('#')).count()
+    }
+
+    /// The names as `docs/metrics.md` lists them: counters with `_total`, histograms without a suffix.
+    pub(crate) fn names(&self) -> BTreeSet<String> {
+        let types = self.0.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
+        let name = |(name, type_): (&str, &str)| match type_ {
+            // OpenMetrics has the suffix only in the samples.
+            "counter" if !name.ends_with("_total") => format!("{name}_total"),
+            _ => name.to_owned(),
+        };
+        types.map(name).collect()
+    }
+
+    /// The series of a name that have labels: the values of the labels `wanted`, joined by `/`, and the value. Values of
+    /// labels must not have commas or quotes.
+    pub(crate) fn series(&self, name: &str, wanted: &[&str]) -> Result<Vec<(String, i64)>> {
+        let lines = self.0.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('{')?.rsplit_once("} "));
+        let parse = |(labels, value): (&str, &str)| {
+            let find = |wanted: &&str| {
+                let value = labels.split(',').find_map(|label| label.strip_prefix(wanted)?.strip_prefix('='));
+                Ok(value.with_context(|| format!("{name}{{{labels}}} has no label {wanted}"))?.trim_matches('"'))
+            };
+            Ok((wanted.iter().map(find).collect::<Result<Vec<_>>>()?.join("/"), value.parse::<f64>()? as i64))
+        };
+        lines.map(parse).collect()
+    }
+}
+
+/// Scrapes with the headers of Prometheus, and returns the bytes of the compressed response.
+pub(crate) fn scrape_compressed(address: SocketAddr) -> Result<usize> {
+    let mut stream = TcpStream::connect_timeout(&address, LIMIT)?;
+    stream.set_read_timeout(Some(LIMIT))?;
+    let accept = "Accept: application/openmetrics-text;version=1.0.0\r\nAccept-Encoding: gzip";
+    stream.write_all(format!("GET /metrics HTTP/1.0\r\n{accept}\r\n\r\n").as_bytes())?;
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response)?;
+    let end = response.windows(4).position(|bytes| bytes == b"\r\n\r\n").context("no HTTP response")?;
+    let head = String::from_utf8_lossy(&response[..end]).to_lowercase();
+    ensure!(head.contains(" 200 ") && head.contains("content-encoding: gzip"), "not compressed: {head}");
+    Ok(response.len() - end - 4)
+}

@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The tables of `docs/metrics.md` list exactly what brokers and operator report. Dashboards, rules and pages name only
+//! series of these tables.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use anyhow::{Context, Result, ensure};
+use regex::Regex;
+
+use crate::scrape::Scrape;
+use crate::sources;
+
+const PAGE: &str = "docs/metrics.md";
+const OPERATOR_PREFIX: &str = "odradek_operator_";
+/// Words that look like series.
+const OTHER_WORDS: [&str; 3] = ["kafka_exporter", "kafka_protocol_differential", "odradek_cluster"];
+
+/// The series in the first column of the page's tables, each with whether it is a histogram.
+fn listed() -> Result<Vec<(String, bool)>> {
+    let row = Regex::new(r"(?m)^\| `((?:kafka|odradek|process)_\w+)` \|(.*)$")?;
+    let page = sources::read(PAGE)?;
+    Ok(row.captures_iter(&page).map(|row| (row[1].to_owned(), row[2].contains("| histogram"))).collect())
+}
+
+fn compare_with_the_page(addresses: &[SocketAddr], is_of_the_program: fn(&str) -> bool) -> Result<()> {
+    let mut reported = BTreeSet::new();
+    for address in addresses {
+        reported.extend(Scrape::of(*address)?.names());
+    }
+    let listed: BTreeSet<String> =
+        listed()?.into_iter().map(|(name, _)| name).filter(|name| is_of_the_program(name)).collect();
+    let (missing, surplus) = (&reported - &listed, &listed - &reported);
+    ensure!(missing.is_empty() && surplus.is_empty(), "{PAGE} lacks {missing:?}; nothing reports {surplus:?}");
+    Ok(())
+}
+
+/// The brokers must have topics and groups.
+pub(crate) fn compare_brokers_with_the_page(addresses: &[SocketAddr]) -> Result<()> {
+    compare_with_the_page(addresses, |name| !name.starts_with(OPERATOR_PREFIX))
+}
+
+/// The operator must have reconciled a Cluster.
+pub(crate) fn compare_operator_with_the_page(address: SocketAddr) -> Result<()> {
+    compare_with_the_page(&[address], |name| name.starts_with(OPERATOR_PREFIX))
+}
+
+/// The words of a text that look like series, and are not in the page's tables. Prefixes such as `odradek_` do not count.
+fn unknown_series(text: &str) -> Result<BTreeSet<&str>> {
+    let mut known: BTreeSet<String> = OTHER_WORDS.map(str::to_owned).into();
+    for (name, is_histogram) in listed()? {
+        if is_histogram {
+            known.extend(["bucket", "sum", "count"].map(|suffix| format!("{name}_{suffix}")));
+        }
+        known.insert(name);
+    }
+    let series = Regex::new(r"\b(kafka|odradek|process)_\w*[a-z0-9]\b")?;
+    Ok(series.find_iter(text).map(|name| name.as_str()).filter(|name| !known.contains(*name)).collect())
+}
+
+#[test]
+fn dashboards_rules_and_pages_name_only_listed_series() -> Result<()> {
+    let files = sources::run("git", &["ls-files", "*.md", odradek_monitoring::CHART_FILES])?;
+    ensure!(files.contains("rules.yaml") && files.contains(PAGE), "git lists only {files}");
+    let mut errors = Vec::new();
+    for file in files.lines() {
+        let text = sources::read(file)?;
+        errors.extend(unknown_series(&text).context(PAGE)?.into_iter().map(|name| format!("{file}: {name}")));
+    }
+    ensure!(errors.is_empty(), "these series are not in the tables of {PAGE}:\n{}", errors.join("\n"));
+    Ok(())
+}
+
+#[test]
+fn a_misspelled_series_is_found() -> Result<()> {
+    let text =
+        "odradek_request_seconds_bucket{odradek_cluster} / `odradek_lease_lost_bucket` kafka_log_size `odradek_*`";
+    assert_eq!(unknown_series(text)?, ["kafka_log_size", "odradek_lease_lost_bucket"].into());
+    Ok(())
+}
