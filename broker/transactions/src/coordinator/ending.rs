@@ -51,7 +51,9 @@ impl TransactionCoordinator {
         if given.id != present.id && !has_previous_id {
             return Err(TransactionError::InvalidProducerIdMapping);
         }
-        let is_repeated = has_previous_id || i32::from(present.epoch) == i32::from(given.epoch) + 1;
+        // After an end by the first protocol the epoch is that of InitProducerId, so it belongs to another instance.
+        let is_repeated = metadata.version == TransactionVersion::V2
+            && (has_previous_id || i32::from(present.epoch) == i32::from(given.epoch) + 1);
         let is_current = present == given && given.epoch != FENCING_EPOCH;
         match metadata.state {
             TransactionState::Ongoing if is_current => Ok(self.prepare_v2(metadata, request)),
