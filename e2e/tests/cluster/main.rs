@@ -239,8 +239,13 @@ const RIGHTS_WITHOUT_REQUESTS: &[&str] = &[
     "update odradek.dev/clusters/finalizers",
     "update odradek.dev/topics/finalizers",
     "update odradek.dev/users/finalizers",
-    // The API server may ask for it when a Lease gets another owner.
+    // The API server may ask for them when an object gets another owner.
     "delete coordination.k8s.io/leases",
+    "delete /serviceaccounts",
+    "delete rbac.authorization.k8s.io/roles",
+    "delete rbac.authorization.k8s.io/rolebindings",
+    "delete policy/poddisruptionbudgets",
+    "delete networking.k8s.io/networkpolicies",
     // For `deletionPolicy: Delete`, which the operator's own tests cover.
     "patch odradek.dev/clusters",
     "patch odradek.dev/topics",
