@@ -14,7 +14,7 @@ use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::error_table::transaction_code;
 use crate::request::{HandlerOutcome, RequestContext};
-use crate::transactions::{answer_brokers, partitions, results};
+use crate::transactions::{answer_brokers, partitions, refuse_unknown, results};
 
 /// First version for brokers.
 const FOR_BROKERS: i16 = 4;
@@ -61,16 +61,8 @@ pub(crate) fn handle(
         return HandlerOutcome::pending(async move { answer_brokers(&broker, request).await.into() });
     }
     let topics = request.v3_and_below_topics;
-    let image = broker.image();
-    let exists = |topic: &str, partition: i32| {
-        let partitions = image.topic(topic).map_or(0, |topic| topic.partitions.len());
-        usize::try_from(partition).is_ok_and(|partition| partition < partitions)
-    };
-    if topics.iter().any(|topic| topic.partitions.iter().any(|partition| !exists(&topic.name, *partition))) {
-        return HandlerOutcome::ready(to_client(results(&topics, |topic, partition| {
-            let exists = exists(topic, partition);
-            if exists { ErrorCode::OperationNotAttempted } else { ErrorCode::UnknownTopicOrPartition }
-        })));
+    if let Some(refused) = refuse_unknown(&broker, &topics) {
+        return HandlerOutcome::ready(to_client(refused));
     }
     let id = (*request.v3_and_below_transactional_id).into();
     let producer =

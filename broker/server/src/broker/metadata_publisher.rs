@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Applies a new metadata image to all parts of the broker, and then publishes it (`BrokerMetadataPublisher`).
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, PoisonError, TryLockError};
 
 use odradek_coordinators::LoadMode;
 use odradek_disk::DiskError;
@@ -29,6 +29,11 @@ impl Broker {
     #[allow(clippy::needless_pass_by_value, reason = "callers do not need it afterwards")]
     pub fn publish(&self, image: Arc<Image>) {
         self.apply(&image, true);
+    }
+
+    /// Whether an image is being applied.
+    pub(crate) fn is_publishing(&self) -> bool {
+        matches!(self.publishing.try_lock(), Err(TryLockError::WouldBlock))
     }
 
     fn apply(&self, image: &Arc<Image>, is_new: bool) {

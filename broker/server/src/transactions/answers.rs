@@ -54,6 +54,8 @@ async fn answer_one(broker: &Arc<Broker>, transaction: AddPartitionsToTxnTransac
             TransactionResponse::Verified(Err(error)) => (TopicPartitions::new(), Some(error)),
             _ => unreachable!("the response has the kind of its request"),
         }
+    } else if let Some(topic_results) = refuse_unknown(broker, &topics) {
+        return AddPartitionsToTxnResult { transactional_id, topic_results };
     } else {
         let add = AddPartitions { transactional_id: id, producer, partitions: partitions(&topics) };
         match coordinators.execute(TransactionRequest::AddPartitions(add)).await {
@@ -66,6 +68,26 @@ async fn answer_one(broker: &Arc<Broker>, transaction: AddPartitionsToTxnTransac
         if is_missing { ErrorCode::TransactionAbortable } else { transaction_code(error, true) }
     });
     AddPartitionsToTxnResult { transactional_id, topic_results }
+}
+
+/// The results if this broker's metadata lacks one of the partitions, and so none may be added: its marker would be dropped
+/// like that of a deleted partition.
+pub(crate) fn refuse_unknown(
+    broker: &Broker,
+    topics: &[AddPartitionsToTxnTopic],
+) -> Option<Vec<AddPartitionsToTxnTopicResult>> {
+    let image = broker.image();
+    let exists = |topic: &str, partition: i32| {
+        let partitions = image.topic(topic).map_or(0, |topic| topic.partitions.len());
+        usize::try_from(partition).is_ok_and(|partition| partition < partitions)
+    };
+    let has_unknown = topics.iter().any(|topic| topic.partitions.iter().any(|at| !exists(&topic.name, *at)));
+    has_unknown.then(|| {
+        results(topics, |topic, partition| {
+            let exists = exists(topic, partition);
+            if exists { ErrorCode::OperationNotAttempted } else { ErrorCode::UnknownTopicOrPartition }
+        })
+    })
 }
 
 pub(crate) fn partitions(topics: &[AddPartitionsToTxnTopic]) -> TopicPartitions {

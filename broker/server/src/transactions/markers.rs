@@ -44,8 +44,10 @@ pub(super) async fn run(
     let (respond, mut responses) = mpsc::unbounded_channel::<Responded>();
     loop {
         let now = broker.clock.monotonic();
+        // Coordinators start before their image is published, so the published one may lack their newest partitions.
+        let missing = if broker.is_publishing() { PartitionLeader::Unknown } else { PartitionLeader::Deleted };
         let image = broker.image();
-        for output in sender.poll(|topic, partition| leader(&image, topic, partition), now) {
+        for output in sender.poll(|topic, partition| leader(&image, topic, partition).unwrap_or(missing), now) {
             match output {
                 MarkerOutput::Written { transaction, partitions } => {
                     broker.transactions.coordinators.markers_written(&transaction, &partitions);
@@ -82,13 +84,10 @@ fn until(at: MonotonicTime, now: MonotonicTime) -> Duration {
     Duration::from_millis(at.millis_since(now).max(0) as u64).min(LONGEST_SLEEP)
 }
 
-fn leader(image: &Image, topic: &str, partition: i32) -> PartitionLeader {
-    let partitions = image.topic(topic).map(|topic| &topic.partitions);
-    let partition = partitions.zip(usize::try_from(partition).ok()).and_then(|(partitions, at)| partitions.get(at));
-    match partition {
-        None => PartitionLeader::Deleted,
-        Some(partition) => partition.leader.map_or(PartitionLeader::Unknown, PartitionLeader::Broker),
-    }
+/// `None` if the image has no such partition.
+fn leader(image: &Image, topic: &str, partition: i32) -> Option<PartitionLeader> {
+    let partition = image.topic(topic)?.partitions.get(usize::try_from(partition).ok()?)?;
+    Some(partition.leader.map_or(PartitionLeader::Unknown, PartitionLeader::Broker))
 }
 
 /// `None` without a response.

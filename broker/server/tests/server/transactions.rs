@@ -12,7 +12,8 @@ use odradek_server::transactions::{LateTransactions, late_after_ms, spawn_tasks}
 use odradek_transactions::{InitProducerId, TransactionRequest, TransactionResponse};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
-    EndTxnRequest, OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+    AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction, EndTxnRequest,
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
     PartitionProduceData, ProduceRequest, TopicProduceData, TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition,
     TxnOffsetCommitRequestTopic,
 };
@@ -166,5 +167,26 @@ async fn the_leader_aborts_a_late_transaction_that_no_coordinator_knows() {
     late.check(&broker).await;
     assert_eq!(replica.open_transaction_offset(), None);
     assert_eq!(replica.log_end(), 2, "with the marker");
+    cluster.stop().await;
+}
+
+/// The leader of a new partition may know it before the coordinator does, which would drop its marker.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_cannot_add_a_partition_that_the_coordinator_does_not_know() {
+    let cluster = with_producer().await;
+    for (partition, expected) in [(1, ErrorCode::UnknownTopicOrPartition), (0, ErrorCode::None)] {
+        let transaction = AddPartitionsToTxnTransaction {
+            transactional_id: ID.into(),
+            producer_id: PRODUCER,
+            producer_epoch: 0,
+            verify_only: false,
+            topics: vec![AddPartitionsToTxnTopic { name: "t".into(), partitions: vec![partition] }],
+        };
+        let request =
+            AddPartitionsToTxnRequest { transactions: vec![transaction], ..AddPartitionsToTxnRequest::default() };
+        let response = later::<AddPartitionsToTxnRequest>(&cluster.broker(0), &request, 5).await;
+        let result = &response.results_by_transaction[0].topic_results[0].results_by_partition[0];
+        assert_eq!(result.partition_error_code, expected.code(), "partition {partition}");
+    }
     cluster.stop().await;
 }

@@ -85,7 +85,7 @@ impl Process {
             TransactionRequest::InitProducerId(request) => request.spare_producer_id = spare,
             TransactionRequest::EndTransaction(request) => request.spare_producer_id = spare,
             TransactionRequest::AddPartitions(AddPartitions { partitions, .. })
-                if matches!(from, Endpoint::Client(_)) && !exist(&self.applied, partitions) =>
+                if !exist(&self.applied, partitions) =>
             {
                 let refused = request.error_response(TransactionError::CoordinatorNotAvailable);
                 return self.respond(from, call, Response::Transaction(refused));
