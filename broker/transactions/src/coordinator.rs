@@ -46,6 +46,8 @@ enum Timer {
     RemoveExpired,
     /// Append `COMPLETE_*` again.
     Complete(Arc<str>),
+    /// Append a loaded `PREPARE_*` again.
+    Resume(Arc<str>),
     /// Refuse a waiting request about the transactional id.
     Refuse(Arc<str>, RequestToken),
 }
@@ -178,6 +180,7 @@ impl CoordinatorMachine for TransactionCoordinator {
                 Timer::AbortTimedOut => self.abort_timed_out_transactions(),
                 Timer::RemoveExpired => self.remove_expired_ids(),
                 Timer::Complete(id) => self.append_complete(&id),
+                Timer::Resume(id) => self.resume(&id),
                 Timer::Refuse(id, token) => self.refuse(&id, token),
             }
         }
@@ -188,7 +191,7 @@ impl CoordinatorMachine for TransactionCoordinator {
         let error = TransactionError::NotCoordinator;
         for (_, in_flight) in std::mem::take(&mut self.in_flight) {
             match in_flight.completion {
-                Completion::Nothing => {}
+                Completion::Nothing | Completion::Resume => {}
                 Completion::Reply(token, response) => self.reply(token, response.with_error(error)),
                 Completion::Repeat(waiting) => self.reply(waiting.token, waiting.request.error_response(error)),
             }

@@ -7,7 +7,7 @@ use odradek_coordinator_runtime::{AppendError, AppendToken, JournalRecord, Reque
 use odradek_model::MonotonicTime;
 use tracing::{debug, info, warn};
 
-use super::{Phase, TransactionCoordinator, WaitingRequest};
+use super::{Phase, Timer, TransactionCoordinator, WaitingRequest};
 use crate::messages::{TransactionEffect, TransactionResponse};
 use crate::metadata::{TransactionMetadata, TransactionState};
 use crate::planted::PlantedBug;
@@ -25,6 +25,8 @@ pub(super) type Change = (Arc<str>, Option<TransactionMetadata>);
 pub(super) enum Completion {
     /// Nothing; a failure is logged.
     Nothing,
+    /// The markers of a loaded `PREPARE_*`; after a failure, the same append.
+    Resume,
     /// The response to a request.
     Reply(RequestToken, TransactionResponse),
     /// The request is handled again.
@@ -77,7 +79,7 @@ impl TransactionCoordinator {
         info!(ids = self.transactions.len(), prepared = prepared.len(), "transaction coordinator loaded");
         if !self.settings.has_bug(PlantedBug::PreparedNotResumed) {
             for id in prepared {
-                self.send_markers(&id);
+                self.resume(&id);
             }
         }
         self.schedule_checks();
@@ -121,7 +123,8 @@ impl TransactionCoordinator {
             warn!(%error, records = ids.len(), "append to transaction journal failed; reverting the change");
         }
         match (completion, outcome.map_err(TransactionError::from)) {
-            (Completion::Nothing, _) => {}
+            (Completion::Nothing, _) | (Completion::Resume, Ok(())) => {}
+            (Completion::Resume, Err(_)) => return ids.into_iter().for_each(|id| self.retry(Timer::Resume(id))),
             (Completion::Reply(token, response), Ok(())) => self.reply(token, response),
             (Completion::Reply(token, response), Err(error)) => self.reply(token, response.with_error(error)),
             (Completion::Repeat(waiting), Ok(())) => self.wait_for_change(waiting),
@@ -143,7 +146,7 @@ impl TransactionCoordinator {
             Some(TransactionState::PrepareCommit | TransactionState::PrepareAbort) => {
                 self.open_since.remove(id);
                 // Only COMPLETE_* can follow PREPARE_*, so that is what has failed.
-                if is_committed { self.send_markers(id) } else { self.retry_complete(id) }
+                if is_committed { self.send_markers(id) } else { self.retry(Timer::Complete(Arc::clone(id))) }
             }
             Some(_) | None => {
                 self.open_since.remove(id);

@@ -3,20 +3,20 @@
 
 use std::sync::Arc;
 
-use odradek_model::{MonotonicTime, Timestamp};
+use odradek_model::{MonotonicTime, Timestamp, TransactionVersion};
 
 use super::{Completion, Timer, TransactionCoordinator};
 use crate::messages::{EndedTransaction, SendMarkers, TransactionEffect};
 use crate::metadata::{TopicPartitions, TransactionState};
 use crate::planted::PlantedBug;
 
-/// Time between attempts to append `COMPLETE_*`. Long enough that thousands of transactions do not load a journal that
-/// refuses appends.
-const COMPLETE_RETRY_MS: i64 = 500;
+/// Time between attempts to append a record of an ended transaction. Long enough that thousands of transactions do not load a
+/// journal that refuses appends.
+const RETRY_MS: i64 = 500;
 
 impl TransactionCoordinator {
     /// Reports partitions that have the marker of the transaction, or have been deleted. A report counts only for the
-    /// transaction to which it belongs (KAFKA-16352), but whichever coordinator has sent the marker.
+    /// transaction to which it belongs (KAFKA-16352), and only for its last `PREPARE_*` record.
     pub fn markers_written(
         &mut self,
         transaction: &EndedTransaction,
@@ -46,6 +46,18 @@ impl TransactionCoordinator {
         self.take_effects()
     }
 
+    /// Continues a transaction that was loaded in `PREPARE_*`. A marker of the first protocol would also end the producer's
+    /// next transaction, and another replica may have a `COMPLETE_*` that lets this one begin. So `PREPARE_*` is written again
+    /// first: then each later coordinator either sends markers with its higher epoch, or knows that these were written.
+    pub(super) fn resume(&mut self, id: &Arc<str>) {
+        let metadata = self.committed(id).expect("PREPARE_* is committed");
+        if metadata.version == TransactionVersion::V2 {
+            return self.send_markers(id);
+        }
+        let repeated = metadata.repeated(self.wall_ms);
+        self.append(vec![(Arc::clone(id), Some(repeated))], Completion::Resume);
+    }
+
     /// Asks for the markers of a transaction whose `PREPARE_*` is committed.
     pub(super) fn send_markers(&mut self, id: &Arc<str>) {
         let metadata = self.committed(id).expect("PREPARE_* is committed");
@@ -73,7 +85,7 @@ impl TransactionCoordinator {
         self.append(vec![(Arc::clone(id), Some(metadata))], Completion::Nothing);
     }
 
-    pub(super) fn retry_complete(&mut self, id: &Arc<str>) {
-        self.timers.schedule(Timer::Complete(Arc::clone(id)), self.after(COMPLETE_RETRY_MS));
+    pub(super) fn retry(&mut self, append: Timer) {
+        self.timers.schedule(append, self.after(RETRY_MS));
     }
 }

@@ -211,7 +211,8 @@ impl World {
                 return Err(format!("{id}: a transaction ended without a new epoch"));
             }
         }
-        if before.state.is_prepared() {
+        // A new coordinator may write the same decision again.
+        if before.state.is_prepared() && (value.state, value.producer) != (before.state, before.producer) {
             let transaction = EndedTransaction {
                 transactional_id: Arc::clone(id),
                 producer: before.producer,
