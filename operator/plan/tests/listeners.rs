@@ -171,10 +171,13 @@ fn an_invalid_secret_is_named_and_all_brokers_keep_the_last_valid_certificate() 
     store.give(&[("tls.crt", &chain), ("tls.key", &key), ("ca.crt", &chain)]);
     store.reconcile();
     store.cluster.spec.replicas = 4;
+    // The field `version` in base64. Nothing verifies the signature.
+    let version_1 = chain.replacen("AwIBAg", "AwIBAA", 1);
     for (files, problem) in [
         ([("tls.crt", chain.as_str()), ("key", &key)], "tls.key is missing"),
         ([("tls.crt", "text"), ("tls.key", &key)], "tls.crt: no certificate in PEM format"),
         ([("tls.crt", &chain), ("tls.key", &expired_key)], "tls.key: the key does not belong to the certificate"),
+        ([("tls.crt", &version_1), ("tls.key", &key)], "brokers cannot use tls.crt and tls.key"),
         ([("tls.crt", &expired), ("tls.key", &expired_key)], "the certificate expired at 2001-01-01"),
     ] {
         store.give(&files);

@@ -6,11 +6,15 @@
 //! their certificate of the cluster CA.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 
 use k8s_openapi::api::core::v1::{PodSpec, Secret};
 use k8s_openapi::jiff::Timestamp;
 use odradek_crds::listener::CertificateSource;
 use odradek_crds::names;
+use odradek_wire::client::TlsFiles;
+use rustls::crypto::aws_lc_rs;
+use rustls::sign::CertifiedKey;
 
 use super::Planner;
 use super::secrets::{AUTHORITY_FILE, KEY_FILE, read_identity, text_of};
@@ -46,11 +50,24 @@ impl OwnCertificate {
         let identity = Identity { certificate: file(certificate)?, key: file(key)? };
         let chain = Certificate::parse_all(&identity.certificate).map_err(|error| format!("{certificate}: {error}"))?;
         check_key(&chain[0], &identity.key).map_err(|error| format!("{key}: {error}"))?;
+        load_like_a_broker(&identity).map_err(|error| {
+            format!("brokers cannot use {certificate} and {key}, which have to be an X.509 v3 certificate and its key: {error}")
+        })?;
         let trusted = text_of(secret, authority).filter(|text| !text.trim().is_empty());
         let trusted = trusted.map(|text| Certificate::parse_all(&text)).transpose();
         let authority = trusted.map_err(|error| format!("{authority}: {error}"))?.unwrap_or_default();
         Ok(Self { identity, expires_at: chain[0].not_after, authority })
     }
+}
+
+/// Loads a certificate and its key as `odradek_net::tls` does. A broker does not start with files that it cannot load.
+fn load_like_a_broker(identity: &Identity) -> Result<(), Box<dyn Error>> {
+    let Identity { certificate, key } = identity.clone();
+    let files = TlsFiles { certificate: certificate.into(), key: key.into(), client_ca: None };
+    let (chain, key) = files.certificate_and_key()?;
+    odradek_security::Certificate::parse(&chain[0])?;
+    CertifiedKey::from_der(chain, key, &aws_lc_rs::default_provider())?;
+    Ok(())
 }
 
 impl Planner<'_> {
