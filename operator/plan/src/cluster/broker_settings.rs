@@ -13,9 +13,6 @@ use odradek_model::{LOG_LEVEL, TopicSettings, operator_setting};
 use super::settings::{self, CheckedSettings};
 use crate::kafka::{ClusterView, DynamicSettingView};
 
-/// Begin the names of the settings that determine which records are deleted.
-const RETENTION_SETTINGS: [&str; 4] =
-    ["log.retention.", "log.cleanup.policy", "log.cleaner.delete.retention.ms", "log.cleaner.min.compaction.lag.ms"];
 /// The dynamic setting of all brokers that `spec.rebalance.throttleBytesPerSec` determines.
 const COPY_RATE: &str = "follower.replication.throttled.rate";
 
@@ -49,10 +46,12 @@ impl BrokerSettings {
         &self.checked.accepted
     }
 
-    /// The settings for a configuration file. A refused key keeps its value in the `present` file.
+    /// The settings for a configuration file. A refused key keeps its value in the `present` file, as does one whose
+    /// removal is postponed.
     pub(super) fn for_file(&self, present: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         let accepted = self.accepted().iter().filter(|(name, _)| operator_setting(name).is_none());
-        let kept = present.iter().filter(|(name, _)| self.checked.refused.contains(*name));
+        let kept =
+            present.iter().filter(|(name, _)| self.checked.refused.contains(*name) || self.postpones_removal(name));
         let file = accepted.chain(kept).map(|(name, value)| (name.clone(), value.clone())).collect();
         // A broker would not start if a kept value contradicts a new one.
         if settings::contradiction(&file).is_some() { present.clone() } else { file }
@@ -83,16 +82,18 @@ impl BrokerSettings {
     }
 
     /// Whether the brokers keep a setting that the spec does not have. A refused key may be its misspelt replacement, and
-    /// the default would delete records.
+    /// the default may delete records or offsets, or weaken the durability.
     fn postpones_removal(&self, name: &str) -> bool {
         let CheckedSettings { accepted, refused, .. } = &self.checked;
         let is_removed = !accepted.contains_key(name) && !refused.contains(name);
-        is_removed && !refused.is_empty() && RETENTION_SETTINGS.iter().any(|start| name.starts_with(start))
+        let is_of_config = name != LOG_LEVEL && settings::controlled_by(name).is_none();
+        is_removed && is_of_config && !refused.is_empty()
     }
 
-    /// The settings that the brokers keep as long as a key is refused, although the spec does not have them.
-    pub(super) fn postponed_removals<'a>(&self, view: &'a ClusterView) -> Vec<&'a str> {
-        view.operator_settings.keys().map(String::as_str).filter(|name| self.postpones_removal(name)).collect()
+    /// Those of the `present` settings that the brokers keep as long as a key is refused, although the spec does not have
+    /// them.
+    pub(super) fn postponed_removals(&self, present: &BTreeMap<String, String>) -> Vec<String> {
+        present.keys().filter(|name| self.postpones_removal(name)).cloned().collect()
     }
 
     /// The dynamic settings of administrators that take precedence over the spec, each with the key of `spec.config`.

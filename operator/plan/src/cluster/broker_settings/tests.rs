@@ -35,9 +35,9 @@ fn a_refused_key_keeps_its_value_and_all_others_are_applied() {
         "config: {no.such: 1, num.partitions: many, fetch.max.bytes: 2048, log.roll.ms: soon, message.max.bytes: 9}",
     );
     let file = spec.for_file(&yaml("{num.partitions: '3', group.max.size: '5'}"));
-    assert_eq!(file, yaml("{num.partitions: '3', fetch.max.bytes: '2048'}"));
+    assert_eq!(file, yaml("{num.partitions: '3', fetch.max.bytes: '2048', group.max.size: '5'}"));
     let present = view("{log.roll.ms: '1000', log.segment.bytes: '2000000'}");
-    assert_eq!(spec.changes(&present), yaml("{message.max.bytes: '9', log.segment.bytes: null}"));
+    assert_eq!(spec.changes(&present), yaml("{message.max.bytes: '9'}"));
 
     let present = yaml("{replica.fetch.wait.max.ms: '40000', replica.lag.time.max.ms: '50000'}");
     assert_eq!(settings("config: {replica.fetch.wait.max.ms: long}").for_file(&present), present);
@@ -49,9 +49,21 @@ fn a_misspelt_key_does_not_shorten_the_retention() {
     for config in ["{log.retention.sm: -1}", "{retention.ms: -1}", "{log.retention.hours: forever}"] {
         let spec = settings(&format!("config: {config}"));
         assert_eq!(spec.changes(&present), BTreeMap::new(), "{config}");
-        assert_eq!(spec.postponed_removals(&present), ["log.retention.ms"]);
+        assert_eq!(spec.postponed_removals(&present.operator_settings), ["log.retention.ms"]);
     }
     assert_eq!(settings("config: {}").changes(&present), yaml("{log.retention.ms: null}"));
+}
+
+#[test]
+fn a_misspelt_key_resets_no_setting() {
+    let spec = settings("config: {offsets.retention.minute: 99999, min.insync.replica: 3}");
+    let present = view("{min.insync.replicas: '3', log.flush.interval.messages: '1', log.level: debug}");
+    assert_eq!(spec.changes(&present), yaml("{log.level: null}"), "spec.logging is another field");
+    let file = yaml("{offsets.retention.minutes: '99999', super.users: 'User:a'}");
+    assert_eq!(spec.for_file(&file), yaml("{offsets.retention.minutes: '99999'}"));
+    assert_eq!(spec.changed_in_file(&file), Vec::<String>::new());
+    assert_eq!(spec.postponed_removals(&file), ["offsets.retention.minutes"]);
+    assert_eq!(settings("config: {}").for_file(&file), BTreeMap::new());
 }
 
 #[test]

@@ -1,11 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The condition `ConfigurationApplied`: whether the objects match the spec, and the brokers obey its settings.
 
+use std::collections::BTreeSet;
+
 use odradek_crds::Cluster;
 use odradek_crds::cluster::RolloutStatus;
 
 use super::ReconcileReport;
 use crate::cluster::broker_settings::DynamicSetting;
+use crate::cluster::build;
 use crate::cluster::validate::{Pause, ValidatedCluster};
 use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
 use crate::kafka::ClusterView;
@@ -29,8 +32,11 @@ pub(super) fn written(valid: &ValidatedCluster, report: &ReconcileReport) -> New
 pub(super) fn refused(valid: &ValidatedCluster, report: &ReconcileReport) -> Option<(&'static str, String)> {
     let reason = valid.errors.first()?.reason;
     let mut messages: Vec<String> = valid.errors.iter().map(|error| error.message.clone()).collect();
-    let kept = view(report).map(|view| valid.settings.postponed_removals(view)).unwrap_or_default();
+    let files = report.observed.config_maps.values().filter_map(build::settings_of);
+    let present = files.chain(view(report).map(|view| view.operator_settings.clone()));
+    let kept: BTreeSet<String> = present.flat_map(|present| valid.settings.postponed_removals(&present)).collect();
     if !kept.is_empty() {
+        let kept = Vec::from_iter(kept);
         messages.push(format!("until then the brokers keep {}, which spec.config no longer has", kept.join(", ")));
     }
     Some((reason, messages.join("; ")))
