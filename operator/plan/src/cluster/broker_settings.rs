@@ -50,8 +50,9 @@ impl BrokerSettings {
     /// removal is postponed.
     pub(super) fn for_file(&self, present: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         let accepted = self.accepted().iter().filter(|(name, _)| operator_setting(name).is_none());
-        let kept =
-            present.iter().filter(|(name, _)| self.checked.refused.contains(*name) || self.postpones_removal(name));
+        let kept = present
+            .iter()
+            .filter(|(name, _)| self.checked.refused.contains(*name) || self.postpones_removal(name, present));
         let file = accepted.chain(kept).map(|(name, value)| (name.clone(), value.clone())).collect();
         // A broker would not start if a kept value contradicts a new one.
         if settings::contradiction(&file).is_some() { present.clone() } else { file }
@@ -74,7 +75,7 @@ impl BrokerSettings {
             accepted.chain(self.log_levels.iter().map(|levels| (LOG_LEVEL, levels))).collect();
         let removed = present.keys().filter(|name| {
             let is_refused = self.checked.refused.contains(*name) && *name != LOG_LEVEL;
-            !wanted.contains_key(name.as_str()) && !is_refused && !self.postpones_removal(name)
+            !wanted.contains_key(name.as_str()) && !is_refused && !self.postpones_removal(name, present)
         });
         let changed = wanted.iter().filter(|(name, value)| present.get(**name) != Some(**value));
         let changed = changed.map(|(name, value)| ((*name).to_owned(), Some((*value).clone())));
@@ -83,17 +84,19 @@ impl BrokerSettings {
 
     /// Whether the brokers keep a setting that the spec does not have. A refused key may be its misspelt replacement, and
     /// the default may delete records or offsets, or weaken the durability.
-    fn postpones_removal(&self, name: &str) -> bool {
+    fn postpones_removal(&self, name: &str, present: &BTreeMap<String, String>) -> bool {
         let CheckedSettings { accepted, refused, .. } = &self.checked;
         let is_removed = !accepted.contains_key(name) && !refused.contains(name);
         let is_of_config = name != LOG_LEVEL && settings::controlled_by(name).is_none();
-        is_removed && is_of_config && !refused.is_empty()
+        // The kept setting would override a new synonym. One that the brokers already have is no replacement.
+        let is_replaced = self.overridden_by(name).is_some_and(|synonym| present.get(synonym) != accepted.get(synonym));
+        is_removed && is_of_config && !is_replaced && !refused.is_empty()
     }
 
     /// Those of the `present` settings that the brokers keep as long as a key is refused, although the spec does not have
     /// them.
     pub(super) fn postponed_removals(&self, present: &BTreeMap<String, String>) -> Vec<String> {
-        present.keys().filter(|name| self.postpones_removal(name)).cloned().collect()
+        present.keys().filter(|name| self.postpones_removal(name, present)).cloned().collect()
     }
 
     /// The dynamic settings of administrators that take precedence over the spec, each with the key of `spec.config`.

@@ -67,6 +67,16 @@ fn a_misspelt_key_resets_no_setting() {
 }
 
 #[test]
+fn an_accepted_synonym_replaces_a_setting_although_a_key_is_refused() {
+    let spec = settings("config: {log.retention.hours: 72, no.such: 1}");
+    let present = view("{log.retention.ms: '1000'}");
+    assert_eq!(spec.changes(&present), yaml("{log.retention.hours: '72', log.retention.ms: null}"));
+    assert_eq!(spec.postponed_removals(&present.operator_settings), Vec::<String>::new());
+    let both = view("{log.retention.ms: '-1', log.retention.hours: '72'}");
+    assert_eq!(spec.changes(&both), BTreeMap::new(), "the refused key may be a misspelt log.retention.ms");
+}
+
+#[test]
 fn log_levels_become_one_filter() {
     let spec = settings("logging: {level: warn, loggers: [{name: 'odradek_net::listener', level: debug}]}");
     assert_eq!(spec.changes(&view("{}")), yaml("{log.level: 'warn,odradek_net::listener=debug'}"));
