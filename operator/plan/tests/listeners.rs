@@ -8,7 +8,7 @@ mod planned;
 use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
-use k8s_openapi::api::core::v1::{Secret, Service};
+use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use odradek_crds::{Cluster, ClusterStatus};
@@ -73,6 +73,31 @@ fn a_broker_keeps_its_former_node_port_until_it_has_the_new_configuration() {
     assert_eq!(step(&with_port(30002), false), [30002, 30001]);
     assert_eq!(step(&with_port(30002), true), [30002, 30001]);
     assert_eq!(step(&with_port(30002), false), [30002]);
+}
+
+#[test]
+fn the_former_node_port_stays_open_while_the_restart_waits() {
+    let mut observed = ObservedCluster::default();
+    let mut step = |port: i32, restarts: bool| {
+        let cluster = with_listener("nodeport", &format!("{{brokers: [{{broker: 0, nodePort: {port}}}]}}"));
+        let service = services(&cluster, &observed).remove(1);
+        let ports = node_ports(&service);
+        observed.services.insert(service.name_any(), service);
+        let valid = validated(&cluster, &observed);
+        let workload = build::broker(&valid, &valid.brokers[0]).workload.unwrap();
+        observed.config_maps.insert(0, workload.config_map);
+        if restarts {
+            let metadata = workload.stateful_set.spec.unwrap().template.metadata.unwrap();
+            observed.pods.insert(0, Pod { metadata, ..Pod::default() });
+        }
+        ports.into_iter().flatten().collect::<Vec<_>>()
+    };
+    assert_eq!(step(30001, true), [30001]);
+    assert_eq!(step(30002, false), [30002, 30001]);
+    assert_eq!(step(30002, false), [30002, 30001], "only the ConfigMap has the new port");
+    assert_eq!(step(30003, false), [30003, 30001], "the spec changes again");
+    assert_eq!(step(30003, true), [30003, 30001]);
+    assert_eq!(step(30003, false), [30003]);
 }
 
 #[test]

@@ -10,10 +10,14 @@ use odradek_crds::cluster::{Listener, ListenerType};
 use odradek_crds::names;
 use odradek_crds::template::TemplateMetadata;
 
+use super::stateful_set::has_config;
 use super::{advertised_of, broker_selector, cluster_selector, owned_metadata};
 use crate::cluster::ObservedCluster;
 use crate::cluster::external::{is_external, node_port};
 use crate::cluster::validate::ValidatedCluster;
+
+/// Name of the port of a Service that [`former_port`] keeps.
+const FORMER_PORT: &str = "former-port";
 
 pub(super) fn cluster_services(valid: &ValidatedCluster) -> Vec<Service> {
     vec![
@@ -90,7 +94,7 @@ pub fn external_services(valid: &ValidatedCluster, observed: &ObservedCluster) -
     listeners.flat_map(of_listener).collect()
 }
 
-/// Keeps the node port that a broker still advertises, until the rollout reaches the broker. Otherwise other ports in the
+/// Keeps the node port that a broker still advertises, until the rollout restarts the broker. Otherwise other ports in the
 /// spec would make all brokers unreachable at once.
 fn former_port(
     observed: &ObservedCluster,
@@ -100,16 +104,19 @@ fn former_port(
     wanted: Option<i32>,
 ) -> Option<ServicePort> {
     let live = observed.services.get(service).filter(|_| listener.type_ == ListenerType::NodePort)?;
-    let advertised = advertised_of(observed.config_maps.get(&broker)?, &listener.name)?.port;
-    let mut ports = live.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
-    let is_allocated = ports.any(|port| port.node_port == Some(advertised));
-    let is_replaced = wanted.or_else(|| node_port(live, listener)).is_some_and(|current| current != advertised);
+    let config_map = observed.config_maps.get(&broker)?;
+    let ports = || live.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+    // The rollout writes the ConfigMap before the broker may stop.
+    let awaits_restart = observed.pods.get(&broker).is_some_and(|pod| !has_config(pod, config_map));
+    let kept = ports().find(|port| awaits_restart && port.name.as_deref() == Some(FORMER_PORT));
+    let configured = advertised_of(config_map, &listener.name).map(|address| address.port);
+    let current = wanted.or_else(|| node_port(live, listener))?;
+    let candidates = kept.and_then(|port| port.node_port).into_iter().chain(configured);
+    let former = candidates
+        .filter(|number| *number != current)
+        .find(|number| ports().any(|port| port.node_port == Some(*number)))?;
     // No listener has this name or this number. Connections go to the port of the listener.
-    (is_allocated && is_replaced).then(|| ServicePort {
-        node_port: Some(advertised),
-        port: names::PRIVATE_PORT,
-        ..port("former-port", listener.port)
-    })
+    Some(ServicePort { node_port: Some(former), port: names::PRIVATE_PORT, ..port(FORMER_PORT, listener.port) })
 }
 
 /// `annotations` take precedence over those for all Services, but not over the operator's.

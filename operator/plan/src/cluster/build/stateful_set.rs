@@ -7,13 +7,14 @@ use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetUpdate
 use k8s_openapi::api::core::v1::{
     Capabilities, ConfigMap, ConfigMapProjection, ConfigMapVolumeSource, Container, ContainerPort,
     DownwardAPIProjection, DownwardAPIVolumeFile, EmptyDirVolumeSource, EnvVar, EnvVarSource, HTTPGetAction, KeyToPath,
-    LocalObjectReference, ObjectFieldSelector, PersistentVolumeClaimVolumeSource, PodSecurityContext, PodSpec,
+    LocalObjectReference, ObjectFieldSelector, PersistentVolumeClaimVolumeSource, Pod, PodSecurityContext, PodSpec,
     PodTemplateSpec, Probe, ProjectedVolumeSource, SeccompProfile, SecretProjection, SecretVolumeSource,
     SecurityContext, ServiceAccountTokenProjection, Toleration, Volume, VolumeMount, VolumeProjection,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::ResourceExt;
 use odradek_crds::names;
 use odradek_crds::template::PodTemplate;
 
@@ -158,6 +159,15 @@ pub fn secret_of(stateful_set: &StatefulSet) -> Option<&str> {
     volume.secret.as_ref()?.secret_name.as_deref()
 }
 
+/// Whether the pod was created for the configuration file in this ConfigMap.
+pub(super) fn has_config(pod: &Pod, config_map: &ConfigMap) -> bool {
+    pod.annotations().get(CONFIG_ANNOTATION) == Some(&config_hash(config_map))
+}
+
+fn config_hash(config_map: &ConfigMap) -> String {
+    fingerprint::of(&serde_json::Value::from(file_of(config_map)))
+}
+
 fn pod_template(valid: &ValidatedCluster, broker: &Broker, image: &Image, config_map: &ConfigMap) -> PodTemplateSpec {
     let given = valid.template.pod.clone().unwrap_or_default();
     let additions = given.metadata.clone().unwrap_or_default();
@@ -166,8 +176,7 @@ fn pod_template(valid: &ValidatedCluster, broker: &Broker, image: &Image, config
     all_labels.extend(broker_selector(valid, broker.id));
     all_labels.extend(scheduling::host_spread_label(valid));
     let mut annotations = additions.annotations;
-    let config = serde_json::Value::from(file_of(config_map));
-    annotations.insert(CONFIG_ANNOTATION.into(), fingerprint::of(&config));
+    annotations.insert(CONFIG_ANNOTATION.into(), config_hash(config_map));
     annotations.extend(valid.restart.clone().map(|value| (names::RESTART_ANNOTATION.to_owned(), value)));
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
