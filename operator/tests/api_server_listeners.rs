@@ -10,7 +10,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::ResourceExt;
-use kube::api::{Patch, PatchParams};
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use odradek_crds::Cluster;
 use odradek_crds::cluster::ListenerAddress;
 use odradek_e2e::certificates::Authority;
@@ -38,6 +38,7 @@ async fn listeners_outside_of_kubernetes() {
     let test = test.beside("fixed").await;
     test.create::<Cluster>(&small_cluster("c").replace("type: internal}]", &format!("type: internal}}{web}"))).await;
     Box::pin(node_ports_can_be_fixed_and_released(&test)).await;
+    Box::pin(no_pod_template_needs_a_copy_that_the_secret_lacks(&test)).await;
     Box::pin(an_own_certificate_and_peers_reach_the_objects(&test)).await;
 }
 
@@ -197,6 +198,22 @@ async fn node_ports_can_be_fixed_and_released(test: &TestEnvironment) {
     assert_eq!(cluster_condition(&test.cluster("c").await, "ConfigurationApplied"), "True/Applied");
     assert_eq!((node_port(test, BOOTSTRAP).await, ports().await), (30010, vec![30020]));
     assert!(!test.api::<Service>().get(BROKER).await.unwrap().annotations().contains_key("dns"));
+}
+
+async fn no_pod_template_needs_a_copy_that_the_secret_lacks(test: &TestEnvironment) {
+    let generation = async || test.api::<StatefulSet>().get("c-0").await.unwrap().metadata.generation;
+    let before = (generation().await, configuration_file(test).await);
+    let secrets = test.api::<Secret>();
+    let mut authority = secrets.get("c-cluster-ca").await.unwrap();
+    secrets.delete("c-cluster-ca", &DeleteParams::default()).await.unwrap();
+    change_listener(test, json!({"configuration": {"brokerCertChainAndKey": {"secretName": "first"}}})).await;
+    assert_eq!(cluster_condition(&test.cluster("c").await, "Stalled"), "True/InvalidAuthority");
+    assert_eq!((generation().await, configuration_file(test).await), before);
+
+    (authority.metadata.resource_version, authority.metadata.uid) = (None, None);
+    secrets.create(&PostParams::default(), &authority).await.unwrap();
+    test.reconcile("c").await;
+    assert_ne!(generation().await, before.0);
 }
 
 async fn an_own_certificate_and_peers_reach_the_objects(test: &TestEnvironment) {

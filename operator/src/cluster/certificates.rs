@@ -70,6 +70,9 @@ impl Writer<'_> {
         let found: Vec<_> = stream::iter(reads).buffered(CONCURRENT_CALLS).try_collect().await.map_err(call_failure)?;
         let found: BTreeMap<String, Secret> = found.into_iter().flatten().collect();
         let mut plan = certificates::plan(self.valid, observed, &found, Context::now().0);
+        for secret in found.values() {
+            plan.state.record_copies(secret);
+        }
         for secret in &plan.writes {
             if let Err(error) = self.write_secret(&secrets, secret).await {
                 // The next ones depend on this one.
@@ -77,6 +80,7 @@ impl Writer<'_> {
                 plan.state.fail(call_failure(error));
                 break;
             }
+            plan.state.record_copies(secret);
         }
         Ok(plan.state)
     }

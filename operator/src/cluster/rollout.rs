@@ -5,7 +5,7 @@
 use odradek_crds::Cluster;
 use odradek_plan::cluster::build::{BrokerObjects, Workload};
 use odradek_plan::cluster::lease::LeaseAction;
-use odradek_plan::cluster::rollout::{self, BrokerState, Conditions, Plan};
+use odradek_plan::cluster::rollout::{self, BrokerState, Conditions, Plan, WorkloadState};
 use odradek_plan::cluster::status::{self, PhaseFailure, ReconcileReport};
 use odradek_plan::cluster::validate::{Broker, Pause, ValidatedCluster};
 use odradek_plan::kafka::ClusterView;
@@ -50,7 +50,7 @@ impl Rollout<'_> {
             objects = build_brokers(&valid);
             plan.write = valid.brokers.iter().map(|broker| broker.id).collect();
         }
-        let workloads = workloads_to_write(&objects, &plan, valid.may_create && lease.is_ok(), report);
+        let workloads = workloads_to_write(&valid, &objects, &plan, valid.may_create && lease.is_ok(), report);
         let writer = Writer { cluster: self.cluster, valid: &valid, context: self.context };
         writer.write_workloads(report, workloads).await;
 
@@ -104,8 +104,9 @@ impl Rollout<'_> {
     }
 }
 
-/// The workloads of the brokers in the plan, without those that must not be created yet.
+/// The workloads of the brokers in the plan, without those that must not be created or changed yet.
 fn workloads_to_write<'a>(
+    valid: &ValidatedCluster,
     objects: &'a [(i32, BrokerObjects)],
     plan: &Plan,
     may_create: bool,
@@ -117,7 +118,12 @@ fn workloads_to_write<'a>(
             || (report.observed.volume_claims.contains_key(id) && !report.storage.contains_key(id));
         // A pod does not start without its certificate.
         let has_certificate = report.certificates.brokers.contains(id);
-        report.observed.stateful_sets.contains_key(id) || (may_create && has_volume && has_certificate)
+        // Nor without the copies for listeners. They do not matter if no new pod follows from the write.
+        let is_current =
+            report.brokers.iter().any(|broker| broker.id == *id && broker.workload == WorkloadState::Current);
+        let is_held_back = valid.brokers.iter().any(|broker| broker.id == *id && broker.held_back);
+        (report.observed.stateful_sets.contains_key(id) || (may_create && has_volume && has_certificate))
+            && (report.certificates.has_copies(valid, *id) || is_current || is_held_back)
     };
     objects
         .iter()

@@ -23,7 +23,7 @@ use crate::certificates::{Certificate, Identity, check_key};
 use crate::cluster::status::PhaseFailure;
 
 /// Begins the names of the copies in a broker's Secret.
-const PREFIX: &str = "listener-";
+pub(super) const PREFIX: &str = "listener-";
 
 /// The files with the certificate and the key of a listener, in a broker's Secret and in its pod.
 pub fn listener_files(listener: &str) -> [String; 2] {

@@ -3,10 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
+use odradek_crds::names;
 
+use super::listeners::{PREFIX, listener_files};
 use crate::certificates::GeneratedAuthority;
 use crate::cluster::status::PhaseFailure;
+use crate::cluster::validate::ValidatedCluster;
 use crate::conditions::{ConditionStatus, NewCondition, new_condition};
 
 /// The state of the certificates.
@@ -20,6 +25,9 @@ pub struct CertificateState {
     pub expiry: BTreeMap<&'static str, Timestamp>,
     /// The own certificates that the brokers present, by listener.
     pub listeners: BTreeMap<String, ListenerCertificate>,
+    /// The names of the files for listeners in the Secrets that were read or written, by Secret. A planned write is not
+    /// in it before [`Self::record_copies`].
+    pub copies: BTreeMap<String, BTreeSet<String>>,
     /// The first failure.
     pub failure: Option<PhaseFailure>,
     /// The step of a replacement of a key, and what the user does next.
@@ -45,6 +53,21 @@ impl CertificateState {
             Some(first) => first.and(failure),
             None => failure,
         });
+    }
+
+    /// Records which files for listeners an existing Secret has.
+    pub fn record_copies(&mut self, secret: &Secret) {
+        let files = secret.data.iter().flat_map(BTreeMap::keys).filter(|name| name.starts_with(PREFIX));
+        self.copies.insert(secret.name_any(), files.cloned().collect());
+    }
+
+    /// Whether the Secret of a broker has the files of all listeners with their own certificate. A pod does not start
+    /// without them.
+    pub fn has_copies(&self, valid: &ValidatedCluster, broker: i32) -> bool {
+        let present = self.copies.get(&names::broker_certificate(&valid.name, broker));
+        let with_own = valid.listeners.iter().filter(|listener| listener.own_certificate().is_some());
+        let mut needed = with_own.flat_map(|listener| listener_files(&listener.name));
+        needed.all(|file| present.is_some_and(|present| present.contains(&file)))
     }
 
     pub(super) fn describe_replacement(&mut self, ca: &str, annotation: &str, authority: &GeneratedAuthority) {
