@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::header::CONTENT_TYPE;
+use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode, Uri};
@@ -79,6 +79,9 @@ pub async fn serve(
 }
 
 /// Serves the requests of a connection. While one is answered, no other connection displaces this one.
+///
+/// Each response also restarts the time for which the connection cannot be displaced. So only a successful scrape keeps
+/// it open: with cheap requests in a loop, one client could hold all connections and keep the probes out.
 async fn serve_connection(
     stream: TcpStream,
     caller: IpAddr,
@@ -97,12 +100,14 @@ async fn serve_connection(
         let (request, _) = request.into_parts();
         async move {
             permit().serve_client();
-            let response = match state {
-                Some(state) if request.uri.path() == "/metrics" && is_read(&request.method) => {
-                    state.scrapes.respond(&request.headers, caller, eviction).await
-                }
+            let is_scrape = request.uri.path() == "/metrics" && is_read(&request.method);
+            let mut response = match state {
+                Some(state) if is_scrape => state.scrapes.respond(&request.headers, caller, eviction).await,
                 _ => respond(&request.method, &request.uri, caller, health, state).await.map(Bytes::from),
             };
+            if !is_scrape || response.status() != StatusCode::OK {
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
             permit().wait_for_client();
             Ok::<_, Infallible>(response.map(Full::new))
         }
@@ -205,7 +210,7 @@ async fn may_stop(query: Option<&str>, broker: &Broker) -> Response<String> {
     }
 }
 
-const JSON: hyper::header::HeaderValue = hyper::header::HeaderValue::from_static("application/json");
+const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 fn document(status: StatusCode, content: &impl Serialize) -> Response<String> {
     let body = serde_json::to_string(content).expect("texts and numbers have a JSON form");

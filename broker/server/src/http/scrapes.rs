@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
 use hyper::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue, VARY};
-use hyper::{HeaderMap, Response};
+use hyper::{HeaderMap, Response, StatusCode};
 use odradek_net::eviction::Eviction;
 use odradek_net::turns::Turns;
 use odradek_net::{CloseReason, Flow};
@@ -14,6 +14,13 @@ use odradek_process::threads::{ThreadPool, finished};
 
 use crate::collector::{Collector, Format, gzip};
 
+/// Maximum scrapes that wait or run. No other connection displaces theirs, so they get only an eighth of the port's
+/// connections. At tens of milliseconds each, the last one ends within the default timeout of Prometheus, 10 s.
+const MAX_PENDING: usize = 64;
+/// The same for one address. Each Prometheus server behind the address has one scrape at a time.
+const MAX_PENDING_PER_ADDRESS: usize = 16;
+/// The part of [`MAX_PENDING`] that is only for addresses without a pending scrape, so that a few hosts cannot use all.
+const RESERVED_PENDING: usize = 32;
 /// Maximum responses in memory that scrapers have not read: four times those of two Prometheus servers. One has 4 MB at the
 /// limits of the series, and a tenth of that with gzip.
 const MAX_UNREAD: usize = 8;
@@ -21,12 +28,46 @@ const MAX_UNREAD: usize = 8;
 /// See the module.
 pub struct Scrapes {
     collector: Arc<Collector>,
+    pending: PendingScrapes,
     /// Allows one scrape at a time. Addresses take turns, since a scrape can take tens of milliseconds.
     turns: Arc<Turns<Flow>>,
     /// Not a blocking thread of the runtime: all of those may wait for a slow disk.
     thread: ThreadPool,
     /// The oldest first.
     unread: Mutex<VecDeque<Weak<Body>>>,
+}
+
+/// The source of each scrape that waits or runs.
+#[derive(Default)]
+struct PendingScrapes(Mutex<Vec<Flow>>);
+
+/// Counts as one of the [`PendingScrapes`] until it is dropped.
+struct PendingScrape<'a> {
+    all: &'a PendingScrapes,
+    source: &'a Flow,
+}
+
+impl PendingScrapes {
+    /// Counts a scrape. `None` if a limit is reached.
+    fn admit<'a>(&'a self, source: &'a Flow) -> Option<PendingScrape<'a>> {
+        let mut sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let of_source = sources.iter().filter(|other| *other == source).count();
+        let max = if of_source == 0 { MAX_PENDING } else { MAX_PENDING - RESERVED_PENDING };
+        if of_source >= MAX_PENDING_PER_ADDRESS || sources.len() >= max {
+            return None;
+        }
+        sources.push(source.clone());
+        Some(PendingScrape { all: self, source })
+    }
+}
+
+impl Drop for PendingScrape<'_> {
+    fn drop(&mut self) {
+        let mut sources = self.all.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(position) = sources.iter().position(|source| source == self.source) {
+            sources.swap_remove(position);
+        }
+    }
 }
 
 /// The body of a response, until it is written.
@@ -47,7 +88,13 @@ impl AsRef<[u8]> for SharedBody {
 impl Scrapes {
     /// Answers with the series of `collector`.
     pub fn new(collector: Arc<Collector>) -> Self {
-        Self { collector, turns: Turns::new(1), thread: ThreadPool::new("scrape", 1), unread: Mutex::default() }
+        Self {
+            collector,
+            pending: PendingScrapes::default(),
+            turns: Turns::new(1),
+            thread: ThreadPool::new("scrape", 1),
+            unread: Mutex::default(),
+        }
     }
 
     /// The response to a request with these headers. `eviction` closes its connection.
@@ -58,7 +105,13 @@ impl Scrapes {
         eviction: &Arc<Eviction>,
     ) -> Response<Bytes> {
         let (format, is_compressed) = (preferred_format(headers), accepts_gzip(headers));
-        let turn = self.turns.acquire(&Flow::new(None, caller)).await;
+        let source = Flow::new(None, caller);
+        let Some(_pending) = self.pending.admit(&source) else {
+            let mut response = Response::new(Bytes::from_static(b"too many concurrent scrapes; try again later\n"));
+            *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+            return response;
+        };
+        let turn = self.turns.acquire(&source).await;
         let collector = Arc::clone(&self.collector);
         let scrape = self.thread.run(move || {
             let _turn = turn;
@@ -121,6 +174,19 @@ mod tests {
 
     fn headers(name: HeaderName, value: &'static str) -> HeaderMap {
         HeaderMap::from_iter([(name, HeaderValue::from_static(value))])
+    }
+
+    #[test]
+    fn pending_scrapes_are_limited_and_a_few_addresses_cannot_use_all() {
+        let pending = PendingScrapes::default();
+        let sources: Vec<Flow> = (0..100).map(|host| Flow::new(None, IpAddr::from([10, 0, 0, host]))).collect();
+        let flood = |source| (0..100).filter_map(|_| pending.admit(source)).collect::<Vec<_>>();
+        let admitted: Vec<_> = sources.iter().map(flood).collect();
+        let counts: Vec<usize> = admitted.iter().map(Vec::len).collect();
+        assert_eq!(counts[..4], [16, 16, 1, 1]);
+        assert_eq!(counts.iter().sum::<usize>(), MAX_PENDING);
+        drop(admitted);
+        assert_eq!(flood(&sources[99]).len(), MAX_PENDING_PER_ADDRESS);
     }
 
     #[test]

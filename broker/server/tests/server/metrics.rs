@@ -14,15 +14,18 @@ use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
 use odradek_net::listener::{Listener, ListenerSecurity};
 use odradek_net::{CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, Service, StartedRequest};
 use odradek_peers::{PRIVATE_LISTENER, PeerError, PeerLane};
+use odradek_process::health::Health;
 use odradek_server::collector::Format;
 use odradek_server::dispatch::Dispatcher;
+use odradek_server::http::{self, Scrapes};
 use odradek_wire::messages::{MetadataRequest, PartitionProduceData, ProduceRequest, TopicProduceData};
 use odradek_wire::private::{
     ChallengeRequest, ChallengeResponse, ConsumerLagRequest, ConsumerLagResponse, LedPartition, PrivateApiKey,
     PrivateHeader, ReadableRange, UnreadOffset,
 };
 use odradek_wire::{Decoder, RequestEffect};
-use tokio::net::TcpListener;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -53,6 +56,46 @@ async fn a_scrape_does_not_wait_for_the_lock_of_a_partition() {
     replica.preferred_read_replica("rack", 0, None, rack_of).unwrap();
     let text = scraped.into_inner().unwrap().expect("the scrape ends while the lock is held");
     assert_has(&text, &[r#"kafka_topic_partition_current_offset{topic="t",partition="0"} 0"#]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn too_many_scrapes_are_refused_and_cheap_responses_close_their_connections() {
+    let cluster = Cluster::new(1);
+    let scrapes = Scrapes::new(Arc::new(collector(&cluster.broker)));
+    let state = Arc::new(http::BrokerState { scrapes, broker: Arc::clone(&cluster.broker) });
+    let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, health) = (socket.local_addr().unwrap(), Arc::<Health>::default());
+    let send = async |path: &str| {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: broker\r\n\r\n").as_bytes()).await.unwrap();
+        BufReader::new(stream)
+    };
+    let clients = async {
+        let mut is_refused = false;
+        // On a busy machine the requests may arrive more slowly than the broker answers them.
+        while !is_refused {
+            let mut streams = Vec::new();
+            for _ in 0..100 {
+                streams.push(send("/metrics").await);
+            }
+            for mut stream in streams {
+                let mut response = String::new();
+                // The broker may have closed the connection of a response that was not read.
+                if stream.read_line(&mut response).await.is_ok() && response.contains(" 503 ") {
+                    stream.read_to_string(&mut response).await.unwrap();
+                    assert!(response.contains("connection: close") && response.contains("too many"), "{response}");
+                    is_refused = true;
+                }
+            }
+        }
+        let mut response = String::new();
+        send("/livez").await.read_to_string(&mut response).await.unwrap();
+        assert!(response.contains(" 200 ") && response.contains("connection: close"), "{response}");
+    };
+    tokio::select! {
+        () = http::serve(&socket, &health, Some(state), CancellationToken::new()) => unreachable!("it is not stopped"),
+        ended = tokio::time::timeout(TEST_TIMEOUT, clients) => ended.expect("a scrape is refused"),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
