@@ -21,9 +21,11 @@ const MAX_PENDING: usize = 64;
 const MAX_PENDING_PER_ADDRESS: usize = 16;
 /// The part of [`MAX_PENDING`] that is only for addresses without a pending scrape, so that a few hosts cannot use all.
 const RESERVED_PENDING: usize = 32;
-/// Maximum responses in memory that scrapers have not read: four times those of two Prometheus servers. One has 4 MB at the
-/// limits of the series, and a tenth of that with gzip.
+/// Maximum responses in memory that scrapers have not read: four times those of two Prometheus servers.
 const MAX_UNREAD: usize = 8;
+/// Maximum bytes of these responses, unless the newest one alone is larger. Without gzip, one has about 4 MB with 50,000
+/// series of short names, and up to 44 MB with 10,000 pairs of a group and a topic whose ids have 255 bytes.
+const MAX_UNREAD_BYTES: usize = 32 << 20;
 
 /// See the module.
 pub struct Scrapes {
@@ -119,7 +121,7 @@ impl Scrapes {
             if is_compressed { gzip(&text) } else { text.into_bytes() }
         });
         let body = Arc::new(Body { bytes: finished(scrape).await, eviction: Arc::clone(eviction) });
-        self.limit_unread(&body);
+        limit_unread(&mut self.unread.lock().unwrap_or_else(PoisonError::into_inner), &body);
         let mut response = Response::new(Bytes::from_owner(SharedBody(body)));
         let content_type = match format {
             Format::Prometheus => "text/plain; version=0.0.4; charset=utf-8",
@@ -132,18 +134,20 @@ impl Scrapes {
         }
         response
     }
+}
 
-    /// Adds a body. The oldest one gives way, so that clients that read nothing cannot keep a scraper out.
-    fn limit_unread(&self, body: &Arc<Body>) {
-        let mut unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
-        unread.retain(|body| body.strong_count() > 0);
-        unread.push_back(Arc::downgrade(body));
-        if unread.len() > MAX_UNREAD
-            && let Some(oldest) = unread.pop_front().and_then(|oldest| oldest.upgrade())
-        {
-            oldest.eviction.evict(CloseReason::SlowReader);
-        }
+/// Adds a body, and closes the connections of the oldest ones beyond the limits. The new body always stays, so that
+/// clients that read nothing cannot keep a scraper out.
+fn limit_unread(unread: &mut VecDeque<Weak<Body>>, body: &Arc<Body>) {
+    let mut older: VecDeque<Arc<Body>> = unread.iter().filter_map(Weak::upgrade).collect();
+    let mut bytes: usize = older.iter().chain([body]).map(|body| body.bytes.len()).sum();
+    while (older.len() >= MAX_UNREAD || bytes > MAX_UNREAD_BYTES)
+        && let Some(oldest) = older.pop_front()
+    {
+        bytes -= oldest.bytes.len();
+        oldest.eviction.evict(CloseReason::SlowReader);
     }
+    *unread = older.iter().chain([body]).map(Arc::downgrade).collect();
 }
 
 /// Every scraper reads Prometheus' format, also one that prefers Protocol Buffers.
@@ -187,6 +191,26 @@ mod tests {
         assert_eq!(counts.iter().sum::<usize>(), MAX_PENDING);
         drop(admitted);
         assert_eq!(flood(&sources[99]).len(), MAX_PENDING_PER_ADDRESS);
+    }
+
+    /// The positions of the responses whose connections are closed, if none of these sizes in MiB is read.
+    fn evicted(sizes: &[usize]) -> Vec<usize> {
+        let body = |size: &usize| Arc::new(Body { bytes: vec![0; size << 20], eviction: Arc::default() });
+        let (bodies, mut unread) = (sizes.iter().map(body).collect::<Vec<_>>(), VecDeque::new());
+        for body in &bodies {
+            limit_unread(&mut unread, body);
+        }
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        let is_evicted = |at: &usize| std::pin::pin!(bodies[*at].eviction.requested()).poll(&mut context).is_ready();
+        (0..bodies.len()).filter(is_evicted).collect()
+    }
+
+    #[test]
+    fn unread_responses_are_limited_by_number_and_bytes_and_the_newest_stays() {
+        assert_eq!(evicted(&[1; 9]), [0]);
+        assert_eq!(evicted(&[16, 15, 1, 1]), [0]);
+        assert_eq!(evicted(&[1, 1, 40]), [0, 1]);
+        assert_eq!(evicted(&[40, 1, 1]), [0]);
     }
 
     #[test]
