@@ -162,11 +162,13 @@ spec:
       annotations:
         summary: "The volume of broker {{ $labels.instance }} has {{ $value | humanizePercentage }} left, and is or will soon be full."
         runbook_url: docs/alerts.md#odradekvolumefull
-    # Without the broker's labels, so that the alert continues when the group gets another coordinator.
+    # Without the broker's labels, so that the alert continues when the group gets another coordinator. The range of
+    # 2m covers the 15 to 45 s without a series, and the two scrapes that deriv() needs of the new one.
     - alert: OdradekGroupFallsBehind
       expr: |
         max by (namespace, odradek_cluster, consumergroup, topic) (
-          odradek_consumergroup_lag_seconds > 300 and deriv(odradek_consumergroup_lag_seconds[10m]) > 0
+          max_over_time(odradek_consumergroup_lag_seconds[2m]) > 300
+          and deriv(odradek_consumergroup_lag_seconds[10m]) > 0
         )
       for: 10m
       labels:

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-# Cases for `promtool test rules`, with one sample a minute. Each alert has series that raise it and series that do not,
-# and a time at which it does not fire.
+# Cases for `promtool test rules`, mostly with one sample a minute. Each alert has series that raise it and series that
+# do not, and a time at which it does not fire.
 rule_files: [../../charts/odradek-operator/files/rules.yaml]
 tests:
 - name: partitions stay without a leader
@@ -206,17 +206,17 @@ tests:
         summary: The volume of broker filling-0-0 has 39.9% left, and is or will soon be full.
         runbook_url: docs/alerts.md#odradekvolumefull
 
-- name: the lag of a group grows, also with another coordinator
-  interval: 1m
+- name: the lag of a group grows, also when no coordinator reports it for 45 s
+  interval: 15s
   input_series:
   - series: odradek_consumergroup_lag_seconds{odradek_cluster="bad",instance="bad-0-0",consumergroup="stopped",topic="orders"}
-    values: 0+60x11 stale
+    values: 0+15x46 stale
   - series: odradek_consumergroup_lag_seconds{odradek_cluster="bad",instance="bad-1-0",consumergroup="stopped",topic="orders"}
-    values: _x10 600+60x20
+    values: _x50 750+15x30
   - series: odradek_consumergroup_lag_seconds{odradek_cluster="bad",instance="bad-0-0",consumergroup="catching-up",topic="orders"}
-    values: 3000-60x30
+    values: 3000-15x80
   - series: odradek_consumergroup_lag_seconds{odradek_cluster="bad",instance="bad-0-0",consumergroup="small",topic="orders"}
-    values: 0+5x30
+    values: 0+1x80
   alert_rule_test:
   - {alertname: OdradekGroupFallsBehind, eval_time: 15m, exp_alerts: []}
   - alertname: OdradekGroupFallsBehind
