@@ -405,6 +405,29 @@ tests:
         summary: The operator has reconciled no Topic for 30 minutes.
         runbook_url: docs/alerts.md#odradekoperatorstopped
 
+- name: Topics have never succeeded, Clusters fail only now and then, and the errors of Users have ended
+  interval: 1m
+  input_series:
+  - series: odradek_operator_leader
+    values: 1x60
+  - series: odradek_operator_reconcile_errors_total{kind="Topic",instance="a"}
+    values: 1+1x60
+  - series: odradek_operator_reconcile_errors_total{kind="Cluster",instance="a"}
+    values: 1+1x60
+  - series: odradek_operator_last_success_timestamp_seconds{kind="Cluster",instance="a"}
+    values: 0+60x60
+  - series: odradek_operator_reconcile_errors_total{kind="User",instance="a"}
+    values: 1 2x60
+  alert_rule_test:
+  - {alertname: OdradekOperatorStopped, eval_time: 34m, exp_alerts: []}
+  - alertname: OdradekOperatorStopped
+    eval_time: 36m
+    exp_alerts:
+    - exp_labels: {severity: warning, kind: Topic}
+      exp_annotations:
+        summary: The operator has reconciled no Topic for 30 minutes.
+        runbook_url: docs/alerts.md#odradekoperatorstopped
+
 - name: the operator is gone
   interval: 1m
   input_series:

@@ -179,10 +179,15 @@ groups:
       summary: "{{ $labels.kind }} {{ $labels.name }} in namespace {{ $labels.namespace }} waits for a correction."
       runbook_url: docs/alerts.md#odradekresourcestalled
   # Kinds without resources have no reconciliations. An operator that is gone has no series, so the last day counts.
+  # A kind that has never succeeded has no time of a success, so its 30 minutes begin with the first error.
   - alert: OdradekOperatorStopped
     expr: |
       time() - max by (kind) (max_over_time(odradek_operator_last_success_timestamp_seconds[1d])) > 1800
       and on (kind) odradek_operator_condition
+      or
+      sum by (kind) (increase(odradek_operator_reconcile_errors_total[30m])) > 0
+      and on (kind) max_over_time(odradek_operator_reconcile_errors_total[1d] offset 30m) > 0
+      unless on (kind) max_over_time(odradek_operator_last_success_timestamp_seconds[1d])
       or
       max(max_over_time(odradek_operator_leader[1d])) unless max(max_over_time(odradek_operator_leader[30m])) == 1
     for: 5m
