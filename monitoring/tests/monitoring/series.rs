@@ -14,7 +14,7 @@ use crate::sources;
 const PAGE: &str = "docs/metrics.md";
 const OPERATOR_PREFIX: &str = "odradek_operator_";
 /// Words that look like series.
-const OTHER_WORDS: [&str; 3] = ["kafka_exporter", "kafka_protocol_differential", "odradek_cluster"];
+const OTHER_WORDS: [&str; 4] = ["kafka_exporter", "kafka_protocol_differential", "odradek_cluster", "odradek_replicas"];
 
 /// The series in the first column of the page's tables, each with whether it is a histogram.
 fn listed() -> Result<Vec<(String, bool)>> {
