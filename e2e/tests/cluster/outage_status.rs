@@ -21,7 +21,6 @@ const NAME: &str = "demo";
 const TOPIC: &str = "orders";
 const KIND: &str = "clusters.odradek.dev";
 const BROKERS: u32 = 3;
-const NODE: u8 = 3;
 /// How long the node is cut off.
 const OUTAGE: Duration = Duration::from_mins(3);
 /// Time limit until the status names the lost broker.
@@ -39,8 +38,11 @@ pub(crate) async fn the_status_says_what_is_lost(cluster: &Cluster) -> Result<()
     let clients = Clients::new(cluster, &product::bootstrap(NAMESPACE, NAME)).await?;
     let mut load = Load::start(&clients, TOPIC, 100).await?;
     load.wait_for(500).await?;
-    let outcome = node_without_network(cluster).await;
-    network::set_node_connected(NODE, true).await?;
+    // Not the first node, which has the clients, and not that of the operator.
+    let arguments = ["get", "pods", "-n", product::OPERATOR_NAMESPACE, "-o", "jsonpath={.items[*].spec.nodeName}"];
+    let node = if cluster.kubectl(arguments).await?.contains(&network::node_name(3)) { 2 } else { 3 };
+    let outcome = node_without_network(cluster, node).await;
+    network::set_node_connected(node, true).await?;
     outcome?;
     product::wait_for_condition(cluster, NAMESPACE, KIND, NAME, "Ready", "True").await?;
     volume_that_does_not_grow(cluster).await?;
@@ -51,10 +53,10 @@ pub(crate) async fn the_status_says_what_is_lost(cluster: &Cluster) -> Result<()
     Ok(())
 }
 
-async fn node_without_network(cluster: &Cluster) -> Result<()> {
-    let node = network::node_name(NODE);
+async fn node_without_network(cluster: &Cluster, number: u8) -> Result<()> {
+    let node = network::node_name(number);
     let begun = Instant::now();
-    network::set_node_connected(NODE, false).await?;
+    network::set_node_connected(number, false).await?;
     let message = until("the status names the node", Duration::from_mins(1), async || {
         let object = product::object(cluster, NAMESPACE, KIND, NAME).await?;
         let (ready, reason, message) = product::condition(&object, "Ready").context("no condition")?;
