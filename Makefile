@@ -40,18 +40,21 @@ sim-mistakes: setup-base ## Looks for every planted mistake of replicas and cont
 LATER_MINORS = 1 $(if $(filter --include-ignored updates%,$(ARGS)),2)
 LATER_VERSIONS = $(foreach later,$(LATER_MINORS),$(shell awk -F'[".]' '/^version = /{print $$2 "." $$3+$(later) ".0"}' Cargo.toml))
 
+# Selects the packages and features of `make test`, so that no dependency is compiled again. The simulation has a test `cluster` too.
+E2E_TESTS = cargo test --locked --workspace --exclude odradek-sim --features odradek-wire/java,odradek-e2e/kubernetes
+
 .PHONY: e2e
 e2e: setup-e2e ## Scenarios on a real multi-node Kubernetes with real pods; ARGS=name, or --include-ignored for the long ones too.
 	for version in $(LATER_VERSIONS); do ODRADEK_VERSION=$$version $(MAKE) --no-print-directory images; done
 	$(MAKE) --no-print-directory images
 	ODRADEK_BROKER_BIN=$(CARGO_TARGET_DIR)/release/odradek-broker \
-	cargo test --locked -p odradek-e2e --features kubernetes -- --test-threads=1 $(ARGS)
+	$(E2E_TESTS) --test site --test teardown --test brokers --test cluster -- --test-threads=1 $(ARGS)
 
 .PHONY: check-outages
 check-outages: setup-test ## Brokers, API server and network fail in every way we know, while clients write; ARGS=name.
 	cargo build --quiet --locked --release -p odradek-broker
 	ODRADEK_BROKER_BIN=$(CARGO_TARGET_DIR)/release/odradek-broker \
-	cargo test --locked -p odradek-e2e --features kubernetes --test site --test brokers -- $(or $(ARGS),--include-ignored)
+	$(E2E_TESTS) --test site --test brokers -- $(or $(ARGS),--include-ignored)
 
 .PHONY: demo
 demo: setup-e2e images ## Three brokers on a real Kubernetes are changed, killed and drained under load; KEEP=1 leaves it up.
