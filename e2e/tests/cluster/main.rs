@@ -253,6 +253,10 @@ const RIGHTS_WITHOUT_REQUESTS: &[&str] = &[
     // Needed only if another client creates the same object concurrently.
     "get apps/statefulsets",
     "get /configmaps",
+    // For the pod that reads the cluster id of old volumes, which a long scenario covers.
+    "create /pods",
+    // For a User that changes to OAuth, and so has no Secret any more.
+    "delete /secrets",
     // For a broker from before `spec.rack`.
     "get /nodes",
     // The operator can give to brokers only what it has itself.
