@@ -61,7 +61,7 @@ fn conflicts_and_typing_errors_are_refused_with_their_field() {
     let mount = |path: &str| format!("{{volumes: [{{name: v}}], volumeMounts: [{{name: v, mountPath: {path}}}]}}");
     let sidecar = |fields: &str| format!("{{sidecars: [{{name: s, image: i, {fields}}}]}}");
     for (pod, expected) in [
-        ("{affinity: {nodeAfinity: {}}}".into(), "affinity.nodeAfinity: unknown field"),
+        ("{affinity: {nodeAffinities: {}}}".into(), "affinity.nodeAffinities: unknown field"),
         ("{env: [{name: A, value: 1}]}".into(), "env[0]: invalid type: integer `1`, expected a string"),
         ("{env: [{name: A}, {name: POD_UID}]}".into(), "env[1].name: POD_UID is reserved"),
         ("{volumes: [{name: config}]}".into(), "volumes[0].name: config is reserved"),
