@@ -8,6 +8,11 @@ use std::sync::Arc;
 use odradek_disk::{Disk, Gate, RealDisk};
 use tokio::runtime::Handle;
 
+/// Connections that may wait to be accepted: Linux's default of `net.core.somaxconn`, which is also the upper limit. If the
+/// queue is full, the kernel drops a new connection's first packet, and its client waits for a second. A flood of connections
+/// fills the usual 128 within milliseconds.
+const LISTEN_BACKLOG: i32 = 4096;
+
 /// See the module. The default is for a broker with a process of its own.
 #[derive(Debug)]
 pub struct HostResources {
@@ -41,13 +46,16 @@ impl BoundSockets {
 
     /// Removes and returns the socket of `address`, or else binds one.
     pub(crate) async fn take(&mut self, address: SocketAddr) -> io::Result<tokio::net::TcpListener> {
-        match self.0.remove(&address) {
+        let socket = match self.0.remove(&address) {
             Some(socket) => {
                 socket.set_nonblocking(true)?;
-                tokio::net::TcpListener::from_std(socket)
+                tokio::net::TcpListener::from_std(socket)?
             }
-            None => bind(address).await,
-        }
+            None => bind(address).await?,
+        };
+        // For a socket that listens already, this only changes the backlog.
+        rustix::net::listen(&socket, LISTEN_BACKLOG)?;
+        Ok(socket)
     }
 }
 
@@ -60,4 +68,23 @@ async fn bind(address: SocketAddr) -> io::Result<tokio::net::TcpListener> {
         return Ok(socket);
     }
     tokio::net::TcpListener::bind(address).await
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::net::TcpStream;
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn hundreds_of_connections_can_wait_to_be_accepted() {
+        let socket = BoundSockets::default().take((Ipv4Addr::LOCALHOST, 0).into()).await.unwrap();
+        let address = socket.local_addr().unwrap();
+        for number in 0..500 {
+            // The connection stays in the queue after the client has closed it.
+            let connected = TcpStream::connect_timeout(&address, Duration::from_secs(5));
+            assert!(connected.is_ok(), "connection {number}: {connected:?}");
+        }
+    }
 }
