@@ -50,6 +50,9 @@ const DEBOUNCE: Duration = Duration::from_millis(50);
 const ERROR_RETRY: Duration = Duration::from_secs(5);
 /// Timeout of a reconciliation. Each call has its own timeout; this one limits their sum.
 const RECONCILE_TIMEOUT: Duration = Duration::from_mins(2);
+/// Objects in a page of a list. All watches list at the same time when the operator starts, and a page is in memory with the
+/// managed fields of its objects, which are trees of dozens of maps. The library's default is 500.
+const PAGE_SIZE: u32 = 100;
 
 type Guarded<K> = DeserializeGuard<K>;
 type Requests<K> = BoxStream<'static, Result<ReconcileRequest<Guarded<K>>, watcher::Error>>;
@@ -282,7 +285,7 @@ where
     let (store, writer) = reflector::store::<Guarded<K>>();
     let cache = store.clone();
     let mut tracker = ChangeTracker::default();
-    let requests = watcher(scope.api::<Guarded<K>>(client), watcher::Config::default())
+    let requests = watcher(scope.api::<Guarded<K>>(client), watcher::Config::default().page_size(PAGE_SIZE))
         .default_backoff()
         .modify(|object| {
             // Managed fields take twice the memory of the resource and are not needed.
@@ -325,7 +328,7 @@ where
         + Send
         + 'static,
 {
-    let labelled = watcher::Config::default().labels(names::CLUSTER_LABEL);
+    let labelled = watcher::Config::default().page_size(PAGE_SIZE).labels(names::CLUSTER_LABEL);
     let changes = watcher(scope.api::<PartialObjectMeta<Child>>(client), labelled).default_backoff().touched_objects();
     trigger_with(changes, |child: PartialObjectMeta<Child>| {
         // The label only selects the Cluster to reconcile; ownership is checked by the controller reference.
