@@ -76,6 +76,36 @@ async fn helm_install(cluster: &Cluster, chart_name: &str, options: &[&str]) -> 
     Ok(())
 }
 
+/// Deletes the operator's pod, and waits until its successor is the leader.
+pub async fn restart_operator(cluster: &Cluster) -> Result<()> {
+    let pods = ["-n", OPERATOR_NAMESPACE, "-l", "app.kubernetes.io/name=odradek-operator"];
+    let names =
+        async || cluster.kubectl(["get", "pods", "-o", "name"].iter().chain(&pods).copied().collect::<Vec<_>>()).await;
+    let old = names().await?;
+    ensure!(!old.trim().is_empty(), "the operator has no pod");
+    cluster.kubectl(["delete", "pod", "--wait"].iter().chain(&pods).copied().collect::<Vec<_>>()).await?;
+    until("a new operator is ready", READY_LIMIT, async || {
+        let ready = ["get", "pods", "-o", "jsonpath={.items[*].status.containerStatuses[*].ready}"];
+        let ready = cluster.kubectl(ready.iter().chain(&pods).copied().collect::<Vec<_>>()).await?;
+        ensure!(names().await? != old && !ready.is_empty() && !ready.contains("false"), "ready: {ready:?}");
+        Ok(())
+    })
+    .await?;
+    let lease_holder = async || -> Result<String> {
+        cluster
+            .kubectl(["get", "leases", "-n", OPERATOR_NAMESPACE, "-o", "jsonpath={.items[*].spec.holderIdentity}"])
+            .await
+    };
+    let new = names().await?;
+    let new = new.trim().trim_start_matches("pod/").to_owned();
+    until("the new operator is the leader", Duration::from_mins(2), async || {
+        let holder = lease_holder().await?;
+        ensure!(holder.contains(&new), "the Lease is held by {holder:?}, not {new:?}");
+        Ok(())
+    })
+    .await
+}
+
 /// A Cluster whose brokers have persistent volumes. Several brokers are distributed over the zones of the nodes.
 pub fn cluster_manifest(namespace: &str, name: &str, replicas: u32) -> String {
     let rack = if replicas > 1 { "\n  rack: {topologyKey: topology.kubernetes.io/zone}" } else { "" };

@@ -15,8 +15,8 @@ const NAMESPACE: &str = "many";
 const HEALTHY: &str = "healthy";
 const FAILING: usize = 199;
 const RESOURCES: usize = 2000;
-/// Time limit until all resources are ready, which takes a minute or two on an idle machine.
-const LIMIT: Duration = Duration::from_mins(10);
+/// Time limit until all resources are ready, which takes nine minutes on two cores, most of it in the API server.
+const LIMIT: Duration = Duration::from_mins(20);
 /// Time limit for a new Topic.
 const NEW_TOPIC_LIMIT: Duration = Duration::from_secs(5);
 /// The limit in the chart's values.
@@ -24,7 +24,8 @@ const MEMORY_KIB_MAX: u64 = 128 * 1024;
 
 pub(crate) async fn failing_clusters_delay_no_other(cluster: &Cluster) -> Result<()> {
     cluster.apply(&product::namespace_manifest(NAMESPACE)).await?;
-    cluster.apply(&product::cluster_manifest(NAMESPACE, HEALTHY, 1)).await?;
+    let listener = "listeners:\n  - {name: scram, port: 9093, type: internal, authentication: {type: scram-sha-512}}";
+    cluster.apply(&product::cluster_manifest(NAMESPACE, HEALTHY, 1).replace("listeners:", listener)).await?;
     product::wait_for_condition(cluster, NAMESPACE, "clusters.odradek.dev", HEALTHY, "Ready", "True").await?;
     let begun = Instant::now();
     let mut manifests = String::new();
@@ -56,13 +57,27 @@ pub(crate) async fn failing_clusters_delay_no_other(cluster: &Cluster) -> Result
     println!("  all resources are ready after {:.0} s", begun.elapsed().as_secs_f64());
 
     for number in 0..5 {
-        let (name, begun) = (format!("new-{number}"), Instant::now());
-        cluster.apply(&product::topic_manifest(NAMESPACE, &name, HEALTHY, 1)).await?;
-        product::wait_for_condition(cluster, NAMESPACE, "topics.odradek.dev", &name, "Ready", "True").await?;
-        let took = begun.elapsed();
-        println!("  a new Topic is ready after {:.1} s", took.as_secs_f64());
+        let took = time_for_a_new_topic(cluster, &format!("new-{number}")).await?;
         ensure!(took < NEW_TOPIC_LIMIT, "a new Topic took {took:?}");
     }
+    check_memory(cluster).await?;
+
+    // A new operator lists all resources at once, and reconciles them before a new one.
+    product::restart_operator(cluster).await?;
+    println!("  after a restart of the operator:");
+    time_for_a_new_topic(cluster, "after-restart").await?;
+    check_memory(cluster).await
+}
+
+async fn time_for_a_new_topic(cluster: &Cluster, name: &str) -> Result<Duration> {
+    let begun = Instant::now();
+    cluster.apply(&product::topic_manifest(NAMESPACE, name, HEALTHY, 1)).await?;
+    product::wait_for_condition(cluster, NAMESPACE, "topics.odradek.dev", name, "Ready", "True").await?;
+    println!("  a new Topic is ready after {:.1} s", begun.elapsed().as_secs_f64());
+    Ok(begun.elapsed())
+}
+
+async fn check_memory(cluster: &Cluster) -> Result<()> {
     let memory = operator_memory_kib(cluster).await?;
     println!("  the operator has used at most {} MiB", memory / 1024);
     ensure!(memory < MEMORY_KIB_MAX, "the operator has used {memory} KiB");

@@ -1,12 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The operator must not change objects of other owners, and its restart must not change any object.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use odradek_e2e::cluster::Cluster;
-use odradek_e2e::product::{self, OPERATOR_NAMESPACE};
-use odradek_e2e::wait::until;
+use odradek_e2e::product;
 use serde_json::Value;
 
 pub(crate) async fn an_object_of_another_owner_is_not_changed(cluster: &Cluster) -> Result<()> {
@@ -44,32 +41,7 @@ pub(crate) async fn a_restart_of_the_operator_changes_nothing(cluster: &Cluster)
     let before = created_objects(cluster, namespace).await?;
     ensure!(!before.is_empty(), "the Cluster has no objects");
 
-    let pods = ["-n", OPERATOR_NAMESPACE, "-l", "app.kubernetes.io/name=odradek-operator"];
-    let names =
-        async || cluster.kubectl(["get", "pods", "-o", "name"].iter().chain(&pods).copied().collect::<Vec<_>>()).await;
-    let old = names().await?;
-    ensure!(!old.trim().is_empty(), "the operator has no pod");
-    cluster.kubectl(["delete", "pod", "--wait"].iter().chain(&pods).copied().collect::<Vec<_>>()).await?;
-    until("a new operator is ready", product::READY_LIMIT, async || {
-        let ready = ["get", "pods", "-o", "jsonpath={.items[*].status.containerStatuses[*].ready}"];
-        let ready = cluster.kubectl(ready.iter().chain(&pods).copied().collect::<Vec<_>>()).await?;
-        ensure!(names().await? != old && !ready.is_empty() && !ready.contains("false"), "ready: {ready:?}");
-        Ok(())
-    })
-    .await?;
-    let lease_holder = async || -> Result<String> {
-        cluster
-            .kubectl(["get", "leases", "-n", OPERATOR_NAMESPACE, "-o", "jsonpath={.items[*].spec.holderIdentity}"])
-            .await
-    };
-    let new = names().await?;
-    let new = new.trim().trim_start_matches("pod/").to_owned();
-    until("the new operator is the leader", Duration::from_mins(2), async || {
-        let holder = lease_holder().await?;
-        ensure!(holder.contains(&new), "the Lease is held by {holder:?}, not {new:?}");
-        Ok(())
-    })
-    .await?;
+    product::restart_operator(cluster).await?;
     // Once a new Topic is ready, the new operator has reconciled this namespace.
     cluster.apply(&product::topic_manifest(namespace, "witness", "calm", 1)).await?;
     product::wait_for_condition(cluster, namespace, "topics.odradek.dev", "witness", "Ready", "True").await?;
