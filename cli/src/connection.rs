@@ -1,31 +1,135 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Options of all commands that talk to a cluster.
+mod command_config;
+mod files;
+mod jaas;
+mod login;
+mod properties;
+mod stores;
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use anyhow::Result;
 use clap::Args;
-use odradek_client::{Client, Error};
+use odradek_client::{Client, ClientConfig};
+use tokio::sync::watch;
+
+use command_config::CommandConfig;
+pub(crate) use stores::system_tls;
 
 /// Environment variable with the addresses of the brokers. `odradek dev --exec` sets it for its command.
 pub(crate) const BOOTSTRAP_VARIABLE: &str = "ODRADEK_BOOTSTRAP_SERVER";
+/// Environment variable with the file of `--command-config`. `odradek dev --exec` sets it if its clients need one.
+pub(crate) const CONFIG_VARIABLE: &str = "ODRADEK_COMMAND_CONFIG";
 /// Kafka's port, if the user names none.
 const DEFAULT_PORT: u16 = 9092;
+/// How often a console looks for changed files. The kubelet takes about a minute to update a mounted Secret.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub(crate) struct ClusterOptions {
     /// Address of a broker; several are tried in this order. The other brokers of the cluster are found by themselves.
+    /// By default bootstrap.servers of --command-config, or 127.0.0.1:9092.
     #[arg(
         long,
         value_name = "HOST:PORT,...",
         env = BOOTSTRAP_VARIABLE,
-        default_value = "127.0.0.1:9092",
         value_delimiter = ',',
         value_parser = parse_address,
         global = true
     )]
     bootstrap_server: Vec<String>,
+    /// File with the addresses, TLS and SASL settings of Kafka's Java client, such as the client.properties in the
+    /// Secret of a User.
+    #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath, env = CONFIG_VARIABLE, global = true)]
+    command_config: Option<OsString>,
+    /// The file is read once, since it may be a pipe.
+    #[arg(skip)]
+    file: OnceLock<CommandConfig>,
 }
 
 impl ClusterOptions {
-    pub(crate) async fn connect(&self) -> Result<Client, Error> {
-        Client::connect(self.bootstrap_server.clone()).await
+    pub(crate) async fn connect(&self) -> Result<Client> {
+        Ok(Client::connect(self.config()?).await?)
+    }
+
+    /// The addresses and the security settings.
+    pub(crate) fn config(&self) -> Result<ClientConfig> {
+        Ok(with_addresses(self.file()?, &self.bootstrap_server))
+    }
+
+    /// As [`Self::config`], with a new value whenever the files change, e.g. for a renewed certificate. Needs a runtime.
+    pub(crate) fn watch_config(&self) -> Result<watch::Receiver<ClientConfig>> {
+        let (sender, receiver) = watch::channel(self.config()?);
+        if let Some(file) = self.file()?.filter(|file| file.can_reload()) {
+            tokio::spawn(follow(file.clone(), self.bootstrap_server.clone(), sender));
+        }
+        Ok(receiver)
+    }
+
+    /// These options as the arguments of another command.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let mut arguments = Vec::new();
+        if !self.bootstrap_server.is_empty() {
+            arguments.extend(["--bootstrap-server".to_owned(), self.bootstrap_server.join(",")]);
+        }
+        if let Some(path) = self.path() {
+            arguments.extend(["--command-config".to_owned(), path.display().to_string()]);
+        }
+        arguments
+    }
+
+    /// The file of `--command-config`. An empty variable counts as not set.
+    pub(crate) fn path(&self) -> Option<&Path> {
+        self.command_config.as_deref().filter(|path| !path.is_empty()).map(Path::new)
+    }
+
+    fn file(&self) -> Result<Option<&CommandConfig>> {
+        if let (Some(path), None) = (self.path(), self.file.get()) {
+            let _ = self.file.set(CommandConfig::read(path)?);
+        }
+        Ok(self.file.get())
+    }
+}
+
+/// Reads a file as that of `--command-config`.
+pub(crate) fn read_config(path: &Path) -> Result<ClientConfig> {
+    Ok(with_addresses(Some(&CommandConfig::read(path)?), &[]))
+}
+
+/// The configuration of the file. `addresses` take precedence over its own.
+fn with_addresses(file: Option<&CommandConfig>, addresses: &[String]) -> ClientConfig {
+    let mut config = file.map_or_else(|| ClientConfig::plaintext(Vec::new()), |file| file.config.clone());
+    if !addresses.is_empty() {
+        config.bootstrap = addresses.to_vec();
+    } else if config.bootstrap.is_empty() {
+        config.bootstrap.push(format!("127.0.0.1:{DEFAULT_PORT}"));
+    }
+    config
+}
+
+/// Publishes each change of the files while the channel has receivers. The first addresses stay.
+async fn follow(mut file: CommandConfig, addresses: Vec<String>, sender: watch::Sender<ClientConfig>) {
+    let addresses = with_addresses(Some(&file), &addresses).bootstrap;
+    while tokio::time::timeout(RELOAD_INTERVAL, sender.closed()).await.is_err() {
+        let Ok((outcome, reloaded)) = tokio::task::spawn_blocking(move || (file.reload(), file)).await else { return };
+        file = reloaded;
+        match outcome {
+            Ok(false) => {}
+            Ok(true) => {
+                tracing::info!("client configuration changed; new connections use it");
+                sender.send_replace(with_addresses(Some(&file), &addresses));
+            }
+            Err(error) => {
+                tracing::warn!(
+                    error = format!("{error:#}"),
+                    "cannot use the changed client configuration; keeping the old one"
+                );
+            }
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use odradek_admin::records::{Filter, TopicMask};
 use odradek_client::{
     Client, ConsumedRecord, Consumer, HEARTBEAT_INTERVAL, Isolation, Membership, Position, must_rejoin,
 };
@@ -16,7 +17,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
 use crate::connection::ClusterOptions;
 use crate::output::{self, ClosedOutput, Output, check_output};
-use crate::position;
+use odradek_admin::position;
 
 mod format;
 
@@ -37,8 +38,22 @@ Examples:
   Keys, headers, offsets and timestamps, one JSON object per line:
     odradek consume orders -o json --from 15m | jq .key
 
+  Only records that match all terms:
+    odradek consume orders --exit-at-end --filter 'key:alice value.total>100 -test'
+
   Share the records with other members of a group:
     odradek consume orders --group billing
+";
+
+const FILTERS: &str = "\
+Terms of a filter:
+  word, \"two words\"     the key, the value or the value of a header contains the text
+  key:ali               the field contains the text; fields are key, value, header.NAME,
+                        and members of JSON such as value.customer.id
+  key=alice, key!=bob   the field is equal, or not; value=null finds tombstones
+  value.total>100       also <, <= and >=; numbers are compared exactly, other text by its bytes
+  key~^(alice|bob)$     a regular expression
+  -TERM                 the term does not match
 ";
 
 /// Read the records of a topic.
@@ -46,7 +61,7 @@ Examples:
 /// Records of a partition are printed in their order; there is no order between partitions. Records in transactions are
 /// printed once these are committed; `--isolation read_uncommitted` prints all records at once.
 #[derive(Debug, Args)]
-#[command(after_help = format!("{EXAMPLES}\n{}", position::FORMS))]
+#[command(after_help = format!("{EXAMPLES}\n{FILTERS}\n{}", position::FORMS))]
 pub(crate) struct Arguments {
     /// Name of the topic.
     #[arg(value_parser = TopicName::new)]
@@ -57,11 +72,14 @@ pub(crate) struct Arguments {
     /// Read only this partition; may be repeated.
     #[arg(short, long = "partition", value_name = "N", value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "group")]
     partitions: Vec<i32>,
+    /// Print only the records that match all terms. A group also commits the offsets of the others.
+    #[arg(long, value_name = "TERMS", allow_hyphen_values = true)]
+    filter: Option<Filter>,
     /// Join this consumer group: its members share the partitions. Offsets are committed every 3 seconds and at the
     /// end, after their records were printed.
     #[arg(short, long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: Option<String>,
-    /// End after this number of records.
+    /// End after this number of records was printed.
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     max_messages: Option<u64>,
     /// End at the records that exist now, instead of waiting for new ones.
@@ -100,6 +118,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         from: arguments.from,
         exit_at_end: arguments.exit_at_end,
         left: arguments.max_messages,
+        filter: arguments.filter.unwrap_or_default(),
         format: match arguments.output {
             Output::Text => RecordFormat::Text { key_separator: arguments.key_separator },
             Output::Json => RecordFormat::Json,
@@ -138,6 +157,7 @@ struct Reader {
     exit_at_end: bool,
     /// Number of records that are still to be printed.
     left: Option<u64>,
+    filter: Filter,
     format: RecordFormat,
     consumer: Consumer,
     /// Offsets that the group has.
@@ -234,14 +254,18 @@ impl Reader {
             writeln!(io::stderr(), "odradek: partition {partition} has no offset {from} any more, continuing at {to}")?;
         }
         let mut out = BufWriter::new(io::stdout().lock());
-        let (format, left) = (&self.format, &mut self.left);
+        let (format, left, no_mask) = (&self.format, &mut self.left, TopicMask::default());
         let mut positions = Vec::new();
         for fetched in fetched {
             if *left == Some(0) {
                 break;
             }
             let next = fetched.for_each(|record: ConsumedRecord<'_>| {
-                check_output(format.write(&mut out, &fetched.partition, record))?;
+                let record = no_mask.apply(record);
+                if !self.filter.matches(&record) {
+                    return Ok(ControlFlow::Continue(()));
+                }
+                check_output(format.write(&mut out, &fetched.partition, &record))?;
                 if let Some(left) = left.as_mut() {
                     *left -= 1;
                 }

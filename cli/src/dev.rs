@@ -5,6 +5,7 @@ mod broker;
 mod certificates;
 mod cluster;
 mod command;
+mod console;
 mod control;
 mod files;
 mod login;
@@ -23,14 +24,17 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
+use odradek_console::CHANGE_LOG_TARGET;
 use odradek_runtime::config::{KERNEL_BOOT_ID, LogConfig};
 use odradek_runtime::{logging, signals};
 
 use cluster::Cluster;
+use console::{Console, ConsoleOptions};
 use control::ControlSocket;
 use files::{FileOptions, Files, Overrides, Reconciler};
 use plan::Plan;
 use ports::ListenAddress;
+use ready::Ready;
 use security::SecurityOptions;
 
 use crate::output::{Output, UsageError};
@@ -45,7 +49,7 @@ const PRIVATE_MODE: u32 = 0o700;
 
 const EXAMPLES: &str = "\
 Examples:
-  Run a broker on localhost:9092 with temporary data; Ctrl-C stops it:
+  Run a broker on localhost:9092 with temporary data, and its console on http://localhost:9080; Ctrl-C stops them:
     odradek dev
 
   Keep the data, and use another port:
@@ -114,6 +118,8 @@ struct Options {
     /// Address and port for probes and metrics; off by default. Further brokers use the following ports.
     #[arg(long, value_name = "ADDR")]
     http: Option<SocketAddr>,
+    #[command(flatten)]
+    console: ConsoleOptions,
     /// Directory for data. Several brokers use the subdirectories broker-0, broker-1, ... By default data is
     /// temporary and removed at exit.
     #[arg(long, value_name = "DIR")]
@@ -150,7 +156,8 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 }
 
 fn run_brokers(options: &Options) -> anyhow::Result<ExitCode> {
-    logging::start(&LogConfig { level: Some(options.log_level.clone()), ..LogConfig::default() })
+    let level = format!("{CHANGE_LOG_TARGET}=info,{}", options.log_level);
+    logging::start(&LogConfig { level: Some(level), ..LogConfig::default() })
         .map_err(|error| UsageError(format!("--log-level: {error}")))?;
     let runtime = runtime()?;
     // Installed first, so that a signal during the start does not leave the temporary directory behind.
@@ -193,6 +200,7 @@ async fn serve(
     mut stop: signals::StopSignals,
 ) -> anyhow::Result<ExitCode> {
     let (plan, sockets) = Plan::new(options, folder, files.as_ref().map(|files| &files.cluster)).await?;
+    let console = if options.exec { None } else { options.console.bind(&options.listen).await? };
     let cluster = Arc::new(Cluster::new(&plan));
     let reconciler = files.map(|files| Reconciler::new(files, &plan, Arc::clone(&cluster)));
     let mut reconciler = reconciler.transpose()?;
@@ -221,11 +229,28 @@ async fn serve(
     }
     let bootstrap = plan.bootstrap();
     let control = ControlSocket::open(options.control.as_deref(), &plan, Arc::clone(&cluster))?;
-    ready::announce(options.output, &plan, &cluster, temporary, control.as_ref(), reconciler.as_ref())?;
+    let client_files = plan.security.write_client_files(&bootstrap)?;
+    let properties = client_files.as_ref().map(|files| files.properties.clone());
+    // The brokers are of use without it.
+    let console = console.and_then(|bound| {
+        let started = Console::start(bound, &plan, client_files.as_ref(), reconciler.as_ref());
+        started.inspect_err(|error| files::print(&format!("no console: {error:#}"))).ok()
+    });
+    let ready = Ready {
+        plan: &plan,
+        cluster: &cluster,
+        temporary,
+        files: client_files,
+        control: control.as_ref(),
+        reconciler: reconciler.as_ref(),
+        console: console.as_ref(),
+    };
+    ready::announce(options.output, ready)?;
     let outcome = {
         let end = async {
             if options.exec {
-                command::run(&options.command, &bootstrap, folder, control.as_ref(), &mut stop).await
+                command::run(&options.command, &bootstrap, properties.as_deref(), folder, control.as_ref(), &mut stop)
+                    .await
             } else {
                 stop.requested().await;
                 Ok(ExitCode::SUCCESS)
@@ -244,6 +269,9 @@ async fn serve(
         }
     };
     drop(control);
+    if let Some(console) = console {
+        console.server.stop().await;
+    }
     cluster.stop().await;
     outcome
 }

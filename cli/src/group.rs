@@ -1,23 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek group`: lists, describes, resets and deletes consumer groups.
-use std::collections::{BTreeMap, BTreeSet};
+mod lag;
+
 use std::fmt::Write as _;
+use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Args, Subcommand};
-use odradek_client::{Client, Error, Position, Subject, assigned_partitions};
-use odradek_model::{Offset, TopicName, TopicPartition};
-use odradek_wire::ErrorCode;
-use serde::Serialize;
+use odradek_admin::group::{self, DescribedGroup};
+use odradek_admin::position;
+use odradek_admin::reset::{self, PartitionOffset, ResetRequest, Selection, Target};
+use odradek_client::Client;
+use odradek_model::TopicName;
 use serde_json::json;
 
 use crate::connection::ClusterOptions;
-use crate::output::{self, Output, UsageError, count};
-use crate::position;
+use crate::output::{self, Output, count, or_dash};
 
 const EXAMPLES: &str = "\
 Examples:
   odradek group list
+  odradek group lag --topic orders
   odradek group describe billing
   odradek group reset billing --to 2h --dry-run
   odradek group delete billing
@@ -36,6 +39,9 @@ Examples:
 
   Let a new group start at the end of a topic:
     odradek group reset audit --topic orders --to end
+
+  Set exact offsets, for example those from before a reset:
+    odradek group reset billing --offsets orders:0=120,orders:1=97
 ";
 
 /// List, describe, reset and delete consumer groups.
@@ -56,6 +62,13 @@ enum Command {
     /// List all groups with their states and coordinators.
     #[command(after_help = "Example:\n  odradek group list --output json")]
     List,
+    /// Show how far all groups are behind, in records and in time.
+    #[command(after_help = "Examples:\n  odradek group lag\n  odradek group lag --topic orders --output json")]
+    Lag {
+        /// Only the groups that read this topic, and only their lag in it.
+        #[arg(long, value_parser = TopicName::new)]
+        topic: Option<TopicName>,
+    },
     /// Describe a group: members, committed offsets, and how many records each partition has behind them (lag).
     #[command(after_help = "Example:\n  odradek group describe billing")]
     Describe {
@@ -78,38 +91,29 @@ enum Command {
 }
 
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("target").required(true).args(["to", "shift"]))]
+#[command(group = ArgGroup::new("target").required(true).args(["to", "shift", "offsets"]))]
 struct Reset {
     /// Name of the group.
     group: String,
     /// A topic, or some of its partitions; may be repeated. By default all partitions with committed offsets.
-    #[arg(long = "topic", value_name = "TOPIC[:PARTITION,...]", value_parser = parse_selection)]
+    #[arg(long = "topic", value_name = "TOPIC[:PARTITION,...]")]
     topics: Vec<Selection>,
     /// The new position.
-    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position::parse)]
-    to: Option<Position>,
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = check_position)]
+    to: Option<String>,
     /// Moves the committed offsets by this number of records, backwards if it is negative.
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     shift: Option<i64>,
+    /// The new offset of each of these partitions; may be repeated.
+    #[arg(long, value_name = "TOPIC:PARTITION=OFFSET,...", value_delimiter = ',', conflicts_with = "topics")]
+    offsets: Vec<PartitionOffset>,
     /// Only print the new offsets.
     #[arg(long)]
     dry_run: bool,
 }
 
-/// A topic, or some of its partitions.
-#[derive(Clone, Debug)]
-struct Selection {
-    topic: TopicName,
-    /// Empty for all.
-    partitions: BTreeSet<i32>,
-}
-
-fn parse_selection(text: &str) -> Result<Selection, String> {
-    let (topic, partitions) = text.split_once(':').unwrap_or((text, ""));
-    let topic = TopicName::new(topic).map_err(|error| error.to_string())?;
-    let parse = |index: &str| index.parse::<u16>().map(i32::from).map_err(|_| format!("{index:?} is not a partition"));
-    let partitions = partitions.split(',').filter(|index| !index.is_empty()).map(parse).collect::<Result<_, _>>()?;
-    Ok(Selection { topic, partitions })
+fn check_position(text: &str) -> Result<String, String> {
+    position::parse(text).map(|_| text.to_owned())
 }
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
@@ -117,201 +121,81 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let output = arguments.output;
     match arguments.command {
         Command::List => list(&mut client, output).await?,
-        Command::Describe { group } => describe(&mut client, output, &group).await?,
-        Command::Reset(reset) => self::reset(&mut client, output, &reset).await?,
+        Command::Lag { topic } => lag::run(&mut client, output, topic.as_ref()).await?,
+        Command::Describe { group } => {
+            output::print_result(output, &group::describe(&mut client, &group).await?, description)?;
+        }
+        Command::Reset(reset) => self::reset(&mut client, output, reset).await?,
         Command::Delete { groups, yes } => delete(&mut client, output, &groups, yes).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
 async fn list(client: &mut Client, output: Output) -> anyhow::Result<()> {
-    let groups = client.groups().await?;
-    if output == Output::Json {
-        let row = |(group, coordinator): &(odradek_wire::messages::ListedGroup, i32)| {
-            json!({
-                "name": &*group.group_id,
-                "state": &*group.group_state,
-                "type": &*group.group_type,
-                "protocolType": &*group.protocol_type,
-                "coordinator": coordinator,
-            })
-        };
-        return output::print_json(&groups.iter().map(row).collect::<Vec<_>>());
-    }
-    let text = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
-    let rows = groups.iter().map(|(group, coordinator)| {
-        [text(&group.group_id), text(&group.group_state), text(&group.protocol_type), coordinator.to_string()]
-    });
-    output::print(&output::table(["GROUP", "STATE", "PROTOCOL", "COORDINATOR"], rows))
+    output::print_result(output, &group::list(client).await?, |groups| {
+        let text = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
+        let rows = groups.iter().map(|group| {
+            [text(&group.name), text(&group.state), text(&group.protocol_type), group.coordinator.to_string()]
+        });
+        output::table(["GROUP", "STATE", "PROTOCOL", "COORDINATOR"], rows)
+    })
 }
 
-#[derive(Serialize)]
-struct PartitionRow {
-    topic: String,
-    partition: i32,
-    /// Null without a committed offset.
-    committed: Option<Offset>,
-    end: Offset,
-    /// Records that the group has not read yet; null without a committed offset.
-    lag: Option<i64>,
-    /// Client id of the member that reads the partition, or null.
-    client: Option<String>,
-    host: Option<String>,
-}
-
-async fn describe(client: &mut Client, output: Output, group: &str) -> anyhow::Result<()> {
-    let described = client.describe_group(group).await?;
-    let committed = client.committed_offsets(group).await?;
-    let (state, members) = if let Some(described) = described {
-        (described.group_state.as_str().to_owned(), described.members)
-    } else {
-        // Groups with another protocol than the classic one, such as KIP-848, cannot be described by this API.
-        let listed = client.groups().await?.into_iter().find(|(listed, _)| listed.group_id == group);
-        let unknown = || Error::Refused {
-            subject: Subject::Group(group.to_owned()),
-            code: ErrorCode::GroupIdNotFound.code(),
-            message: None,
-        };
-        (listed.ok_or_else(unknown)?.0.group_state.as_str().to_owned(), Vec::new())
-    };
-    let mut owners = BTreeMap::new();
-    for member in &members {
-        owners.extend(assigned_partitions(member).into_iter().map(|partition| (partition, member)));
-    }
-    let partitions: BTreeSet<TopicPartition> = committed.keys().chain(owners.keys()).cloned().collect();
-    let ends = existing_ends(client, partitions).await?;
-    let rows: Vec<PartitionRow> = ends
-        .into_iter()
-        .map(|(partition, end)| {
-            let (owner, committed) = (owners.get(&partition), committed.get(&partition).copied());
-            PartitionRow {
-                topic: partition.topic.to_string(),
-                partition: partition.partition,
-                committed,
-                end,
-                lag: committed.map(|committed| (end - committed).max(0)),
-                client: owner.map(|member| member.client_id.as_str().to_owned()),
-                host: owner.map(|member| member.client_host.as_str().to_owned()),
-            }
-        })
-        .collect();
-    let coordinator = client.coordinator(group).await?;
-    if output == Output::Json {
-        let member = |member: &odradek_wire::messages::DescribedGroupMember| json!({"id": &*member.member_id, "client": &*member.client_id, "host": &*member.client_host});
-        return output::print_json(&json!({
-            "name": group,
-            "state": state,
-            "coordinator": coordinator,
-            "members": members.iter().map(member).collect::<Vec<_>>(),
-            "partitions": rows,
-        }));
-    }
+fn description(group: &DescribedGroup) -> String {
+    let DescribedGroup { name, state, coordinator, members, partitions } = group;
     let members = count(members.len(), "member");
-    let mut text = format!("group {group}: {state}, {members}, coordinated by broker {coordinator}\n");
-    if !rows.is_empty() {
-        let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
-        let cells = rows.into_iter().map(|row| {
+    let mut text = format!("group {name}: {state}, {members}, coordinated by broker {coordinator}\n");
+    if !partitions.is_empty() {
+        let rows = partitions.iter().map(|row| {
             [
-                row.topic,
+                row.topic.clone(),
                 row.partition.to_string(),
-                number(row.committed),
+                or_dash(row.committed),
                 row.end.to_string(),
-                number(row.lag),
-                row.client.unwrap_or_else(|| "-".to_owned()),
-                row.host.unwrap_or_else(|| "-".to_owned()),
+                or_dash(row.lag),
+                or_dash(row.client.as_ref()),
+                or_dash(row.host.as_ref()),
             ]
         });
         let header = ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "CLIENT", "HOST"];
-        let _ = write!(text, "\n{}", output::table(header, cells));
+        let _ = write!(text, "\n{}", output::table(header, rows));
     }
-    output::print(&text)
+    text
 }
 
-/// Ends of those partitions that exist: a group keeps the offsets of deleted topics for a while.
-async fn existing_ends(
-    client: &mut Client,
-    mut partitions: BTreeSet<TopicPartition>,
-) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
-    let mut existing = BTreeSet::new();
-    for topic in client.topics(None).await? {
-        let Some(name) = topic.name.as_deref().and_then(|name| TopicName::new(name).ok()) else { continue };
-        let name = |index| TopicPartition { topic: name.clone(), partition: index };
-        existing.extend(topic.partitions.iter().map(|partition| name(partition.partition_index)));
+async fn reset(client: &mut Client, output: Output, arguments: Reset) -> anyhow::Result<()> {
+    let Reset { group, topics, to, shift, offsets, dry_run } = arguments;
+    let target = to.map(Target::To).or(shift.map(Target::Shift)).unwrap_or(Target::Offsets(offsets));
+    let plan = reset::plan(client, &ResetRequest { group, topics, target }).await?;
+    if !dry_run {
+        reset::execute(client, &plan).await?;
     }
-    partitions.retain(|partition| existing.contains(partition));
-    client.offsets(&partitions, Position::End).await
-}
-
-async fn reset(client: &mut Client, output: Output, reset: &Reset) -> anyhow::Result<()> {
-    let group = &reset.group;
-    let committed = client.committed_offsets(group).await?;
-    let mut partitions = BTreeSet::new();
-    for selection in &reset.topics {
-        let all = client.leaders(std::slice::from_ref(&selection.topic)).await?;
-        if selection.partitions.is_empty() {
-            partitions.extend(all.into_keys());
-        } else {
-            let topic = &selection.topic;
-            partitions.extend(
-                selection.partitions.iter().map(|index| TopicPartition { topic: topic.clone(), partition: *index }),
-            );
+    let result = json!({"name": plan.group, "changed": !dry_run, "partitions": plan.partitions});
+    output::print_result(output, &result, |_| {
+        let rows = plan.partitions.iter();
+        let rows =
+            rows.map(|row| [row.topic.clone(), row.partition.to_string(), or_dash(row.before), row.after.to_string()]);
+        let end = if dry_run { "\nnothing was changed (--dry-run)\n" } else { "" };
+        output::table(["TOPIC", "PARTITION", "BEFORE", "AFTER"], rows) + end
+    })?;
+    // Hints for people. Scripts have the old offsets in the output.
+    let mut hints = std::io::stderr();
+    if output == Output::Text && hints.is_terminal() {
+        if let Some(undo) = plan.undo_command().filter(|_| !dry_run) {
+            writeln!(hints, "\nto take it back, with the same options for the connection:\n  {undo}")?;
+        }
+        for member in plan.members.iter().filter(|_| dry_run) {
+            writeln!(hints, "member {} on {} must stop first", output::escaped(&member.client), member.host)?;
         }
     }
-    if reset.topics.is_empty() {
-        partitions.extend(committed.keys().cloned());
-    }
-    if partitions.is_empty() {
-        return Err(UsageError(format!("group {group} has no committed offsets; name its topics with --topic")).into());
-    }
-    let offsets = match (reset.to, reset.shift) {
-        (Some(position), _) => client.offsets(&partitions, position).await?,
-        (None, shift) => {
-            let mut offsets = BTreeMap::new();
-            for partition in partitions {
-                let Some(offset) = committed.get(&partition) else {
-                    let text = format!("group {group} has no committed offset in partition {partition}; use --to");
-                    return Err(UsageError(text).into());
-                };
-                let moved = Position::Offset(offset.saturating_add(shift.unwrap_or(0)));
-                offsets.extend(client.offsets(&BTreeSet::from([partition]), moved).await?);
-            }
-            offsets
-        }
-    };
-    if !reset.dry_run {
-        client.reset_offsets(group, &offsets).await?;
-    }
-    if output == Output::Json {
-        let row = |(partition, offset): (&TopicPartition, &Offset)| {
-            json!({
-                "topic": partition.topic.as_str(),
-                "partition": partition.partition,
-                "before": committed.get(partition),
-                "after": offset,
-            })
-        };
-        return output::print_json(&json!({
-            "name": group,
-            "changed": !reset.dry_run,
-            "partitions": offsets.iter().map(row).collect::<Vec<_>>(),
-        }));
-    }
-    let rows = offsets.iter().map(|(partition, offset)| {
-        let before = committed.get(partition).map_or_else(|| "-".to_owned(), ToString::to_string);
-        [partition.topic.to_string(), partition.partition.to_string(), before, offset.to_string()]
-    });
-    let mut text = output::table(["TOPIC", "PARTITION", "BEFORE", "AFTER"], rows);
-    if reset.dry_run {
-        text.push_str("\nnothing was changed (--dry-run)\n");
-    }
-    output::print(&text)
+    Ok(())
 }
 
 async fn delete(client: &mut Client, output: Output, groups: &[String], yes: bool) -> anyhow::Result<()> {
     let noun = if groups.len() == 1 { "group" } else { "groups" };
     output::confirm(&format!("Delete {noun} {} with all committed offsets?", groups.join(", ")), yes)?;
     for group in groups {
-        client.delete_group(group).await?;
+        group::delete(client, group).await?;
         if output == Output::Text {
             output::print(&format!("deleted group {group}\n"))?;
         }
@@ -320,20 +204,4 @@ async fn delete(client: &mut Client, output: Output, groups: &[String], yes: boo
         output::print_json(&json!({"deleted": groups}))?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_selection_has_a_topic_and_may_have_partitions() {
-        let parse =
-            |text| parse_selection(text).map(|found| (found.topic.to_string(), Vec::from_iter(found.partitions)));
-        assert_eq!(parse("orders"), Ok(("orders".to_owned(), vec![])));
-        assert_eq!(parse("orders:3,1"), Ok(("orders".to_owned(), vec![1, 3])));
-        for wrong in ["", ":1", "orders:x", "orders:-1", "a b"] {
-            assert!(parse(wrong).is_err(), "{wrong}");
-        }
-    }
 }

@@ -1,21 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek`, the command-line tool. This file parses the command line; each subcommand has its own module.
+mod acl;
 #[cfg(feature = "jemalloc")]
 #[path = "../../broker/src/allocator.rs"]
 mod allocator;
+mod broker;
 mod completion;
 mod connection;
+mod console;
 mod consume;
+mod copy;
 mod dev;
 mod group;
+mod health;
 mod next_steps;
 mod output;
+mod partition;
 mod plugin;
-mod position;
 mod produce;
+mod settings;
+#[cfg(test)]
+mod shown_commands;
 mod status;
 mod topic;
 mod transaction;
+mod user;
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -39,16 +48,28 @@ struct Arguments {
 enum Command {
     /// Run a local Kafka-compatible cluster for development and tests.
     Dev(Box<dev::Arguments>),
+    /// Show whether all partitions are available, and otherwise what is wrong.
+    Health(health::Arguments),
+    /// List and describe brokers.
+    Broker(broker::Arguments),
     /// List, describe, create, change and delete topics.
     Topic(topic::Arguments),
     /// List, describe, reset and delete consumer groups.
     Group(group::Arguments),
     /// List, describe and abort transactions.
     Transaction(transaction::Arguments),
+    /// List, create and delete users with a password (SCRAM), and list quotas.
+    User(user::Arguments),
+    /// List, create and delete access control lists (ACLs), and show what they allow.
+    Acl(acl::Arguments),
     /// Write lines from the standard input to a topic.
     Produce(produce::Arguments),
     /// Read the records of a topic.
     Consume(consume::Arguments),
+    /// Copy chosen records to another topic.
+    Copy(copy::Arguments),
+    /// Serve web pages that show and search a cluster.
+    Console(Box<console::Arguments>),
     /// Show the state of a Cluster on Kubernetes. Needs kubectl.
     Status(status::Arguments),
     /// Print a completion script for a shell.
@@ -63,11 +84,17 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     match arguments.command {
         Command::Dev(arguments) => dev::run(*arguments),
+        Command::Health(arguments) => runtime()?.block_on(health::run(arguments)),
+        Command::Broker(arguments) => runtime()?.block_on(broker::run(arguments)),
         Command::Topic(arguments) => runtime()?.block_on(topic::run(arguments)),
         Command::Group(arguments) => runtime()?.block_on(group::run(arguments)),
         Command::Transaction(arguments) => runtime()?.block_on(transaction::run(arguments)),
+        Command::User(arguments) => runtime()?.block_on(user::run(arguments)),
+        Command::Acl(arguments) => runtime()?.block_on(acl::run(arguments)),
         Command::Produce(arguments) => runtime()?.block_on(produce::run(arguments)),
         Command::Consume(arguments) => runtime()?.block_on(consume::run(arguments)),
+        Command::Copy(arguments) => runtime()?.block_on(copy::run(arguments)),
+        Command::Console(arguments) => runtime()?.block_on(console::run(*arguments)),
         Command::Status(arguments) => runtime()?.block_on(status::run(arguments)),
         Command::Completion(arguments) => completion::run(&arguments, Arguments::command()),
     }
@@ -89,5 +116,6 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let _ = writeln!(std::io::stderr(), "odradek: {}", plugin::adapt(next_steps::message(&error)));
-    if error.is::<UsageError>() { ExitCode::from(USAGE) } else { ExitCode::FAILURE }
+    let is_invalid = matches!(error.downcast_ref(), Some(odradek_admin::Error::Invalid { .. }));
+    if is_invalid || error.is::<UsageError>() { ExitCode::from(USAGE) } else { ExitCode::FAILURE }
 }

@@ -82,6 +82,63 @@ pub(crate) fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
+/// A duration in one unit, like the ages of `kubectl get`.
+pub(crate) fn duration(seconds: i64) -> String {
+    match seconds.max(0) {
+        seconds @ 0..120 => format!("{seconds}s"),
+        seconds @ 120..7200 => format!("{}m", seconds / 60),
+        seconds @ 7200..172_800 => format!("{}h", seconds / 3600),
+        seconds => format!("{}d", seconds / 86_400),
+    }
+}
+
+/// A number of bytes in the largest unit that it fills.
+pub(crate) fn size(bytes: i64) -> String {
+    let (mut amount, mut unit) = (bytes as f64, "B");
+    for larger in ["KiB", "MiB", "GiB", "TiB"] {
+        if amount < 1024.0 {
+            break;
+        }
+        (amount, unit) = (amount / 1024.0, larger);
+    }
+    if amount < 10.0 && unit != "B" { format!("{amount:.1} {unit}") } else { format!("{amount:.0} {unit}") }
+}
+
+/// The value, or `-` if there is none.
+pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// The values with commas between them, or `-` if there is none.
+pub(crate) fn joined(values: impl IntoIterator<Item = impl ToString>) -> String {
+    or_dash(values.into_iter().map(|value| value.to_string()).reduce(|text, next| text + "," + &next))
+}
+
+/// A name that a client has chosen, without characters that control the terminal.
+pub(crate) fn escaped(name: &str) -> String {
+    let escape = |character: char| {
+        if character.is_control() { character.escape_default().to_string() } else { character.to_string() }
+    };
+    name.chars().map(escape).collect()
+}
+
+/// Prints a result as JSON, or the text that `text` makes of it.
+pub(crate) fn print_result<T: Serialize>(
+    output: Output,
+    result: &T,
+    text: impl FnOnce(&T) -> String,
+) -> anyhow::Result<()> {
+    match output {
+        Output::Json => print_json(result),
+        Output::Text => print(&text(result)),
+    }
+}
+
+/// The end of a text: what the result lacks, and why.
+pub(crate) fn notes(missing: &[String]) -> String {
+    if missing.is_empty() { String::new() } else { format!("\n{}\n", missing.join("\n")) }
+}
+
 /// Asks for a confirmation on the terminal, unless the user gave `--yes`.
 pub(crate) fn confirm(question: &str, yes: bool) -> anyhow::Result<()> {
     if yes {
@@ -102,6 +159,19 @@ pub(crate) fn confirm(question: &str, yes: bool) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn amounts_have_a_readable_unit() {
+        let durations = [-5, 119, 120, 7199, 7200, 172_799, 172_800].map(duration);
+        assert_eq!(durations, ["0s", "119s", "2m", "119m", "2h", "47h", "2d"]);
+        let sizes = [1023, 1536, 12 << 20, 5 << 40].map(size);
+        assert_eq!(sizes, ["1023 B", "1.5 KiB", "12 MiB", "5.0 TiB"]);
+    }
+
+    #[test]
+    fn a_name_cannot_control_the_terminal() {
+        assert_eq!(escaped("größe\u{1b}[2J\n"), r"größe\u{1b}[2J\n");
+    }
 
     #[test]
     fn columns_are_as_wide_as_their_longest_cell() {

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 use crate::connection::ClusterOptions;
 use crate::output::{self, Output, count};
-use crate::position::now_ms;
+use odradek_admin::position::now_ms;
 
 /// Bytes per read of the standard input.
 const READ_BYTES: usize = 64 << 10;
@@ -32,6 +32,9 @@ Examples:
 
   Type records; each line is written at once, Ctrl-D ends:
     odradek produce greetings
+
+  One record, whose value may have several lines:
+    odradek produce orders --key alice --value \"$(cat order.json)\"
 
   Keys in front of the values, separated by a colon:
     printf 'alice:42\\nbob:7\\n' | odradek produce scores --key-separator :
@@ -55,6 +58,9 @@ pub(crate) struct Arguments {
     /// Key of all records.
     #[arg(short, long, conflicts_with = "key_separator")]
     key: Option<String>,
+    /// Write one record with this value, instead of the lines of the standard input.
+    #[arg(long, value_name = "TEXT", conflicts_with = "key_separator", allow_hyphen_values = true)]
+    value: Option<String>,
     /// Text between key and value in each line.
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     key_separator: Option<String>,
@@ -121,6 +127,7 @@ struct LineFormat {
     key: Option<Bytes>,
     key_separator: Option<String>,
     empty_as_null: bool,
+    headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
 impl LineFormat {
@@ -135,13 +142,12 @@ impl LineFormat {
             }
         };
         let value = (!value.is_empty() || !self.empty_as_null).then_some(value);
-        Some(NewRecord { key, value, timestamp })
+        Some(NewRecord { key, value, headers: self.headers.clone(), timestamp })
     }
 }
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let mut client = arguments.cluster.connect().await?;
-    let headers = arguments.headers.into_iter().map(|(name, value)| (name, Bytes::from(value))).collect();
     let options = ProducerOptions {
         topic: arguments.topic.clone(),
         partition: arguments.partition,
@@ -151,17 +157,21 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             AcksOption::None => Acks::None,
         },
         compression: arguments.compression.codec(),
-        headers,
     };
     let mut producer = Producer::new(&mut client, options).await?;
     let format = LineFormat {
         key: arguments.key.map(Bytes::from),
         key_separator: arguments.key_separator,
         empty_as_null: arguments.empty_as_null,
+        headers: arguments.headers.into_iter().map(|(name, value)| (name.into(), Some(value.into()))).collect(),
+    };
+    let write = async {
+        let Some(value) = arguments.value else { return write_lines(&mut client, &mut producer, &format).await };
+        Ok(producer.write(&mut client, format.record(value.into(), now_ms()).into_iter().collect()).await?)
     };
     let mut stop = StopSignals::listen()?;
     let outcome = tokio::select! {
-        outcome = write_lines(&mut client, &mut producer, &format) => outcome,
+        outcome = write => outcome,
         _ = stop.requested() => Err(anyhow!("interrupted")),
     };
     let written = producer.written();
@@ -267,7 +277,8 @@ mod tests {
     #[test]
     fn a_line_has_a_key_and_a_value() {
         let record = |separator: Option<&str>, empty_as_null, line: &'static [u8]| {
-            let format = LineFormat { key: None, key_separator: separator.map(str::to_owned), empty_as_null };
+            let key_separator = separator.map(str::to_owned);
+            let format = LineFormat { key: None, key_separator, empty_as_null, headers: Vec::new() };
             let record = format.record(Bytes::from_static(line), 1)?;
             Some((record.key.map(|key| key.to_vec()), record.value.map(|value| value.to_vec())))
         };

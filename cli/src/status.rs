@@ -2,6 +2,7 @@
 //! `odradek status`: shows the state of a `Cluster` on Kubernetes. This file has the options, and repeats the output
 //! with `--watch`.
 mod brokers;
+mod console;
 mod kubectl;
 mod page;
 mod resource;
@@ -22,7 +23,8 @@ use odradek_runtime::signals::StopSignals;
 
 use crate::output::{self, Output};
 use crate::{next_steps, plugin};
-use kubectl::KubectlOptions;
+pub(crate) use console::for_console;
+pub(crate) use kubectl::KubectlOptions;
 use summary::Summary;
 use terminal::Frame;
 

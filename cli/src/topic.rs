@@ -1,19 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek topic`: lists, describes, creates, changes and deletes topics.
+//! `odradek topic`: lists, describes, creates, changes and deletes topics, and moves their replicas.
+mod moves;
+mod sizes;
+
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Args, Subcommand};
-use odradek_client::{Client, NewTopic, Position};
-use odradek_model::{TopicId, TopicName, TopicPartition};
+use odradek_admin::settings::topic_settings;
+use odradek_admin::topic::{self, DescribedTopic, NewTopic, TopicChange};
+use odradek_client::Client;
+use odradek_model::TopicName;
 use odradek_wire::ErrorCode;
-use odradek_wire::messages::{ConfigSource, MetadataResponseTopic};
-use serde::Serialize;
 use serde_json::json;
 
 use crate::connection::ClusterOptions;
-use crate::output::{self, Output, UsageError, count};
+use crate::output::{self, Output, UsageError, count, or_dash};
+use crate::settings;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -21,6 +25,7 @@ Examples:
   odradek topic create orders --partitions 6 --replicas 3 --set retention.ms=86400000
   odradek topic describe orders
   odradek topic alter orders --partitions 12 --unset retention.ms
+  odradek topic move start orders:3 --to 1,2,4
   odradek topic delete orders
 
   The names of all topics with one replica, with jq:
@@ -55,6 +60,20 @@ enum Command {
         #[arg(value_parser = TopicName::new)]
         topic: TopicName,
     },
+    /// List all settings of a topic with their sources, its own ones first. The JSON also has their descriptions.
+    #[command(after_help = "Example:\n  odradek topic settings orders")]
+    Settings {
+        /// Name of the topic.
+        #[arg(value_parser = TopicName::new)]
+        topic: TopicName,
+    },
+    /// Show records and bytes of all topics, or of the partitions of one.
+    #[command(after_help = "Examples:\n  odradek topic sizes\n  odradek topic sizes orders")]
+    Sizes {
+        /// Name of the topic.
+        #[arg(value_parser = TopicName::new)]
+        topic: Option<TopicName>,
+    },
     /// Create a topic.
     #[command(after_help = "Example:\n  odradek topic create orders --partitions 6 --set retention.ms=86400000")]
     Create(Create),
@@ -63,6 +82,9 @@ enum Command {
         after_help = "Examples:\n  odradek topic alter orders --set retention.ms=3600000\n  odradek topic alter orders --partitions 12 --dry-run"
     )]
     Alter(Alter),
+    /// Move the replicas of a partition to other brokers; list and cancel such moves.
+    #[command(subcommand, after_help = moves::EXAMPLES)]
+    Move(moves::Command),
     /// Delete topics and their records.
     #[command(after_help = "Example:\n  odradek topic delete orders returns --yes")]
     Delete {
@@ -128,7 +150,15 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let output = arguments.output;
     match arguments.command {
         Command::List { internal } => list(&mut client, output, internal).await?,
-        Command::Describe { topic } => describe(&mut client, output, topic).await?,
+        Command::Describe { topic } => {
+            output::print_result(output, &topic::describe(&mut client, &topic).await?, description)?;
+        }
+        Command::Settings { topic } => {
+            output::print_result(output, &topic_settings(&mut client, &topic).await?, |all| settings::table(all))?;
+        }
+        Command::Sizes { topic: None } => sizes::of_topics(&mut client, output).await?,
+        Command::Sizes { topic: Some(topic) } => sizes::of_partitions(&mut client, output, &topic).await?,
+        Command::Move(command) => moves::run(&mut client, output, command).await?,
         Command::Create(create) => self::create(&mut client, output, create).await?,
         Command::Alter(alter) => self::alter(&mut client, output, alter).await?,
         Command::Delete { topics, yes } => delete(&mut client, output, &topics, yes).await?,
@@ -136,159 +166,70 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A topic in the list.
-#[derive(Serialize)]
-struct TopicRow {
-    name: String,
-    partitions: usize,
-    /// Replicas of the first partition. The others usually have as many.
-    replicas: usize,
-    internal: bool,
-}
-
 async fn list(client: &mut Client, output: Output, internal: bool) -> anyhow::Result<()> {
-    let row = |topic: &MetadataResponseTopic| TopicRow {
-        name: topic.name.as_deref().unwrap_or_default().to_owned(),
-        partitions: topic.partitions.len(),
-        replicas: topic.partitions.first().map_or(0, |partition| partition.replica_nodes.len()),
-        internal: topic.is_internal,
-    };
-    let topics = client.topics(None).await?;
-    let rows: Vec<TopicRow> = topics.iter().filter(|topic| internal || !topic.is_internal).map(row).collect();
-    match output {
-        Output::Json => output::print_json(&rows),
-        Output::Text => {
-            let cells = rows.into_iter().map(|row| [row.name, row.partitions.to_string(), row.replicas.to_string()]);
-            output::print(&output::table(["TOPIC", "PARTITIONS", "REPLICAS"], cells))
-        }
-    }
+    output::print_result(output, &topic::list(client, internal).await?, |topics| {
+        let rows = topics.iter().map(|row| [row.name.clone(), row.partitions.to_string(), row.replicas.to_string()]);
+        output::table(["TOPIC", "PARTITIONS", "REPLICAS"], rows)
+    })
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct PartitionRow {
-    partition: i32,
-    /// Broker id; null without a leader.
-    leader: Option<i32>,
-    replicas: Vec<i32>,
-    in_sync: Vec<i32>,
-    /// Null if a partition has no leader.
-    start_offset: Option<i64>,
-    end_offset: Option<i64>,
-}
-
-async fn describe(client: &mut Client, output: Output, topic: TopicName) -> anyhow::Result<()> {
-    let found = client.topics(Some(std::slice::from_ref(&topic))).await?.into_iter().next().unwrap_or_default();
-    let name = |index| TopicPartition { topic: topic.clone(), partition: index };
-    let names: BTreeSet<_> = found.partitions.iter().map(|partition| name(partition.partition_index)).collect();
-    // Offsets of partitions without a leader would have to be waited for.
-    let has_leaders = found.partitions.iter().all(|partition| partition.leader_id >= 0);
-    let (starts, ends) = if has_leaders {
-        (client.offsets(&names, Position::Beginning).await?, client.offsets(&names, Position::End).await?)
-    } else {
-        Default::default()
-    };
-    let partitions: Vec<PartitionRow> = found
-        .partitions
-        .iter()
-        .map(|partition| PartitionRow {
-            partition: partition.partition_index,
-            leader: (partition.leader_id >= 0).then_some(partition.leader_id),
-            replicas: partition.replica_nodes.clone(),
-            in_sync: partition.isr_nodes.clone(),
-            start_offset: starts.get(&name(partition.partition_index)).copied(),
-            end_offset: ends.get(&name(partition.partition_index)).copied(),
-        })
-        .collect();
-    let settings = client.topic_settings(&topic).await?;
-    let own = settings.iter().filter(|setting| setting.config_source == i8::from(ConfigSource::Topic));
-    let own: Vec<(&str, &str)> =
-        own.map(|setting| (&*setting.name, setting.value.as_deref().unwrap_or_default())).collect();
-    if output == Output::Json {
-        let settings: serde_json::Map<_, _> =
-            own.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
-        return output::print_json(&json!({
-            "name": topic.as_str(),
-            "id": TopicId(found.topic_id).to_string(),
-            "internal": found.is_internal,
-            "partitions": partitions,
-            "settings": settings,
-        }));
-    }
+fn description(topic: &DescribedTopic) -> String {
     let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
-    let rows = partitions.iter().map(|row| {
+    let rows = topic.partitions.iter().map(|row| {
         [
             row.partition.to_string(),
-            number(row.leader.map(i64::from)),
+            or_dash(row.leader),
             ids(&row.replicas),
             ids(&row.in_sync),
-            number(row.start_offset),
-            number(row.end_offset),
+            or_dash(row.start_offset),
+            or_dash(row.end_offset),
         ]
     });
     let mut text = output::table(["PARTITION", "LEADER", "REPLICAS", "IN-SYNC", "START", "END"], rows);
-    if !own.is_empty() {
-        let rows = own.iter().map(|(name, value)| [(*name).to_owned(), (*value).to_owned()]);
-        let _ = write!(text, "\n{}", output::table(["SETTING", "VALUE"], rows));
+    match &topic.settings {
+        None => {
+            text.push_str("\nThe settings are missing: this account lacks the right DescribeConfigs on the topic.\n");
+        }
+        Some(own) if own.is_empty() => {}
+        Some(own) => {
+            let rows = own.iter().map(|(name, value)| [name.clone(), value.clone()]);
+            let _ = write!(text, "\n{}", output::table(["SETTING", "VALUE"], rows));
+        }
     }
-    output::print(&text)
+    text
 }
 
 async fn create(client: &mut Client, output: Output, create: Create) -> anyhow::Result<()> {
-    let name = create.topic.clone();
-    let topic =
-        NewTopic { name: create.topic, partitions: create.partitions, replicas: create.replicas, settings: create.set };
-    let created = match client.create_topic(&topic, create.dry_run).await {
-        Ok(created) => Some(created),
-        Err(error) if create.if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => None,
-        Err(error) => return Err(error.into()),
-    };
-    let Some(created) = created else {
-        return match output {
-            Output::Json => output::print_json(&json!({"name": name.as_str(), "created": false})),
-            Output::Text => output::print(&format!("topic {name} exists already\n")),
-        };
-    };
-    let (partitions, replicas) = (created.num_partitions, created.replication_factor);
-    match output {
-        Output::Json => output::print_json(&json!({
-            "name": name.as_str(),
-            "created": !create.dry_run,
-            "partitions": partitions,
-            "replicas": replicas,
-        })),
-        Output::Text => {
-            let verb = if create.dry_run { "can create" } else { "created" };
-            let partitions = count(usize::try_from(partitions).unwrap_or(0), "partition");
-            let replicas = count(usize::try_from(replicas).unwrap_or(0), "replica");
-            output::print(&format!("{verb} topic {name} with {partitions} and {replicas}\n"))
+    let Create { topic: name, partitions, replicas, set, if_not_exists, dry_run } = create;
+    let request = NewTopic { name: name.to_string(), partitions, replicas, settings: set.into_iter().collect() };
+    match topic::create(client, &request, dry_run).await {
+        Ok(created) => output::print_result(output, &created, |created| {
+            let verb = if dry_run { "can create" } else { "created" };
+            let amount = |number: i32, noun: &str| match usize::try_from(number) {
+                Ok(number) => count(number, noun),
+                Err(_) => format!("the default number of {noun}s"),
+            };
+            let (partitions, replicas) =
+                (amount(created.partitions, "partition"), amount(created.replicas.into(), "replica"));
+            format!("{verb} topic {name} with {partitions} and {replicas}\n")
+        }),
+        Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
+            let result = json!({"name": name.as_str(), "created": false});
+            output::print_result(output, &result, |_| format!("topic {name} exists already\n"))
         }
+        Err(error) => Err(error.into()),
     }
 }
 
 async fn alter(client: &mut Client, output: Output, alter: Alter) -> anyhow::Result<()> {
-    let Alter { topic, partitions, set, unset, dry_run } = alter;
-    if let Some((name, _)) = set.iter().find(|(name, _)| unset.contains(name)) {
-        return Err(UsageError(format!("{name} is both in --set and in --unset")).into());
+    let Alter { topic: name, partitions, set, unset, dry_run } = alter;
+    let mut named = BTreeSet::new();
+    if let Some((setting, _)) = set.iter().find(|(setting, _)| !named.insert(setting)) {
+        return Err(UsageError(format!("{setting} is in --set twice")).into());
     }
-    let set = set.into_iter().map(|(name, value)| (name, Some(value)));
-    let changes: Vec<_> = set.chain(unset.into_iter().map(|name| (name, None))).collect();
-    // Both are checked first, so that a wrong setting does not leave the topic with half of the changes.
-    let steps: &[bool] = if dry_run { &[true] } else { &[true, false] };
-    for validate_only in steps {
-        if !changes.is_empty() {
-            client.change_topic_settings(&topic, &changes, *validate_only).await?;
-        }
-        if let Some(count) = partitions {
-            client.add_partitions(&topic, count, *validate_only).await?;
-        }
-    }
-    match output {
-        Output::Json => output::print_json(&json!({"name": topic.as_str(), "changed": !dry_run})),
-        Output::Text if dry_run => output::print(&format!("can change topic {topic}\n")),
-        Output::Text => output::print(&format!("changed topic {topic}\n")),
-    }
+    let change = TopicChange { name: name.to_string(), partitions, set: set.into_iter().collect(), unset };
+    let verb = if dry_run { "can change" } else { "changed" };
+    output::print_result(output, &topic::alter(client, &change, dry_run).await?, |_| format!("{verb} topic {name}\n"))
 }
 
 async fn delete(client: &mut Client, output: Output, topics: &[TopicName], yes: bool) -> anyhow::Result<()> {
@@ -298,7 +239,7 @@ async fn delete(client: &mut Client, output: Output, topics: &[TopicName], yes: 
     let noun = if topics.len() == 1 { "topic" } else { "topics" };
     output::confirm(&format!("Delete {noun} {names} with all records?"), yes)?;
     for topic in topics {
-        client.delete_topic(topic).await?;
+        topic::delete(client, topic).await?;
         if output == Output::Text {
             output::print(&format!("deleted topic {topic}\n"))?;
         }

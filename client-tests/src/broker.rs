@@ -143,7 +143,8 @@ impl Broker {
             Flavor::Odradek => {
                 let mut command = Command::new(binary::odradek()?);
                 command.args(["dev", "--listen", &self.bootstrap(), "--http", &self.http().to_string()]);
-                command.arg("--data-dir").arg(self.data_dir());
+                // A console would be a client that the test does not know, and Apache Kafka has none.
+                command.args(["--no-console", "--data-dir"]).arg(self.data_dir());
                 for (name, value) in self.options.settings {
                     command.args(["--set", &format!("{name}={value}")]);
                 }

@@ -67,6 +67,7 @@ impl DevCluster {
         let folder = TestFolder::create()?;
         let mut command = Command::new(binary::odradek()?);
         command.args(["dev", "--brokers", &brokers.to_string(), "--racks", "a,b,c", "--listen", "127.0.0.1:0"]);
+        command.arg("--no-console");
         command.arg("--data-dir").arg(folder.path().join("data"));
         command.arg("--control").arg(folder.path().join("control.sock"));
         command.args(["--output", "json", "--log-level"]);

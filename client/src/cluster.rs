@@ -2,11 +2,14 @@
 //! Connections to the brokers of a cluster: sends a request to any broker, to a given one, or to the coordinator of a
 //! group or of a transactional id.
 
+mod short_calls;
+
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_model::TopicName;
-use odradek_wire::client::{ClientError, ClientOptions, Connection};
+use odradek_wire::client::{ClientError, ClientOptions};
 use odradek_wire::messages::{
     FindCoordinatorRequest, MetadataRequest, MetadataRequestTopic, MetadataResponse, RequestEffect,
 };
@@ -14,6 +17,7 @@ use odradek_wire::{ApiKey, ErrorCode, Request, Text};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::connection::{ClientConfig, Connection};
 use crate::error::{Error, Subject, check};
 use crate::isolation::Isolation;
 use crate::retry::Retry;
@@ -30,7 +34,7 @@ pub(crate) const JOIN_LIMIT: Duration = Duration::from_secs(310);
 /// A client of one cluster. Has at most one connection to each address; each request has a time limit.
 #[derive(Debug)]
 pub struct Client {
-    bootstrap: Vec<String>,
+    config: Arc<ClientConfig>,
     options: ClientOptions,
     /// Addresses of the brokers by id, from the last metadata.
     brokers: BTreeMap<i32, String>,
@@ -91,6 +95,7 @@ fn version(connection: &Connection, api: ApiKey) -> Result<i16, Error> {
 pub(crate) struct Route {
     address: String,
     connection: Option<Connection>,
+    config: Arc<ClientConfig>,
     options: ClientOptions,
 }
 
@@ -98,9 +103,7 @@ impl Route {
     async fn connect(&mut self) -> Result<Connection, Error> {
         match self.connection.take() {
             Some(connection) => Ok(connection),
-            None => Connection::connect(&self.address, self.options.clone())
-                .await
-                .map_err(|cause| Error::Unreachable { address: self.address.clone(), cause }),
+            None => Connection::open(&self.address, &self.config, self.options.clone()).await,
         }
     }
 
@@ -129,15 +132,22 @@ impl Route {
 }
 
 impl Client {
-    /// Connects to the first of these addresses that responds, and requests the addresses of all brokers.
-    pub async fn connect(bootstrap: Vec<String>) -> Result<Self, Error> {
+    /// Connects to the first bootstrap address that responds, and requests the addresses of all brokers.
+    pub async fn connect(config: ClientConfig) -> Result<Self, Error> {
         let (brokers, connections) = (BTreeMap::new(), BTreeMap::new());
         // Each call has its own time limit, see `Route::call`.
         let options = ClientOptions { request_timeout: JOIN_LIMIT, ..ClientOptions::default() };
         let isolation = Isolation::default();
-        let mut client = Self { bootstrap, options, brokers, connections, coordinator: None, isolation };
-        client.metadata(Some(&[])).await?;
-        Ok(client)
+        let mut client = Self { config: Arc::new(config), options, brokers, connections, coordinator: None, isolation };
+        match client.metadata(Some(&[])).await {
+            Ok(_) => Ok(client),
+            Err(error) => Err(client.config.detect_missing_login(error).await),
+        }
+    }
+
+    /// The settings of its connections, for another client of the same account.
+    pub fn config(&self) -> &ClientConfig {
+        &self.config
     }
 
     /// Which records [`Consumer`](crate::Consumer)s get, and where partitions end for them. By default all records.
@@ -170,21 +180,26 @@ impl Client {
             })
             .await?;
         check(|| Subject::Cluster, response.error_code, None)?;
+        self.set_brokers(&response);
+        Ok(response)
+    }
+
+    /// Takes the addresses of the brokers from a response.
+    pub fn set_brokers(&mut self, response: &MetadataResponse) {
         let address =
             |host: &str, port| if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
         self.brokers =
             response.brokers.iter().map(|broker| (broker.node_id, address(&broker.host, broker.port))).collect();
         // Connections to removed brokers are of no use any more.
-        let (brokers, bootstrap) = (&self.brokers, &self.bootstrap);
+        let (brokers, bootstrap) = (&self.brokers, &self.config.bootstrap);
         self.connections.retain(|address, _| bootstrap.contains(address) || brokers.values().any(|a| a == address));
-        Ok(response)
     }
 
     /// Sends a request to any broker. If a broker does not respond, tries the next one, unless the request changes
     /// something: then it may have been executed.
     pub async fn call<R: Request>(&mut self, request: impl Fn(i16) -> R) -> Result<R::Response, Error> {
         let mut addresses: Vec<String> = self.connections.keys().cloned().collect();
-        for address in self.brokers.values().chain(&self.bootstrap) {
+        for address in self.brokers.values().chain(&self.config.bootstrap) {
             if !addresses.contains(address) {
                 addresses.push(address.clone());
             }
@@ -199,8 +214,7 @@ impl Client {
                 outcome => return outcome,
             }
         }
-        let cause = || ClientError::Io(std::io::ErrorKind::AddrNotAvailable.into());
-        Err(failure.unwrap_or_else(|| Error::Unreachable { address: self.bootstrap.join(","), cause: cause() }))
+        Err(failure.unwrap_or_else(|| self.config.no_address()))
     }
 
     /// Sends a request to one broker.
@@ -333,7 +347,8 @@ impl Client {
     /// The way to a broker on a connection of the caller, or on a new one.
     pub(crate) fn route_for(&self, broker: i32, connection: Option<Connection>) -> Result<Route, Error> {
         let connection = connection.and_then(|mut open| open.is_open().then_some(open));
-        Ok(Route { address: self.address(broker)?, connection, options: self.options.clone() })
+        let config = Arc::clone(&self.config);
+        Ok(Route { address: self.address(broker)?, connection, config, options: self.options.clone() })
     }
 
     /// The way to a broker on an idle connection, which is removed from the client, or on a new one.
@@ -344,7 +359,7 @@ impl Client {
 
     fn route_to(&mut self, address: String) -> Route {
         let connection = self.connections.remove(&address).and_then(|mut open| open.is_open().then_some(open));
-        Route { address, connection, options: self.options.clone() }
+        Route { address, connection, config: Arc::clone(&self.config), options: self.options.clone() }
     }
 
     fn address(&self, broker: i32) -> Result<String, Error> {

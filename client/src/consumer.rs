@@ -9,13 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use odradek_model::{Offset, Timestamp, TopicName, TopicPartition};
 use odradek_records::{BatchError, Batches, RecordHeaders};
-use odradek_wire::client::Connection;
 use odradek_wire::messages::{AbortedTransaction, FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use odradek_wire::{ErrorCode, Records};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::cluster::{Client, REQUEST_LIMIT};
+use crate::connection::Connection;
 use crate::error::{Error, Subject, check};
 use crate::isolation::AbortedBatches;
 use crate::offsets::Position;
@@ -28,7 +28,7 @@ const MAX_WAIT_MS: i32 = 500;
 /// Maximum size of the batches of a partition in a response (Kafka's `max.partition.fetch.bytes`). A larger first batch
 /// is returned whole.
 const PARTITION_BYTES: i32 = 1 << 20;
-/// Maximum size of all batches in a response. With one response per leader this bounds the memory of the consumer.
+/// Default maximum size of all batches in a response. With one response per leader this bounds the memory of the consumer.
 const RESPONSE_BYTES: i32 = 8 << 20;
 
 /// Batches of one partition.
@@ -69,11 +69,11 @@ impl Fetched {
             |reason: String| Error::Unreadable { subject: Subject::Partition(self.partition.clone()), reason };
         let mut next = self.offset;
         let mut aborted = AbortedBatches::new(&self.aborted);
-        for batch in Batches::new(&self.batches) {
+        for (index, batch) in Batches::new(&self.batches).enumerate() {
             let batch = match batch {
                 Ok(batch) => batch,
                 // A response may end within a batch, but not within the first one.
-                Err(BatchError::Incomplete { .. }) if next > self.offset => break,
+                Err(BatchError::Incomplete { .. }) if index > 0 => break,
                 Err(error) => return Err(unreadable(error.to_string()).into()),
             };
             batch.verify().map_err(|error| unreadable(error.to_string()))?;
@@ -121,6 +121,8 @@ pub struct Consumer {
     /// Number of requests so far: with each one the partitions start with the next.
     rotation: usize,
     skipped: Vec<Skipped>,
+    /// Maximum size of all batches in a response.
+    response_bytes: i32,
 }
 
 /// Records that were gone when they should have been read.
@@ -137,10 +139,9 @@ pub struct Skipped {
 impl Consumer {
     /// Reads from these offsets on.
     pub fn new(positions: BTreeMap<TopicPartition, Offset>) -> Self {
-        let topics: BTreeSet<TopicName> = positions.keys().map(|partition| partition.topic.clone()).collect();
-        Self {
-            topics: topics.into_iter().collect(),
-            positions,
+        let mut consumer = Self {
+            topics: Vec::new(),
+            positions: BTreeMap::new(),
             leaders: BTreeMap::new(),
             connections: BTreeMap::new(),
             requests: JoinSet::new(),
@@ -148,7 +149,33 @@ impl Consumer {
             failures: None,
             rotation: 0,
             skipped: Vec::new(),
+            response_bytes: RESPONSE_BYTES,
+        };
+        consumer.assign(positions);
+        consumer
+    }
+
+    /// Requests at most this number of bytes from a leader at a time. A larger first batch is returned whole.
+    pub fn limit_responses(&mut self, bytes: i32) {
+        self.response_bytes = bytes;
+    }
+
+    /// Reads these partitions from these offsets on, instead of the present ones. Keeps idle connections.
+    pub fn assign(&mut self, positions: BTreeMap<TopicPartition, Offset>) {
+        let topics: BTreeSet<TopicName> = positions.keys().map(|partition| partition.topic.clone()).collect();
+        self.topics = topics.into_iter().collect();
+        if positions.keys().any(|partition| !self.leaders.contains_key(partition)) {
+            self.leaders.clear();
         }
+        self.positions = positions;
+        // A response to an earlier request may begin behind a new position.
+        self.requests = JoinSet::new();
+        self.busy.clear();
+    }
+
+    /// Stops reading a partition.
+    pub fn remove(&mut self, partition: &TopicPartition) {
+        self.positions.remove(partition);
     }
 
     /// Offset of the next record of each partition.
@@ -176,7 +203,7 @@ impl Consumer {
             return Ok(Vec::new());
         }
         if self.leaders.is_empty() {
-            self.leaders = client.leaders(&self.topics).await?;
+            self.leaders = client.leaders_of(&self.topics, |partition| self.positions.contains_key(partition)).await?;
         }
         self.start_requests(client)?;
         let Some(done) = self.requests.join_next().await else { return Ok(Vec::new()) };
@@ -216,7 +243,7 @@ impl Consumer {
             let request = requests.entry(leader).or_insert_with(|| FetchRequest {
                 max_wait_ms: MAX_WAIT_MS,
                 min_bytes: 1,
-                max_bytes: RESPONSE_BYTES,
+                max_bytes: self.response_bytes,
                 isolation_level: client.isolation().level(),
                 ..FetchRequest::default()
             });

@@ -8,6 +8,8 @@ use odradek_wire::client::ClientError;
 use odradek_wire::{ApiKey, ErrorCode};
 use thiserror::Error;
 
+use crate::security_failure::SecurityFailure;
+
 /// What a request was about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
@@ -21,6 +23,10 @@ pub enum Subject {
     Group(String),
     /// A transactional id.
     Transaction(String),
+    /// A user with SCRAM credentials.
+    User(String),
+    /// A broker.
+    Broker(i32),
 }
 
 impl fmt::Display for Subject {
@@ -31,6 +37,8 @@ impl fmt::Display for Subject {
             Self::Partition(partition) => write!(formatter, "partition {partition}"),
             Self::Group(group) => write!(formatter, "group {group}"),
             Self::Transaction(id) => write!(formatter, "transactional id {id}"),
+            Self::User(user) => write!(formatter, "user {user}"),
+            Self::Broker(broker) => write!(formatter, "broker {broker}"),
         }
     }
 }
@@ -45,6 +53,14 @@ pub enum Error {
         address: String,
         /// The cause.
         cause: ClientError,
+    },
+    /// TLS or the login has failed.
+    #[error("cannot connect to broker {address}: {failure}")]
+    Security {
+        /// Address of the broker.
+        address: String,
+        /// The cause, and the next step.
+        failure: SecurityFailure,
     },
     /// The broker does not support a needed API, or only versions that this client does not support.
     #[error("the brokers do not support {}", api.name())]
@@ -96,7 +112,7 @@ impl Error {
         match self {
             Self::Unreachable { .. } => true,
             Self::Refused { .. } => self.code().is_some_and(ErrorCode::is_retriable),
-            Self::Unsupported { .. } | Self::Unreadable { .. } => false,
+            Self::Security { .. } | Self::Unsupported { .. } | Self::Unreadable { .. } => false,
         }
     }
 }

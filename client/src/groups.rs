@@ -46,7 +46,10 @@ impl Client {
             .call_coordinator(
                 group,
                 REQUEST_LIMIT,
-                |_| DescribeGroupsRequest { groups: vec![group.into()], ..DescribeGroupsRequest::default() },
+                |version| DescribeGroupsRequest {
+                    groups: vec![group.into()],
+                    include_authorized_operations: version >= 3,
+                },
                 |response| response.groups.first().map_or(0, |described| described.error_code),
             )
             .await?;

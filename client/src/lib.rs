@@ -6,28 +6,47 @@
 //! Requests that failed for a passing reason, such as an election, are repeated for a limited time. Each request has a
 //! time limit, and each buffer a bound.
 //!
-//! Uses only Kafka's protocol. Must not depend on a command line, on files, or on how a broker works.
+//! [`ClientConfig`] has the addresses, [`Tls`] and [`Sasl`].
+//!
+//! Uses only Kafka's protocol, and HTTP for OAuth tokens. Must not depend on a command line, on files, or on how a
+//! broker works.
 
+mod acls;
 mod cluster;
+mod connection;
 mod consumer;
 mod error;
 mod groups;
+pub mod http;
 mod isolation;
 mod membership;
+pub mod oauth;
 mod offsets;
 mod partitioner;
 mod producer;
+mod propagation;
 mod retry;
+mod sasl;
+mod security_failure;
+mod tls;
 mod topics;
 mod transactions;
+mod users;
 
 pub use cluster::Client;
+pub use connection::ClientConfig;
 pub use consumer::{ConsumedRecord, Consumer, Fetched, Skipped};
 pub use error::{Error, Subject};
 pub use groups::assigned_partitions;
 pub use isolation::Isolation;
 pub use membership::{HEARTBEAT_INTERVAL, Membership, must_rejoin};
+pub use oauth::TokenSource;
+pub use odradek_security::sasl::ScramMechanism;
 pub use offsets::Position;
+pub use partitioner::partition_of;
 pub use producer::{Acks, NewRecord, Producer, ProducerOptions, Written};
+pub use sasl::Sasl;
+pub use security_failure::SecurityFailure;
+pub use tls::{InvalidTls, Tls};
 pub use topics::NewTopic;
 pub use transactions::{OPEN_STATES, OpenTransaction};

@@ -36,9 +36,18 @@ pub enum Position {
 impl Client {
     /// Ids of the leaders of all partitions of these topics. Waits for partitions without a leader.
     pub async fn leaders(&mut self, topics: &[TopicName]) -> Result<BTreeMap<TopicPartition, i32>, Error> {
+        self.leaders_of(topics, |_| true).await
+    }
+
+    /// Like [`Client::leaders`], but leaves out the partitions that have no leader and are not needed.
+    pub(crate) async fn leaders_of(
+        &mut self,
+        topics: &[TopicName],
+        is_needed: impl Fn(&TopicPartition) -> bool,
+    ) -> Result<BTreeMap<TopicPartition, i32>, Error> {
         let mut retry = Retry::within(LEADER_LIMIT);
         loop {
-            match self.current_leaders(topics).await {
+            match self.current_leaders(topics, &is_needed).await {
                 Ok(leaders) => return Ok(leaders),
                 // Only a topic that was created a moment ago may be unknown to a broker. Waiting would delay the
                 // message about a wrong name.
@@ -49,8 +58,12 @@ impl Client {
         }
     }
 
-    /// Like [`Client::leaders`], but fails if a partition has no leader.
-    async fn current_leaders(&mut self, topics: &[TopicName]) -> Result<BTreeMap<TopicPartition, i32>, Error> {
+    /// Like [`Client::leaders_of`], but fails if a needed partition has no leader.
+    async fn current_leaders(
+        &mut self,
+        topics: &[TopicName],
+        is_needed: &impl Fn(&TopicPartition) -> bool,
+    ) -> Result<BTreeMap<TopicPartition, i32>, Error> {
         let metadata = self.metadata(Some(topics)).await?;
         let mut leaders = BTreeMap::new();
         for (topic, found) in topics.iter().filter_map(|topic| {
@@ -60,10 +73,11 @@ impl Client {
             check(|| Subject::Topic(topic.clone()), found.error_code, None)?;
             for partition in &found.partitions {
                 let name = TopicPartition { topic: topic.clone(), partition: partition.partition_index };
-                if partition.leader_id < 0 {
+                if partition.leader_id >= 0 {
+                    leaders.insert(name, partition.leader_id);
+                } else if is_needed(&name) {
                     return Err(Error::refused(Subject::Partition(name), ErrorCode::LeaderNotAvailable));
                 }
-                leaders.insert(name, partition.leader_id);
             }
         }
         Ok(leaders)
@@ -113,7 +127,7 @@ impl Client {
         let mut offsets = BTreeMap::new();
         let mut retry = Retry::within(LEADER_LIMIT);
         while !missing.is_empty() {
-            let leaders = self.leaders(&topics).await?;
+            let leaders = self.leaders_of(&topics, |partition| missing.contains_key(partition)).await?;
             let mut requests: BTreeMap<i32, ListOffsetsRequest> = BTreeMap::new();
             for (partition, timestamp) in &missing {
                 let unknown =

@@ -3,7 +3,7 @@
 //! that records of all clients with the same key are in the same partition.
 
 /// The partition of a key. `partitions` is at least 1.
-pub(crate) fn partition_of(key: &[u8], partitions: i32) -> i32 {
+pub fn partition_of(key: &[u8], partitions: i32) -> i32 {
     (murmur2(key) & 0x7fff_ffff).cast_signed() % partitions.max(1)
 }
 

@@ -44,6 +44,8 @@ pub struct NewRecord {
     pub key: Option<Bytes>,
     /// The value; `None` deletes the key in a compacted topic.
     pub value: Option<Bytes>,
+    /// Names and values of the headers.
+    pub headers: Vec<(Bytes, Option<Bytes>)>,
     /// Time of the record.
     pub timestamp: Timestamp,
 }
@@ -67,8 +69,6 @@ pub struct Producer {
     partition: Option<i32>,
     acks: Acks,
     compression: Compression,
-    /// Headers of every record.
-    headers: Vec<(String, Bytes)>,
     /// Producer id and epoch with [`Acks::All`].
     identity: Option<(i64, i16)>,
     /// Next sequence number of each partition.
@@ -91,20 +91,17 @@ pub struct ProducerOptions {
     pub acks: Acks,
     /// Codec of the batches.
     pub compression: Compression,
-    /// Headers of every record.
-    pub headers: Vec<(String, Bytes)>,
 }
 
 impl Producer {
     /// Prepares to write. Fails if the topic or the partition does not exist.
     pub async fn new(client: &mut Client, options: ProducerOptions) -> Result<Self, Error> {
-        let ProducerOptions { topic, partition, acks, compression, headers } = options;
+        let ProducerOptions { topic, partition, acks, compression } = options;
         let mut producer = Self {
             topic,
             partition,
             acks,
             compression,
-            headers,
             identity: None,
             sequences: BTreeMap::new(),
             leaders: BTreeMap::new(),
@@ -182,7 +179,7 @@ impl Producer {
                 (None, Some(key)) => partition_of(key, partitions),
                 (None, None) => sticky,
             };
-            let size = self.size_of(&record);
+            let size = Self::size_of(&record);
             let (queue, filled) = (batches.entry(partition).or_default(), sizes.entry(partition).or_default());
             match queue.back_mut() {
                 Some(batch) if *filled + size <= BATCH_BYTES => batch.push(record),
@@ -197,9 +194,9 @@ impl Producer {
     }
 
     /// Upper bound of a record's size in a batch: up to 5 bytes for each length, and 20 for the rest.
-    fn size_of(&self, record: &NewRecord) -> usize {
+    fn size_of(record: &NewRecord) -> usize {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-        let headers: usize = self.headers.iter().map(|(name, value)| name.len() + value.len() + 10).sum();
+        let headers: usize = record.headers.iter().map(|(name, value)| name.len() + length(value) + 10).sum();
         length(&record.key) + length(&record.value) + headers + 30
     }
 
@@ -276,12 +273,9 @@ impl Producer {
             base_sequence: if self.identity.is_some() { next } else { NO_SEQUENCE },
             ..BatchOptions::default()
         });
-        let headers: Vec<_> = self
-            .headers
-            .iter()
-            .map(|(name, value)| RecordHeader { key: name.as_bytes(), value: Some(value) })
-            .collect();
         for record in records {
+            let headers: Vec<_> =
+                record.headers.iter().map(|(key, value)| RecordHeader { key, value: value.as_deref() }).collect();
             batch.append(record.timestamp, record.key.as_deref(), record.value.as_deref(), &headers);
         }
         batch.build()

@@ -1,26 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Administration of topics. Messages of the brokers are returned as they are.
+//! Administration of topics, their replicas and settings. Messages of the brokers are returned as they are.
 
-use std::time::Duration;
-
-use odradek_model::TopicName;
+use odradek_model::{TopicName, TopicPartition};
 use odradek_wire::messages::{
-    ConfigResourceType, CreatableTopicResult, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicState,
-    DeleteTopicsRequest, DescribeConfigsResourceResult, IncrementalAlterConfigsRequest, MetadataResponse,
-    MetadataResponseTopic,
+    AlterPartitionReassignmentsRequest, ConfigResourceType, ConfigSource, CreatableTopicResult,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicState, DeleteTopicsRequest, DescribeConfigsRequest,
+    DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
+    MetadataResponse, MetadataResponseTopic, ReassignablePartition, ReassignableTopic,
 };
-use odradek_wire::{Text, requests};
+use odradek_wire::{ErrorCode, Text, requests};
 
-use crate::cluster::Client;
+use crate::cluster::{Client, REQUEST_LIMIT};
 use crate::error::{Error, Subject, check};
-use crate::retry::Retry;
 
 /// `timeout.ms` of requests that change topics. Shorter than the limit of the request, so that the broker responds
 /// first.
 const CHANGE_TIMEOUT_MS: i32 = 20_000;
-/// How long a change waits until all brokers have it. Brokers get new metadata within milliseconds, unless they are
-/// slow or gone; the change is complete without them.
-const METADATA_LIMIT: Duration = Duration::from_secs(5);
 
 /// A topic to create.
 #[derive(Clone, Debug)]
@@ -33,6 +28,28 @@ pub struct NewTopic {
     pub replicas: Option<i16>,
     /// Topic settings.
     pub settings: Vec<(String, String)>,
+}
+
+fn is_denied(code: i16) -> bool {
+    code == ErrorCode::TopicAuthorizationFailed.code()
+}
+
+fn settings_request(resource_type: ConfigResourceType, name: &str, version: i16) -> DescribeConfigsRequest {
+    let (resource_type, resource_name) = (resource_type.into(), name.into());
+    let resources = vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
+    DescribeConfigsRequest { resources, include_synonyms: false, include_documentation: version >= 3 }
+}
+
+fn settings_of(
+    response: DescribeConfigsResponse,
+    subject: &Subject,
+) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
+    let mut settings = Vec::new();
+    for result in response.results {
+        check(|| subject.clone(), result.error_code, result.error_message.as_deref())?;
+        settings.extend(result.configs);
+    }
+    Ok(settings)
 }
 
 impl Client {
@@ -49,16 +66,20 @@ impl Client {
         Ok(topics)
     }
 
-    /// Settings of a topic, ordered by name, with their sources.
+    /// Settings of a topic, with their sources and descriptions.
     pub async fn topic_settings(&mut self, topic: &TopicName) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
-        let response = self.call(|_| requests::describe_topic_settings(topic)).await?;
-        let mut settings = Vec::new();
-        for result in response.results {
-            check(|| Subject::Topic(topic.clone()), result.error_code, result.error_message.as_deref())?;
-            settings.extend(result.configs);
+        let response = self.call(|version| settings_request(ConfigResourceType::Topic, topic, version)).await?;
+        settings_of(response, &Subject::Topic(topic.clone()))
+    }
+
+    /// Settings of a running broker, with their sources and descriptions. Only the broker itself knows them.
+    pub async fn broker_settings(&mut self, broker: i32) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
+        self.metadata(Some(&[])).await?;
+        if !self.brokers().any(|running| running == broker) {
+            return Err(Error::refused(Subject::Broker(broker), ErrorCode::BrokerNotAvailable));
         }
-        settings.sort_by(|one, other| one.name.cmp(&other.name));
-        Ok(settings)
+        let request = |version| settings_request(ConfigResourceType::Broker, &broker.to_string(), version);
+        settings_of(self.call_broker(broker, REQUEST_LIMIT, request).await?, &Subject::Broker(broker))
     }
 
     /// Creates a topic, or only checks whether that is possible.
@@ -78,22 +99,13 @@ impl Client {
     /// Waits until each broker knows the leaders of `count` partitions, so that the next command can use them with any
     /// broker.
     async fn await_partitions(&mut self, topic: &TopicName, count: i32) {
-        let mut retry = Retry::within(METADATA_LIMIT);
-        let request = requests::describe_topic(topic);
-        let mut waiting: Vec<i32> = self.brokers().collect();
-        while !waiting.is_empty() {
-            let requests = waiting.iter().map(|broker| (*broker, request.clone())).collect();
-            let responses = self.call_brokers(requests).await;
-            let has_leaders = |response: &MetadataResponse| {
-                let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-                let led = partitions.filter(|partition| partition.leader_id >= 0).count();
-                i32::try_from(led).is_ok_and(|led| led >= count)
-            };
-            waiting.retain(|broker| !matches!(responses.get(broker), Some(Ok(response)) if has_leaders(response)));
-            if !waiting.is_empty() && !retry.pause().await {
-                return;
-            }
-        }
+        let has_leaders = |response: &MetadataResponse| {
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+            let led = partitions.filter(|partition| partition.leader_id >= 0).count();
+            let is_hidden = response.topics.iter().any(|found| is_denied(found.error_code));
+            is_hidden || i32::try_from(led).is_ok_and(|led| led >= count)
+        };
+        self.await_change(requests::describe_topic(topic), has_leaders).await;
     }
 
     /// Increases the number of partitions of a topic, or only checks whether that is possible.
@@ -121,11 +133,32 @@ impl Client {
         changes: &[(String, Option<String>)],
         validate_only: bool,
     ) -> Result<(), Error> {
-        let changes = changes.iter().map(|(name, value)| (name.as_str(), value.as_deref()));
-        let request = requests::alter_settings(ConfigResourceType::Topic, topic, changes);
+        let borrowed = changes.iter().map(|(name, value)| (name.as_str(), value.as_deref()));
+        let request = requests::alter_settings(ConfigResourceType::Topic, topic, borrowed);
         let response = self.call(|_| IncrementalAlterConfigsRequest { validate_only, ..request.clone() }).await?;
         for result in response.responses {
             check(|| Subject::Topic(topic.clone()), result.error_code, result.error_message.as_deref())?;
+        }
+        if !validate_only {
+            let request = requests::describe_topic_settings(topic);
+            self.await_change(request, |response| has_settings(response, changes)).await;
+        }
+        Ok(())
+    }
+
+    /// Moves the replicas of a partition to these brokers in the background. `None` cancels a move.
+    pub async fn reassign(&mut self, partition: &TopicPartition, replicas: Option<&[i32]>) -> Result<(), Error> {
+        let replicas = replicas.map(<[i32]>::to_vec);
+        let partitions = vec![ReassignablePartition { partition_index: partition.partition, replicas }];
+        let request = AlterPartitionReassignmentsRequest {
+            timeout_ms: CHANGE_TIMEOUT_MS,
+            topics: vec![ReassignableTopic { name: partition.topic.as_str().into(), partitions }],
+            ..AlterPartitionReassignmentsRequest::default()
+        };
+        let response = self.call(|_| request.clone()).await?;
+        check(|| Subject::Cluster, response.error_code, response.error_message.as_deref())?;
+        for result in response.responses.iter().flat_map(|topic| &topic.partitions) {
+            check(|| Subject::Partition(partition.clone()), result.error_code, result.error_message.as_deref())?;
         }
         Ok(())
     }
@@ -146,6 +179,38 @@ impl Client {
         for result in response.responses {
             check(|| Subject::Topic(topic.clone()), result.error_code, result.error_message.as_deref())?;
         }
+        let is_gone = |response: &MetadataResponse| response.topics.iter().all(|found| found.error_code != 0);
+        self.await_change(requests::describe_topic(topic), is_gone).await;
         Ok(())
+    }
+}
+
+/// Whether a broker has these changes of a topic's settings. Settings that it does not report count as changed.
+fn has_settings(response: &DescribeConfigsResponse, changes: &[(String, Option<String>)]) -> bool {
+    let own = i8::from(ConfigSource::Topic);
+    response.results.iter().flat_map(|result| &result.configs).all(|setting| {
+        let Some((_, wanted)) = changes.iter().find(|(name, _)| setting.name == *name) else { return true };
+        let Some(wanted) = wanted.as_deref() else { return setting.config_source != own };
+        setting.config_source == own && setting.value.as_deref().is_none_or(|value| is_same_value(value, wanted))
+    })
+}
+
+/// Brokers report values in a normal form: `0.5` for `0.50`, `a,b` for `a, b`, `true` for `TRUE`.
+fn is_same_value(reported: &str, wanted: &str) -> bool {
+    let normal = |text: &str| {
+        let text = text.replace(' ', "").to_lowercase();
+        text.parse::<f64>().map_or(text, |number| number.to_string())
+    };
+    normal(reported) == normal(wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_compared_in_their_normal_form() {
+        assert!(is_same_value("0.5", "0.50") && is_same_value("a,b", "a, b") && is_same_value("true", "TRUE"));
+        assert!(!is_same_value("3600000", "3600001") && !is_same_value("compact", "delete"));
     }
 }

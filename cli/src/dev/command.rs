@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use super::control::{CONTROL_VARIABLE, ControlSocket};
-use crate::connection::BOOTSTRAP_VARIABLE;
+use crate::connection::{BOOTSTRAP_VARIABLE, CONFIG_VARIABLE};
 
 /// How long the command may take to end after a signal. Then it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,6 +28,7 @@ const SIGNAL_CODE: i32 = 128;
 pub(super) async fn run(
     command: &[OsString],
     bootstrap: &str,
+    client_properties: Option<&Path>,
     folder: &Path,
     control: Option<&ControlSocket>,
     stop: &mut StopSignals,
@@ -38,6 +39,11 @@ pub(super) async fn run(
     let mut command = Command::new(program);
     command.args(arguments).env("BOOTSTRAP_SERVERS", bootstrap).env(BOOTSTRAP_VARIABLE, bootstrap);
     command.env("ODRADEK_DATA_DIR", folder).kill_on_drop(true);
+    // An inherited file has the account of another cluster.
+    match client_properties {
+        Some(path) => command.env(CONFIG_VARIABLE, path),
+        None => command.env_remove(CONFIG_VARIABLE),
+    };
     if let Some(control) = control {
         command.env(CONTROL_VARIABLE, control.path());
     }

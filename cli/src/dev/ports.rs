@@ -23,6 +23,11 @@ pub(super) struct ListenAddress {
 }
 
 impl ListenAddress {
+    /// 127.0.0.1 and ::1.
+    pub(super) fn localhost(port: u16) -> Self {
+        Self { ips: vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()], port }
+    }
+
     /// The port; 0 for free ones.
     pub(super) fn port(&self) -> u16 {
         self.port
@@ -54,8 +59,7 @@ impl FromStr for ListenAddress {
         let Some(port) = text.strip_prefix("localhost:") else {
             return text.parse::<SocketAddr>().map(Self::from).map_err(|_| expected());
         };
-        let port = port.parse().map_err(|_| expected())?;
-        Ok(Self { ips: vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()], port })
+        port.parse().map(Self::localhost).map_err(|_| expected())
     }
 }
 

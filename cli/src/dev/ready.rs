@@ -4,22 +4,29 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use super::cluster::Cluster;
+use super::console::Console;
 use super::control::ControlSocket;
 use super::files::Reconciler;
 use super::plan::Plan;
+use super::security::ClientFiles;
 use crate::output::Output;
 
-pub(super) fn announce(
-    output: Output,
-    plan: &Plan,
-    cluster: &Cluster,
-    temporary: bool,
-    control: Option<&ControlSocket>,
-    reconciler: Option<&Reconciler>,
-) -> anyhow::Result<()> {
+/// What runs.
+pub(super) struct Ready<'a> {
+    pub(super) plan: &'a Plan,
+    pub(super) cluster: &'a Cluster,
+    /// Whether the data is removed at the end.
+    pub(super) temporary: bool,
+    pub(super) files: Option<ClientFiles>,
+    pub(super) control: Option<&'a ControlSocket>,
+    pub(super) reconciler: Option<&'a Reconciler>,
+    pub(super) console: Option<&'a Console>,
+}
+
+pub(super) fn announce(output: Output, ready: Ready<'_>) -> anyhow::Result<()> {
+    let Ready { plan, cluster, temporary, files, control, reconciler, console } = ready;
     let mut out = std::io::stdout().lock();
     let bootstrap = plan.bootstrap();
-    let files = plan.security.write_client_files(&bootstrap)?;
     let users = reconciler.map(Reconciler::users).unwrap_or_default();
     match output {
         Output::Json => {
@@ -27,6 +34,7 @@ pub(super) fn announce(
                 "event": "ready",
                 "bootstrapServers": bootstrap,
                 "http": plan.brokers[0].config.http.map(|address| address.to_string()),
+                "console": console.map(|console| &console.url),
                 "dataDir": plan.folder.to_string_lossy(),
                 "temporary": temporary,
                 "pid": std::process::id(),
@@ -43,6 +51,10 @@ pub(super) fn announce(
             let kind = if temporary { "temporary" } else { "kept" };
             let folder = plan.folder.display();
             writeln!(out, "odradek dev is ready: BOOTSTRAP_SERVERS={bootstrap}  (data {kind}: {folder})")?;
+            if let Some(Console { url, has_login, .. }) = console {
+                let login = if *has_login { "  (log in with the name and password of a user)" } else { "" };
+                writeln!(out, "\nSee it in a browser: {url}{login}")?;
+            }
             if let Some(files) = &files {
                 writeln!(out, "\nClients need the settings in {}:", files.properties.display())?;
                 for (name, value) in plan.security.printable() {

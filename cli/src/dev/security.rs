@@ -152,9 +152,14 @@ impl Security {
         Ok(security)
     }
 
+    /// Whether the user's password came from a file or the environment.
+    pub(super) fn has_secret_password(&self) -> bool {
+        self.user.as_ref().is_some_and(|user| user.is_secret)
+    }
+
     /// The clients' settings, without a password that must not be printed.
     pub(super) fn printable(&self) -> impl Iterator<Item = &(&'static str, String)> {
-        let is_secret = self.user.as_ref().is_some_and(|user| user.is_secret);
+        let is_secret = self.has_secret_password();
         self.client.iter().filter(move |(name, _)| !(is_secret && *name == LOGIN_SETTING))
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
+use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -16,16 +17,17 @@ use super::resource::Resource;
 
 /// The resource with its group: other projects have `clusters` too.
 const RESOURCE: &str = "clusters.odradek.dev";
+const TOPICS_AND_USERS: &str = "topics.odradek.dev,users.odradek.dev";
 /// How long kubectl waits for a response of the API server.
 const REQUEST_LIMIT: &str = "--request-timeout=10s";
 /// How long kubectl may take: one request, before it the discovery of the API, and a plugin that renews credentials.
 const LIMIT: Duration = Duration::from_secs(30);
-/// Maximum size of kubectl's output. etcd accepts 1.5 MiB for an object; indentation makes it a few times larger.
-const OUTPUT_MAX: u64 = 8 * 1024 * 1024;
+/// Maximum size of kubectl's output: a list of 10,000 Topics, each about 3 KiB with its status and indentation.
+const OUTPUT_MAX: u64 = 32 * 1024 * 1024;
 
 /// Options that have the same meaning for kubectl.
-#[derive(Debug, Args)]
-pub(super) struct KubectlOptions {
+#[derive(Debug, Default, Args)]
+pub(crate) struct KubectlOptions {
     /// Namespace of the Cluster. Defaults to the namespace of the context.
     #[arg(short, long)]
     namespace: Option<String>,
@@ -38,10 +40,37 @@ pub(super) struct KubectlOptions {
 }
 
 impl KubectlOptions {
+    pub(crate) fn namespace(&self) -> Option<&str> {
+        self.namespace.as_deref()
+    }
+
+    /// Whether the user has chosen a kubeconfig or one of its contexts.
+    pub(crate) fn names_kubeconfig(&self) -> bool {
+        self.context.is_some() || self.kubeconfig.is_some()
+    }
+
     /// Reads a Cluster. An error names it and the next step.
-    pub(super) async fn get(&self, cluster: &str) -> anyhow::Result<Resource> {
+    pub(crate) async fn get(&self, cluster: &str) -> anyhow::Result<Resource> {
+        let mut arguments = self.arguments(RESOURCE);
+        // A name is never taken for an option.
+        arguments.extend(["--".into(), cluster.into()]);
+        self.run(cluster, RESOURCE, arguments).await
+    }
+
+    /// Reads one list with the Topics and Users in the namespace of this Cluster.
+    pub(crate) async fn list_topics_and_users<T: DeserializeOwned>(&self, cluster: &str) -> anyhow::Result<T> {
+        let listed = self.run(cluster, TOPICS_AND_USERS, self.arguments(TOPICS_AND_USERS)).await;
+        listed.context("cannot list the Topics and Users")
+    }
+
+    async fn run<T: DeserializeOwned>(
+        &self,
+        cluster: &str,
+        kinds: &str,
+        arguments: Vec<OsString>,
+    ) -> anyhow::Result<T> {
         let mut command = Command::new("kubectl");
-        command.args(self.arguments(cluster));
+        command.args(arguments);
         let finished = match timeout(LIMIT, finish(command)).await {
             Ok(Err(error)) if error.kind() == io::ErrorKind::NotFound => bail!(
                 "cannot read Cluster {cluster} without kubectl, which is not on the PATH; install it: \
@@ -56,14 +85,14 @@ impl KubectlOptions {
         };
         if !finished.status.success() {
             let message = String::from_utf8_lossy(&finished.stderr);
-            return Err(anyhow!(explain(cluster, self.namespace.as_deref(), &message)));
+            return Err(anyhow!(explain(cluster, self.namespace.as_deref(), &message).replace(RESOURCE, kinds)));
         }
         serde_json::from_slice(&finished.stdout)
             .with_context(|| format!("cannot read Cluster {cluster}: unexpected output of kubectl"))
     }
 
-    fn arguments(&self, cluster: &str) -> Vec<OsString> {
-        let mut arguments: Vec<OsString> = ["get", RESOURCE, "--output=json", REQUEST_LIMIT].map(Into::into).into();
+    fn arguments(&self, kinds: &str) -> Vec<OsString> {
+        let mut arguments: Vec<OsString> = ["get", kinds, "--output=json", REQUEST_LIMIT].map(Into::into).into();
         let mut add = |option: &str, value: OsString| {
             let mut argument = OsString::from(option);
             argument.push(value);
@@ -78,9 +107,6 @@ impl KubectlOptions {
         if let Some(kubeconfig) = &self.kubeconfig {
             add("--kubeconfig=", kubeconfig.into());
         }
-        // A name is never taken for an option.
-        arguments.push("--".into());
-        arguments.push(cluster.into());
         arguments
     }
 }

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Text for a terminal or a file: colours, line breaks, columns and units. Does no I/O.
+//! Text for a terminal or a file: colours, line breaks and columns. Does no I/O.
 use std::fmt::Write as _;
 
 use jiff::Timestamp;
+
+use crate::output::duration;
 
 /// Messages have at least this width; narrower terminals break the lines.
 const MESSAGE_WIDTH_MIN: usize = 20;
@@ -171,28 +173,6 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// A duration in one unit, like the ages of `kubectl get`.
-pub(super) fn duration(seconds: i64) -> String {
-    match seconds.max(0) {
-        seconds @ 0..120 => format!("{seconds}s"),
-        seconds @ 120..7200 => format!("{}m", seconds / 60),
-        seconds @ 7200..172_800 => format!("{}h", seconds / 3600),
-        seconds => format!("{}d", seconds / 86_400),
-    }
-}
-
-/// A number of bytes in the largest unit that it fills.
-pub(super) fn size(bytes: i64) -> String {
-    let (mut amount, mut unit) = (bytes as f64, "B");
-    for larger in ["KiB", "MiB", "GiB", "TiB"] {
-        if amount < 1024.0 {
-            break;
-        }
-        (amount, unit) = (amount / 1024.0, larger);
-    }
-    if amount < 10.0 && unit != "B" { format!("{amount:.1} {unit}") } else { format!("{amount:.0} {unit}") }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -202,14 +182,6 @@ mod tests {
         assert_eq!(wrap("one two  three\nfour", 9), ["one two", "three", "four"]);
         assert_eq!(wrap("a registry.example/image", 10), ["a", "registry.e", "xample/ima", "ge"]);
         assert_eq!(wrap("on one line", usize::MAX), ["on one line"]);
-    }
-
-    #[test]
-    fn amounts_have_a_readable_unit() {
-        let durations = [-5, 119, 120, 7199, 7200, 172_799, 172_800].map(duration);
-        assert_eq!(durations, ["0s", "119s", "2m", "119m", "2h", "47h", "2d"]);
-        let sizes = [1023, 1536, 12 << 20, 5 << 40].map(size);
-        assert_eq!(sizes, ["1023 B", "1.5 KiB", "12 MiB", "5.0 TiB"]);
     }
 
     #[test]

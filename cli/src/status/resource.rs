@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// A `Cluster`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Resource {
+pub(crate) struct Resource {
     pub(super) metadata: Metadata,
     pub(super) spec: Spec,
     pub(super) status: Status,

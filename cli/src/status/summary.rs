@@ -105,6 +105,16 @@ impl Summary {
             conditions,
         }
     }
+
+    /// The rollout, unless it is complete.
+    pub(super) fn running_rollout(&self) -> Option<&Rollout> {
+        self.rollout.as_ref().filter(|rollout| rollout.total > 0 && rollout.reason != "Complete")
+    }
+
+    /// The rebalance, unless it is complete.
+    pub(super) fn running_rebalance(&self) -> Option<&Rebalance> {
+        self.rebalance.as_ref().filter(|rebalance| !matches!(&*rebalance.state, "" | "Complete"))
+    }
 }
 
 impl Condition {

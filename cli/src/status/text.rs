@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 use jiff::Timestamp;
 
 use super::brokers;
-use super::page::{BOLD, Format, Health, PLAIN, Page, duration, size};
-use super::resource::{Rebalance, Rollout};
+use super::page::{BOLD, Format, Health, PLAIN, Page};
+use super::resource::{Preview, Rebalance, Rollout};
 use super::summary::{NOT_OBSERVED, Summary};
-use crate::output::count;
+use crate::output::{count, duration, size};
 
 /// Length of the bars that show progress.
 const BAR: i64 = 20;
@@ -26,8 +26,7 @@ pub(super) fn render(summary: &Summary, now: Timestamp, format: Format) -> Strin
         page.end_line();
         brokers::write(&mut page, summary);
     }
-    let rollout = summary.rollout.as_ref().filter(|rollout| rollout.total > 0 && rollout.reason != "Complete");
-    let rebalance = summary.rebalance.as_ref().filter(|rebalance| !matches!(&*rebalance.state, "" | "Complete"));
+    let (rollout, rebalance) = (summary.running_rollout(), summary.running_rebalance());
     if rollout.is_some() || rebalance.is_some() {
         page.end_line();
     }
@@ -114,38 +113,57 @@ fn state(summary: &Summary) -> (Health, &'static str) {
     }
 }
 
-fn write_rollout(page: &mut Page, rollout: &Rollout, summary: &Summary) {
+/// The progress of a rollout in one line.
+pub(super) fn rollout_text(rollout: &Rollout) -> String {
     let Rollout { updated, total, reason, .. } = rollout;
     let mut text = format!("{reason}: {updated} of {total} brokers updated");
     if let Some(current) = rollout.current {
         let _ = write!(text, ", now broker {current}");
     }
-    progress(page, "Rollout", Some((*updated, *total)), Health::Pending, &text);
+    text
+}
+
+fn write_rollout(page: &mut Page, rollout: &Rollout, summary: &Summary) {
+    progress(page, "Rollout", Some((rollout.updated, rollout.total)), Health::Pending, &rollout_text(rollout));
     condition_message(page, summary, "RolloutComplete");
 }
 
-fn write_rebalance(page: &mut Page, rebalance: &Rebalance, summary: &Summary) {
-    // Later states still have the last preview.
-    let preview = rebalance.preview.as_ref().filter(|_| rebalance.state == "Planned");
-    let partitions = rebalance.partitions_remaining.or(preview.and_then(|preview| preview.partitions));
-    let bytes = rebalance.bytes_remaining.or(preview.and_then(|preview| preview.bytes));
-    let known = |value: Option<i64>| value.filter(|value| *value > 0);
+/// What a planned rebalance would move. Later states still have the last preview.
+fn preview(rebalance: &Rebalance) -> Option<&Preview> {
+    rebalance.preview.as_ref().filter(|_| rebalance.state == "Planned")
+}
+
+fn bytes_left(rebalance: &Rebalance) -> Option<i64> {
+    rebalance.bytes_remaining.or(preview(rebalance).and_then(|preview| preview.bytes))
+}
+
+fn known(value: Option<i64>) -> Option<i64> {
+    value.filter(|value| *value > 0)
+}
+
+/// The progress of a rebalance in one line.
+pub(super) fn rebalance_text(rebalance: &Rebalance) -> String {
+    let partitions = rebalance.partitions_remaining.or(preview(rebalance).and_then(|preview| preview.partitions));
     let facts = [
         known(partitions).map(|partitions| number(partitions, "partition")),
-        known(bytes).map(size),
+        known(bytes_left(rebalance)).map(size),
         known(rebalance.partitions_moving).map(|moving| format!("{moving} moving now")),
         known(rebalance.estimated_seconds).map(|seconds| format!("about {} left", duration(seconds))),
     ];
     let facts = facts.into_iter().flatten().collect::<Vec<_>>().join(", ");
-    let text = if facts.is_empty() { rebalance.state.clone() } else { format!("{}: {facts}", rebalance.state) };
+    if facts.is_empty() { rebalance.state.clone() } else { format!("{}: {facts}", rebalance.state) }
+}
+
+fn write_rebalance(page: &mut Page, rebalance: &Rebalance, summary: &Summary) {
     let health = if rebalance.state == "Blocked" { Health::Bad } else { Health::Pending };
-    let copied = rebalance.bytes_total.zip(bytes).map(|(total, left)| (total.saturating_sub(left), total));
-    progress(page, "Rebalance", copied, health, &text);
+    let copied =
+        rebalance.bytes_total.zip(bytes_left(rebalance)).map(|(total, left)| (total.saturating_sub(left), total));
+    progress(page, "Rebalance", copied, health, &rebalance_text(rebalance));
     match &rebalance.message {
         Some(message) => page.message(BAR_COLUMN, message),
         None => condition_message(page, summary, "Balanced"),
     }
-    let Some(preview) = preview else { return };
+    let Some(preview) = preview(rebalance) else { return };
     for moved in &preview.moves {
         page.line(BAR_COLUMN, moved);
     }

@@ -51,6 +51,10 @@ fn a_group_continues_where_it_stopped_and_can_be_reset() {
     assert_eq!(reset(&["--to", "-2", "--topic", "t:0"]), 4);
     assert_eq!(reset(&["--to", "1h"]), 0);
     assert_eq!(reset(&["--to", "2100-01-01"]), 6);
+    assert_eq!(reset(&["--offsets", "t:0=2"]), 2);
+    assert_eq!(reset(&["--offsets", "t:0=99"]), 6);
+    assert!(dev.error(&["group", "reset", "g", "--offsets", "t:0=1,t:1=1"]).contains("partition t-1 does not exist"));
+    assert_eq!(committed(), 6);
     dev.ok(&["group", "reset", "g", "--to", "3"]);
     assert_eq!(dev.ok(&["consume", "t", "-g", "g", "-e"]), "3\n4\n5\n");
 
@@ -108,4 +112,33 @@ fn members_share_the_partitions_and_take_over_those_of_others() {
     signal(&members[1], Signal::INT);
     assert_eq!(members[1].wait().unwrap().code(), Some(0));
     assert_eq!(lags(&dev, "g"), [0; 4]);
+}
+
+#[test]
+fn lag_is_shown_for_all_groups_or_for_those_of_a_topic() {
+    let dev = Dev::start(&[crate::ONE_OFFSETS_PARTITION]);
+    let begun = std::time::Instant::now();
+    for topic in ["a", "b"] {
+        dev.ok(&["topic", "create", topic]);
+        dev.ok_with(&["produce", topic], b"0\n1\n2\n");
+    }
+    dev.ok(&["group", "reset", "both", "--offsets", "a:0=1,b:0=0"]);
+    dev.ok(&["group", "reset", "done", "--offsets", "b:0=3"]);
+    let groups = |arguments: &[&str]| dev.json(&[&["group", "lag"], arguments].concat())["groups"].take();
+    let lags = |groups: &Value| -> Value {
+        groups.as_array().unwrap().iter().map(|group| json!([group["name"], group["lag"]])).collect()
+    };
+    let all = groups(&[]);
+    assert_eq!(lags(&all), json!([["both", 5], ["done", 0]]));
+    let age = u128::from(all[0]["lagTime"]["ms"].as_u64().unwrap());
+    assert!(age > 0 && age <= begun.elapsed().as_millis() + 1000 && all[1]["lagTime"]["ms"] == 0, "{all}");
+    assert_eq!(lags(&groups(&["--topic", "a"])), json!([["both", 2]]));
+    assert!(dev.error(&["group", "lag", "--topic", "c"]).contains("topic c does not exist"));
+
+    // Scripts depend on the order of the keys.
+    let expected = concat!(
+        r#"{"coordinator":0,"members":[],"name":"done","partitions":[{"client":null,"committed":3,"end":3,"#,
+        r#""host":null,"lag":0,"partition":0,"topic":"b"}],"state":"Empty"}"#,
+    );
+    assert_eq!(dev.ok(&["group", "describe", "done", "-o", "json"]).trim_end(), expected);
 }

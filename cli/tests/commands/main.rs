@@ -1,12 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Tests of the commands that talk to a cluster, against real brokers of `odradek dev`, and of `odradek status`.
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
+mod access;
+mod brokers;
+mod console;
+mod console_pages;
+mod console_records;
+mod console_start;
 mod groups;
+mod http;
+mod login;
 #[path = "../dev/process.rs"]
 #[allow(dead_code, reason = "also has what the tests of `odradek dev` use")]
 mod process;
 mod records;
+mod security;
 mod status;
+mod tokens;
 mod topics;
 mod transactions;
 
@@ -19,6 +29,9 @@ use serde_json::Value;
 
 /// Longer than any of these commands takes, also on a busy machine.
 const LIMIT: Duration = Duration::from_mins(1);
+/// A broker lists no group while it loads any partition of `__consumer_offsets`. A single one is loaded at the first
+/// commit.
+const ONE_OFFSETS_PARTITION: &str = "--set=offsets.topic.num.partitions=1";
 
 impl Dev {
     /// A command for this cluster.
@@ -117,10 +130,21 @@ fn wrong_arguments_have_exit_code_2() {
         &["topic", "list", "--bootstrap-server", "host:port"],
         &["group", "reset", "g"],
         &["group", "reset", "g", "--to", "end", "--shift", "1"],
+        &["group", "reset", "g", "--offsets", "t:0"],
+        &["group", "reset", "g", "--offsets", "t:0=1", "--topic", "t"],
+        &["topic", "move", "start", "t:0"],
+        &["user", "create", "alice", "secret"],
+        &["acl", "create", "--principal", "User:a", "--operation", "read"],
+        &["acl", "create", "--principal", "User:a", "--operation", "read", "--topic", "t", "--cluster"],
+        &["acl", "create", "--principal", "User:a", "--operation", "any", "--topic", "t"],
+        &["acl", "access"],
         &["transaction", "abort"],
         &["transaction", "abort", "--partition", "t:0"],
         &["transaction", "abort", "id", "--partition", "t:0", "--offset", "1"],
         &["consume", "t", "--from", "soon"],
+        &["consume", "t", "--filter", "id=1"],
+        &["copy", "a", "b"],
+        &["copy", "a", "b", "--record", "7"],
         &["consume", "t", "--group", "g", "--partition", "0"],
         &["produce", "t", "--key", "a", "--key-separator", ":"],
         &["status"],
@@ -147,8 +171,32 @@ fn every_command_has_examples_and_completions() {
         &["transaction", "list"],
         &["transaction", "describe"],
         &["transaction", "abort"],
+        &["topic", "settings"],
+        &["topic", "sizes"],
+        &["topic", "move"],
+        &["topic", "move", "start"],
+        &["topic", "move", "list"],
+        &["topic", "move", "cancel"],
+        &["group", "lag"],
+        &["health"],
+        &["broker"],
+        &["broker", "list"],
+        &["broker", "describe"],
+        &["broker", "settings"],
+        &["user"],
+        &["user", "list"],
+        &["user", "create"],
+        &["user", "password"],
+        &["user", "delete"],
+        &["user", "quotas"],
+        &["acl"],
+        &["acl", "list"],
+        &["acl", "access"],
+        &["acl", "create"],
+        &["acl", "delete"],
         &["produce"],
         &["consume"],
+        &["copy"],
         &["status"],
         &["completion"],
     ] {

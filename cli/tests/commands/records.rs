@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek produce` and `odradek consume`.
+//! `odradek produce`, `odradek consume` and `odradek copy`.
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -75,6 +75,37 @@ fn positions_select_records() {
     assert_eq!(values(&["--from", &time]), "456");
     assert_eq!(values(&["-p", "1"]), "56");
     assert_eq!(values(&["-p", "0", "--from", "2", "-n", "2"]), "23");
+}
+
+#[test]
+fn a_filter_finds_records_and_a_copy_keeps_their_keys_and_headers() {
+    let dev = Dev::start(&[]);
+    dev.ok(&["topic", "create", "dead", "--partitions", "2"]);
+    dev.ok(&["topic", "create", "t"]);
+    let lines = b"a:{\"id\":9007199254740992}\n\xff:{\"id\":9007199254740993}\nc:\n";
+    dev.ok_with(&["produce", "dead", "-p", "0", "--key-separator", ":", "--empty-as-null", "-H", "try=3"], lines);
+    dev.ok(&["produce", "dead", "-p", "1", "--value", "{\n\"id\": 1, \"card\": 4111}"]);
+    let found = |filter: &str, more: &[&str]| {
+        let records = dev.records("dead", &[&["--filter", filter], more].concat());
+        records.iter().map(|record| format!("{}:{}", record["partition"], record["offset"])).collect::<Vec<_>>()
+    };
+    assert_eq!(found("value.id=9007199254740993", &[]), ["0:1"]);
+    assert_eq!(found("-header.try=3", &[]), ["1:0"]);
+    assert_eq!(found("value=null", &["-n", "1"]), ["0:2"]);
+    assert!(found("nothing", &[]).is_empty());
+
+    let error = dev.error(&["copy", "dead", "t", "-r", "0:1", "-r", "0:3"]);
+    assert!(error.contains("no record at offset 3") && dev.records("t", &[]).is_empty(), "{error}");
+    let copy = ["copy", "dead", "t", "-r", "0:2", "-r", "1:0", "-r", "0:1", "--mask", "dead:value.card"];
+    assert_eq!(dev.ok(&copy), "copied 3 records to t\n");
+    let content = |record: &Value| json!([record["key"], record["value"], record["headers"]]);
+    let headers = json!([{"key": "try", "value": "3"}]);
+    let expected = [
+        json!(["/w==", "{\"id\":9007199254740993}", headers]),
+        json!(["c", null, headers]),
+        json!([null, "{\n\"id\": 1, \"card\": \"***\"}", []]),
+    ];
+    assert_eq!(dev.records("t", &[]).iter().map(content).collect::<Vec<_>>(), expected);
 }
 
 /// RFC 3339 in UTC with milliseconds.

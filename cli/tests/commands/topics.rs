@@ -27,6 +27,8 @@ fn topics_are_created_changed_and_deleted() {
     // A wrong setting leaves the number of partitions as it is.
     let wrong = dev.error(&["topic", "alter", "orders", "--partitions", "5", "--set", "retention.ms=soon"]);
     assert!(wrong.contains("topic orders") && wrong.contains("INVALID_CONFIG"), "{wrong}");
+    let twice = dev.run_with(&["topic", "alter", "orders", "--set", "retention.ms=1", "--set", "retention.ms=2"], b"");
+    assert!(twice.status.code() == Some(2) && error_line(&twice).contains("retention.ms"));
     let dry_run = ["topic", "alter", "orders", "--partitions", "5", "--dry-run"];
     assert_eq!(dev.ok(&dry_run), "can change topic orders\n");
     assert_eq!(dev.json(&["topic", "list"])[0]["partitions"], 3);

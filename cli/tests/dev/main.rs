@@ -200,6 +200,6 @@ fn the_text_output_has_a_kcat_example() {
     rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
     let mut rest = String::new();
     reader.read_to_string(&mut rest).unwrap();
-    assert!(rest.contains("kcat -b"), "{rest}");
+    assert!(rest.contains("kcat -b") && rest.contains("in a browser: http://localhost:"), "{rest}");
     assert_eq!(child.wait().unwrap().code(), Some(0));
 }

@@ -35,7 +35,8 @@ impl Cluster {
         std::fs::write(&file, RESOURCES)?;
         let [http] = ports::free()?.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
         let mut command = ending_with_this_process(&program("odradek", "ODRADEK_BIN")?)?;
-        command.args(["dev", "--listen", "127.0.0.1:0", "--output", "json", "--http", &http.to_string(), "--file"]);
+        command.args(["dev", "--no-console", "--listen", "127.0.0.1:0"]);
+        command.args(["--output", "json", "--http", &http.to_string(), "--file"]);
         command.arg(file).arg("--data-dir").arg(folder.path().join("data"));
         command.arg("--control").arg(folder.path().join("control"));
         let mut process = Process::start("odradek dev", command, &folder.path().join("dev.log"))?;

@@ -86,7 +86,10 @@ fn our_dashboards_show_odradek_dev_with_the_documented_scrape_configuration() ->
     let folder = tempfile::tempdir()?;
     let [bootstrap, http] = ports::free()?.map(|port| format!("127.0.0.1:{port}"));
     let mut command = Command::new(program("odradek", "ODRADEK_BIN")?);
-    command.args(["dev", "--listen", &bootstrap, "--http", &http]).arg("--data-dir").arg(folder.path().join("data"));
+    command
+        .args(["dev", "--no-console", "--listen", &bootstrap, "--http", &http])
+        .arg("--data-dir")
+        .arg(folder.path().join("data"));
     command.arg("--control").arg(folder.path().join("control.sock"));
     let process = Process::start("odradek dev", command, &folder.path().join("dev.log"))?;
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
+use odradek_console::{Owner, Owners};
 use odradek_crds::{Topic, User};
 use odradek_plan::cluster::reference::ClusterState;
 use odradek_plan::cluster::validate::ValidationError;
@@ -14,6 +15,7 @@ use odradek_plan::topic::validate::{self as topics, ValidatedTopic};
 use odradek_plan::user::credential;
 use odradek_plan::user::validate::{self as users, ValidatedUser};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::cluster::LocalCluster;
 use super::resources::{Found, Resources};
@@ -95,6 +97,20 @@ impl Desired {
             desired.users.push(Managed { source: source.clone(), resource, valid, progress: Progress::Pending });
         }
         Ok(desired)
+    }
+
+    /// The resources by their names in Kafka, for the console.
+    pub(super) fn owners(&self) -> Owners {
+        let owner = |kind: &str, metadata: &ObjectMeta, spec: Value| {
+            let name = metadata.name.clone().unwrap_or_default();
+            Arc::new(Owner { kind: kind.to_owned(), name, namespace: None, spec })
+        };
+        let topic = |topic: &Topic| (topic.topic_name().to_owned(), owner("Topic", &topic.metadata, json!(topic.spec)));
+        let user = |user: &User| (user.username(), owner("User", &user.metadata, json!(user.spec)));
+        Owners {
+            topics: self.topics.iter().map(|managed| topic(&managed.resource)).collect(),
+            users: self.users.iter().map(|managed| user(&managed.resource)).collect(),
+        }
     }
 
     /// All resources that the brokers may have.

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, bail};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use odradek_crds::DeletionPolicy;
+use odradek_client::Tls;
+use odradek_console::Owners;
+use odradek_crds::{DeletionPolicy, names};
 use odradek_plan::cluster::reference::ClusterState;
 use odradek_plan::cluster::validate::ValidationError;
 use odradek_plan::kafka::wire::WireKafka;
@@ -17,6 +19,7 @@ use odradek_plan::topic::status::TopicOutcome;
 use odradek_plan::user::status::UserOutcome;
 use odradek_plan::user::validate::former_name;
 use odradek_plan::{topic, user};
+use tokio::sync::watch;
 
 use super::broker_access::BrokerAccess;
 use super::desired::{Applied, Desired, Progress, new_problem};
@@ -42,6 +45,8 @@ pub(in crate::dev) struct Reconciler {
     kafka: WireKafka,
     key: ClusterKey,
     desired: Desired,
+    /// The same resources, for the console.
+    owners: watch::Sender<Owners>,
     /// The Secrets of the Cluster.
     certificates: SecretFolder,
     applied_file: PathBuf,
@@ -56,7 +61,8 @@ impl Reconciler {
         let desired = Desired::new(&files.resources, &files.cluster, Applied::read(&applied_file)?)?;
         let access = BrokerAccess { cluster, private: plan.private_addresses(), certificates: certificates.clone() };
         let kafka = WireKafka::new(Box::new(access));
-        Ok(Self { key: files.cluster.key(), files, kafka, desired, certificates, applied_file })
+        let owners = watch::Sender::new(desired.owners());
+        Ok(Self { key: files.cluster.key(), files, kafka, desired, owners, certificates, applied_file })
     }
 
     /// Applies all resources. Problems that only the user can solve are printed. They are an error if `is_strict`.
@@ -105,6 +111,25 @@ impl Reconciler {
         names.map(|name| (name.clone(), self.files.users.path(&name))).collect()
     }
 
+    /// The Topics and Users, also after changes of the files.
+    pub(in crate::dev) fn owners(&self) -> watch::Receiver<Owners> {
+        self.owners.subscribe()
+    }
+
+    /// The name of the first listener without authentication, and what its clients trust if it has TLS.
+    pub(in crate::dev) fn open_listener(&self) -> Option<(String, Option<Result<Tls>>)> {
+        let listeners = &self.files.cluster.cluster.spec.listeners;
+        let open = listeners.iter().find(|listener| listener.authentication.is_none())?;
+        let authority = self.certificates.path(&names::cluster_ca_certificate(&self.key.name)).join("ca.crt");
+        let tls = (open.tls == Some(true)).then(|| Ok(Tls::from_pem(&std::fs::read(authority)?)?));
+        Some((open.name.clone(), tls))
+    }
+
+    /// Whether the Cluster has ACLs.
+    pub(in crate::dev) fn has_authorization(&self) -> bool {
+        self.files.cluster.cluster.spec.authorization.is_some()
+    }
+
     /// Name of a topic of the files, for an example.
     pub(in crate::dev) fn first_topic(&self) -> Option<&str> {
         self.desired.topics.first().map(|managed| managed.resource.topic_name())
@@ -115,6 +140,7 @@ impl Reconciler {
         let resources = Resources::parse(texts)?;
         let cluster = LocalCluster::new(&resources, &self.files.overrides, &mut Vec::new())?;
         self.desired = Desired::new(&resources, &self.files.cluster, self.desired.applied())?;
+        self.owners.send_replace(self.desired.owners());
         if resources.skipped != self.files.resources.skipped
             && let Some(note) = resources.skipped_note()
         {

@@ -8,7 +8,7 @@ use jiff::tz::TimeZone;
 use odradek_client::Position;
 
 /// The forms of a position, for the help texts.
-pub(crate) const FORMS: &str = "\
+pub const FORMS: &str = "\
 Positions:
   beginning             the first record (also: earliest)
   end                   behind the last record (also: latest)
@@ -18,13 +18,13 @@ Positions:
   90s, 15m, 2h, 7d      the first record of the last 90 seconds, 15 minutes, 2 hours or 7 days";
 
 /// Milliseconds since the Unix epoch.
-pub(crate) fn now_ms() -> i64 {
+pub fn now_ms() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// Parses a position.
-pub(crate) fn parse(text: &str) -> Result<Position, String> {
+pub fn parse(text: &str) -> Result<Position, String> {
     parse_at(text, now_ms())
 }
 

@@ -1,0 +1,28 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The operations of the command line and the console: one function for each, with a serialisable result.
+//!
+//! Each operation gets a [`Client`](odradek_client::Client), and has the rights of its account. Requests for changes are
+//! checked here, and give the [`Command`] that makes the same change. Scripts compare the JSON of the command line, so
+//! the fields of a result keep their names and their order.
+//!
+//! Uses only Kafka's protocol. Must not print, and must not depend on HTTP, files or a command-line parser.
+
+pub mod access;
+pub mod acl;
+mod command;
+mod error;
+pub mod group;
+pub mod overview;
+pub mod position;
+pub mod quota;
+pub mod reassignment;
+pub mod records;
+pub mod reset;
+pub mod rights;
+pub mod settings;
+pub mod topic;
+pub mod transaction;
+pub mod user;
+
+pub use command::Command;
+pub use error::{Error, explain, topic_name};

@@ -1,0 +1,188 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The state of a cluster at a glance: health, brokers, topics, the lag of groups, and replicas that move.
+//!
+//! People look at it when something is wrong, so a [`Survey`] repeats no request and waits only a short time for a
+//! broker. Each result has what the other brokers reported, and a list `missing` that says what it lacks and why.
+//!
+//! No result names the active controller: in Metadata and DescribeCluster a broker names any live broker instead.
+
+mod brokers;
+mod groups;
+mod health;
+mod layout;
+mod moves;
+mod record_times;
+mod topics;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use odradek_client::{Client, Subject};
+use odradek_wire::{ErrorCode, Request};
+
+pub use self::brokers::{Broker, BrokerDetails, BrokerState, BrokerTopic, Volume};
+pub use self::groups::{Group, GroupList, GroupMember, LagSource, LagTime, PartitionLag};
+pub use self::health::{Health, PartitionName, Problem, ProblemKind, Since};
+pub use self::layout::PartitionEnd;
+pub use self::moves::{MovingPartition, NewReplica};
+pub use self::record_times::{RecordTimes, Unread};
+pub use self::topics::{PartitionReplicas, Replica, ReplicaState, TopicList, TopicPartitions, TopicSummary};
+use crate::Error;
+
+/// Time for a broker's response, with a new connection. Metadata for 100,000 partitions takes about 0.1 s, and a
+/// connection with TLS and SCRAM six round trips.
+const RESPONSE_LIMIT: Duration = Duration::from_secs(2);
+
+/// Successive requests for one result. A broker that fails to respond gets no further request, so it delays the result
+/// only once.
+#[derive(Debug)]
+pub struct Survey<'a> {
+    client: &'a mut Client,
+    silent: BTreeSet<i32>,
+    missing: Vec<String>,
+}
+
+/// A part of a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rows {
+    /// Number of rows before the part.
+    pub skip: usize,
+    /// Largest number of rows in the part.
+    pub limit: usize,
+}
+
+impl Rows {
+    /// The whole list.
+    pub const ALL: Self = Self { skip: 0, limit: usize::MAX };
+}
+
+/// Everything that changes over time, for a history.
+#[derive(Clone, Debug, Default)]
+pub struct Sample {
+    /// Problems, brokers and replicas that move.
+    pub health: Health,
+    /// For each topic, its partitions by index.
+    pub ends: BTreeMap<String, Vec<PartitionEnd>>,
+    /// Groups with their offsets, without members.
+    pub groups: Vec<Group>,
+}
+
+impl<'a> Survey<'a> {
+    /// Starts a survey with the rights of this client's account.
+    pub fn new(client: &'a mut Client) -> Self {
+        Self { client, silent: BTreeSet::new(), missing: Vec::new() }
+    }
+
+    /// Sentences about what the results so far lack.
+    pub fn missing(&self) -> &[String] {
+        &self.missing
+    }
+
+    /// Reads the health, the ends of all partitions and the offsets of all groups. Needs only the right to describe.
+    pub async fn sample(&mut self) -> Result<Sample, Error> {
+        let layout = self.layout(None).await?;
+        let health = self.health_of(&layout).await;
+        // The other order could find committed offsets above the ends.
+        let mut groups = self.list_groups("").await.groups;
+        self.read_offsets(&mut groups).await;
+        let ends = self.ends(&layout.topics).await;
+        groups::set_ends(&mut groups, &ends);
+        Ok(Sample { health, ends, groups })
+    }
+
+    /// Sends a request to any broker, and to the next one if that does not respond.
+    async fn ask_any<R: Request>(&mut self, request: impl Fn(i16) -> R) -> Result<R::Response, odradek_client::Error> {
+        self.client.call_within(RESPONSE_LIMIT, &mut self.silent, request).await
+    }
+
+    /// Sends requests to several brokers at the same time, and returns the responses that arrive.
+    async fn ask<R: Request>(&mut self, mut requests: BTreeMap<i32, R>) -> BTreeMap<i32, R::Response> {
+        let known: BTreeSet<i32> = self.client.brokers().collect();
+        requests.retain(|broker, _| known.contains(broker));
+        let skipped: Vec<i32> = requests.keys().copied().filter(|broker| self.silent.contains(broker)).collect();
+        for broker in skipped {
+            requests.remove(&broker);
+            self.note_silent(broker);
+        }
+        let mut responses = BTreeMap::new();
+        for (broker, outcome) in self.client.call_brokers_within(RESPONSE_LIMIT, requests).await {
+            match outcome {
+                Ok(response) => drop(responses.insert(broker, response)),
+                Err(odradek_client::Error::Unreachable { .. }) => self.note_silent(broker),
+                Err(error) => self.note(format!("The figures of broker {broker} are missing: {error}.")),
+            }
+        }
+        responses
+    }
+
+    fn note_silent(&mut self, broker: i32) {
+        self.silent.insert(broker);
+        self.note(format!("Broker {broker} does not respond, so its figures are missing."));
+    }
+
+    /// Notes that a broker refused to tell `what`, a noun in the plural.
+    fn note_refusal(&mut self, what: &str, code: i16) {
+        let reason = match ErrorCode::from_code(code) {
+            Some(ErrorCode::ClusterAuthorizationFailed) => {
+                "this account lacks the right Describe on the cluster".into()
+            }
+            Some(known) => format!("a broker answered {}", known.name()),
+            None => format!("a broker answered with error {code}"),
+        };
+        self.note(format!("{what} are missing: {reason}."));
+    }
+
+    fn note(&mut self, sentence: String) {
+        if !self.missing.contains(&sentence) {
+            self.missing.push(sentence);
+        }
+    }
+}
+
+fn refused(subject: Subject, code: i16) -> Error {
+    odradek_client::Error::Refused { subject, code, message: None }.into()
+}
+
+/// Whether a name has all words of a search, in any case.
+fn matches(name: &str, words: &[String]) -> bool {
+    words.is_empty() || {
+        let name = name.to_lowercase();
+        words.iter().all(|word| name.contains(word))
+    }
+}
+
+/// The words of a search, for [`matches`]. Each is there once: a URL can repeat a word 30,000 times.
+fn search_words(search: &str) -> Vec<String> {
+    let words: BTreeSet<String> = search.split_whitespace().map(str::to_lowercase).collect();
+    Vec::from_iter(words)
+}
+
+/// A number with commas between groups of three digits: `1,204`.
+pub fn grouped_digits(number: i64) -> String {
+    let digits = number.unsigned_abs().to_string();
+    let mut text = String::from(if number < 0 { "-" } else { "" });
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_search_needs_all_of_its_words_in_any_case() {
+        let found = |search| matches("Shop.Orders.v2", &search_words(search));
+        assert_eq!(["", " ", "orders", "V2 shop", "orders v3"].map(found), [true, true, true, true, false]);
+    }
+
+    #[test]
+    fn digits_are_in_groups_of_three() {
+        let texts = [0, 999, 1204, -100_000, i64::MAX].map(grouped_digits);
+        assert_eq!(texts, ["0", "999", "1,204", "-100,000", "9,223,372,036,854,775,807"]);
+    }
+}

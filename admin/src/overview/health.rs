@@ -1,0 +1,402 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What is wrong with a cluster, in sentences, each with the next step.
+
+use std::collections::{BTreeSet, HashMap};
+
+use odradek_model::Timestamp;
+use odradek_wire::messages::{
+    ConfigResourceType, DescribeConfigsRequest, DescribeConfigsResource, MetadataResponse, MetadataResponsePartition,
+    MetadataResponseTopic,
+};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::brokers::{Broker, BrokerState};
+use super::layout::name_of;
+use super::moves::{MovingPartition, find_move};
+use super::{Survey, grouped_digits};
+use crate::Error;
+
+/// Partitions that a problem names: about one line of a page.
+const EXAMPLES: usize = 8;
+const MIN_IN_SYNC: &str = "min.insync.replicas";
+
+/// The state of a cluster, as far as the account may describe it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Health {
+    /// One sentence: the worst problem, or that there is none.
+    pub summary: String,
+    /// The problems, the worst first.
+    pub problems: Vec<Problem>,
+    /// Id of the cluster.
+    pub cluster_id: Option<String>,
+    /// Number of topics, with the internal ones.
+    pub topics: usize,
+    /// Number of their partitions.
+    pub partitions: usize,
+    /// Records a second that are written to them. Only the console measures it.
+    pub records_per_second: Option<f64>,
+    /// The brokers, ordered by id.
+    pub brokers: Vec<Broker>,
+    /// Partitions whose replicas move.
+    pub moves: Vec<MovingPartition>,
+    /// What this result lacks, and why.
+    pub missing: Vec<String>,
+    /// Names of the topics, ordered.
+    #[serde(skip)]
+    pub topic_names: Vec<String>,
+}
+
+/// A kind of problem. The worst is the first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum ProblemKind {
+    /// Partitions have no leader.
+    Offline,
+    /// Partitions have fewer in-sync replicas than `min.insync.replicas`.
+    BelowMinInSync,
+    /// A broker cannot use a log directory.
+    VolumeFailed,
+    /// A broker is fenced or not registered.
+    BrokerDown,
+    /// A live broker does not respond.
+    BrokerUnreachable,
+    /// Partitions have replicas that are not in sync.
+    UnderReplicated,
+    /// At least 90% of a volume are used.
+    VolumeNearlyFull,
+}
+
+impl ProblemKind {
+    /// Whether clients fail, or a broker has lost storage.
+    pub fn is_severe(self) -> bool {
+        self <= Self::VolumeFailed
+    }
+}
+
+/// Something that is wrong.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Problem {
+    /// Its kind.
+    pub kind: ProblemKind,
+    /// What is wrong, as a sentence without its period.
+    pub summary: String,
+    /// What follows from it, and what to do.
+    pub next_step: String,
+    /// The broker, for a problem of one broker.
+    pub broker: Option<i32>,
+    /// Number of partitions, for a problem of partitions.
+    pub partitions: usize,
+    /// The first of them.
+    pub examples: Vec<PartitionName>,
+    /// Since when the problem exists. Only the console observes it.
+    pub since: Option<Since>,
+}
+
+/// A partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct PartitionName {
+    /// Name of the topic.
+    pub topic: String,
+    /// Index of the partition.
+    pub partition: i32,
+}
+
+/// The start of a state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Since {
+    /// Milliseconds since the Unix epoch.
+    pub timestamp: Timestamp,
+    /// Whether the state existed already when the observation began.
+    pub or_earlier: bool,
+}
+
+impl Survey<'_> {
+    /// Finds the problems of the cluster. Reads no offsets and no sizes, except those of replicas that move.
+    pub async fn health(&mut self) -> Result<Health, Error> {
+        let layout = self.layout(None).await?;
+        Ok(self.health_of(&layout).await)
+    }
+
+    pub(super) async fn health_of(&mut self, layout: &MetadataResponse) -> Health {
+        let brokers = self.brokers(layout).await;
+        let moves = self.moves(layout).await;
+        let minimums = self.min_in_sync(&layout.topics).await;
+        let problems = problems(&layout.topics, &brokers, &moves, &minimums);
+        let partitions = layout.topics.iter().map(|topic| topic.partitions.len()).sum();
+        Health {
+            summary: summary(&problems, partitions),
+            problems,
+            cluster_id: layout.cluster_id.as_ref().map(String::from),
+            topics: layout.topics.len(),
+            partitions,
+            records_per_second: None,
+            brokers,
+            moves,
+            missing: self.missing.clone(),
+            topic_names: layout.topics.iter().map(|topic| name_of(topic).to_owned()).collect(),
+        }
+    }
+
+    /// `min.insync.replicas` of those topics that have a replica that is not in sync.
+    async fn min_in_sync(&mut self, topics: &[MetadataResponseTopic]) -> HashMap<String, usize> {
+        let has_shrunk = |one: &MetadataResponsePartition| one.isr_nodes.len() < one.replica_nodes.len();
+        let resource = |topic: &MetadataResponseTopic| DescribeConfigsResource {
+            resource_type: ConfigResourceType::Topic.into(),
+            resource_name: topic.name.clone().unwrap_or_default(),
+            configuration_keys: Some(vec![MIN_IN_SYNC.into()]),
+        };
+        let resources: Vec<_> =
+            topics.iter().filter(|topic| topic.partitions.iter().any(has_shrunk)).map(resource).collect();
+        if resources.is_empty() {
+            return HashMap::new();
+        }
+        let request = DescribeConfigsRequest { resources, ..DescribeConfigsRequest::default() };
+        let results = self.ask_any(|_| request.clone()).await.unwrap_or_default().results;
+        let minimums: HashMap<String, usize> = results
+            .iter()
+            .filter_map(|result| {
+                let setting = result.configs.iter().find(|setting| setting.name == MIN_IN_SYNC)?;
+                Some((result.resource_name.to_string(), setting.value.as_deref()?.parse().ok()?))
+            })
+            .collect();
+        if minimums.len() < request.resources.len() {
+            self.note(format!(
+                "Whether all topics accept writes with acks=all is unknown: reading their {MIN_IN_SYNC} needs the \
+                 right DescribeConfigs on them."
+            ));
+        }
+        minimums
+    }
+}
+
+/// The replicas of a partition that should be in sync and are not. A new replica is not expected to be.
+pub(super) fn lagging_replicas<'a>(
+    partition: &'a MetadataResponsePartition,
+    moving: Option<&'a MovingPartition>,
+) -> impl Iterator<Item = i32> + 'a {
+    let is_new = move |id: i32| moving.is_some_and(|moving| moving.adding.iter().any(|new| new.broker == id));
+    partition.replica_nodes.iter().copied().filter(move |id| !partition.isr_nodes.contains(id) && !is_new(*id))
+}
+
+/// The partitions with one kind of problem, and the brokers whose replicas they lack.
+#[derive(Default)]
+struct Affected {
+    partitions: usize,
+    examples: Vec<PartitionName>,
+    brokers: BTreeSet<i32>,
+}
+
+impl Affected {
+    fn add(&mut self, topic: &str, partition: i32, brokers: impl Iterator<Item = i32>) {
+        self.partitions += 1;
+        self.brokers.extend(brokers);
+        if self.examples.len() < EXAMPLES {
+            self.examples.push(PartitionName { topic: topic.to_owned(), partition });
+        }
+    }
+
+    /// The problem, if a partition has it. `what` completes "2 partitions have".
+    fn problem(self, kind: ProblemKind, what: &str, consequence: &str, brokers: &[Broker]) -> Option<Problem> {
+        let Self { partitions, examples, brokers: lacking } = self;
+        let subject = match partitions {
+            0 => return None,
+            1 => "1 partition has".to_owned(),
+            _ => format!("{} partitions have", grouped_digits(partitions as i64)),
+        };
+        let is_down = |id: &i32| brokers.iter().any(|one| one.id == *id && one.state == BrokerState::Down);
+        let (down, live): (Vec<i32>, Vec<i32>) = lacking.into_iter().partition(is_down);
+        let step = if !down.is_empty() {
+            format!("Start {}.", broker_names(&down))
+        } else if kind == ProblemKind::Offline {
+            format!("Look for errors of the volume in the log of {}.", broker_names(&live))
+        } else {
+            let live = broker_names(&live);
+            format!("Replicas catch up by themselves after a restart; otherwise check disk and network of {live}.")
+        };
+        let (summary, next_step) = (format!("{subject} {what}"), format!("{consequence} {step}"));
+        Some(Problem { kind, summary, next_step, broker: None, partitions, examples, since: None })
+    }
+}
+
+/// `broker 1`, or `brokers 1, 2 and 3`.
+fn broker_names(ids: &[i32]) -> String {
+    match ids {
+        [] => "the brokers".to_owned(),
+        [only] => format!("broker {only}"),
+        [others @ .., last] => {
+            format!("brokers {} and {last}", others.iter().map(i32::to_string).collect::<Vec<_>>().join(", "))
+        }
+    }
+}
+
+fn problems(
+    topics: &[MetadataResponseTopic],
+    brokers: &[Broker],
+    moves: &[MovingPartition],
+    minimums: &HashMap<String, usize>,
+) -> Vec<Problem> {
+    let [mut offline, mut below_minimum, mut under_replicated] = <[Affected; 3]>::default();
+    // Internal topics are last, so that the examples name topics that people know.
+    let (internal, other): (Vec<_>, Vec<_>) = topics.iter().partition(|topic| topic.is_internal);
+    for topic in other.into_iter().chain(internal) {
+        let name = name_of(topic);
+        for partition in &topic.partitions {
+            let index = partition.partition_index;
+            let mut lagging = lagging_replicas(partition, find_move(moves, name, index)).peekable();
+            if partition.leader_id < 0 {
+                offline.add(name, index, partition.replica_nodes.iter().copied());
+            } else if lagging.peek().is_some() {
+                let is_below = minimums.get(name).is_some_and(|minimum| partition.isr_nodes.len() < *minimum);
+                if is_below { &mut below_minimum } else { &mut under_replicated }.add(name, index, lagging);
+            }
+        }
+    }
+    let of_partitions = [
+        offline.problem(ProblemKind::Offline, "no leader", "Clients can neither write nor read there.", brokers),
+        below_minimum.problem(
+            ProblemKind::BelowMinInSync,
+            "too few in-sync replicas",
+            "Writes with acks=all are refused there (min.insync.replicas).",
+            brokers,
+        ),
+        under_replicated.problem(
+            ProblemKind::UnderReplicated,
+            "a replica that is not in sync",
+            "Clients can write and read, but the records have fewer copies.",
+            brokers,
+        ),
+    ];
+    let mut problems: Vec<_> = of_partitions.into_iter().flatten().collect();
+    problems.extend(brokers.iter().flat_map(broker_problems));
+    problems.sort_by_key(|problem| problem.kind);
+    problems
+}
+
+fn broker_problems(broker: &Broker) -> Vec<Problem> {
+    let id = broker.id;
+    let mut problems = Vec::new();
+    let mut add = |kind, summary, next_step| {
+        let (broker, examples) = (Some(id), Vec::new());
+        problems.push(Problem { kind, summary, next_step, broker, partitions: 0, examples, since: None });
+    };
+    match broker.state {
+        BrokerState::Up => {}
+        BrokerState::Down => add(
+            ProblemKind::BrokerDown,
+            format!("Broker {id} is down"),
+            "Unless it is being restarted, look for the reason in its log, and start it.".to_owned(),
+        ),
+        BrokerState::Unreachable => add(
+            ProblemKind::BrokerUnreachable,
+            format!("Broker {id} does not respond"),
+            format!(
+                "If it has stopped, other brokers lead its partitions within seconds. Otherwise check that {} can be \
+                 reached from here.",
+                broker.address.as_deref().unwrap_or("its address")
+            ),
+        ),
+    }
+    for volume in &broker.volumes {
+        if volume.failed {
+            let step = format!("Look for errors about {} in the broker's log, and repair the volume.", volume.path);
+            add(ProblemKind::VolumeFailed, format!("A volume of broker {id} has failed"), step);
+        } else if let Some(percent) = volume.used_percent().filter(|_| volume.is_nearly_full()) {
+            let step = "A full volume refuses writes. Enlarge it, or move replicas to other brokers.".to_owned();
+            add(ProblemKind::VolumeNearlyFull, format!("A volume of broker {id} is {percent}% full"), step);
+        }
+    }
+    problems
+}
+
+fn summary(problems: &[Problem], partitions: usize) -> String {
+    let available = match partitions {
+        0 => "The cluster is available".to_owned(),
+        1 => "The only partition is available".to_owned(),
+        _ => format!("All {} partitions are available", grouped_digits(partitions as i64)),
+    };
+    let Some(worst) = problems.first() else { return available };
+    // The partitions of a broker that does not respond have a leader, but this client cannot use them.
+    let unreachable = problems.iter().find(|problem| problem.kind == ProblemKind::BrokerUnreachable);
+    if let Some(problem) = Some(worst).filter(|worst| worst.kind.is_severe()).or(unreachable) {
+        return problem.summary.clone();
+    }
+    let (first, rest) = worst.summary.split_at(1);
+    format!("{available}, but {}{rest}", first.to_lowercase())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::overview::layout::examples::topic;
+    use crate::overview::{NewReplica, Volume};
+
+    const ALL: &[i32] = &[0, 1, 2];
+
+    fn brokers(down: &[i32]) -> Vec<Broker> {
+        let state = |id| if down.contains(&id) { BrokerState::Down } else { BrokerState::Up };
+        (0..3).map(|id| Broker { id, state: state(id), ..Broker::default() }).collect()
+    }
+
+    fn sentences(problems: &[Problem]) -> Vec<&str> {
+        problems.iter().map(|problem| problem.summary.as_str()).collect()
+    }
+
+    #[test]
+    fn a_healthy_cluster_has_one_sentence() {
+        let found = problems(&[topic("orders", &[(0, ALL, ALL)])], &brokers(&[]), &[], &HashMap::new());
+        assert_eq!(summary(&found, 1204), "All 1,204 partitions are available");
+        assert_eq!(summary(&found, 0), "The cluster is available");
+    }
+
+    #[test]
+    fn a_stopped_broker_is_named_as_the_cause() {
+        let topics = [topic("orders", &[(0, ALL, &[0, 1]), (1, ALL, &[0, 1])])];
+        let found = problems(&topics, &brokers(&[2]), &[], &HashMap::from([("orders".to_owned(), 2)]));
+        assert_eq!(sentences(&found), ["Broker 2 is down", "2 partitions have a replica that is not in sync"]);
+        assert_eq!(summary(&found, 2), "All 2 partitions are available, but broker 2 is down");
+        assert!(found[1].next_step.ends_with("Start broker 2."), "{}", found[1].next_step);
+    }
+
+    #[test]
+    fn a_partition_counts_once_with_its_worst_problem() {
+        let topics = [topic("audit", &[(-1, &[1, 2], &[2])]), topic("orders", &[(0, ALL, &[0][..]); 20])];
+        let found = problems(&topics, &brokers(&[1, 2]), &[], &HashMap::from([("orders".to_owned(), 2)]));
+        assert_eq!(
+            sentences(&found)[..2],
+            ["1 partition has no leader", "20 partitions have too few in-sync replicas"]
+        );
+        assert_eq!(summary(&found, 21), "1 partition has no leader");
+        assert!(found[0].next_step.ends_with("Start brokers 1 and 2."), "{}", found[0].next_step);
+        assert_eq!((found.len(), found[1].examples.len()), (4, EXAMPLES));
+    }
+
+    #[test]
+    fn a_new_replica_that_copies_is_no_problem() {
+        let topics = [topic("orders", &[(0, ALL, &[0, 1])])];
+        let adding = vec![NewReplica { broker: 2, bytes_left: None }];
+        let moves = [MovingPartition { topic: "orders".to_owned(), adding, ..MovingPartition::default() }];
+        assert_eq!(problems(&topics, &brokers(&[]), &moves, &HashMap::new()), []);
+        assert_eq!(problems(&topics, &brokers(&[]), &[], &HashMap::new()).len(), 1);
+    }
+
+    #[test]
+    fn partitions_are_not_called_available_while_a_leader_does_not_respond() {
+        let mut brokers = brokers(&[0]);
+        brokers[1].state = BrokerState::Unreachable;
+        assert_eq!(summary(&problems(&[], &brokers, &[], &HashMap::new()), 5), "Broker 1 does not respond");
+    }
+
+    #[test]
+    fn a_volume_is_a_problem_from_90_percent_on() {
+        let with_free = |free| {
+            let volumes = vec![Volume { total_bytes: Some(1000), free_bytes: Some(free), ..Volume::default() }];
+            broker_problems(&Broker { state: BrokerState::Up, volumes, ..Broker::default() })
+        };
+        assert_eq!(with_free(101), []);
+        assert_eq!(sentences(&with_free(100)), ["A volume of broker 0 is 90% full"]);
+    }
+}

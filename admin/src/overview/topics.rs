@@ -1,0 +1,256 @@
+// SPDX-License-Identifier: Apache-2.0
+//! A part of the list of topics, and of the partitions of a topic. Offsets and sizes are requested for that part only.
+
+use std::collections::BTreeSet;
+
+use odradek_client::Subject;
+use odradek_model::{Offset, TopicName};
+use odradek_wire::ErrorCode;
+use odradek_wire::messages::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, MetadataResponsePartition, MetadataResponseTopic};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::health::lagging_replicas;
+use super::layout::{Sizes, name_of};
+use super::moves::{MovingPartition, find_move};
+use super::{Rows, Survey, matches, refused, search_words};
+use crate::Error;
+use crate::rights::Rights;
+
+/// A part of the list of topics.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct TopicList {
+    /// Number of topics that match the search.
+    pub total: usize,
+    /// The requested ones: a topic with exactly the searched name first, internal topics last, otherwise by name.
+    pub topics: Vec<TopicSummary>,
+    /// What this result lacks, and why.
+    pub missing: Vec<String>,
+}
+
+/// A topic in the list.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct TopicSummary {
+    /// Its name.
+    pub name: String,
+    /// Whether the brokers manage it.
+    pub internal: bool,
+    /// Number of partitions.
+    pub partitions: usize,
+    /// The smallest number of replicas of a partition. A partition has more while it moves.
+    pub replicas: usize,
+    /// Number of partitions without a leader.
+    pub offline: usize,
+    /// Number of the other partitions with a replica that is not in sync.
+    pub under_replicated: usize,
+    /// End minus start offsets; null if one is unknown. Compacted and transactional topics have fewer records.
+    pub records: Option<i64>,
+    /// Size of one replica of each partition; null if one is unknown.
+    pub bytes: Option<i64>,
+    /// Records a second that are written. Only the console measures it.
+    pub records_per_second: Option<f64>,
+    /// Groups with committed offsets. Only the console collects them.
+    pub groups: Option<Vec<String>>,
+    /// The end of each partition.
+    #[serde(skip)]
+    pub ends: Vec<Option<Offset>>,
+}
+
+/// A part of the partitions of a topic.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct TopicPartitions {
+    /// Name of the topic.
+    pub name: String,
+    /// Number of its partitions.
+    pub total: usize,
+    /// Number of those without a leader, or with a replica that is not in sync.
+    pub with_problems: usize,
+    /// The requested partitions.
+    pub partitions: Vec<PartitionReplicas>,
+    /// Ids and zones of the live brokers.
+    #[serde(skip)]
+    pub brokers: Vec<(i32, Option<String>)>,
+    /// Partitions whose replicas move.
+    pub moves: Vec<MovingPartition>,
+    /// What this result lacks, and why.
+    pub missing: Vec<String>,
+}
+
+/// A partition and its replicas.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PartitionReplicas {
+    /// Its index.
+    pub partition: i32,
+    /// Its replicas; the preferred leader is the first.
+    pub replicas: Vec<Replica>,
+    /// Offset of the first record; null if no leader has reported it.
+    pub start_offset: Option<Offset>,
+    /// The high watermark; null if no leader has reported it.
+    pub end_offset: Option<Offset>,
+    /// Size of the leader's replica, or of the largest one that is known.
+    pub bytes: Option<i64>,
+    /// Records a second that are written. Only the console measures it.
+    pub records_per_second: Option<f64>,
+}
+
+/// A replica of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Replica {
+    /// Id of its broker.
+    pub broker: i32,
+    /// Its state.
+    pub state: ReplicaState,
+}
+
+/// The state of a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum ReplicaState {
+    /// The leader.
+    Leader,
+    /// An in-sync follower.
+    InSync,
+    /// A new replica of a reassignment that has not caught up yet.
+    Copying,
+    /// Its broker is live, but the replica is not in sync.
+    OutOfSync,
+    /// Its broker is down, or its log directory has failed.
+    Offline,
+}
+
+impl Survey<'_> {
+    /// Lists the topics whose names have all words of `search`.
+    pub async fn topics(&mut self, search: &str, rows: Rows) -> Result<TopicList, Error> {
+        let mut topics = self.layout(None).await?.topics;
+        let words = search_words(search);
+        topics.retain(|topic| matches(name_of(topic), &words));
+        topics.sort_by_key(|topic| (name_of(topic) != search.trim(), topic.is_internal));
+        let total = topics.len();
+        let topics: Vec<_> = topics.into_iter().skip(rows.skip).take(rows.limit).collect();
+        let starts = self.offsets(&topics, EARLIEST_TIMESTAMP).await;
+        let ends = self.offsets(&topics, LATEST_TIMESTAMP).await;
+        let sizes = self.sizes(&topics).await;
+        let summaries = topics.iter().zip(starts).zip(ends).map(|((topic, starts), ends)| {
+            let led = || topic.partitions.iter().filter(|partition| partition.leader_id >= 0);
+            TopicSummary {
+                name: name_of(topic).to_owned(),
+                internal: topic.is_internal,
+                partitions: topic.partitions.len(),
+                replicas: topic.partitions.iter().map(|one| one.replica_nodes.len()).min().unwrap_or(0),
+                offline: topic.partitions.len() - led().count(),
+                under_replicated: led().filter(|one| one.isr_nodes.len() < one.replica_nodes.len()).count(),
+                records: starts.iter().zip(&ends).map(|(start, end)| Some(((*end)? - (*start)?).max(0))).sum(),
+                bytes: topic.partitions.iter().map(|partition| size(&sizes, topic, partition)).sum(),
+                records_per_second: None,
+                groups: None,
+                ends,
+            }
+        });
+        Ok(TopicList { total, topics: summaries.collect(), missing: self.missing.clone() })
+    }
+
+    /// What the account may do with a topic. Fails if the topic does not exist, or if the account may not describe it.
+    pub async fn topic_rights(&mut self, name: &TopicName) -> Result<Rights, Error> {
+        let layout = self.layout_with_rights(vec![name.as_str()]).await?;
+        check_found(name, &layout.topics)?;
+        Ok(layout.topics.first().map(|topic| Rights::from_bits(topic.topic_authorized_operations)).unwrap_or_default())
+    }
+
+    /// Describes partitions of a topic: of all, or of those with problems.
+    pub async fn partitions(
+        &mut self,
+        name: &TopicName,
+        only_problems: bool,
+        rows: Rows,
+    ) -> Result<TopicPartitions, Error> {
+        let layout = self.layout(Some(vec![name.as_str()])).await?;
+        check_found(name, &layout.topics)?;
+        let moves = self.moves(&layout).await;
+        let live: BTreeSet<i32> = layout.brokers.iter().map(|broker| broker.node_id).collect();
+        let mut topic = layout.topics.into_iter().next().unwrap_or_default();
+        let moving = |one: &MetadataResponsePartition| find_move(&moves, name.as_str(), one.partition_index);
+        let has_problem =
+            |one: &MetadataResponsePartition| one.leader_id < 0 || lagging_replicas(one, moving(one)).next().is_some();
+        let (total, with_problems) =
+            (topic.partitions.len(), topic.partitions.iter().filter(|one| has_problem(one)).count());
+        let selected = topic.partitions.into_iter().filter(|one| !only_problems || has_problem(one));
+        topic.partitions = selected.skip(rows.skip).take(rows.limit).collect();
+        let shown = std::slice::from_ref(&topic);
+        let starts = self.offsets(shown, EARLIEST_TIMESTAMP).await.concat();
+        let ends = self.offsets(shown, LATEST_TIMESTAMP).await.concat();
+        let sizes = self.sizes(shown).await;
+        let partitions =
+            topic.partitions.iter().zip(starts).zip(ends).map(|((one, start_offset), end_offset)| PartitionReplicas {
+                partition: one.partition_index,
+                replicas: replicas(one, moving(one), &live),
+                start_offset,
+                end_offset,
+                bytes: size(&sizes, &topic, one),
+                records_per_second: None,
+            });
+        let partitions = partitions.collect();
+        let brokers = layout.brokers.iter().map(|one| (one.node_id, one.rack.as_ref().map(String::from))).collect();
+        let (name, missing) = (name.to_string(), self.missing.clone());
+        Ok(TopicPartitions { name, total, with_problems, partitions, brokers, moves, missing })
+    }
+}
+
+fn check_found(name: &TopicName, found: &[MetadataResponseTopic]) -> Result<(), Error> {
+    match found.first().map_or(ErrorCode::UnknownTopicOrPartition.code(), |topic| topic.error_code) {
+        0 => Ok(()),
+        code => Err(refused(Subject::Topic(name.clone()), code)),
+    }
+}
+
+fn size(sizes: &Sizes, topic: &MetadataResponseTopic, partition: &MetadataResponsePartition) -> Option<i64> {
+    let on = |broker: &i32| sizes.get(&(topic.name.clone()?, partition.partition_index, *broker)).copied();
+    on(&partition.leader_id).or_else(|| partition.replica_nodes.iter().filter_map(on).max())
+}
+
+fn replicas(
+    partition: &MetadataResponsePartition,
+    moving: Option<&MovingPartition>,
+    live: &BTreeSet<i32>,
+) -> Vec<Replica> {
+    let state = |broker: i32| {
+        // The last in-sync replica stays in the list of a partition without a leader.
+        if !live.contains(&broker) || partition.offline_replicas.contains(&broker) {
+            ReplicaState::Offline
+        } else if broker == partition.leader_id {
+            ReplicaState::Leader
+        } else if partition.isr_nodes.contains(&broker) {
+            ReplicaState::InSync
+        } else if lagging_replicas(partition, moving).any(|id| id == broker) {
+            ReplicaState::OutOfSync
+        } else {
+            ReplicaState::Copying
+        }
+    };
+    partition.replica_nodes.iter().map(|&broker| Replica { broker, state: state(broker) }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::overview::NewReplica;
+    use crate::overview::layout::examples::topic;
+
+    #[test]
+    fn each_replica_has_one_state() {
+        use ReplicaState::{Copying, InSync, Leader, Offline, OutOfSync};
+        let topic = topic("orders", &[(1, &[0, 1, 2, 3, 4], &[0, 1]), (-1, &[4], &[4])]);
+        let adding = vec![NewReplica { broker: 3, bytes_left: None }];
+        let moving = MovingPartition { adding, ..MovingPartition::default() };
+        let states = |index: usize| {
+            let found = replicas(&topic.partitions[index], Some(&moving), &BTreeSet::from([0, 1, 2, 3]));
+            found.iter().map(|replica| replica.state).collect::<Vec<_>>()
+        };
+        assert_eq!(states(0), [InSync, Leader, OutOfSync, Copying, Offline]);
+        assert_eq!(states(1), [Offline]);
+    }
+}

@@ -1,0 +1,28 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Records: filters and masks, lists, searches and tails, writing and copying.
+//!
+//! Keys, values and headers are untrusted bytes of any size. All work on them is linear in that size.
+
+mod decimal;
+mod field;
+mod filter;
+mod json;
+mod mask;
+mod newest;
+mod ranges;
+mod reader;
+mod record;
+mod scan;
+mod stored;
+#[cfg(test)]
+mod tests;
+mod write;
+
+pub use filter::{Filter, FilterError};
+pub use json::indent;
+pub use mask::{Mask, MaskError, Masked, TopicMask};
+pub use ranges::Ranges;
+pub use reader::{Event, Progress, Query, Reader, Scope};
+pub use record::{Header, Record, RecordId};
+pub use stored::{missing_record, read_one};
+pub use write::{COPY_RECORDS_MAX, Copied, CopyRequest, NewHeader, WriteRequest, WrittenRecord, copy, write};

@@ -1,0 +1,239 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Filters select records: `key:alice header.trace:abc value.customer.id=42 value.total>100 -test "two words"`.
+//!
+//! All terms must match. Each term reads a record once, so the time is linear in its size. A filter cannot run code.
+
+use std::cmp::Ordering;
+use std::str::FromStr;
+
+use memchr::memmem::Finder;
+use regex::bytes::{Regex, RegexBuilder};
+use thiserror::Error;
+
+use super::decimal;
+use super::field::{Field, OPERATOR_CHARACTERS, split_quoted};
+use super::json::{self, Found};
+use super::mask::Masked;
+
+/// Maximum length of a filter. It fits into a URL of 8 KB also if each byte is percent-encoded.
+const FILTER_BYTES_MAX: usize = 2000;
+/// Maximum number of terms, each of which reads the record once.
+const TERMS_MAX: usize = 16;
+/// Maximum size of a compiled regular expression, and of its cache. Its time for each byte is at most proportional to
+/// this size. `\w` for all of Unicode takes 50 KB.
+const REGEX_BYTES_MAX: usize = 512 << 10;
+
+/// Terms that all must match. The default has none, and matches each record.
+#[derive(Clone, Debug, Default)]
+pub struct Filter {
+    terms: Vec<Term>,
+}
+
+/// Why a text is not a [`Filter`]. Names the term and the correction.
+#[derive(Debug, Error, PartialEq, Eq)]
+#[error("{0}")]
+pub struct FilterError(String);
+
+#[derive(Clone, Debug)]
+struct Term {
+    negated: bool,
+    /// `None` for the key, the value and the values of all headers.
+    field: Option<Field>,
+    test: Test,
+}
+
+#[derive(Clone, Debug)]
+enum Test {
+    Contains(Box<Finder<'static>>),
+    Matches(Regex),
+    Null,
+    Equals(Operand),
+    /// The field is in this order to the operand, or also equal if the flag is set.
+    Ordered(Ordering, bool, Operand),
+}
+
+#[derive(Clone, Debug)]
+struct Operand {
+    text: Vec<u8>,
+    /// Whether the text is a number without quotation marks.
+    is_number: bool,
+}
+
+impl FromStr for Filter {
+    type Err = FilterError;
+
+    fn from_str(text: &str) -> Result<Self, FilterError> {
+        if text.len() > FILTER_BYTES_MAX {
+            return Err(FilterError(format!("a filter has at most {FILTER_BYTES_MAX} bytes; shorten it")));
+        }
+        let (mut terms, mut rest) = (Vec::new(), text.trim());
+        while !rest.is_empty() {
+            let in_term = |reason| FilterError(format!("{}: {reason}", split_word(rest).0));
+            let (term, after) = Term::parse(rest).map_err(in_term)?;
+            if !after.is_empty() && !after.starts_with(char::is_whitespace) {
+                return Err(in_term("a space is missing after the closing quotation mark".to_owned()));
+            }
+            terms.push(term);
+            rest = after.trim_start();
+        }
+        if terms.len() > TERMS_MAX {
+            return Err(FilterError(format!("a filter has at most {TERMS_MAX} terms; remove some")));
+        }
+        Ok(Self { terms })
+    }
+}
+
+impl Filter {
+    /// Whether the filter has no terms.
+    pub fn is_empty(&self) -> bool {
+        self.terms.is_empty()
+    }
+
+    /// Whether all terms match.
+    pub fn matches(&self, record: &Masked<'_>) -> bool {
+        self.terms.iter().all(|term| term.matches(record) != term.negated)
+    }
+
+    /// The key that all matching records have, if a term such as `key=alice` says so.
+    pub fn exact_key(&self) -> Option<&[u8]> {
+        self.terms.iter().find_map(|term| match term {
+            Term { negated: false, field: Some(Field::Key(path)), test: Test::Equals(key) } if path.is_empty() => {
+                Some(&key.text[..])
+            }
+            _ => None,
+        })
+    }
+}
+
+fn split_word(text: &str) -> (&str, &str) {
+    text.split_at(text.find(char::is_whitespace).unwrap_or(text.len()))
+}
+
+fn contains(text: &str) -> Test {
+    Test::Contains(Box::new(Finder::new(text).into_owned()))
+}
+
+impl Term {
+    /// Parses the term at the start of `text`, and returns the rest.
+    fn parse(text: &str) -> Result<(Self, &str), String> {
+        let (negated, text) = text.strip_prefix('-').map_or((false, text), |rest| (true, rest));
+        if text.starts_with('"') {
+            let (words, rest) = split_quoted(text)?;
+            return Ok((Self { negated, field: None, test: contains(&words) }, rest));
+        }
+        let (word, rest) = split_word(text);
+        match word {
+            "" => return Err("a term is missing after the minus sign, as in -test".to_owned()),
+            "AND" | "OR" | "NOT" | "&&" | "||" => {
+                return Err("all terms must match; -TERM excludes, and key~alice|bob has alternatives".to_owned());
+            }
+            _ if word.starts_with(OPERATOR_CHARACTERS) => {
+                return Err("write field, operator and value without spaces, as in value.total>100".to_owned());
+            }
+            _ if !word.contains(OPERATOR_CHARACTERS) && !word.contains(".\"") => {
+                return Ok((Self { negated, field: None, test: contains(word) }, rest));
+            }
+            _ => {}
+        }
+        let or_text = |reason| format!("{reason}; to search for this text, put it in quotation marks");
+        let (field, rest) = Field::parse(text).map_err(or_text)?;
+        let operators = ["!=", "<=", ">=", ":", "=", "<", ">", "~"];
+        let Some(operator) = operators.into_iter().find(|operator| rest.starts_with(operator)) else {
+            return Err(or_text("an operator is one of : = != < <= > >= ~".to_owned()));
+        };
+        let (test, rest) = Test::parse(operator, &rest[operator.len()..])?;
+        Ok((Self { negated: negated != (operator == "!="), field: Some(field), test }, rest))
+    }
+
+    /// Whether the test is true for any part of the record that the field names.
+    fn matches(&self, record: &Masked<'_>) -> bool {
+        let (key, value) = (record.key.as_deref(), record.value.as_deref());
+        match &self.field {
+            None => {
+                let headers = record.headers().map(|header| header.value);
+                [key, value].into_iter().chain(headers).any(|bytes| self.test.accepts(bytes))
+            }
+            Some(Field::Key(path)) => self.test.accepts_at(key, path),
+            Some(Field::Value(path)) => self.test.accepts_at(value, path),
+            Some(Field::Header(name)) => {
+                record.headers().any(|header| header.key == name.as_bytes() && self.test.accepts(header.value))
+            }
+        }
+    }
+}
+
+impl Test {
+    /// Parses the operand at the start of `text`, and returns the rest.
+    fn parse<'a>(operator: &str, text: &'a str) -> Result<(Self, &'a str), String> {
+        let is_quoted = text.starts_with('"');
+        let (operand, rest) = match split_word(text) {
+            _ if is_quoted => split_quoted(text)?,
+            ("", _) => return Err(format!("a value is missing directly after {operator}; \"\" is the empty text")),
+            (word, _) if word.starts_with(['=', '~', '\'']) => {
+                return Err("an operator is one of : = != < <= > >= ~, and text is quoted with \"".to_owned());
+            }
+            (word, rest) => (word.to_owned(), rest),
+        };
+        let is_number = !is_quoted && decimal::is_number(operand.as_bytes());
+        let compared = || Operand { text: operand.clone().into_bytes(), is_number };
+        let test = match operator {
+            ":" => contains(&operand),
+            "~" => Self::Matches(compile(&operand)?),
+            "<" | "<=" => Self::Ordered(Ordering::Less, operator == "<=", compared()),
+            ">" | ">=" => Self::Ordered(Ordering::Greater, operator == ">=", compared()),
+            _ if operand == "null" && !is_quoted => Self::Null,
+            _ => Self::Equals(compared()),
+        };
+        Ok((test, rest))
+    }
+
+    fn accepts(&self, bytes: Option<&[u8]>) -> bool {
+        let Some(bytes) = bytes else { return matches!(self, Self::Null) };
+        match self {
+            Self::Contains(finder) => finder.find(bytes).is_some(),
+            Self::Matches(regex) => regex.is_match(bytes),
+            Self::Null => false,
+            Self::Equals(operand) => bytes == operand.text,
+            Self::Ordered(order, or_equal, Operand { text, is_number }) => {
+                let found = if *is_number { decimal::compare(bytes, text) } else { Some(bytes.cmp(text)) };
+                found.is_some_and(|found| found == *order || (*or_equal && found.is_eq()))
+            }
+        }
+    }
+
+    /// Whether the bytes, or with a path any of their members at this path, pass the test.
+    fn accepts_at(&self, bytes: Option<&[u8]>, path: &[String]) -> bool {
+        if path.is_empty() {
+            return self.accepts(bytes);
+        }
+        let (text, mut accepted) = (bytes.unwrap_or_default(), false);
+        let is_json = json::find(text, path, |role, place| {
+            accepted = accepted || (role != Found::Scalar && self.accepts_member(&text[place]));
+        });
+        is_json && accepted
+    }
+
+    /// Whether a JSON value passes the test.
+    fn accepts_member(&self, member: &[u8]) -> bool {
+        match (self, member) {
+            (_, b"null") => self.accepts(None),
+            (Self::Ordered(..), [b'{' | b'[', ..]) => false,
+            (Self::Equals(Operand { text, is_number: true }), [b'-' | b'0'..=b'9', ..]) => {
+                decimal::compare(member, text) == Some(Ordering::Equal)
+            }
+            _ => self.accepts(Some(&json::unquote(member))),
+        }
+    }
+}
+
+fn compile(pattern: &str) -> Result<Regex, String> {
+    let built = RegexBuilder::new(pattern).size_limit(REGEX_BYTES_MAX).dfa_size_limit(REGEX_BYTES_MAX).build();
+    built.map_err(|error| match error {
+        // The lines before the last one repeat the pattern.
+        regex::Error::Syntax(text) => {
+            let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
+            format!("invalid regular expression: {reason}")
+        }
+        _ => "the regular expression is too large; use fewer repetitions, or [a-z0-9] instead of \\w".to_owned(),
+    })
+}

@@ -1,0 +1,167 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Masks hide parts of records. Filters, previews, downloads and copies get only a [`Masked`] record: a filter on a
+//! hidden field would reveal it.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::str::FromStr;
+
+use odradek_client::ConsumedRecord;
+use odradek_model::{Offset, Timestamp, TopicName};
+use odradek_records::{RecordHeader, RecordHeaders};
+use thiserror::Error;
+
+use super::field::Field;
+use super::json::{self, Found};
+
+/// Replaces a hidden key, value or header value.
+const HIDDEN: &[u8] = b"***";
+/// Replaces a hidden member of JSON.
+const HIDDEN_MEMBER: &[u8] = b"\"***\"";
+
+/// Fields to hide in the topics that match a pattern, written as `customers*:value.card,header.token`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mask {
+    /// A topic name in which `*` stands for any text.
+    topics: String,
+    fields: Vec<Field>,
+    /// The text that was parsed.
+    text: String,
+}
+
+/// Why a text is not a [`Mask`].
+#[derive(Debug, Error, PartialEq, Eq)]
+#[error("{0}; a mask has the form TOPICS:FIELD,..., for example customers*:value.card,header.token")]
+pub struct MaskError(String);
+
+impl FromStr for Mask {
+    type Err = MaskError;
+
+    fn from_str(text: &str) -> Result<Self, MaskError> {
+        let (topics, mut rest) = text.split_once(':').ok_or_else(|| MaskError("the colon is missing".to_owned()))?;
+        if topics.is_empty() || !topics.chars().all(|c| c.is_ascii_alphanumeric() || "._-*".contains(c)) {
+            return Err(MaskError(format!("{topics:?} is not a topic name, in which * may stand for any text")));
+        }
+        let mut fields = Vec::new();
+        loop {
+            let (field, after) = Field::parse(rest.trim_start()).map_err(MaskError)?;
+            fields.push(field);
+            match after.strip_prefix(',') {
+                Some(more) => rest = more,
+                None if after.is_empty() => break,
+                None => return Err(MaskError(format!("a comma is missing before {after:?}"))),
+            }
+        }
+        Ok(Self { topics: topics.to_owned(), fields, text: text.to_owned() })
+    }
+}
+
+impl fmt::Display for Mask {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.text)
+    }
+}
+
+impl Mask {
+    /// Whether the mask hides something in this topic.
+    pub fn applies_to(&self, topic: &TopicName) -> bool {
+        let mut parts = self.topics.split('*');
+        let Some(mut rest) = parts.next().and_then(|first| topic.as_str().strip_prefix(first)) else { return false };
+        let Some(last) = parts.next_back() else { return rest.is_empty() };
+        for part in parts {
+            let Some((_, after)) = rest.split_once(part) else { return false };
+            rest = after;
+        }
+        rest.ends_with(last)
+    }
+}
+
+/// The fields that all masks together hide in one topic. The default hides nothing.
+#[derive(Clone, Debug, Default)]
+pub struct TopicMask {
+    key: Vec<Vec<String>>,
+    value: Vec<Vec<String>>,
+    headers: Vec<String>,
+}
+
+impl TopicMask {
+    /// Combines the masks that apply to a topic.
+    pub fn new(masks: &[Mask], topic: &TopicName) -> Self {
+        let mut combined = Self::default();
+        for field in masks.iter().filter(|mask| mask.applies_to(topic)).flat_map(|mask| mask.fields.clone()) {
+            match field {
+                Field::Key(path) => combined.key.push(path),
+                Field::Value(path) => combined.value.push(path),
+                Field::Header(name) => combined.headers.push(name),
+            }
+        }
+        combined
+    }
+
+    /// The record without its hidden parts. Null stays null.
+    pub fn apply<'a>(&'a self, record: ConsumedRecord<'a>) -> Masked<'a> {
+        let hide_all = |bytes: &'a [u8], paths: &[Vec<String>]| {
+            paths.iter().fold(Cow::Borrowed(bytes), |bytes, path| hide(&bytes, path).map_or(bytes, Cow::Owned))
+        };
+        Masked {
+            offset: record.offset,
+            timestamp: record.timestamp,
+            key: record.key.map(|key| hide_all(key, &self.key)),
+            value: record.value.map(|value| hide_all(value, &self.value)),
+            headers: record.headers,
+            hidden_headers: &self.headers,
+        }
+    }
+}
+
+/// Replaces what the path leads to; `None` if there is nothing to hide. Text that is not JSON is hidden as a whole, and
+/// so is a string where the path expects an object: the field may be in there, in another encoding.
+fn hide(text: &[u8], path: &[String]) -> Option<Vec<u8>> {
+    let (mut masked, mut copied) = (Vec::new(), 0);
+    let is_json = !path.is_empty()
+        && json::find(text, path, |role, place| {
+            // The array of an element is hidden as a whole.
+            if role != Found::Element {
+                masked.extend_from_slice(&text[copied..place.start]);
+                masked.extend_from_slice(HIDDEN_MEMBER);
+                copied = place.end;
+            }
+        });
+    if !is_json {
+        return Some(HIDDEN.to_vec());
+    }
+    (copied > 0).then(|| {
+        masked.extend_from_slice(&text[copied..]);
+        masked
+    })
+}
+
+/// A record after its masks were applied.
+#[derive(Clone, Debug)]
+pub struct Masked<'a> {
+    /// Offset of the record.
+    pub offset: Offset,
+    /// Its timestamp in milliseconds, or -1.
+    pub timestamp: Timestamp,
+    /// The key, or null.
+    pub key: Option<Cow<'a, [u8]>>,
+    /// The value, or null.
+    pub value: Option<Cow<'a, [u8]>>,
+    headers: RecordHeaders<'a>,
+    hidden_headers: &'a [String],
+}
+
+impl Masked<'_> {
+    /// The headers.
+    pub fn headers(&self) -> impl Iterator<Item = RecordHeader<'_>> {
+        self.headers.iter().map(|header| {
+            let is_hidden = self.hidden_headers.iter().any(|name| name.as_bytes() == header.key);
+            RecordHeader { key: header.key, value: header.value.map(|value| if is_hidden { HIDDEN } else { value }) }
+        })
+    }
+
+    /// Number of headers.
+    pub fn header_count(&self) -> usize {
+        self.headers.len()
+    }
+}

@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Reads ranges of offsets of one topic, each record once, also while leaders change. The ends are known before the
+//! first Fetch, so no request waits for records that do not exist.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{ControlFlow, Range};
+use std::time::Duration;
+
+use odradek_client::{Client, ConsumedRecord, Consumer, Error, Fetched, Isolation, Position};
+use odradek_model::{Offset, TopicName, TopicPartition};
+use odradek_wire::ErrorCode;
+use tokio::time::{Instant, sleep};
+
+use super::ranges::Ranges;
+
+/// Size of a response. One of each leader is in memory. Small responses also occupy a broker only briefly.
+const RESPONSE_BYTES: i32 = 1 << 20;
+/// Pause before the consumer starts again after an error.
+const RESTART_PAUSE: Duration = Duration::from_millis(500);
+/// How long an unknown topic is requested again. A broker that starts may not have its metadata yet.
+const UNKNOWN_TOPIC_LIMIT: Duration = Duration::from_secs(3);
+
+/// Reads committed records, like `odradek consume`.
+#[derive(Debug)]
+pub(super) struct Scan {
+    pub(super) client: Client,
+    pub(super) topic: TopicName,
+    consumer: Consumer,
+    unread: Ranges,
+    skipped: i64,
+}
+
+impl Scan {
+    /// A scan with nothing to read.
+    pub(super) fn new(mut client: Client, topic: TopicName) -> Self {
+        client.set_isolation(Isolation::ReadCommitted);
+        Self { client, topic, consumer: new_consumer(), unread: Ranges::default(), skipped: 0 }
+    }
+
+    pub(super) fn partition(&self, partition: i32) -> TopicPartition {
+        TopicPartition { topic: self.topic.clone(), partition }
+    }
+
+    /// The partitions of the topic, each with whether it has a leader.
+    pub(super) async fn partitions(&mut self) -> Result<BTreeMap<i32, bool>, Error> {
+        let topics = self.client.topics(Some(std::slice::from_ref(&self.topic))).await?;
+        let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        Ok(partitions.map(|partition| (partition.partition_index, partition.leader_id >= 0)).collect())
+    }
+
+    /// The offset of a position in each of these partitions.
+    pub(super) async fn offsets(&mut self, partitions: &[i32], at: Position) -> Result<BTreeMap<i32, Offset>, Error> {
+        let partitions: BTreeSet<_> = partitions.iter().map(|index| self.partition(*index)).collect();
+        let offsets = self.client.offsets(&partitions, at).await?;
+        Ok(offsets.into_iter().map(|(partition, offset)| (partition.partition, offset)).collect())
+    }
+
+    /// The offsets from a position to the present end of each of these partitions.
+    pub(super) async fn ranges(&mut self, partitions: &[i32], from: Position) -> Result<Ranges, Error> {
+        let starts = self.offsets(partitions, from).await?;
+        let ends = self.offsets(partitions, Position::End).await?;
+        Ok(starts.into_iter().filter_map(|(index, start)| Some((index, start..*ends.get(&index)?))).collect())
+    }
+
+    /// Reads these ranges instead of the present ones.
+    pub(super) fn assign(&mut self, ranges: Ranges) {
+        self.consumer.assign(ranges.iter().map(|(index, range)| (self.partition(index), range.start)).collect());
+        self.unread = ranges;
+    }
+
+    pub(super) fn unread(&self) -> &Ranges {
+        &self.unread
+    }
+
+    /// Number of offsets that were gone when they should have been read.
+    pub(super) fn skipped(&self) -> i64 {
+        self.skipped
+    }
+
+    /// Continues a partition at this offset. The partition is done if that is at or behind the end of its range.
+    pub(super) fn advance(&mut self, index: i32, offset: Offset) {
+        let Some(Range { end, .. }) = self.unread.get(index) else { return };
+        self.unread.set(index, offset..end);
+        let partition = self.partition(index);
+        if offset < end {
+            self.consumer.advance(&partition, offset);
+        } else {
+            self.consumer.remove(&partition);
+        }
+    }
+
+    /// Waits for the next response, which may be empty. Starts again after errors for the time `patience`, in addition
+    /// to the retries of the consumer. Can be cancelled without losing records.
+    pub(super) async fn fetch(&mut self, patience: Duration) -> Result<Vec<Fetched>, Error> {
+        let begun = Instant::now();
+        loop {
+            let outcome = self.consumer.next(&mut self.client).await;
+            for skipped in self.consumer.take_skipped() {
+                let index = skipped.partition.partition;
+                let end = self.unread.get(index).map_or(skipped.from, |range| range.end.min(skipped.to));
+                self.skipped = self.skipped.saturating_add((end - skipped.from).max(0));
+                self.advance(index, skipped.to);
+            }
+            let Err(error) = outcome else { return outcome };
+            let is_unknown = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+            if !error.is_retriable() || begun.elapsed() > if is_unknown { UNKNOWN_TOPIC_LIMIT } else { patience } {
+                return Err(error);
+            }
+            self.consumer = new_consumer();
+            self.assign(self.unread.clone());
+            sleep(RESTART_PAUSE).await;
+        }
+    }
+
+    /// Calls `visit` with each unread record of a response, and marks it as read, until `visit` breaks. Then another
+    /// call continues behind that record.
+    pub(super) fn read(
+        &mut self,
+        fetched: &mut Fetched,
+        mut visit: impl FnMut(ConsumedRecord<'_>) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, Error> {
+        let index = fetched.partition.partition;
+        let Some(Range { start: mut next, end }) = self.unread.get(index) else { return Ok(ControlFlow::Continue(())) };
+        let mut flow = ControlFlow::Continue(());
+        fetched.offset = next;
+        let outcome = fetched.for_each(|record| {
+            if record.offset >= end {
+                return Ok::<_, Error>(ControlFlow::Break(()));
+            }
+            next = record.offset + 1;
+            flow = visit(record);
+            Ok(flow)
+        });
+        self.advance(index, *outcome.as_ref().unwrap_or(&next));
+        outcome.map(|_| flow)
+    }
+}
+
+fn new_consumer() -> Consumer {
+    let mut consumer = Consumer::new(BTreeMap::new());
+    consumer.limit_responses(RESPONSE_BYTES);
+    consumer
+}

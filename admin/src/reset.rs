@@ -1,0 +1,318 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Changes the committed offsets of a group in two steps: a plan with the old and the new offsets, and its execution.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::str::FromStr;
+
+use odradek_client::{Client, Position};
+use odradek_model::{Offset, TopicName, TopicPartition};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::command::Command;
+use crate::error::{Error, topic_name};
+use crate::group::{self, Member};
+use crate::position;
+
+/// A topic, or some of its partitions. As text `orders` or `orders:1,3`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Selection {
+    /// Name of the topic.
+    pub topic: String,
+    /// Empty for all.
+    #[serde(default)]
+    pub partitions: BTreeSet<i32>,
+}
+
+impl FromStr for Selection {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (topic, partitions) = text.split_once(':').unwrap_or((text, ""));
+        let topic = TopicName::new(topic).map_err(|error| error.to_string())?.to_string();
+        let partitions = partitions.split(',').filter(|index| !index.is_empty()).map(parse_index);
+        Ok(Self { topic, partitions: partitions.collect::<Result<_, _>>()? })
+    }
+}
+
+fn parse_index(text: &str) -> Result<i32, String> {
+    text.parse().ok().filter(|index| *index >= 0).ok_or_else(|| format!("{text:?} is not a partition"))
+}
+
+impl fmt::Display for Selection {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.topic)?;
+        for (number, index) in self.partitions.iter().enumerate() {
+            write!(formatter, "{}{index}", if number == 0 { ':' } else { ',' })?;
+        }
+        Ok(())
+    }
+}
+
+/// An offset in a partition. As text `orders:3=120`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PartitionOffset {
+    /// Name of the topic.
+    pub topic: String,
+    /// Index of the partition.
+    pub partition: i32,
+    /// Offset of the next record to read.
+    pub offset: Offset,
+}
+
+impl FromStr for PartitionOffset {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let expected = || "expected TOPIC:PARTITION=OFFSET, for example orders:3=120".to_owned();
+        let (topic, rest) = text.split_once(':').ok_or_else(expected)?;
+        let (partition, offset) = rest.split_once('=').ok_or_else(expected)?;
+        Ok(Self {
+            topic: TopicName::new(topic).map_err(|error| error.to_string())?.to_string(),
+            partition: parse_index(partition)?,
+            offset: offset.parse().ok().filter(|offset| *offset >= 0).ok_or_else(expected)?,
+        })
+    }
+}
+
+impl fmt::Display for PartitionOffset {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}:{}={}", self.topic, self.partition, self.offset)
+    }
+}
+
+/// The new offsets. An offset outside of its partition becomes the first offset or the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum Target {
+    /// A position, as for `odradek group reset --to`: `beginning`, `end`, `1234`, `-100`, a time, or `15m`.
+    To(String),
+    /// Moves the committed offsets by this number of records, backwards if it is negative.
+    Shift(i64),
+    /// An offset for each partition. The request must have no topics.
+    Offsets(Vec<PartitionOffset>),
+}
+
+/// Which offsets of a group to change, and how.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ResetRequest {
+    /// Name of the group.
+    pub group: String,
+    /// Empty for all partitions with committed offsets.
+    #[serde(default)]
+    pub topics: Vec<Selection>,
+    /// The new offsets.
+    pub target: Target,
+}
+
+impl ResetRequest {
+    /// The command that plans and executes this request.
+    pub fn command(&self) -> Command {
+        let command = Command::new("group reset").argument(&self.group).options("--topic", &self.topics);
+        match &self.target {
+            Target::To(position) => command.option("--to", position),
+            Target::Shift(records) => command.option("--shift", records),
+            Target::Offsets(offsets) => {
+                // Linux limits one argument to 128 KiB. 400 offsets with the longest names and numbers need 110 KiB.
+                let join =
+                    |part: &[PartitionOffset]| part.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+                command.options("--offsets", offsets.chunks(400).map(join))
+            }
+        }
+    }
+}
+
+/// The committed offset of a partition before and after a reset.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct OffsetChange {
+    /// The new offset.
+    pub after: Offset,
+    /// Null without a committed offset.
+    pub before: Option<Offset>,
+    /// Index of the partition.
+    pub partition: i32,
+    /// Name of the topic.
+    pub topic: String,
+}
+
+/// What a reset changes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct ResetPlan {
+    /// Name of the group.
+    pub group: String,
+    /// The partitions, in order.
+    pub partitions: Vec<OffsetChange>,
+    /// The members that must stop first. Those of a group with another protocol than the classic one are not known.
+    pub members: Vec<Member>,
+}
+
+impl ResetPlan {
+    /// The command that sets exactly the new offsets.
+    pub fn command(&self) -> Command {
+        self.command_for(self.offsets(|change| Some(change.after)))
+    }
+
+    /// The command that sets the old offsets again. Partitions that had none keep their new offsets; `None` if that is
+    /// true of all.
+    pub fn undo_command(&self) -> Option<Command> {
+        let offsets = self.offsets(|change| change.before);
+        (!offsets.is_empty()).then(|| self.command_for(offsets))
+    }
+
+    fn offsets(&self, offset: fn(&OffsetChange) -> Option<Offset>) -> Vec<PartitionOffset> {
+        let of_change = |change: &OffsetChange| {
+            Some(PartitionOffset { topic: change.topic.clone(), partition: change.partition, offset: offset(change)? })
+        };
+        self.partitions.iter().filter_map(of_change).collect()
+    }
+
+    fn command_for(&self, offsets: Vec<PartitionOffset>) -> Command {
+        ResetRequest { group: self.group.clone(), topics: Vec::new(), target: Target::Offsets(offsets) }.command()
+    }
+}
+
+type Offsets = BTreeMap<TopicPartition, Offset>;
+
+/// Finds the new offsets. Changes nothing.
+pub async fn plan(client: &mut Client, request: &ResetRequest) -> Result<ResetPlan, Error> {
+    let group = &request.group;
+    let committed = client.committed_offsets(group).await?;
+    let offsets = match &request.target {
+        Target::To(text) => {
+            let position = position::parse(text).map_err(|message| Error::invalid("to", message))?;
+            let partitions = select(client, request, &committed).await?;
+            client.offsets(&partitions, position).await?
+        }
+        Target::Shift(records) => {
+            let mut shifted = Offsets::new();
+            for partition in select(client, request, &committed).await? {
+                let Some(offset) = committed.get(&partition) else {
+                    let message = format!("group {group} has no committed offset in partition {partition}; use --to");
+                    return Err(Error::invalid("shift", message));
+                };
+                shifted.insert(partition, offset.saturating_add(*records));
+            }
+            clamp(client, shifted).await?
+        }
+        Target::Offsets(_) if !request.topics.is_empty() => {
+            return Err(Error::invalid("topics", "the offsets name their topics; leave out the list of topics"));
+        }
+        Target::Offsets(offsets) => clamp(client, check_offsets(offsets)?).await?,
+    };
+    let members = group::members(client, group).await?;
+    let partitions = offsets.into_iter().map(|(partition, after)| OffsetChange {
+        after,
+        before: committed.get(&partition).copied(),
+        partition: partition.partition,
+        topic: partition.topic.to_string(),
+    });
+    Ok(ResetPlan { group: group.clone(), partitions: partitions.collect(), members })
+}
+
+/// The partitions that a request is about; at least one.
+async fn select(
+    client: &mut Client,
+    request: &ResetRequest,
+    committed: &Offsets,
+) -> Result<BTreeSet<TopicPartition>, Error> {
+    let mut partitions = BTreeSet::new();
+    for selection in &request.topics {
+        let topic = topic_name(&selection.topic)?;
+        let all = client.leaders(std::slice::from_ref(&topic)).await?;
+        if selection.partitions.is_empty() {
+            partitions.extend(all.into_keys());
+        }
+        let name = |index: &i32| TopicPartition { topic: topic.clone(), partition: *index };
+        partitions.extend(selection.partitions.iter().map(name));
+    }
+    if request.topics.is_empty() {
+        partitions = group::existing_partitions(client, committed.keys().cloned().collect()).await?;
+    }
+    if partitions.is_empty() {
+        let message = format!("group {} has no committed offsets; name its topics with --topic", request.group);
+        return Err(Error::invalid("topic", message));
+    }
+    Ok(partitions)
+}
+
+fn check_offsets(offsets: &[PartitionOffset]) -> Result<Offsets, Error> {
+    let mut checked = Offsets::new();
+    for named in offsets {
+        let partition = TopicPartition { topic: topic_name(&named.topic)?, partition: named.partition };
+        if named.offset < 0 {
+            return Err(Error::invalid("offsets", format!("the offset of partition {partition} is negative")));
+        }
+        if checked.insert(partition.clone(), named.offset).is_some() {
+            return Err(Error::invalid("offsets", format!("partition {partition} has more than one offset")));
+        }
+    }
+    if checked.is_empty() {
+        return Err(Error::invalid("offsets", "name the offset of at least one partition"));
+    }
+    Ok(checked)
+}
+
+/// Moves each offset between the first offset and the end of its partition.
+async fn clamp(client: &mut Client, mut offsets: Offsets) -> Result<Offsets, Error> {
+    let partitions = offsets.keys().cloned().collect();
+    let ends = client.offsets(&partitions, Position::End).await?;
+    let starts = client.offsets(&partitions, Position::Beginning).await?;
+    for (partition, offset) in &mut offsets {
+        if let (Some(start), Some(end)) = (starts.get(partition), ends.get(partition)) {
+            *offset = (*offset).min(*end).max(*start);
+        }
+    }
+    Ok(offsets)
+}
+
+/// Commits the new offsets of a plan. The coordinator refuses that while the group has members.
+pub async fn execute(client: &mut Client, plan: &ResetPlan) -> Result<(), Error> {
+    let offsets = check_offsets(&plan.offsets(|change| Some(change.after)))?;
+    Ok(client.reset_offsets(&plan.group, &offsets).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_selection_has_a_topic_and_may_have_partitions() {
+        let parse = |text: &str| text.parse::<Selection>().map(|found| found.to_string());
+        assert_eq!(parse("orders").as_deref(), Ok("orders"));
+        assert_eq!(parse("orders:3,1").as_deref(), Ok("orders:1,3"));
+        for wrong in ["", ":1", "orders:x", "orders:-1", "a b"] {
+            assert!(parse(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn each_partition_has_one_offset() {
+        let offset: PartitionOffset = "orders:3=9223372036854775807".parse().unwrap();
+        assert_eq!(offset, PartitionOffset { topic: "orders".to_owned(), partition: 3, offset: i64::MAX });
+        for wrong in ["", "orders", "orders:3", "orders=1", "orders:3=", "orders:3=-1", "orders:-1=1", ":0=1"] {
+            assert!(wrong.parse::<PartitionOffset>().is_err(), "{wrong}");
+        }
+        assert!(check_offsets(std::slice::from_ref(&offset)).is_ok());
+        assert!(check_offsets(&[offset.clone(), offset.clone()]).is_err());
+        assert!(check_offsets(&[PartitionOffset { offset: -1, ..offset }]).is_err());
+        assert!(check_offsets(&[]).is_err());
+    }
+
+    #[test]
+    fn the_undo_command_has_the_offsets_that_existed() {
+        let change = |partition, before| OffsetChange { after: 0, before, partition, topic: "orders".to_owned() };
+        let partitions = vec![change(0, Some(7)), change(1, None), change(2, Some(9))];
+        let mut plan = ResetPlan { group: "a b".to_owned(), partitions, members: Vec::new() };
+        assert_eq!(plan.command().to_string(), "odradek group reset 'a b' --offsets orders:0=0,orders:1=0,orders:2=0");
+        assert_eq!(
+            plan.undo_command().unwrap().to_string(),
+            "odradek group reset 'a b' --offsets orders:0=7,orders:2=9"
+        );
+        plan.partitions = vec![change(1, None)];
+        assert_eq!(plan.undo_command(), None);
+    }
+}

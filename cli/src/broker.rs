@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+//! `odradek broker`: lists and describes the brokers of a cluster.
+use std::fmt::Write as _;
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use odradek_admin::overview::{Broker, BrokerDetails, BrokerState, Survey};
+use odradek_admin::settings::broker_settings;
+use serde_json::json;
+
+use crate::connection::ClusterOptions;
+use crate::output::{self, Output, count, joined, or_dash, size};
+use crate::settings;
+
+const EXAMPLES: &str = "\
+Examples:
+  odradek broker list
+  odradek broker describe 1
+  odradek broker settings 1";
+
+/// List and describe brokers.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+    #[command(flatten)]
+    cluster: ClusterOptions,
+    /// Output format.
+    #[arg(short, long, value_enum, default_value_t = Output::Text, global = true)]
+    output: Output,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// List all brokers, also those that are down, with their zones, replicas and free space.
+    #[command(after_help = "Example:\n  odradek broker list --output json | jq '.brokers[].address'")]
+    List,
+    /// Describe a broker: its volumes, and the topics that it has replicas of, the largest first.
+    #[command(after_help = "Example:\n  odradek broker describe 1")]
+    Describe {
+        /// Id of the broker.
+        id: i32,
+    },
+    /// List all settings of a broker with their sources, the changed ones first. The JSON also has their descriptions.
+    #[command(after_help = "Example:\n  odradek broker settings 1")]
+    Settings {
+        /// Id of the broker.
+        id: i32,
+    },
+}
+
+pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+    let mut client = arguments.cluster.connect().await?;
+    let output = arguments.output;
+    match arguments.command {
+        Command::List => {
+            let health = Survey::new(&mut client).health().await?;
+            let result = json!({"brokers": health.brokers, "missing": health.missing});
+            output::print_result(output, &result, |_| table(&health.brokers) + &output::notes(&health.missing))?;
+        }
+        Command::Describe { id } => {
+            let unknown = || format!("broker {id} does not exist; `odradek broker list` lists the brokers");
+            let details = Survey::new(&mut client).broker(id).await?.with_context(unknown)?;
+            output::print_result(output, &details, description)?;
+        }
+        Command::Settings { id } => {
+            output::print_result(output, &broker_settings(&mut client, id).await?, |all| settings::table(all))?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn state(broker: &Broker) -> &'static str {
+    match broker.state {
+        BrokerState::Up => "up",
+        BrokerState::Unreachable => "unreachable",
+        BrokerState::Down => "down",
+    }
+}
+
+fn table(brokers: &[Broker]) -> String {
+    let rows = brokers.iter().map(|broker| {
+        [
+            broker.id.to_string(),
+            state(broker).to_owned(),
+            or_dash(broker.zone.as_ref()),
+            or_dash(broker.address.as_ref()),
+            broker.leaders.to_string(),
+            broker.replicas.to_string(),
+            joined(broker.volumes.iter().map(|volume| or_dash(volume.free_bytes.map(size)))),
+        ]
+    });
+    output::table(["BROKER", "STATE", "ZONE", "ADDRESS", "LEADERS", "REPLICAS", "FREE"], rows)
+}
+
+fn description(details: &BrokerDetails) -> String {
+    let broker = &details.broker;
+    let mut text = format!("broker {}: {}", broker.id, state(broker));
+    for (word, value) in [("at", &broker.address), ("in zone", &broker.zone)] {
+        if let Some(value) = value {
+            let _ = write!(text, " {word} {value}");
+        }
+    }
+    let _ = writeln!(text, ", leads {} of its {}", broker.leaders, count(broker.replicas, "partition"));
+    if !broker.volumes.is_empty() {
+        let rows = broker.volumes.iter().map(|volume| {
+            let state = if volume.failed { "failed" } else { "ok" }.to_owned();
+            [volume.path.clone(), state, or_dash(volume.total_bytes.map(size)), or_dash(volume.free_bytes.map(size))]
+        });
+        let _ = write!(text, "\n{}", output::table(["VOLUME", "STATE", "SIZE", "FREE"], rows));
+    }
+    if !details.topics.is_empty() {
+        let rows = details.topics.iter().map(|topic| {
+            let [replicas, leaders, behind] = [topic.replicas, topic.leaders, topic.out_of_sync].map(|n| n.to_string());
+            [topic.name.clone(), replicas, leaders, behind, or_dash(topic.bytes.map(size))]
+        });
+        let _ = write!(text, "\n{}", output::table(["TOPIC", "REPLICAS", "LEADERS", "OUT-OF-SYNC", "SIZE"], rows));
+    }
+    text + &output::notes(&details.missing)
+}

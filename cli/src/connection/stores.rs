@@ -1,0 +1,164 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The settings `ssl.*` of Kafka's Java client: trust store and key store, in PEM or PKCS #12. The content of a file
+//! decides its format, not `ssl.truststore.type` or `ssl.keystore.type`.
+use std::path::Path;
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use odradek_client::Tls;
+use p12_keystore::error::Error as Pkcs12Error;
+use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
+use pkcs5::EncryptionScheme;
+use pkcs5::der::asn1::AnyRef;
+use pkcs5::der::{Decode as _, SliceReader};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use super::files::Files;
+use super::properties::Properties;
+
+/// The first bytes of Java's own formats, JKS and JCEKS.
+const JAVA_MAGIC: [[u8; 4]; 2] = [[0xfe, 0xed, 0xfe, 0xed], [0xce; 4]];
+
+type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+
+/// Trusts the authorities of the system, or those that `SSL_CERT_FILE` and `SSL_CERT_DIR` name. A system without any
+/// trusts nothing.
+pub(crate) fn system_tls() -> Tls {
+    Tls::new(rustls_native_certs::load_native_certs().certs).unwrap_or_else(|_| Tls::trusting_nothing())
+}
+
+pub(super) fn tls(settings: &Properties, files: &mut Files) -> Result<Tls> {
+    let mut tls = if let Some(pem) = settings.get("ssl.truststore.certificates") {
+        let trusted = certificates(pem).and_then(|all| Ok(Tls::new(all)?));
+        trusted.context("ssl.truststore.certificates")?
+    } else if let Some(path) = settings.get("ssl.truststore.location") {
+        trust_store(Path::new(path), settings, files).context("ssl.truststore.location")?
+    } else {
+        system_tls()
+    };
+    let identity = match (settings.get("ssl.keystore.certificate.chain"), settings.get("ssl.keystore.key")) {
+        (Some(chain), Some(key)) => Some((
+            certificates(chain).context("ssl.keystore.certificate.chain")?,
+            private_key(key, settings).context("ssl.keystore.key")?,
+        )),
+        (None, None) => {
+            let read = |path| key_store(Path::new(path), settings, files).context("ssl.keystore.location");
+            settings.get("ssl.keystore.location").map(read).transpose()?
+        }
+        _ => bail!("set both ssl.keystore.certificate.chain and ssl.keystore.key"),
+    };
+    if let Some((chain, key)) = identity {
+        tls = tls.with_identity(chain, key)?;
+    }
+    match settings.get_even_empty("ssl.endpoint.identification.algorithm") {
+        Some("") => Ok(tls.without_name_check()),
+        Some(other) if !other.eq_ignore_ascii_case("https") => {
+            bail!("ssl.endpoint.identification.algorithm must be https, or empty for no check of host names")
+        }
+        _ => Ok(tls),
+    }
+}
+
+enum Store {
+    Pem(String),
+    Pkcs12(Vec<u8>),
+}
+
+fn read_store(path: &Path, files: &mut Files) -> Result<Store> {
+    let content = files.read(path)?;
+    if JAVA_MAGIC.iter().any(|magic| content.starts_with(magic)) {
+        bail!(
+            "{0} has the format JKS, which only Java reads; `keytool -importkeystore -srckeystore {0} -destkeystore \
+             store.p12 -deststoretype PKCS12` converts it",
+            path.display()
+        );
+    }
+    let text = String::from_utf8_lossy(&content);
+    Ok(if text.contains("-----BEGIN ") { Store::Pem(text.into_owned()) } else { Store::Pkcs12(content) })
+}
+
+fn trust_store(path: &Path, settings: &Properties, files: &mut Files) -> Result<Tls> {
+    const PASSWORD: &str = "ssl.truststore.password";
+    let authorities = match read_store(path, files)? {
+        Store::Pem(text) => certificates(&text)?,
+        Store::Pkcs12(content) => {
+            let archive = Pkcs12Archive::from_pkcs12(&content, settings.get(PASSWORD).unwrap_or_default());
+            let all = archive.map_err(|error| explain(&error, path, PASSWORD))?.certs;
+            // One file can be both stores. Then the chain of its key is not trusted.
+            let has_marks = all.iter().any(|bag| bag.trusted);
+            all.iter().filter(|bag| bag.trusted || !has_marks).map(|bag| bag.cert.as_der().to_vec().into()).collect()
+        }
+    };
+    Ok(Tls::new(authorities)?)
+}
+
+fn key_store(path: &Path, settings: &Properties, files: &mut Files) -> Result<Identity> {
+    const PASSWORD: &str = "ssl.keystore.password";
+    match read_store(path, files)? {
+        Store::Pem(text) => Ok((certificates(&text)?, private_key(&text, settings)?)),
+        Store::Pkcs12(content) => {
+            let password = settings.get(PASSWORD).unwrap_or_default();
+            let store = KeyStore::from_pkcs12(&content, password, Pkcs12ImportPolicy::Strict);
+            let store = store.map_err(|error| explain(&error, path, PASSWORD))?;
+            let found = store.private_key_chain();
+            let (_, entry) = found.with_context(|| format!("{} has no key with a certificate", path.display()))?;
+            let chain = entry.certs().iter().map(|certificate| certificate.as_der().to_vec().into()).collect();
+            Ok((chain, PrivateKeyDer::Pkcs8(entry.key().as_der().to_vec().into())))
+        }
+    }
+}
+
+fn explain(error: &Pkcs12Error, path: &Path, password: &str) -> anyhow::Error {
+    let path = path.display();
+    match error {
+        Pkcs12Error::MacError(_) => anyhow!("cannot open {path}: {password} is wrong or missing"),
+        Pkcs12Error::UnsupportedEncryptionScheme | Pkcs12Error::UnsupportedMacAlgorithm => anyhow!(
+            "{path} has an outdated encryption; `openssl pkcs12 -legacy -noenc -in {path} -out store.pem` converts it"
+        ),
+        other => anyhow!("{path} is neither PEM nor PKCS12: {other}"),
+    }
+}
+
+/// Label and content of the PEM sections whose label ends with `kind`. As in Kafka, any white space can take the place of
+/// line ends: the continued lines of a properties file become one.
+fn sections<'a>(text: &'a str, kind: &str) -> Result<Vec<(&'a str, Vec<u8>)>> {
+    let mut found = Vec::new();
+    for section in text.split("-----BEGIN ").skip(1) {
+        let Some((label, rest)) = section.split_once("-----").filter(|(label, _)| label.ends_with(kind)) else {
+            continue;
+        };
+        let decode = |(body, _): (&str, _)| BASE64.decode(body.split_whitespace().collect::<String>()).ok();
+        let content = rest.split_once("-----END ").and_then(decode);
+        found.push((label, content.with_context(|| format!("a {kind} in PEM is incomplete, or not Base64"))?));
+    }
+    Ok(found)
+}
+
+fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>> {
+    let all: Vec<_> = sections(text, "CERTIFICATE")?.into_iter().map(|(_, content)| content.into()).collect();
+    if all.is_empty() {
+        bail!("found no certificate in PEM (-----BEGIN CERTIFICATE-----)");
+    }
+    Ok(all)
+}
+
+fn private_key(text: &str, settings: &Properties) -> Result<PrivateKeyDer<'static>> {
+    let first = sections(text, "PRIVATE KEY")?.into_iter().next();
+    let (label, mut content) = first.context("found no key in PEM (-----BEGIN PRIVATE KEY-----)")?;
+    if label == "ENCRYPTED PRIVATE KEY" {
+        let password = settings.get("ssl.key.password").context("the key is encrypted; set ssl.key.password")?;
+        content = decrypt(&content, password).context(
+            "cannot decrypt the key: ssl.key.password is wrong, or the key is not encrypted by AES (`openssl pkcs8 \
+             -topk8 -v2 aes256` converts it)",
+        )?;
+    }
+    PrivateKeyDer::try_from(content).map_err(|_| anyhow!("the key is malformed"))
+}
+
+/// Decrypts an `EncryptedPrivateKeyInfo` (RFC 5958, section 3).
+fn decrypt(encrypted: &[u8], password: &str) -> Option<Vec<u8>> {
+    let mut fields = SliceReader::new(AnyRef::from_der(encrypted).ok()?.value()).ok()?;
+    let scheme = EncryptionScheme::decode(&mut fields).ok()?;
+    scheme.decrypt(password, AnyRef::decode(&mut fields).ok()?.value()).ok()
+}

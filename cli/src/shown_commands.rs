@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Tests that the parser understands the commands that the console shows, also with hostile names.
+use std::collections::BTreeMap;
+
+use clap::CommandFactory as _;
+use odradek_admin::reassignment::{self, Move};
+use odradek_admin::reset::{ResetRequest, Target};
+use odradek_admin::topic::{self, NewTopic, TopicChange};
+use odradek_admin::{Command, group, user};
+
+use crate::Arguments;
+
+/// Parses a command with an option for the connection, and compares the values of some arguments.
+#[track_caller]
+fn check(command: Command, expected: &[(&str, &[&str])]) {
+    let command = command.option("--bootstrap-server", "kafka:9092");
+    let parsed = Arguments::command().try_get_matches_from(command.words());
+    let mut matches = &parsed.unwrap_or_else(|error| panic!("{command}: {error}"));
+    while let Some((_, inner)) = matches.subcommand() {
+        matches = inner;
+    }
+    for (id, values) in [("bootstrap_server", &["kafka:9092"][..])].iter().chain(expected) {
+        let found: Vec<_> = matches.get_raw(id).into_iter().flatten().collect();
+        assert_eq!(found, *values, "{command}");
+    }
+}
+
+#[test]
+fn commands_for_topics_are_understood() {
+    for name in ["orders", "--help", "-y", "--"] {
+        let settings = BTreeMap::from([("a".to_owned(), "x=1, 'y'".to_owned()), ("b".to_owned(), String::new())]);
+        let set: (&str, &[&str]) = ("set", &["a=x=1, 'y'", "b="]);
+        let new =
+            NewTopic { name: name.to_owned(), partitions: Some(6), replicas: Some(3), settings: settings.clone() };
+        check(new.command(), &[("topic", &[name]), ("partitions", &["6"]), ("replicas", &["3"]), set]);
+        let change =
+            TopicChange { name: name.to_owned(), partitions: None, set: settings, unset: vec!["-c".to_owned()] };
+        check(change.command(), &[("topic", &[name]), ("partitions", &[]), set, ("unset", &["-c"])]);
+        check(topic::delete_command(name), &[("topics", &[name])]);
+        let partition = format!("{name}:3");
+        let request = Move { topic: name.to_owned(), partition: 3, replicas: vec![2, 0] };
+        check(request.command(), &[("partition", &[&partition]), ("to", &["2", "0"])]);
+        check(reassignment::cancel_command(name, 3), &[("partition", &[&partition])]);
+    }
+}
+
+#[test]
+fn commands_for_groups_and_users_are_understood() {
+    for name in ["billing", "", "-", "--", "--yes", "a b,c", "'$(x)'\n", "help"] {
+        let reset = |topics: &[&str], target| {
+            let topics = topics.iter().map(|text| text.parse().unwrap()).collect();
+            ResetRequest { group: name.to_owned(), topics, target }.command()
+        };
+        let group: (&str, &[&str]) = ("group", &[name]);
+        let to = reset(&["-t:1,3", "u"], Target::To("-100".to_owned()));
+        check(to, &[group, ("topics", &["-t:1,3", "u"]), ("to", &["-100"])]);
+        check(reset(&[], Target::Shift(-5)), &[group, ("shift", &["-5"])]);
+        // More than fit into one option.
+        let texts: Vec<String> = (0..500).map(|partition| format!("-t:{partition}=7")).collect();
+        let offsets = Target::Offsets(texts.iter().map(|text| text.parse().unwrap()).collect());
+        check(reset(&[], offsets), &[group, ("offsets", &texts.iter().map(String::as_str).collect::<Vec<_>>())]);
+        check(group::delete_command(name), &[("groups", &[name])]);
+        check(user::create_command(name), &[("user", &[name])]);
+        check(user::password_command(name), &[("user", &[name])]);
+        check(user::delete_command(name), &[("users", &[name])]);
+    }
+}

@@ -1,0 +1,36 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The state of a Cluster for the pages of the console, in the words of `odradek status`.
+use jiff::Timestamp;
+use odradek_console::{ClusterStatus, Condition};
+
+use super::resource::Resource;
+use super::summary::Summary;
+use super::text;
+
+pub(crate) fn for_console(resource: Resource) -> ClusterStatus {
+    let summary = Summary::new(resource);
+    let milliseconds = |time: Option<String>| Some(time?.parse::<Timestamp>().ok()?.as_millisecond());
+    let rollout = summary.running_rollout().map(text::rollout_text);
+    let rebalance = summary.running_rebalance().map(text::rebalance_text);
+    let conditions = summary.conditions.into_iter().map(|found| Condition {
+        type_: found.type_,
+        status: found.status,
+        ok: found.ok,
+        reason: found.reason,
+        message: found.message,
+        since_ms: milliseconds(found.since),
+    });
+    ClusterStatus {
+        name: summary.name,
+        namespace: summary.namespace,
+        ready: summary.ready,
+        reason: summary.reason,
+        message: summary.message,
+        since_ms: milliseconds(summary.since),
+        version: summary.version,
+        controller: summary.controller,
+        rollout,
+        rebalance,
+        conditions: conditions.collect(),
+    }
+}

@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+//! `odradek user` and `odradek acl`, and other commands with an account that has few rights.
+use std::process::Output;
+
+use serde_json::{Value, json};
+
+use crate::process::{Dev, error_line};
+
+/// Runs commands with the login of one user.
+struct Account<'a> {
+    dev: &'a Dev,
+    settings: tempfile::NamedTempFile,
+}
+
+impl<'a> Account<'a> {
+    fn new(dev: &'a Dev, user: &str, password: &str) -> Self {
+        let settings = tempfile::NamedTempFile::new().unwrap();
+        let text = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config=\
+             org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{user}\" password=\"{password}\";\n"
+        );
+        std::fs::write(&settings, text).unwrap();
+        Self { dev, settings }
+    }
+
+    fn run(&self, line: &str, input: &str) -> Output {
+        let arguments: Vec<_> =
+            line.split(' ').chain(["--command-config", self.settings.path().to_str().unwrap()]).collect();
+        self.dev.run_with(&arguments, input.as_bytes())
+    }
+
+    fn ok(&self, line: &str, input: &str) -> String {
+        let output = self.run(line, input);
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.ok(&format!("{line} -o json"), "")).unwrap()
+    }
+
+    fn error(&self, line: &str, input: &str, code: i32) -> String {
+        let output = self.run(line, input);
+        assert_eq!(output.status.code(), Some(code), "{line}");
+        error_line(&output)
+    }
+}
+
+fn secured_cluster() -> Dev {
+    let arguments = "--security-protocol SASL_PLAINTEXT --sasl-mechanism SCRAM-SHA-512 --user admin:secret \
+                     --set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer \
+                     --set super.users=User:admin";
+    Dev::start(&arguments.split(' ').collect::<Vec<_>>())
+}
+
+#[test]
+fn a_user_can_log_in_only_with_its_current_password() {
+    let dev = secured_cluster();
+    let admin = Account::new(&dev, "admin", "secret");
+    let logs_in = |password| Account::new(&dev, "alice", password).run("topic list", "").status.success();
+    assert!(admin.error("user create alice", "\n", 2).contains("empty"));
+    assert!(admin.error("user create alice", "one\ntwo\n", 2).contains("one line"));
+    assert!(admin.error("user password alice", "first\n", 1).contains("user alice does not exist"));
+    assert_eq!(admin.ok("user create alice", "first word\n"), "created user alice\n");
+    assert_eq!(admin.json("user list")[1], json!({"name": "alice", "mechanisms": ["SCRAM-SHA-256", "SCRAM-SHA-512"]}));
+    assert!(admin.error("user create alice", "other\n", 1).contains("odradek user password alice"));
+    assert!(logs_in("first word") && !logs_in("other"));
+    admin.ok("user password alice", "second");
+    assert!(logs_in("second") && !logs_in("first word"));
+
+    admin.error("user delete alice", "", 2);
+    assert!(admin.error("user delete alice bob --yes", "", 1).contains("user bob does not exist"));
+    assert!(logs_in("second"));
+    assert_eq!(admin.ok("user delete alice --yes", ""), "deleted user alice\n");
+    assert!(!logs_in("second"));
+    assert_eq!(admin.json("user list").as_array().unwrap().len(), 1);
+    assert_eq!(admin.json("user quotas"), json!([]));
+}
+
+#[test]
+fn the_brokers_allow_what_the_acls_are_shown_to_allow() {
+    let dev = secured_cluster();
+    let (admin, alice) = (Account::new(&dev, "admin", "secret"), Account::new(&dev, "alice", "word"));
+    admin.ok("user create alice", "word");
+    for topic in ["shop.orders", "shop.cards", "audit"] {
+        admin.ok(&format!("topic create {topic} --set retention.ms=3600000"), "");
+    }
+    let allow = "--principal User:alice --operation read,write --topic shop. --prefixed";
+    let deny = "--principal User:* --operation write --topic shop.cards --deny";
+    admin.ok(&format!("acl create {allow} --dry-run"), "");
+    assert!(admin.error("acl create --principal alice --operation read --topic t", "", 2).contains("User:alice"));
+    assert_eq!(admin.json("acl list"), json!([]));
+    assert!(admin.ok(&format!("acl create {allow}"), "").ends_with("\ncreated 2 ACLs\n"));
+    admin.ok(&format!("acl create {deny}"), "");
+    assert_eq!(admin.json("acl list --principal User:alice").as_array().unwrap().len(), 2);
+    for (topic, allowed) in [
+        ("shop.orders", json!(["Read", "Write", "Describe"])),
+        ("shop.cards", json!(["Read", "Describe"])),
+        ("audit", json!([])),
+    ] {
+        let entries = admin.json(&format!("acl access --topic {topic}"));
+        let entry = entries.as_array().unwrap().iter().find(|entry| entry["principal"] == "User:alice");
+        assert_eq!(entry.map_or(&json!([]), |entry| &entry["allowed"]), &allowed, "{topic}");
+        for (operation, line) in [("Write", format!("produce {topic}")), ("Read", format!("consume {topic} -e"))] {
+            let is_shown = allowed.as_array().unwrap().contains(&json!(operation));
+            assert_eq!(alice.run(&line, "a\n").status.success(), is_shown, "{line}");
+        }
+    }
+    assert_eq!(admin.json("acl access --principal User:alice").as_array().unwrap().len(), 2);
+
+    // What the account may not see is missing, and the rest is there.
+    let described = alice.json("topic describe shop.orders");
+    assert_eq!((&described["settings"], &described["partitions"][0]["endOffset"]), (&Value::Null, &json!(1)));
+    assert!(alice.ok("topic describe shop.orders", "").contains("lacks the right DescribeConfigs"));
+    let health = alice.ok("health", "");
+    assert!(
+        health.starts_with("All 2 partitions are available") && health.contains("Describe on the cluster"),
+        "{health}"
+    );
+    assert_eq!(alice.json("broker list")["brokers"][0]["volumes"], json!([]));
+    assert!(alice.error("acl list", "", 1).contains("CLUSTER_AUTHORIZATION_FAILED"));
+    assert!(alice.error("user create mallory", "word", 1).contains("CLUSTER_AUTHORIZATION_FAILED"));
+
+    // A star is a name here, not a filter.
+    let all = "acl delete --principal User:alice --operation read --topic * --yes";
+    assert!(admin.error(all, "", 1).contains("no such ACL"));
+    admin.error(&format!("acl delete {allow}"), "", 2);
+    admin.ok(&format!("acl delete {allow} --dry-run"), "");
+    assert_eq!(admin.json("acl list").as_array().unwrap().len(), 3);
+    assert_eq!(admin.json(&format!("acl delete {allow} --yes"))["acls"].as_array().unwrap().len(), 2);
+    assert_eq!(admin.json("acl list").as_array().unwrap().len(), 1);
+    assert_eq!(alice.json("topic list"), json!([]));
+}
+
+#[test]
+fn a_cluster_without_an_authorizer_says_so() {
+    assert!(Dev::start(&[]).error(&["acl", "list"]).contains("no authorizer"));
+}

@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Administration of ACLs, and the operations that they allow the client's own account.
+
+use odradek_model::TopicName;
+use odradek_wire::messages::{
+    ACL_FILTER_ANY, AclCreation, CreateAclsRequest, DeleteAclsFilter, DeleteAclsRequest, DescribeAclsRequest,
+    DescribeAclsResponse, DescribeClusterRequest, MetadataRequest,
+};
+use odradek_wire::requests;
+
+use crate::cluster::Client;
+use crate::error::{Error, Subject, check};
+
+/// Requests the ACLs of one principal, or of all.
+fn describe_request(principal: Option<&AclCreation>) -> DescribeAclsRequest {
+    DescribeAclsRequest {
+        resource_type_filter: ACL_FILTER_ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ACL_FILTER_ANY,
+        principal_filter: principal.map(|acl| acl.principal.clone()),
+        host_filter: None,
+        operation: ACL_FILTER_ANY,
+        permission_type: ACL_FILTER_ANY,
+    }
+}
+
+fn acls_of(response: &DescribeAclsResponse) -> impl Iterator<Item = AclCreation> {
+    response.resources.iter().flat_map(|resource| {
+        resource.acls.iter().map(|acl| AclCreation {
+            resource_type: resource.resource_type,
+            resource_name: resource.resource_name.clone(),
+            resource_pattern_type: resource.pattern_type,
+            principal: acl.principal.clone(),
+            host: acl.host.clone(),
+            operation: acl.operation,
+            permission_type: acl.permission_type,
+        })
+    })
+}
+
+impl Client {
+    /// All ACLs.
+    pub async fn acls(&mut self) -> Result<Vec<AclCreation>, Error> {
+        let response = self.call(|_| describe_request(None)).await?;
+        check(|| Subject::Cluster, response.error_code, response.error_message.as_deref())?;
+        Ok(acls_of(&response).collect())
+    }
+
+    /// Creates ACLs. After an error, some of them may exist.
+    pub async fn create_acls(&mut self, acls: &[AclCreation]) -> Result<(), Error> {
+        let response = self.call(|_| CreateAclsRequest { creations: acls.to_vec() }).await?;
+        for result in response.results {
+            check(|| Subject::Cluster, result.error_code, result.error_message.as_deref())?;
+        }
+        self.await_acl(acls.last(), true).await;
+        Ok(())
+    }
+
+    /// Deletes exactly these ACLs, and returns those that existed.
+    pub async fn delete_acls(&mut self, acls: &[AclCreation]) -> Result<Vec<AclCreation>, Error> {
+        let filter = |acl: &AclCreation| DeleteAclsFilter {
+            resource_type_filter: acl.resource_type,
+            resource_name_filter: Some(acl.resource_name.clone()),
+            pattern_type_filter: acl.resource_pattern_type,
+            principal_filter: Some(acl.principal.clone()),
+            host_filter: Some(acl.host.clone()),
+            operation: acl.operation,
+            permission_type: acl.permission_type,
+        };
+        let request = DeleteAclsRequest { filters: acls.iter().map(filter).collect() };
+        let response = self.call(|_| request.clone()).await?;
+        let mut deleted = Vec::new();
+        for (acl, result) in acls.iter().zip(response.filter_results) {
+            check(|| Subject::Cluster, result.error_code, result.error_message.as_deref())?;
+            for matching in &result.matching_acls {
+                check(|| Subject::Cluster, matching.error_code, matching.error_message.as_deref())?;
+            }
+            if !result.matching_acls.is_empty() {
+                deleted.push(acl.clone());
+            }
+        }
+        self.await_acl(deleted.last(), false).await;
+        Ok(deleted)
+    }
+
+    /// Waits until the brokers have the last change of a request. They apply changes in order.
+    async fn await_acl(&mut self, acl: Option<&AclCreation>, exists: bool) {
+        let Some(acl) = acl else { return };
+        // The change may have taken the right to list ACLs from this account.
+        let has_change = |response: &DescribeAclsResponse| {
+            response.error_code != 0 || acls_of(response).any(|found| found == *acl) == exists
+        };
+        self.await_change(describe_request(Some(acl)), has_change).await;
+    }
+
+    /// The operations on the cluster that this account may do, one bit for each.
+    pub async fn cluster_operations(&mut self) -> Result<i32, Error> {
+        let request =
+            DescribeClusterRequest { include_cluster_authorized_operations: true, ..DescribeClusterRequest::default() };
+        let response = self.call(|_| request.clone()).await?;
+        check(|| Subject::Cluster, response.error_code, response.error_message.as_deref())?;
+        Ok(response.cluster_authorized_operations)
+    }
+
+    /// The operations on a topic that this account may do, one bit for each; `i32::MIN` if the broker does not say.
+    pub async fn topic_operations(&mut self, topic: &TopicName) -> Result<i32, Error> {
+        let response = self
+            .call(|version| MetadataRequest {
+                include_topic_authorized_operations: version >= 8,
+                ..requests::describe_topic(topic)
+            })
+            .await?;
+        let found = response.topics.into_iter().next().unwrap_or_default();
+        check(|| Subject::Topic(topic.clone()), found.error_code, None)?;
+        Ok(found.topic_authorized_operations)
+    }
+}

@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+//! TLS of a client: the authorities that it trusts, its own certificate, and the check of host names.
+
+use std::sync::Arc;
+use std::{fmt, io};
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use thiserror::Error;
+use tokio::io::BufReader;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+/// Buffer of a socket: two TLS records of the maximum size.
+const READ_BUFFER: usize = 32 * 1024;
+
+/// Why certificates or a key cannot be used.
+#[derive(Debug, Error)]
+pub enum InvalidTls {
+    /// None of the trusted certificates is valid X.509.
+    #[error("found no certificate of an authority")]
+    NoAuthority,
+    /// The key is malformed, has an unsupported algorithm, or belongs to another certificate.
+    #[error("the client certificate and its key cannot be used: {0}")]
+    Identity(String),
+}
+
+/// The TLS settings of connections, for TLS 1.2 and 1.3. Clones share the certificates.
+#[derive(Clone)]
+pub struct Tls {
+    authorities: Arc<RootCertStore>,
+    /// The certificates of `authorities`. A server may have one of them as its own.
+    trusted: Arc<[CertificateDer<'static>]>,
+    identity: Option<Arc<CertifiedKey>>,
+    checks_names: bool,
+}
+
+/// Without the key.
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tls")
+            .field("authorities", &self.authorities.len())
+            .field("has_identity", &self.identity.is_some())
+            .field("checks_names", &self.checks_names)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Tls {
+    /// Trusts certificates of these authorities that have the name of the host. Skips malformed authorities, which the
+    /// lists of systems have.
+    pub fn new(authorities: Vec<CertificateDer<'static>>) -> Result<Self, InvalidTls> {
+        let mut tls = Self { trusted: authorities.into(), ..Self::trusting_nothing() };
+        Arc::make_mut(&mut tls.authorities).add_parsable_certificates(tls.trusted.iter().cloned());
+        if tls.authorities.is_empty() { Err(InvalidTls::NoAuthority) } else { Ok(tls) }
+    }
+
+    /// As [`Self::new`], with the certificates in PEM.
+    pub fn from_pem(authorities: &[u8]) -> Result<Self, InvalidTls> {
+        Self::new(CertificateDer::pem_slice_iter(authorities).flatten().collect())
+    }
+
+    /// Refuses each certificate.
+    pub fn trusting_nothing() -> Self {
+        Self {
+            authorities: Arc::new(RootCertStore::empty()),
+            trusted: Arc::default(),
+            identity: None,
+            checks_names: true,
+        }
+    }
+
+    /// Presents a client certificate, the first one of `chain`, if the server asks for one.
+    pub fn with_identity(
+        self,
+        chain: Vec<CertificateDer<'static>>,
+        key: PrivateKeyDer<'static>,
+    ) -> Result<Self, InvalidTls> {
+        let invalid = |error: rustls::Error| InvalidTls::Identity(error.to_string());
+        let key = aws_lc_rs::default_provider().key_provider.load_private_key(key).map_err(invalid)?;
+        let identity = CertifiedKey::new(chain, key);
+        // Other errors mean that rustls cannot parse the certificate, such as one of X.509 version 1. Servers may.
+        if let Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch)) = identity.keys_match() {
+            return Err(InvalidTls::Identity("the key belongs to another certificate".to_owned()));
+        }
+        Ok(Self { identity: Some(Arc::new(identity)), ..self })
+    }
+
+    /// Presents no client certificate.
+    #[must_use]
+    pub fn without_identity(self) -> Self {
+        Self { identity: None, ..self }
+    }
+
+    /// Accepts certificates of the authorities for any host (`ssl.endpoint.identification.algorithm` is empty).
+    #[must_use]
+    pub fn without_name_check(self) -> Self {
+        Self { checks_names: false, ..self }
+    }
+
+    /// Whether it presents a client certificate.
+    pub fn has_identity(&self) -> bool {
+        self.identity.is_some()
+    }
+
+    /// Performs the handshake with `host`, a name or an IP address.
+    pub(crate) async fn connect(&self, socket: TcpStream, host: &str) -> io::Result<TlsStream<BufReader<TcpStream>>> {
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+        let name = name.map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, format!("{host:?}: {error}")))?;
+        let provider = Arc::new(aws_lc_rs::default_provider());
+        let verifier = Verifier { tls: self.clone(), algorithms: provider.signature_verification_algorithms };
+        // Each connection has its own configuration, so it never resumes the TLS session of another identity.
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        let config = match &self.identity {
+            Some(identity) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(identity)))),
+            None => builder.with_no_client_auth(),
+        };
+        socket.set_nodelay(true)?;
+        TlsConnector::from(Arc::new(config)).connect(name, BufReader::with_capacity(READ_BUFFER, socket)).await
+    }
+}
+
+/// The TLS error that has ended a connection.
+pub(crate) fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
+    error.get_ref()?.downcast_ref()
+}
+
+/// Whether the only defect of a certificate is that no trusted authority has issued it. That includes the self-signed
+/// certificates of `openssl req -x509`, which rustls refuses since they are marked as authorities.
+fn lacks_issuer(error: &rustls::Error) -> bool {
+    match error {
+        rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => true,
+        // rustls has no variant for it.
+        rustls::Error::InvalidCertificate(CertificateError::Other(cause)) => {
+            format!("{cause:?}").contains("CaUsedAsEndEntity")
+        }
+        _ => false,
+    }
+}
+
+/// The verification of rustls, with an optional check of the name. As in Java, a trusted certificate needs no issuer.
+#[derive(Debug)]
+struct Verifier {
+    tls: Tls,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let is_trusted = self.tls.trusted.iter().any(|trusted| trusted.as_ref() == certificate.as_ref());
+        let certificate = ParsedCertificate::try_from(certificate)?;
+        let (authorities, algorithms) = (&self.tls.authorities, self.algorithms.all);
+        match verify_server_cert_signed_by_trust_anchor(&certificate, authorities, intermediates, now, algorithms) {
+            Err(error) if !lacks_issuer(&error) => return Err(error),
+            Err(_) if !is_trusted => return Err(CertificateError::UnknownIssuer.into()),
+            _ => {}
+        }
+        if self.tls.checks_names {
+            verify_server_name(&certificate, name)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    /// As from `openssl req -x509`.
+    fn self_signed(last_year: i32) -> CertificateDer<'static> {
+        let mut parameters = CertificateParams::new(["broker".to_owned()]).unwrap();
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        parameters.not_after = date_time_ymd(last_year, 1, 1);
+        parameters.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
+    }
+
+    #[test]
+    fn a_self_signed_certificate_must_be_trusted_valid_and_for_the_host() {
+        let (valid, expired) = (self_signed(4000), self_signed(2000));
+        let tls = Tls::new(vec![valid.clone(), expired.clone()]).unwrap();
+        let verifier = Verifier { tls, algorithms: aws_lc_rs::default_provider().signature_verification_algorithms };
+        let verify = |certificate: &CertificateDer<'_>, host: &'static str| {
+            let verified =
+                verifier.verify_server_cert(certificate, &[], &host.try_into().unwrap(), &[], UnixTime::now());
+            format!("{verified:?}")
+        };
+        assert!(verify(&valid, "broker").starts_with("Ok"));
+        assert!(verify(&valid, "other").contains("NotValidForName"));
+        assert!(verify(&expired, "broker").contains("Expired"));
+        assert!(verify(&self_signed(4000), "broker").contains("UnknownIssuer"));
+    }
+}

@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Administration of SCRAM credentials and client quotas.
+
+use std::collections::BTreeMap;
+
+use odradek_wire::ErrorCode;
+use odradek_wire::messages::{
+    AlterUserScramCredentialsRequest, CredentialInfo, DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest,
+    DescribeUserScramCredentialsResponse, EntryData, ScramCredentialDeletion, ScramCredentialUpsertion, UserName,
+};
+
+use crate::cluster::Client;
+use crate::error::{Error, Subject, check};
+
+fn describe_request(user: &str) -> DescribeUserScramCredentialsRequest {
+    DescribeUserScramCredentialsRequest { users: Some(vec![UserName { name: user.into() }]) }
+}
+
+impl Client {
+    /// All users with their SCRAM credentials.
+    pub async fn users(&mut self) -> Result<BTreeMap<String, Vec<CredentialInfo>>, Error> {
+        // Null also stands for all users, but Kafka 4.3 never responds to it if the account lacks the right.
+        self.describe_users(DescribeUserScramCredentialsRequest { users: Some(Vec::new()) }).await
+    }
+
+    /// The SCRAM credentials of a user. Fails with `RESOURCE_NOT_FOUND` if it has none.
+    pub async fn credentials(&mut self, user: &str) -> Result<Vec<CredentialInfo>, Error> {
+        let found = self.describe_users(describe_request(user)).await?.remove(user);
+        found.ok_or_else(|| Error::refused(Subject::User(user.to_owned()), ErrorCode::ResourceNotFound))
+    }
+
+    async fn describe_users(
+        &mut self,
+        request: DescribeUserScramCredentialsRequest,
+    ) -> Result<BTreeMap<String, Vec<CredentialInfo>>, Error> {
+        let response = self.call(|_| request.clone()).await?;
+        check(|| Subject::Cluster, response.error_code, response.error_message.as_deref())?;
+        let mut users = BTreeMap::new();
+        for result in response.results {
+            check(|| Subject::User(result.user.to_string()), result.error_code, result.error_message.as_deref())?;
+            users.insert(result.user.into(), result.credential_infos);
+        }
+        Ok(users)
+    }
+
+    /// Creates or replaces one SCRAM credential. Brokers refuse a request with several changes of one user.
+    pub async fn set_credential(&mut self, credential: ScramCredentialUpsertion) -> Result<(), Error> {
+        let (user, mechanism) = (credential.name.to_string(), credential.mechanism);
+        let request = AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions: vec![credential] };
+        self.alter_credential(&user, mechanism, request).await
+    }
+
+    /// Deletes the credential of a user for the mechanism with this number.
+    pub async fn delete_credential(&mut self, user: &str, mechanism: i8) -> Result<(), Error> {
+        let deletions = vec![ScramCredentialDeletion { name: user.into(), mechanism }];
+        let request = AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() };
+        self.alter_credential(user, mechanism, request).await
+    }
+
+    async fn alter_credential(
+        &mut self,
+        user: &str,
+        mechanism: i8,
+        request: AlterUserScramCredentialsRequest,
+    ) -> Result<(), Error> {
+        for result in self.call(|_| request.clone()).await?.results {
+            check(|| Subject::User(user.to_owned()), result.error_code, result.error_message.as_deref())?;
+        }
+        // A replaced credential looks like the old one, so this waits only for new and deleted ones.
+        let exists = request.deletions.is_empty();
+        let has_change = |response: &DescribeUserScramCredentialsResponse| {
+            let mut credentials = response.results.iter().flat_map(|result| &result.credential_infos);
+            response.error_code != 0 || credentials.any(|found| found.mechanism == mechanism) == exists
+        };
+        self.await_change(describe_request(user), has_change).await;
+        Ok(())
+    }
+
+    /// All client quotas.
+    pub async fn quotas(&mut self) -> Result<Vec<EntryData>, Error> {
+        let response = self.call(|_| DescribeClientQuotasRequest { components: Vec::new(), strict: false }).await?;
+        check(|| Subject::Cluster, response.error_code, response.error_message.as_deref())?;
+        Ok(response.entries.unwrap_or_default())
+    }
+}

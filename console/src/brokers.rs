@@ -1,0 +1,273 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The list of brokers, the pages of one broker, and the table of replicas that move.
+use axum::Extension;
+use axum::extract::{Path, Query, State};
+use maud::{Markup, Render, html};
+use odradek_admin::overview::{Broker, BrokerDetails, BrokerState, BrokerTopic, MovingPartition, Survey, Volume};
+use odradek_admin::settings::{Setting, broker_settings};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::history::History;
+use crate::html::{Column, Paging, Table, Tone, badge, figures, link, live, message, notice, section, status};
+use crate::json::Json;
+use crate::layout::{Page, Section};
+use crate::measurements::{REFRESH_SECONDS, missing, optional};
+use crate::problem::Problem;
+use crate::routes::{Operation, Routes};
+use crate::session::Visitor;
+use crate::settings::{self, SettingsQuery};
+use crate::state::Console;
+use crate::{format, urls};
+
+/// Topics on a page of a broker.
+const PAGE_TOPICS: usize = 25;
+/// Moving partitions in a table. The API has all.
+const SHOWN_MOVES: usize = 25;
+
+pub(crate) fn register(routes: &mut Routes) {
+    routes.page("/brokers", list_page);
+    routes.page("/brokers/{id}", broker_page);
+    routes.page("/brokers/{id}/settings", settings_page);
+    let list = Operation::get("/brokers", "listBrokers", "Lists the brokers, and the replicas that move.");
+    routes.api(list.returns::<BrokerList>(), |visitor, history| async { read_list(visitor, history).await.map(Json) });
+    let one = Operation::get("/brokers/{id}", "describeBroker", "Describes a broker and its replicas.");
+    routes.api(one.returns::<BrokerDetails>(), |visitor, history, Path(id)| async move {
+        read_broker(visitor, history, id).await.map(Json)
+    });
+    let settings = Operation::get("/brokers/{id}/settings", "listBrokerSettings", "Lists the settings of a broker.");
+    routes.api(settings.returns::<Vec<Setting>>(), |visitor, Path(id)| async move {
+        read_settings(visitor, id).await.map(Json)
+    });
+}
+
+/// The brokers of the cluster.
+#[derive(Debug, Serialize, JsonSchema)]
+struct BrokerList {
+    /// The brokers, ordered by id.
+    brokers: Vec<Broker>,
+    /// Partitions whose replicas move.
+    moves: Vec<MovingPartition>,
+    /// What this result lacks, and why.
+    missing: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct BrokerQuery {
+    page: Option<usize>,
+}
+
+async fn read_list(visitor: Visitor, Extension(history): Extension<History>) -> Result<BrokerList, Problem> {
+    let mut health = Survey::new(&mut *visitor.client().await?).health().await?;
+    history.complete_health(&mut health, format::now_ms());
+    Ok(BrokerList { brokers: health.brokers, moves: health.moves, missing: health.missing })
+}
+
+async fn read_broker(
+    visitor: Visitor,
+    Extension(history): Extension<History>,
+    id: i32,
+) -> Result<BrokerDetails, Problem> {
+    let found = Survey::new(&mut *visitor.client().await?).broker(id).await?;
+    let mut details = found.ok_or_else(|| Problem::not_found(format!("the cluster has no broker {id}")))?;
+    history.complete_broker(&mut details, format::now_ms());
+    Ok(details)
+}
+
+async fn read_settings(visitor: Visitor, id: i32) -> Result<Vec<Setting>, Problem> {
+    settings::read(broker_settings(&mut *visitor.client().await?, id)).await
+}
+
+async fn list_page(
+    State(console): State<Console>,
+    visitor: Visitor,
+    history: Extension<History>,
+) -> Result<Page, Problem> {
+    let list = read_list(visitor, history).await?;
+    let controller = console.cluster_status().await.ok().flatten().and_then(|status| status.controller);
+    let content = html! { (missing(&list.missing)) (table(&list.brokers, controller)) (moves(&list.moves)) };
+    Ok(Page::new(Section::Brokers, "Brokers").body(live("brokers", REFRESH_SECONDS, content)))
+}
+
+async fn broker_page(
+    visitor: Visitor,
+    history: Extension<History>,
+    Path(id): Path<i32>,
+    Query(query): Query<BrokerQuery>,
+) -> Result<Page, Problem> {
+    let BrokerDetails { broker, topics, moves: moving, missing: gaps } = read_broker(visitor, history, id).await?;
+    let paging = Paging::new(query.page, PAGE_TOPICS, topics.len());
+    let bytes = topics.iter().filter_map(|topic| topic.bytes).reduce(i64::saturating_add);
+    let content = html! {
+        (missing(&gaps))
+        (figures([
+            ("State", state(broker.state)),
+            ("Zone", optional(broker.zone.as_ref())),
+            ("Leaders", format::number(broker.leaders).render()),
+            ("Replicas", format::number(broker.replicas).render()),
+            ("Size", optional(bytes.map(format::bytes))),
+            ("Records a second", optional(broker.records_per_second.map(format::rate))),
+        ]))
+        @if !broker.volumes.is_empty() { (section("Volumes", volumes(&broker.volumes))) }
+        (moves(&moving))
+        @if !topics.is_empty() {
+            (section("Replicas by topic", html! {
+                (topics_table(&topics[paging.range()]))
+                (paging.links(&urls::broker(id), "topic"))
+            }))
+        }
+    };
+    let page = page(id).subtitle(html! { @if let Some(address) = &broker.address { span.mono { (address) } } });
+    Ok(page.body(html! { (tabs(id, false)) (live("broker", REFRESH_SECONDS, content)) }))
+}
+
+async fn settings_page(visitor: Visitor, Path(id): Path<i32>, Query(query): Query<SettingsQuery>) -> Page {
+    match read_settings(visitor, id).await {
+        Ok(found) => {
+            let url = format!("{}/settings", urls::broker(id));
+            page(id).body(html! { (tabs(id, true)) (settings::list(&found, &url, &query, "broker")) })
+        }
+        Err(problem) => page(id)
+            .status(problem.status)
+            .body(html! { (tabs(id, true)) (notice(Tone::Bad, message(&problem.detail))) }),
+    }
+}
+
+fn page(id: i32) -> Page {
+    Page::new(Section::Brokers, format!("Broker {id}")).crumb("Brokers", "/brokers")
+}
+
+fn tabs(id: i32, is_settings: bool) -> Markup {
+    let current = |is_current: bool| is_current.then_some("page");
+    html! {
+        nav.tabs aria-label="Broker" {
+            a href=(urls::broker(id)) aria-current=[current(!is_settings)] { "Replicas" }
+            a href={ (urls::broker(id)) "/settings" } aria-current=[current(is_settings)] { "Settings" }
+        }
+    }
+}
+
+fn state(state: BrokerState) -> Markup {
+    match state {
+        BrokerState::Up => status(Tone::Good, "Up"),
+        BrokerState::Unreachable => status(Tone::Warning, "No response"),
+        BrokerState::Down => status(Tone::Bad, "Down"),
+    }
+}
+
+/// The brokers, ordered by zone. `controller` is the id of the active controller, if it is known.
+pub(crate) fn table(brokers: &[Broker], controller: Option<i64>) -> Markup {
+    let mut brokers: Vec<&Broker> = brokers.iter().collect();
+    brokers.sort_by_key(|broker| (broker.zone.is_none(), broker.zone.as_deref(), broker.id));
+    let has_zones = brokers.iter().any(|broker| broker.zone.is_some());
+    let mut columns = vec![Column::long("Broker"), Column::text("State")];
+    columns.extend(has_zones.then(|| Column::text("Zone")));
+    columns.push(Column::long("Address"));
+    columns.extend(["Leaders", "Replicas", "Records/s"].map(Column::number));
+    columns.push(Column::long("Volume"));
+    let rows = brokers.into_iter().map(|broker| {
+        let name = html! {
+            (link(&urls::broker(broker.id), &format!("Broker {}", broker.id)))
+            @if controller == Some(broker.id.into()) { " " (badge("active controller")) }
+        };
+        let mut cells = vec![name, state(broker.state)];
+        cells.extend(has_zones.then(|| optional(broker.zone.as_ref())));
+        cells.extend([
+            optional(broker.address.as_ref().map(|address| html! { span.mono.muted { (address) } })),
+            format::number(broker.leaders).render(),
+            format::number(broker.replicas).render(),
+            optional(broker.records_per_second.map(format::rate)),
+            optional(broker.volumes.iter().max_by_key(|volume| (volume.failed, volume.used_percent())).map(usage)),
+        ]);
+        cells
+    });
+    Table::new("Brokers", columns).rows(rows).render()
+}
+
+/// A bar that repeats a percentage beside it.
+fn bar(percent: i64, is_alarming: bool) -> Markup {
+    html! {
+        svg.bar.warning[is_alarming] viewBox="0 0 100 1" preserveAspectRatio="none" aria-hidden="true" {
+            rect width=(percent) height="1" {}
+        }
+    }
+}
+
+fn usage(volume: &Volume) -> Markup {
+    if volume.failed {
+        return status(Tone::Bad, "Failed");
+    }
+    optional(volume.used_percent().zip(volume.total_bytes).map(|(percent, total)| {
+        html! { (bar(percent, volume.is_nearly_full())) (percent) "% of " (format::bytes(total)) }
+    }))
+}
+
+fn volumes(volumes: &[Volume]) -> Table<'static> {
+    let row = |volume: &Volume| {
+        [html! { span.mono { (volume.path) } }, usage(volume), optional(volume.free_bytes.map(format::bytes))]
+    };
+    Table::new("Volumes", [Column::long("Directory"), Column::long("Used"), Column::number("Free")])
+        .rows(volumes.iter().map(row))
+}
+
+fn topics_table(topics: &[BrokerTopic]) -> Table<'static> {
+    let columns = [Column::long("Topic"), Column::text("State")];
+    let columns = columns.into_iter().chain(["Leaders", "Replicas", "Size"].map(Column::number));
+    Table::new("Replicas by topic", columns).rows(topics.iter().map(|topic| {
+        [
+            link(&urls::topic_page(&topic.name, "partitions"), &topic.name),
+            match topic.out_of_sync {
+                0 => status(Tone::Good, "In sync"),
+                count => status(Tone::Warning, format!("{} not in sync", format::number(count))),
+            },
+            format::number(topic.leaders).render(),
+            format::number(topic.replicas).render(),
+            optional(topic.bytes.map(format::bytes)),
+        ]
+    }))
+}
+
+/// The section about replicas that move; nothing if none does.
+pub(crate) fn moves(moves: &[MovingPartition]) -> Markup {
+    moves_with_action(moves, |_| None)
+}
+
+/// As [`moves`], with a link in each row for which `action` has one.
+pub(crate) fn moves_with_action(
+    moves: &[MovingPartition],
+    action: impl Fn(&MovingPartition) -> Option<Markup>,
+) -> Markup {
+    if moves.is_empty() {
+        return Markup::default();
+    }
+    let brokers = |ids: Vec<i32>| {
+        let links = html! { @for id in &ids { div { (link(&urls::broker(id), &format!("Broker {id}"))) } } };
+        optional(Some(links).filter(|_| !ids.is_empty()))
+    };
+    let mut columns = vec![Column::long("Partition"), Column::text("From"), Column::text("To"), Column::long("Copied")];
+    columns.extend(["Left", "Time left"].map(Column::number));
+    columns.extend(moves.first().and_then(&action).map(|_| Column::number("Change")));
+    let rows = moves.iter().take(SHOWN_MOVES).map(|moving| {
+        let all = moving.bytes.map(|bytes| bytes.saturating_mul(moving.adding.len() as i64)).filter(|all| *all > 0);
+        let percent = all.zip(moving.bytes_left()).map(|(all, left)| ((all - left) as f64 * 100.0 / all as f64) as i64);
+        let cells = [
+            link(&urls::topic_page(&moving.topic, "partitions"), &format!("{}-{}", moving.topic, moving.partition)),
+            brokers(moving.removing.clone()),
+            brokers(moving.adding.iter().map(|new| new.broker).collect()),
+            optional(percent.map(|percent| html! { (bar(percent, false)) (percent) "%" })),
+            optional(moving.bytes_left().map(format::bytes)),
+            optional(moving.time_left_ms.map(|ms| format!("about {}", format::duration(ms.max(1000))))),
+        ];
+        cells.into_iter().chain(action(moving))
+    });
+    let left: Option<i64> = moves.iter().map(MovingPartition::bytes_left).sum();
+    let content = html! {
+        (Table::new("Replicas that move", columns).rows(rows))
+        p.muted {
+            @if moves.len() > SHOWN_MOVES { "The first " (SHOWN_MOVES) " of " }
+            (format::count(moves.len(), "partition"))
+            @if let Some(left) = left { ", " (format::bytes(left)) " left in all" }
+        }
+    };
+    section("Replicas that move", content)
+}

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Changes of topics, groups, users, ACLs and replicas. A form and an operation of the API both make a [`Change`], and
+//! [`Change::apply`] is the only way from there to the brokers.
+mod change;
+mod form;
+mod groups;
+mod input;
+mod object;
+mod replicas;
+mod topics;
+mod users;
+mod yaml;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
+use odradek_admin::reassignment::MovePlan;
+use odradek_admin::reset::{self, ResetPlan, ResetRequest};
+use odradek_admin::topic::{AlteredTopic, CreatedTopic};
+use odradek_admin::user::User;
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+
+use crate::json::Json;
+use crate::problem::Problem;
+use crate::routes::{Operation, Routes};
+use crate::session::Visitor;
+use crate::state::Console;
+use change::{Change, ExecutedReset};
+
+static FORMS: [&form::Form; 13] = [
+    &topics::CREATE,
+    &topics::ADD_PARTITIONS,
+    &topics::CHANGE_SETTINGS,
+    &topics::DELETE,
+    &replicas::MOVE,
+    &replicas::CANCEL,
+    &groups::RESET,
+    &groups::DELETE,
+    &users::CREATE,
+    &users::SET_PASSWORD,
+    &users::DELETE,
+    &users::CREATE_ACL,
+    &users::DELETE_ACL,
+];
+
+pub(crate) fn register(routes: &mut Routes) {
+    for form in FORMS {
+        form.register(routes);
+    }
+    let change = Operation::change;
+    let create_topic = change("/changes/create-topic", "createTopic", "Creates a topic.");
+    add(routes, create_topic.returns::<CreatedTopic>(), Change::CreateTopic);
+    let alter_topic = change("/changes/alter-topic", "alterTopic", "Adds partitions to a topic, or changes settings.");
+    add(routes, alter_topic.returns::<AlteredTopic>(), Change::AlterTopic);
+    add(
+        routes,
+        change("/changes/delete-topic", "deleteTopic", "Deletes a topic and its records."),
+        Change::DeleteTopic,
+    );
+    let start_move = change("/changes/move-replicas", "moveReplicas", "Starts to move the replicas of a partition.");
+    add(routes, start_move.returns::<MovePlan>(), Change::MoveReplicas);
+    add(routes, change("/changes/cancel-move", "cancelMove", "Cancels the move of a partition."), Change::CancelMove);
+    let preview = Operation::post("/reset-preview", "previewReset", "Finds the offsets of a reset. Changes nothing.");
+    routes.api(preview.body::<ResetRequest>().returns::<ResetPlan>(), preview_reset);
+    let summary = "Resets the offsets of a group. Explicit offsets are committed exactly, or not at all.";
+    let reset = change("/changes/reset-offsets", "resetOffsets", summary);
+    add(routes, reset.returns::<ExecutedReset>(), Change::ResetOffsets);
+    add(
+        routes,
+        change("/changes/delete-group", "deleteGroup", "Deletes a group and its offsets."),
+        Change::DeleteGroup,
+    );
+    let create_user = change("/changes/create-user", "createUser", "Creates a user with a password.");
+    add(routes, create_user.returns::<User>(), Change::CreateUser);
+    let set_password = change("/changes/set-password", "setPassword", "Replaces the password of a user.");
+    add(routes, set_password.returns::<User>(), Change::SetPassword);
+    add(routes, change("/changes/delete-user", "deleteUser", "Deletes a user; its ACLs stay."), Change::DeleteUser);
+    add(routes, change("/changes/create-acl", "createAcl", "Creates an ACL."), Change::CreateAcl);
+    add(routes, change("/changes/delete-acl", "deleteAcl", "Deletes exactly this ACL."), Change::DeleteAcl);
+}
+
+/// Adds an operation of the API whose body is the request of a change.
+fn add<T>(routes: &mut Routes, operation: Operation, change: fn(T) -> Change)
+where
+    T: DeserializeOwned + JsonSchema + Send + 'static,
+{
+    let handler = move |State(console): State<Console>, visitor: Visitor, Json(request): Json<T>| async move {
+        match change(request).apply(console, visitor).await {
+            Ok(done) => done.result.map_or(StatusCode::NO_CONTENT.into_response(), |json| Json(json).into_response()),
+            Err(failure) => failure.problem.into_response(),
+        }
+    };
+    routes.api(operation.body::<T>(), handler);
+}
+
+async fn preview_reset(visitor: Visitor, Json(request): Json<ResetRequest>) -> Result<Json<ResetPlan>, Problem> {
+    Ok(Json(reset::plan(&mut *visitor.client().await?, &request).await?))
+}

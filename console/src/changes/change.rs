@@ -1,0 +1,319 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The changes, and what happens for each: the check for a resource, the operation of `admin`, and the line in the log.
+use axum::http::StatusCode;
+use maud::{Markup, html};
+use odradek_admin::acl::{self, Acl};
+use odradek_admin::reassignment::{self, Move};
+use odradek_admin::reset::{self, ResetPlan, ResetRequest, Target};
+use odradek_admin::topic::{self, NewTopic, TopicChange};
+use odradek_admin::user::{self, NewPassword};
+use odradek_admin::{Command, Error, group};
+use odradek_client::{Client, Subject};
+use odradek_wire::ErrorCode;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::object::Object;
+use crate::format::count;
+use crate::html::command_line;
+use crate::options::Options;
+use crate::problem::Problem;
+use crate::session::Visitor;
+use crate::state::Console;
+use crate::{change_log, urls};
+
+/// A change of the cluster.
+#[derive(Debug)]
+pub(super) enum Change {
+    CreateTopic(NewTopic),
+    AlterTopic(TopicChange),
+    DeleteTopic(Deletion),
+    MoveReplicas(Move),
+    CancelMove(MoveToCancel),
+    ResetOffsets(ResetRequest),
+    DeleteGroup(Deletion),
+    CreateUser(NewPassword),
+    SetPassword(NewPassword),
+    DeleteUser(Deletion),
+    CreateAcl(Acl),
+    DeleteAcl(Acl),
+}
+
+/// The topic, group or user to delete.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Deletion {
+    /// Its name.
+    pub(super) name: String,
+}
+
+/// A partition whose replicas are being moved.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct MoveToCancel {
+    /// Name of the topic.
+    pub(super) topic: String,
+    /// Index of the partition.
+    pub(super) partition: i32,
+}
+
+/// The offsets that a reset has committed.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ExecutedReset {
+    #[serde(flatten)]
+    plan: ResetPlan,
+    /// The command that commits the old offsets again; null if the group had none.
+    undo_command: Option<String>,
+}
+
+/// A change that has succeeded.
+#[derive(Debug)]
+pub(super) struct Done {
+    /// What was changed, for the confirmation.
+    pub(super) sentence: Markup,
+    /// The page that shows the new state.
+    pub(super) url: String,
+    /// The command that takes the change back.
+    pub(super) undo: Option<String>,
+    /// The response of the API.
+    pub(super) result: Option<Value>,
+}
+
+impl Done {
+    /// The sentence is `verb`, the name of the object, and `rest`.
+    fn new(verb: &str, object: &Object, rest: &str) -> Self {
+        let sentence = html! { (verb) " " strong { bdi { (object.name()) } } (rest) };
+        Self { sentence, url: object.url(), undo: None, result: None }
+    }
+
+    fn deleted(verb: &str, object: &Object, rest: &str) -> Self {
+        Self { url: object.list_url().to_owned(), ..Self::new(verb, object, rest) }
+    }
+
+    fn with(self, result: impl Serialize) -> Self {
+        Self { result: Some(json!(result)), ..self }
+    }
+}
+
+/// Why a change has failed.
+#[derive(Debug)]
+pub(super) struct Failure {
+    pub(super) problem: Problem,
+    /// The fields of forms that can be the cause. A form shows the error at the first one that it has.
+    pub(super) fields: Vec<&'static str>,
+}
+
+impl From<Problem> for Failure {
+    fn from(problem: Problem) -> Self {
+        Self { problem, fields: Vec::new() }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let fields = match (&error, error.code()) {
+            (Error::Invalid { field: "set" | "unset", .. }, _) | (_, Some(ErrorCode::InvalidConfig)) => {
+                vec!["settings"]
+            }
+            (Error::Invalid { field, .. }, _) => vec![*field],
+            (Error::Conflict(_), _) | (_, Some(ErrorCode::TopicAlreadyExists | ErrorCode::InvalidTopicException)) => {
+                vec!["name"]
+            }
+            (_, Some(ErrorCode::InvalidPartitions)) => vec!["partitions"],
+            (_, Some(ErrorCode::InvalidReplicationFactor | ErrorCode::InvalidReplicaAssignment)) => vec!["replicas"],
+            (Error::Client(odradek_client::Error::Refused { subject, .. }), _) if !error.is_denied() => match subject {
+                Subject::Partition(_) => vec!["partition", "topic"],
+                Subject::Topic(_) => vec!["topic"],
+                _ => Vec::new(),
+            },
+            _ => Vec::new(),
+        };
+        Self { problem: error.into(), fields }
+    }
+}
+
+/// Ids of brokers: `1, 2, 3`.
+pub(super) fn broker_list(ids: &[i32]) -> String {
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+impl Change {
+    pub(super) fn object(&self) -> Object {
+        match self {
+            Self::CreateTopic(NewTopic { name, .. })
+            | Self::AlterTopic(TopicChange { name, .. })
+            | Self::DeleteTopic(Deletion { name })
+            | Self::MoveReplicas(Move { topic: name, .. })
+            | Self::CancelMove(MoveToCancel { topic: name, .. }) => Object::Topic(name.clone()),
+            Self::ResetOffsets(ResetRequest { group: name, .. }) | Self::DeleteGroup(Deletion { name }) => {
+                Object::Group(name.clone())
+            }
+            Self::CreateUser(NewPassword { name, .. })
+            | Self::SetPassword(NewPassword { name, .. })
+            | Self::DeleteUser(Deletion { name }) => Object::user(name),
+            Self::CreateAcl(acl) | Self::DeleteAcl(acl) => Object::Principal(acl.principal.clone()),
+        }
+    }
+
+    /// The command that does the same. It never has a password.
+    pub(super) fn command(&self) -> Command {
+        match self {
+            Self::CreateTopic(new) => new.command(),
+            Self::AlterTopic(change) => change.command(),
+            Self::DeleteTopic(Deletion { name }) => topic::delete_command(name),
+            Self::MoveReplicas(request) => request.command(),
+            Self::CancelMove(MoveToCancel { topic, partition }) => reassignment::cancel_command(topic, *partition),
+            Self::ResetOffsets(request) => request.command(),
+            Self::DeleteGroup(Deletion { name }) => group::delete_command(name),
+            Self::CreateUser(new) => user::create_command(&new.name),
+            Self::SetPassword(new) => user::password_command(&new.name),
+            Self::DeleteUser(Deletion { name }) => user::delete_command(name),
+            Self::CreateAcl(acl) => acl.create_command(),
+            Self::DeleteAcl(acl) => acl.delete_command(),
+        }
+    }
+
+    /// Operation and object for the log.
+    fn log_entry(&self) -> (&'static str, String) {
+        let name = self.object().name().to_owned();
+        let describe = |acl: &Acl| {
+            let Acl { principal, resource_type, resource_name, pattern_type, operation, permission, host } = acl;
+            format!(
+                "{permission} {principal} {operation} on {resource_type}:{pattern_type}:{resource_name} from {host}"
+            )
+        };
+        match self {
+            Self::CreateTopic(_) => ("create topic", name),
+            Self::AlterTopic(_) => ("alter topic", name),
+            Self::DeleteTopic(_) => ("delete topic", name),
+            Self::MoveReplicas(request) => ("move replicas", format!("{name}:{}", request.partition)),
+            Self::CancelMove(request) => ("cancel move", format!("{name}:{}", request.partition)),
+            Self::ResetOffsets(_) => ("reset offsets", name),
+            Self::DeleteGroup(_) => ("delete group", name),
+            Self::CreateUser(_) => ("create user", name),
+            Self::SetPassword(_) => ("set password", name),
+            Self::DeleteUser(_) => ("delete user", name),
+            Self::CreateAcl(acl) => ("create ACL", describe(acl)),
+            Self::DeleteAcl(acl) => ("delete ACL", describe(acl)),
+        }
+    }
+
+    /// Makes the change with the visitor's account, unless its object belongs to a resource, and logs the result.
+    pub(super) async fn apply(self, console: Console, visitor: Visitor) -> Result<Done, Failure> {
+        // A task of its own: a browser that disconnects must neither interrupt a change nor keep it out of the log. The
+        // time limits of the session's clients end it.
+        let task = tokio::spawn(async move {
+            let result = self.check_and_execute(&console, &visitor).await;
+            let (operation, object) = self.log_entry();
+            change_log::record(visitor.account(), operation, &object, &result.as_ref().map_err(|it| &it.problem));
+            result
+        });
+        task.await.unwrap_or_else(|error| {
+            let detail = format!("the change was interrupted ({error}); check whether it has taken effect");
+            Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail).into())
+        })
+    }
+
+    async fn check_and_execute(&self, console: &Console, visitor: &Visitor) -> Result<Done, Failure> {
+        let mut client = visitor.client().await.map_err(Problem::from)?;
+        let object = self.object();
+        if let Some(resource) = object.resource(console, &mut client).await? {
+            return Err(Problem::owned(&object.to_string(), &resource.owner).into());
+        }
+        Ok(self.execute(&mut client, &object, console.options()).await?)
+    }
+
+    async fn execute(&self, client: &mut Client, object: &Object, options: &Options) -> Result<Done, Error> {
+        Ok(match self {
+            Self::CreateTopic(new) => {
+                Done::new("Created topic", object, ".").with(topic::create(client, new, false).await?)
+            }
+            Self::AlterTopic(change) => {
+                let altered = topic::alter(client, change, false).await?;
+                let done = match change.partitions {
+                    Some(total) => Done::new("Topic", object, &format!(" now has {}.", count(total, "partition"))),
+                    None => Done {
+                        url: urls::topic_page(&change.name, "settings"),
+                        ..Done::new("Changed the settings of topic", object, ".")
+                    },
+                };
+                done.with(altered)
+            }
+            Self::DeleteTopic(Deletion { name }) => {
+                topic::delete(client, name).await?;
+                Done::deleted("Deleted topic", object, ".")
+            }
+            Self::MoveReplicas(request) => {
+                let plan = reassignment::start(client, request).await?;
+                let verb = format!("Started to move partition {} of topic", plan.partition);
+                let rest = format!(" from brokers {} to {}.", broker_list(&plan.before), broker_list(&plan.after));
+                Done::new(&verb, object, &rest).with(plan)
+            }
+            Self::CancelMove(MoveToCancel { topic, partition }) => {
+                reassignment::cancel(client, topic, *partition).await?;
+                Done::new(&format!("Cancelled the move of partition {partition} of topic"), object, ".")
+            }
+            Self::ResetOffsets(request) => {
+                let plan = reset_exactly(client, request).await?;
+                let undo = plan.undo_command().map(|command| command_line(options, command));
+                let done = Done::new("Reset the offsets of group", object, &reset_summary(&plan));
+                Done { undo: undo.clone(), ..done }.with(ExecutedReset { plan, undo_command: undo })
+            }
+            Self::DeleteGroup(Deletion { name }) => {
+                group::delete(client, name).await?;
+                Done::deleted("Deleted group", object, ".")
+            }
+            Self::CreateUser(new) => Done::new("Created user", object, ".").with(user::create(client, new).await?),
+            Self::SetPassword(new) => {
+                Done::new("Changed the password of user", object, ".").with(user::set_password(client, new).await?)
+            }
+            Self::DeleteUser(Deletion { name }) => {
+                user::delete(client, name).await?;
+                Done::deleted("Deleted user", object, ". Its ACLs and quotas stay.")
+            }
+            Self::CreateAcl(new) => {
+                acl::create(client, std::slice::from_ref(new)).await?;
+                Done::new("Created the ACL for", object, ".")
+            }
+            Self::DeleteAcl(old) => {
+                if acl::delete(client, std::slice::from_ref(old)).await?.is_empty() {
+                    return Err(Error::Conflict(
+                        "this ACL does not exist; `odradek acl list` lists the ACLs".to_owned(),
+                    ));
+                }
+                let undo = Some(command_line(options, old.create_command()));
+                Done { undo, ..Done::new("Deleted the ACL of", object, ".") }
+            }
+        })
+    }
+}
+
+/// Resets offsets. Explicit ones come from a preview, so the nearest offset that still exists does not replace them.
+async fn reset_exactly(client: &mut Client, request: &ResetRequest) -> Result<ResetPlan, Error> {
+    let plan = reset::plan(client, request).await?;
+    if let Target::Offsets(offsets) = &request.target {
+        // The plan has the same partitions, in order.
+        let mut offsets: Vec<_> = offsets.iter().collect();
+        offsets.sort_by_key(|wanted| (&wanted.topic, wanted.partition));
+        if let Some((wanted, _)) = offsets.iter().zip(&plan.partitions).find(|(it, planned)| it.offset != planned.after)
+        {
+            return Err(Error::Conflict(format!(
+                "partition {} of topic {} does not have the offset {}, so nothing was changed; look at a new preview",
+                wanted.partition, wanted.topic, wanted.offset
+            )));
+        }
+    }
+    reset::execute(client, &plan).await?;
+    Ok(plan)
+}
+
+fn reset_summary(plan: &ResetPlan) -> String {
+    let without_offset = plan.partitions.iter().filter(|change| change.before.is_none()).count();
+    let summary = format!(" in {}.", count(plan.partitions.len(), "partition"));
+    if without_offset == 0 || without_offset == plan.partitions.len() {
+        return summary;
+    }
+    format!("{summary} The command leaves out {} without an earlier offset.", count(without_offset, "partition"))
+}

@@ -1,0 +1,113 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What a change is about, the account's rights on it, and the resource that it belongs to.
+use std::fmt;
+use std::sync::Arc;
+
+use odradek_admin::acl::Operation;
+use odradek_admin::rights::{self, Rights};
+use odradek_admin::{Error, topic_name};
+use odradek_client::Client;
+
+use crate::layout::{Page, Section};
+use crate::platform::Owner;
+use crate::problem::Problem;
+use crate::state::Console;
+use crate::urls;
+
+/// What a change is about.
+#[derive(Clone, Debug)]
+pub(super) enum Object {
+    Topic(String),
+    Group(String),
+    /// Such as `User:billing`. Its password and its ACLs belong to it.
+    Principal(String),
+}
+
+/// The resource of an object.
+#[derive(Debug)]
+pub(super) struct Resource {
+    pub(super) owner: Arc<Owner>,
+    /// Whether the brokers would tell the account what the spec contains.
+    pub(super) shows_spec: bool,
+}
+
+impl Object {
+    pub(super) fn user(name: &str) -> Self {
+        Self::Principal(format!("User:{name}"))
+    }
+
+    pub(super) fn name(&self) -> &str {
+        match self {
+            Self::Topic(name) | Self::Group(name) => name,
+            Self::Principal(principal) => principal.strip_prefix("User:").unwrap_or(principal),
+        }
+    }
+
+    /// The object's page.
+    pub(super) fn url(&self) -> String {
+        match self {
+            Self::Topic(name) => urls::topic_page(name, "partitions"),
+            Self::Group(name) => urls::group(name),
+            Self::Principal(principal) => urls::principal(principal),
+        }
+    }
+
+    /// The list of all objects of this kind.
+    pub(super) fn list_url(&self) -> &'static str {
+        match self {
+            Self::Topic(_) => "/topics",
+            Self::Group(_) => "/groups",
+            Self::Principal(_) => "/users",
+        }
+    }
+
+    /// A page below that list.
+    pub(super) fn page(&self, title: &str) -> Page {
+        let (section, label) = match self {
+            Self::Topic(_) => (Section::Topics, "Topics"),
+            Self::Group(_) => (Section::Groups, "Groups"),
+            Self::Principal(_) => (Section::Users, "Users"),
+        };
+        Page::new(section, title).crumb(label, self.list_url())
+    }
+
+    /// What the account may do with the object. Users and ACLs are a part of the cluster.
+    pub(super) async fn rights(&self, client: &mut Client) -> Result<Rights, Error> {
+        match self {
+            Self::Topic(name) => rights::of_topic(client, &topic_name(name)?).await,
+            Self::Group(name) => rights::of_group(client, name).await,
+            Self::Principal(_) => rights::of_cluster(client).await,
+        }
+    }
+
+    /// The resource that the object belongs to. The console reads resources with rights of its own, so this fails for
+    /// an account that may not describe the object.
+    pub(super) async fn resource(&self, console: &Console, client: &mut Client) -> Result<Option<Resource>, Problem> {
+        let owner = match self {
+            Self::Topic(name) => console.topic_owner(name).await?,
+            Self::Principal(principal) if principal.starts_with("User:") => console.user_owner(self.name()).await?,
+            Self::Group(_) | Self::Principal(_) => None,
+        };
+        let Some(owner) = owner else { return Ok(None) };
+        match self.rights(client).await {
+            Ok(rights) if rights.allows(Operation::Describe) => {
+                Ok(Some(Resource { owner, shows_spec: rights.allows(Operation::DescribeConfigs) }))
+            }
+            Ok(_) => Err(Problem::forbidden(format!("the ACLs do not allow this account to describe {self}"))),
+            // The operator has not created the topic yet. Brokers say so only to accounts that may describe it.
+            Err(error) if error.is_not_found() => Ok(Some(Resource { owner, shows_spec: false })),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+impl fmt::Display for Object {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = match self {
+            Self::Topic(_) => "topic",
+            Self::Group(_) => "group",
+            Self::Principal(_) => "user",
+        };
+        write!(formatter, "{kind} {}", self.name())
+    }
+}

@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The forms that move the replicas of a partition, and cancel a move.
+use maud::html;
+use odradek_admin::acl::Operation;
+use odradek_admin::reassignment::Move;
+use odradek_admin::{Error, topic_name};
+use odradek_client::Client;
+
+use super::change::{Change, MoveToCancel, broker_list};
+use super::form::{Context, Form, Kind, Right};
+use super::input::{Input, parse_number};
+use super::topics::object;
+use crate::format::{NONE, count};
+use crate::html::{Column, Field, Table, section};
+use crate::urls;
+
+/// Partitions that are listed beside the form: about one screen. The tab "Partitions" has all.
+const LISTED_MAX: usize = 24;
+
+pub(super) static MOVE: Form = Form {
+    label: "Move replicas",
+    path: "/topics/{name}/move-replicas",
+    keys: &[],
+    kind: Kind::Plain,
+    object,
+    right: Right::OnCluster(Operation::Alter),
+    load: |client, input| Box::pin(load_move(client, input)),
+    fields: |input| {
+        vec![
+            Field::number("partition", "Partition", input.get("partition")).required(),
+            Field::text("replicas", "Brokers", input.get("replicas"))
+                .hint("The ids of all brokers that have the partition afterwards, the preferred leader first.")
+                .required(),
+        ]
+    },
+    parse: |input| {
+        let (partition, replicas) = (input.number("partition")?, input.list("replicas", parse_number)?);
+        Ok(Change::MoveReplicas(Move { topic: input.get("name").to_owned(), partition, replicas }))
+    },
+};
+
+pub(super) static CANCEL: Form = Form {
+    label: "Cancel move",
+    path: "/topics/{name}/cancel-move",
+    keys: &[],
+    kind: Kind::Plain,
+    object,
+    right: Right::OnCluster(Operation::Alter),
+    load: |_, input| {
+        input.preset("partition", 0);
+        let text =
+            html! { p { "The partition keeps the replicas that it had before the move. The new copies are deleted." } };
+        Box::pin(async { Ok(Context::introduction(text)) })
+    },
+    fields: |input| vec![Field::number("partition", "Partition", input.get("partition")).required()],
+    parse: |input| {
+        Ok(Change::CancelMove(MoveToCancel {
+            topic: input.get("name").to_owned(),
+            partition: input.number("partition")?,
+        }))
+    },
+};
+
+async fn load_move(client: &mut Client, input: &mut Input) -> Result<Context, Error> {
+    let topic = [topic_name(input.get("name"))?];
+    let mut partitions: Vec<_> = client.topics(Some(&topic)).await?.into_iter().flat_map(|it| it.partitions).collect();
+    partitions.sort_by_key(|partition| partition.partition_index);
+    let mut brokers = client.metadata(Some(&[])).await?.brokers;
+    brokers.sort_by_key(|broker| broker.node_id);
+    input.preset("partition", 0);
+    let chosen = input.number::<usize>("partition").ok().filter(|index| *index < partitions.len());
+    if let Some(index) = chosen {
+        input.preset("replicas", broker_list(&partitions[index].replica_nodes));
+    }
+
+    let first = chosen.unwrap_or(0) / LISTED_MAX * LISTED_MAX;
+    let rows = partitions.iter().skip(first).take(LISTED_MAX).map(|partition| {
+        let index = partition.partition_index.to_string();
+        let url = urls::with_query(&MOVE.url(input), &[("partition", &index)]);
+        [
+            html! { a href=(url) { "Partition " (index) } },
+            html! { (broker_list(&partition.replica_nodes)) },
+            html! { (broker_list(&partition.isr_nodes)) },
+        ]
+    });
+    let columns = [Column::text("Partition"), Column::text("Brokers"), Column::text("In sync")];
+    let placement = Table::new("Replicas of the partitions", columns).rows(rows);
+    let rows = brokers.iter().map(|broker| {
+        let replicas = partitions.iter().filter(|partition| partition.replica_nodes.contains(&broker.node_id)).count();
+        [html! { "Broker " (broker.node_id) }, html! { (broker.rack.as_deref().unwrap_or(NONE)) }, html! { (replicas) }]
+    });
+    let columns = [Column::text("Broker"), Column::text("Zone"), Column::number("Replicas")];
+    Ok(Context {
+        introduction: html! {
+            p {
+                "New brokers copy the partition while clients go on; this sets no throttle. Brokers that you leave out "
+                "lose their replica when the new ones are in sync."
+            }
+        },
+        details: html! {
+            (section("This topic on the running brokers", Table::new("Running brokers", columns).rows(rows)))
+            (section("Replicas now", html! {
+                (placement)
+                @if partitions.len() > LISTED_MAX {
+                    @let url = urls::topic_page(input.get("name"), "partitions");
+                    p { a href=(url) { "All " (count(partitions.len(), "partition")) } }
+                }
+            }))
+        },
+    })
+}

@@ -1,0 +1,157 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The list of groups, also as a page of a topic.
+mod group;
+mod verdict;
+
+use axum::Extension;
+use axum::extract::{Path, Query};
+use maud::{Markup, Render, html};
+use odradek_admin::overview::{Group, GroupList, Survey};
+use odradek_admin::topic_name;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::history::History;
+use crate::html::{Column, Paging, Table, empty_state, link, live, search_form, status};
+use crate::json::Json;
+use crate::layout::{Page, Section, TopicTab};
+use crate::measurements::{REFRESH_SECONDS, missing, optional};
+use crate::problem::Problem;
+use crate::routes::{Operation, Routes};
+use crate::session::Visitor;
+use crate::{format, urls};
+use verdict::{Verdict, lag_time};
+
+/// Groups on a page.
+const PAGE_GROUPS: usize = 50;
+/// Topics that a row names.
+const SHOWN_TOPICS: usize = 2;
+
+pub(crate) fn register(routes: &mut Routes) {
+    routes.page("/groups", list_page);
+    routes.page("/topics/{name}/groups", topic_page);
+    let list = Operation::get("/groups", "listGroups", "Lists the groups with their lag.");
+    routes.api(list.query::<SearchQuery>().returns::<GroupList>(), list_api);
+    let of_topic = Operation::get("/topics/{name}/groups", "listTopicGroups", "Lists the groups that read a topic.");
+    routes.api(of_topic.returns::<GroupList>(), topic_api);
+    group::register(routes);
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+struct SearchQuery {
+    /// Words that the name must have.
+    #[serde(default)]
+    q: String,
+}
+
+#[derive(Debug, Deserialize)]
+struct PageQuery {
+    page: Option<usize>,
+}
+
+async fn read(visitor: &Visitor, history: &History, search: &str, topic: Option<&str>) -> Result<GroupList, Problem> {
+    let mut client = visitor.client().await?;
+    let mut survey = Survey::new(&mut client);
+    if let Some(topic) = topic {
+        survey.topic_rights(&topic_name(topic)?).await?;
+    }
+    let mut list = survey.groups(search, topic).await?;
+    history.measure_lag(&mut survey, &mut list.groups, format::now_ms()).await;
+    Ok(list)
+}
+
+async fn list_api(
+    visitor: Visitor,
+    Extension(history): Extension<History>,
+    Query(query): Query<SearchQuery>,
+) -> Result<Json<GroupList>, Problem> {
+    read(&visitor, &history, &query.q, None).await.map(Json)
+}
+
+async fn topic_api(
+    visitor: Visitor,
+    Extension(history): Extension<History>,
+    Path(name): Path<String>,
+) -> Result<Json<GroupList>, Problem> {
+    read(&visitor, &history, "", Some(&name)).await.map(Json)
+}
+
+async fn list_page(
+    visitor: Visitor,
+    Extension(history): Extension<History>,
+    Query(SearchQuery { q: search }): Query<SearchQuery>,
+    Query(PageQuery { page }): Query<PageQuery>,
+) -> Result<Page, Problem> {
+    let list = read(&visitor, &history, &search, None).await?;
+    let content = html! {
+        (missing(&list.missing))
+        @if !list.groups.is_empty() {
+            (table(&list.groups, page, &urls::with_query("/groups", &[("q", &search)]), true))
+        } @else if search.trim().is_empty() {
+            (empty_state("No groups", HOW_GROUPS_APPEAR))
+        } @else {
+            (empty_state("No group matches", "A group matches if its name has all words of the search."))
+        }
+    };
+    Ok(Page::new(Section::Groups, "Groups").body(html! {
+        (search_form("/groups", "Search groups", &search, "groups", ""))
+        (live("groups", REFRESH_SECONDS, content))
+    }))
+}
+
+const HOW_GROUPS_APPEAR: &str =
+    "A group appears when a consumer joins it or commits an offset, if this account may describe the group.";
+
+async fn topic_page(
+    visitor: Visitor,
+    Extension(history): Extension<History>,
+    Path(name): Path<String>,
+    Query(PageQuery { page }): Query<PageQuery>,
+) -> Result<Page, Problem> {
+    let list = read(&visitor, &history, "", Some(&name)).await?;
+    let content = html! {
+        (missing(&list.missing))
+        @if list.groups.is_empty() {
+            (empty_state("No group reads this topic", HOW_GROUPS_APPEAR))
+        } @else {
+            (table(&list.groups, page, &urls::topic_page(&name, "groups"), false))
+        }
+    };
+    Ok(Page::topic(&name, TopicTab::Groups).body(live("groups", REFRESH_SECONDS, content)))
+}
+
+/// One page of groups. Those that lag come first, otherwise they keep their order, so rows rarely move.
+fn table(groups: &[Group], page: Option<usize>, url: &str, has_topics: bool) -> Markup {
+    let mut groups: Vec<(&Group, Verdict)> = groups.iter().map(|group| (group, Verdict::of(group))).collect();
+    groups.sort_by_key(|(_, verdict)| !matches!(verdict, Verdict::Lags(_)));
+    let paging = Paging::new(page, PAGE_GROUPS, groups.len());
+    let mut columns = vec![Column::long("Group"), Column::long("Progress")];
+    columns.extend(["Lag in time", "Lag in records", "Members"].map(Column::number));
+    columns.push(Column::text("State"));
+    columns.extend(has_topics.then(|| Column::long("Topics")));
+    let rows = groups[paging.range()].iter().map(|(group, verdict)| {
+        let cells = [
+            link(&urls::group(&group.name), &group.name),
+            status(verdict.tone(), verdict.words()),
+            lag_time(group.lag_time),
+            optional(group.lag.map(format::number)),
+            optional(group.members.as_ref().map(|members| format::number(members.len()))),
+            group.state.render(),
+        ];
+        cells.into_iter().chain(has_topics.then(|| topics(group)))
+    });
+    html! { div { (Table::new("Groups", columns).rows(rows)) (paging.links(url, "group")) } }
+}
+
+fn topics(group: &Group) -> Markup {
+    let mut names: Vec<&str> = group.partitions.iter().map(|partition| partition.topic.as_str()).collect();
+    names.dedup();
+    let links = html! {
+        @for (index, name) in names.iter().take(SHOWN_TOPICS).enumerate() {
+            @if index > 0 { ", " }
+            (link(&urls::topic_page(name, "groups"), name))
+        }
+        @if names.len() > SHOWN_TOPICS { span.muted { " and " (format::number(names.len() - SHOWN_TOPICS)) " more" } }
+    };
+    optional(Some(links).filter(|_| !names.is_empty()))
+}

@@ -1,0 +1,284 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The page of one group: its lag now and over time, its partitions and its members.
+use std::collections::HashMap;
+
+use axum::Extension;
+use axum::extract::{Query, State};
+use maud::{Markup, Render, html};
+use odradek_admin::acl::Operation as Right;
+use odradek_admin::overview::{Group, GroupMember, PartitionLag, PartitionName, Survey};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::verdict::{Verdict, lag_time};
+use crate::chart::{Chart, Unit};
+use crate::history::{Curve, DAY_MS, HOUR_MS, History, LAGGING_MS, LagCurves, MAX_SERIES};
+use crate::html::{Column, Paging, Table, figures, headline, link, live, section};
+use crate::json::Json;
+use crate::layout::{Page, Section};
+use crate::measurements::{REFRESH_SECONDS, missing, optional};
+use crate::problem::Problem;
+use crate::routes::{Operation, Routes};
+use crate::session::Visitor;
+use crate::state::Console;
+use crate::{format, urls};
+
+/// Partitions on a page.
+const PAGE_PARTITIONS: usize = 50;
+/// Members in the table. The API has all.
+const SHOWN_MEMBERS: usize = 200;
+
+pub(super) fn register(routes: &mut Routes) {
+    routes.page("/group", page);
+    let describe = Operation::get("/group", "describeGroup", "Describes a group, its members and its lag.");
+    routes.api(describe.query::<NameQuery>().returns::<Report>(), api);
+    let history = Operation::get("/group/history", "readLagHistory", "Returns the lag of a group over time.");
+    routes.api(history.query::<NameQuery>().query::<SpanQuery>().returns::<LagHistory>(), history_api);
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+struct NameQuery {
+    /// Name of the group.
+    name: String,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+struct SpanQuery {
+    /// The time before now to cover. By default the shortest that has all samples.
+    span: Option<Span>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
+enum Span {
+    #[serde(rename = "15m")]
+    QuarterHour,
+    #[serde(rename = "1h")]
+    Hour,
+    #[serde(rename = "24h")]
+    Day,
+}
+
+impl Span {
+    const ALL: [Self; 3] = [Self::QuarterHour, Self::Hour, Self::Day];
+
+    /// Its value in a URL, its label, and its milliseconds.
+    fn parts(self) -> (&'static str, &'static str, i64) {
+        match self {
+            Self::QuarterHour => ("15m", "15 minutes", HOUR_MS / 4),
+            Self::Hour => ("1h", "1 hour", HOUR_MS),
+            Self::Day => ("24h", "24 hours", DAY_MS),
+        }
+    }
+}
+
+impl SpanQuery {
+    fn milliseconds(&self, history: &History, now: i64) -> i64 {
+        self.span.map_or_else(|| history.span(now), |span| span.parts().2)
+    }
+}
+
+/// A group.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "GroupReport")]
+struct Report {
+    #[serde(flatten)]
+    group: Group,
+    /// What this result lacks, and why.
+    missing: Vec<String>,
+}
+
+/// The lag of a group over time, in the topics that the account may describe. A value has seven significant digits. It
+/// is the largest sample of 30 s, or for the span `24h` of five minutes.
+#[derive(Debug, Serialize, JsonSchema)]
+struct LagHistory {
+    /// Pairs of a time in milliseconds since 1970 and the lag in records.
+    records: Vec<(i64, f64)>,
+    /// Pairs of a time and the lag in time, in milliseconds.
+    milliseconds: Vec<(i64, f64)>,
+}
+
+async fn read(visitor: &Visitor, history: &History, name: &str) -> Result<Report, Problem> {
+    let mut client = visitor.client().await?;
+    let mut survey = Survey::new(&mut client);
+    let mut group = survey.group(name).await?;
+    history.measure_lag(&mut survey, std::slice::from_mut(&mut group), format::now_ms()).await;
+    Ok(Report { group, missing: survey.missing().iter().cloned().chain(history.failure()).collect() })
+}
+
+async fn api(
+    visitor: Visitor,
+    Extension(history): Extension<History>,
+    Query(query): Query<NameQuery>,
+) -> Result<Json<Report>, Problem> {
+    read(&visitor, &history, &query.name).await.map(Json)
+}
+
+async fn history_api(
+    visitor: Visitor,
+    Extension(history): Extension<History>,
+    Query(query): Query<NameQuery>,
+    Query(span): Query<SpanQuery>,
+) -> Result<Json<LagHistory>, Problem> {
+    let group = Survey::new(&mut *visitor.client().await?).group(&query.name).await?;
+    let now = format::now_ms();
+    let curves = history.lag(&group, now, span.milliseconds(&history, now)).unwrap_or_default();
+    Ok(Json(LagHistory { records: curves.records.points, milliseconds: curves.milliseconds.points }))
+}
+
+async fn page(
+    State(console): State<Console>,
+    visitor: Visitor,
+    Extension(history): Extension<History>,
+    Query(NameQuery { name }): Query<NameQuery>,
+    Query(span): Query<SpanQuery>,
+    Query(super::PageQuery { page }): Query<super::PageQuery>,
+) -> Result<Page, Problem> {
+    let Report { group, missing: gaps } = read(&visitor, &history, &name).await?;
+    let verdict = Verdict::of(&group);
+    let url = urls::with_query(&urls::group(&name), &[("span", span.span.map_or("", |span| span.parts().0))]);
+    let content = html! {
+        (headline(verdict.tone(), verdict.words(), html! { p { (verdict.explanation(&group)) } }))
+        (missing(&gaps))
+        (figures([
+            ("Lag in time", lag_time(group.lag_time)),
+            ("Lag in records", optional(group.lag.map(format::number))),
+            ("Members", optional(group.members.as_ref().map(|members| format::number(members.len())))),
+            ("State", group.state.render()),
+            ("Coordinator", html! { "Broker " (group.coordinator) }),
+        ]))
+        @if !group.partitions.is_empty() {
+            (charts(&group, &history, &span))
+            (section("Partitions", partitions(&group, page, &url, console.options().no_records)))
+        }
+        (section("Members", members(group.members.as_deref())))
+    };
+    let offers = |right| console.options().allow_changes && group.rights.allows(right);
+    let actions = html! {
+        @if offers(Right::Read) { a.button href=(urls::group_page(&name, "reset")) { "Reset offsets" } }
+        @if offers(Right::Delete) { a.button.danger href=(urls::group_page(&name, "delete")) { "Delete group" } }
+    };
+    let page = Page::new(Section::Groups, &name).crumb("Groups", "/groups").actions(actions);
+    Ok(page.body(live("group", REFRESH_SECONDS, content)))
+}
+
+fn charts(group: &Group, history: &History, span: &SpanQuery) -> Markup {
+    let now = format::now_ms();
+    let span_ms = span.milliseconds(history, now);
+    let curves = history.lag(group, now, span_ms);
+    let has_history = curves.is_some();
+    let LagCurves { records, milliseconds } = curves.unwrap_or_default();
+    let chart = |id, title, unit, curve: Curve, value: Option<i64>| {
+        Chart { id, title, unit, curve, now, span_ms }.ending_with(value.map(|value| value as f64))
+    };
+    html! {
+        section {
+            div.title {
+                h2 { "History" }
+                nav.actions.spans aria-label="Span of the charts" {
+                    @for (value, label, ms) in Span::ALL.map(Span::parts) {
+                        a.button.small href=(urls::with_query(&urls::group(&group.name), &[("span", value)]))
+                            aria-current=[(ms == span_ms).then_some("true")] { (label) }
+                    }
+                }
+            }
+            div.columns {
+                (chart("lag-time", "Lag in time", Unit::Milliseconds, milliseconds, group.lag_time.map(|time| time.ms)))
+                (chart("lag-records", "Lag in records", Unit::Records, records, group.lag))
+            }
+            @if !has_history {
+                p.hint {
+                    "This group has no samples yet. The console takes one every 30 s, of the groups that its own \
+                     account may describe, for at most " (format::number(MAX_SERIES)) " pairs of a group and a topic."
+                }
+            }
+        }
+    }
+}
+
+/// One page of the partitions. Those that are a minute behind come first, otherwise they keep their order.
+fn partitions(group: &Group, page: Option<usize>, url: &str, hides_records: bool) -> Markup {
+    let mut owners: HashMap<(&str, i32), &GroupMember> = HashMap::new();
+    for member in group.members.iter().flatten() {
+        owners.extend(member.partitions.iter().map(|one| ((one.topic.as_str(), one.partition), member)));
+    }
+    let mut partitions: Vec<&PartitionLag> = group.partitions.iter().collect();
+    partitions.sort_by_key(|partition| partition.lag_time.is_none_or(|time| time.ms < LAGGING_MS));
+    let paging = Paging::new(page, PAGE_PARTITIONS, partitions.len());
+    let numbers = ["Partition", "Committed", "End", "Lag in records", "Lag in time"].map(Column::number);
+    let columns = [Column::long("Topic")].into_iter().chain(numbers).chain([Column::long("Member")]);
+    let rows = partitions[paging.range()].iter().map(|one| {
+        let committed = one.committed.map(|offset| {
+            let position = [("partition", one.partition.to_string()), ("from", offset.to_string())];
+            let unread =
+                urls::with_query(&urls::topic(&one.topic), &position.each_ref().map(|(k, v)| (*k, v.as_str())));
+            html! {
+                @if hides_records || one.lag.is_none_or(|lag| lag == 0) { (offset) } @else {
+                    a href=(unread) title="Show the unread records" { (offset) }
+                }
+            }
+        });
+        let owner = owners.get(&(one.topic.as_str(), one.partition));
+        [
+            link(&urls::topic_page(&one.topic, "partitions"), &one.topic),
+            one.partition.render(),
+            optional(committed),
+            optional(one.end),
+            optional(one.lag.map(format::number)),
+            lag_time(one.lag_time),
+            optional(owner.map(|member| html! { bdi { (member.client) } " " span.muted { (member.host) } })),
+        ]
+    });
+    html! { div { (Table::new("Partitions", columns).rows(rows)) (paging.links(url, "partition")) } }
+}
+
+fn members(members: Option<&[GroupMember]>) -> Markup {
+    let Some(members) = members else {
+        return html! { p.muted { "The members are unknown. Only those of the classic protocol are shown." } };
+    };
+    if members.is_empty() {
+        return html! { p.muted { "The group has no members." } };
+    }
+    let columns = [Column::long("Client"), Column::long("Host"), Column::long("Partitions"), Column::long("Member id")];
+    let rows = members.iter().take(SHOWN_MEMBERS).map(|member| {
+        [
+            html! { bdi { @if member.client.trim().is_empty() { "no client id" } @else { (member.client) } } },
+            member.host.render(),
+            optional(Some(assignment(&member.partitions)).filter(|text| !text.is_empty())),
+            html! {
+                bdi.mono.muted { (member.id) }
+                @if let Some(instance) = &member.instance { div.hint { "static member " bdi { (instance) } } }
+            },
+        ]
+    });
+    html! {
+        (Table::new("Members", columns).rows(rows))
+        @if members.len() > SHOWN_MEMBERS {
+            p.muted { "The first " (SHOWN_MEMBERS) " of " (format::count(members.len(), "member")) }
+        }
+    }
+}
+
+/// Ordered partitions as `orders: 0–3, 7; payments: 1`.
+fn assignment(partitions: &[PartitionName]) -> String {
+    let range = |run: &[PartitionName]| match run {
+        [first, .., last] => format!("{}–{}", first.partition, last.partition),
+        _ => run[0].partition.to_string(),
+    };
+    let topics = partitions.chunk_by(|one, next| one.topic == next.topic).map(|partitions| {
+        let runs = partitions.chunk_by(|one, next| one.partition.checked_add(1) == Some(next.partition));
+        format!("{}: {}", partitions[0].topic, runs.map(range).collect::<Vec<_>>().join(", "))
+    });
+    topics.collect::<Vec<_>>().join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn successive_partitions_are_a_range() {
+        let partitions = [("orders", 0), ("orders", 1), ("orders", 2), ("orders", 7), ("payments", 8)]
+            .map(|(topic, partition)| PartitionName { topic: topic.to_owned(), partition });
+        assert_eq!(assignment(&partitions), "orders: 0–2, 7; payments: 8");
+    }
+}

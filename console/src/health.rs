@@ -1,0 +1,252 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The start page: whether the cluster is healthy, or what is wrong, since when, and the next step.
+use axum::Extension;
+use axum::extract::State;
+use maud::{Markup, Render, html};
+use odradek_admin::acl::Operation as Right;
+use odradek_admin::overview::{self, BrokerState, Health, Since, Survey};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::chart::{Chart, Unit};
+use crate::history::History;
+use crate::html::{Column, Table, Tone, ago, facts, figures, headline, link, live, message, notice, section, status};
+use crate::json::Json;
+use crate::layout::{Page, Section};
+use crate::measurements::{REFRESH_SECONDS, missing, optional, start};
+use crate::platform::{ClusterStatus, Condition};
+use crate::problem::Problem;
+use crate::routes::{Operation, Routes};
+use crate::session::Visitor;
+use crate::state::Console;
+use crate::{brokers, format, urls};
+
+/// Lagging groups on the page. The list of groups has all.
+const SHOWN_GROUPS: usize = 5;
+
+pub(crate) fn register(routes: &mut Routes) {
+    routes.page("/", page);
+    let operation = Operation::get("/health", "describeHealth", "Tells what is wrong with the cluster.");
+    routes.api(operation.returns::<Report>(), api);
+}
+
+/// The health of the cluster.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "HealthReport")]
+struct Report {
+    #[serde(flatten)]
+    health: Health,
+    /// Groups that were at least a minute behind in the last sample, the latest lag first.
+    lagging_groups: Vec<LaggingGroup>,
+    /// The status of the `Cluster` resource, on Kubernetes.
+    kubernetes: Option<ClusterStatus>,
+}
+
+/// A group that does not keep up.
+#[derive(Debug, Serialize, JsonSchema)]
+struct LaggingGroup {
+    /// Its name.
+    name: String,
+    /// Since when it has not caught up.
+    since: Since,
+}
+
+async fn read(console: &Console, visitor: &Visitor, history: &History) -> Result<Report, Problem> {
+    let mut client = visitor.client().await?;
+    let mut survey = Survey::new(&mut client);
+    let (health, kubernetes) = tokio::join!(survey.health(), console.cluster_status());
+    let mut health = health?;
+    history.complete_health(&mut health, format::now_ms());
+    let lagging = history.lagging_groups(&mut survey, &health).await?;
+    let kubernetes = match kubernetes {
+        Ok(Some(status)) if survey.cluster_rights().await?.allows(Right::Describe) => Some(status),
+        Ok(status) => status.map(without_messages),
+        Err(cause) => {
+            health.missing.push(format!("The status on Kubernetes is missing: {cause}."));
+            None
+        }
+    };
+    let lagging_groups = lagging.into_iter().map(|(name, since)| LaggingGroup { name, since }).collect();
+    Ok(Report { health, lagging_groups, kubernetes })
+}
+
+/// The operator's messages can name any topic, so they are for accounts that may describe the cluster.
+fn without_messages(mut status: ClusterStatus) -> ClusterStatus {
+    status.message = "the operator's messages need the right Describe on the cluster".into();
+    status.rebalance = None;
+    status.conditions.iter_mut().for_each(|condition| condition.message.clear());
+    status
+}
+
+async fn api(
+    State(console): State<Console>,
+    visitor: Visitor,
+    Extension(history): Extension<History>,
+) -> Result<Json<Report>, Problem> {
+    read(&console, &visitor, &history).await.map(Json)
+}
+
+async fn page(State(console): State<Console>, visitor: Visitor, Extension(history): Extension<History>) -> Page {
+    let page = Page::new(Section::Health, "Health");
+    match read(&console, &visitor, &history).await {
+        Ok(report) => page.body(live("health", REFRESH_SECONDS, content(&report, &history))),
+        // The page stays live, so it shows when the cluster is back.
+        Err(problem) => {
+            let status = console.cluster_status().await.ok().flatten();
+            let status = if visitor.account().is_some() { status.map(without_messages) } else { status };
+            let cause = html! { p { (message(&problem.detail)) } };
+            let content = html! {
+                (headline(Tone::Bad, "The console cannot reach the cluster", cause))
+                @if let Some(status) = &status { (kubernetes(status)) }
+            };
+            page.status(problem.status).body(live("health", REFRESH_SECONDS, content))
+        }
+    }
+}
+
+fn content(report: &Report, history: &History) -> Markup {
+    let Report { health, lagging_groups, kubernetes: status } = report;
+    let now = format::now_ms();
+    let span_ms = history.span(now);
+    let up = health.brokers.iter().filter(|broker| broker.state == BrokerState::Up).count();
+    let needs_attention = |status: &&ClusterStatus| {
+        status.ready != Some(true) || status.conditions.iter().any(|condition| condition.ok == Some(false))
+    };
+    html! {
+        (verdict(health))
+        (missing(&health.missing))
+        (figures([
+            ("Brokers", html! { (up) " " span.muted { "of " (health.brokers.len()) " up" } }),
+            ("Topics", format::number(health.topics).render()),
+            ("Partitions", format::number(health.partitions).render()),
+            ("Records a second", optional(health.records_per_second.map(format::rate))),
+        ]))
+        @if let Some(status) = status.as_ref().filter(needs_attention) { (kubernetes(status)) }
+        @if !lagging_groups.is_empty() { (lagging(lagging_groups, now)) }
+        (section("Brokers", brokers::table(&health.brokers, status.as_ref().and_then(|status| status.controller))))
+        (brokers::moves(&health.moves))
+        @if let Some(curve) = history.traffic(health, now, span_ms).filter(|curve| curve.points.len() > 1) {
+            @let title = "Records written a second";
+            (section("Traffic", Chart { id: "traffic", title, unit: Unit::RecordsPerSecond, curve, now, span_ms }))
+        }
+        @if let Some(status) = status.as_ref().filter(|status| !needs_attention(status)) { (kubernetes(status)) }
+    }
+}
+
+fn tone(problem: &overview::Problem) -> Tone {
+    if problem.kind.is_severe() { Tone::Bad } else { Tone::Warning }
+}
+
+/// The sentence, and each problem with its start and next step.
+fn verdict(health: &Health) -> Markup {
+    let Some(worst) = health.problems.first() else { return headline(Tone::Good, &health.summary, "") };
+    let details = html! {
+        ul.problems {
+            @for problem in &health.problems {
+                @let is_headline = problem.summary == health.summary && problem == worst;
+                li.explains[is_headline] {
+                    @if !is_headline { h3 { (status(tone(problem), &problem.summary)) } }
+                    @if let Some(since) = problem.since {
+                        span.muted { "since " (start(since)) " (" (ago(since.timestamp)) ")" }
+                    }
+                    p { (problem.next_step) }
+                    @if !problem.examples.is_empty() { p.examples { (examples(problem)) } }
+                }
+            }
+        }
+    };
+    headline(tone(worst), &health.summary, details)
+}
+
+fn examples(problem: &overview::Problem) -> Markup {
+    let more = problem.partitions - problem.examples.len();
+    html! {
+        @for example in &problem.examples {
+            @let url = urls::with_query(&urls::topic_page(&example.topic, "partitions"), &[("problems", "true")]);
+            (link(&url, &format!("{}-{}", example.topic, example.partition))) " "
+        }
+        @if more > 0 { span.muted { "and " (format::number(more)) " more" } }
+    }
+}
+
+fn lagging(groups: &[LaggingGroup], now: i64) -> Markup {
+    let rows = groups.iter().take(SHOWN_GROUPS).map(|LaggingGroup { name, since }| {
+        let state = status(Tone::Warning, html! { "Lags since " (start(*since)) });
+        [link(&urls::group(name), name), state, format::duration(now - since.timestamp).render()]
+    });
+    let columns = [Column::long("Group"), Column::long("State"), Column::number("For")];
+    let content = html! {
+        (Table::new("Groups that lag", columns).rows(rows))
+        @if groups.len() > SHOWN_GROUPS {
+            p { a href="/groups" { "All " (format::count(groups.len(), "lagging group")) } }
+        }
+    };
+    section("Groups that lag", content)
+}
+
+fn kubernetes(cluster: &ClusterStatus) -> Markup {
+    let tone = |is_ok| match is_ok {
+        Some(true) => Tone::Good,
+        Some(false) => Tone::Warning,
+        None => Tone::Neutral,
+    };
+    let row = |condition: &Condition| {
+        [
+            status(tone(condition.ok), &condition.type_),
+            condition.status.render(),
+            condition.reason.render(),
+            html! { @if !condition.message.is_empty() { (message(&condition.message)) } },
+            optional(condition.since_ms.map(ago)),
+        ]
+    };
+    let table = |caption, conditions: &[&Condition]| {
+        let columns = [Column::text("Condition"), Column::text("Status"), Column::text("Reason")];
+        let columns = columns.into_iter().chain([Column::long("Message"), Column::number("Changed")]);
+        Table::new(caption, columns).rows(conditions.iter().copied().map(row))
+    };
+    let (failing, other): (Vec<_>, Vec<_>) = cluster.conditions.iter().partition(|one| one.ok == Some(false));
+    let progress = [("Version", &cluster.version), ("Rollout", &cluster.rollout), ("Rebalance", &cluster.rebalance)];
+    let state = html! {
+        p {
+            strong {
+                "Cluster " (cluster.name)
+                @if cluster.ready == Some(true) { " is ready" } @else { " is not ready: " (cluster.reason) }
+            }
+            @if let Some(since) = cluster.since_ms { span.muted { " (" (ago(since)) ")" } }
+        }
+        @if !cluster.message.is_empty() { p { (message(&cluster.message)) } }
+        (facts(progress.into_iter().filter_map(|(label, text)| Some((label, text.as_ref()?.render())))))
+    };
+    let content = html! {
+        (notice(tone(cluster.ready), state))
+        @if !failing.is_empty() { (table("Conditions with a problem", &failing)) }
+        @if !other.is_empty() {
+            details { summary { "Conditions without a problem" } (table("Conditions without a problem", &other)) }
+        }
+    };
+    section("Kubernetes", content)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_accounts_that_may_describe_the_cluster_see_the_topics_in_the_operators_messages() {
+        let message = "2 partitions have no leader: audit-0, audit-4".to_owned();
+        let condition = Condition { ok: Some(false), message: message.clone(), ..Condition::default() };
+        let status = ClusterStatus {
+            ready: Some(false),
+            reason: "PartitionsOffline".to_owned(),
+            rollout: Some("2 of 3 brokers updated".to_owned()),
+            rebalance: Some("audit-1 cannot move".to_owned()),
+            conditions: vec![condition],
+            message,
+            ..ClusterStatus::default()
+        };
+        assert_eq!(kubernetes(&status).0.matches("audit-").count(), 5);
+        let text = kubernetes(&without_messages(status)).0;
+        assert!(text.contains("PartitionsOffline") && text.contains("2 of 3") && !text.contains("audit"), "{text}");
+    }
+}

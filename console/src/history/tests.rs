@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Successive samples, and what visitors get from them.
+
+use odradek_admin::overview::{Broker, LagTime, NewReplica, PartitionEnd, Problem, RecordTimes, Unread};
+
+use super::*;
+
+const START: i64 = 1000 * DAY_MS;
+
+/// A group with the topic, the committed offset and the end of partition 0 of each of its topics.
+fn group(name: &str, positions: &[(&str, Offset, Offset)]) -> Group {
+    let partition = |&(topic, committed, end): &(&str, Offset, Offset)| PartitionLag {
+        topic: topic.to_owned(),
+        partition: 0,
+        committed: Some(committed),
+        end: Some(end),
+        lag: Some(end - committed),
+        lag_time: (end == committed).then_some(LagTime { ms: 0, source: LagSource::Record }),
+    };
+    Group { name: name.to_owned(), partitions: positions.iter().map(partition).collect(), ..Group::default() }
+}
+
+/// What [`History::measure_lag`] does for an account that may not read records.
+fn measure(history: &History, now: i64, mut groups: Vec<Group>) -> Vec<Group> {
+    let lags = &mut history.samples().lags;
+    lags.estimate(&mut groups, now);
+    for group in &mut groups {
+        group.add_up(now);
+    }
+    lags.complete(&mut groups, &RecordTimes::new());
+    groups
+}
+
+fn add_groups(history: &History, step: i64, groups: Vec<Group>) {
+    let now = START + step * INTERVAL_MS;
+    history.add(now, &Sample { groups: measure(history, now, groups), ..Sample::default() });
+}
+
+fn names(names: &[&str]) -> Vec<String> {
+    names.iter().map(|name| (*name).to_owned()).collect()
+}
+
+#[test]
+fn a_slow_group_lags_since_it_last_kept_up() {
+    let history = History::default();
+    // 300 records for each sample. From the tenth on, the group reads only half of them.
+    let slow = |step: i64| group("billing", &[("orders", 300 * step - 150 * (step - 10).max(0), 300 * step)]);
+    for step in 0..50 {
+        add_groups(&history, step, vec![slow(step)]);
+    }
+    let found = measure(&history, START + 50 * INTERVAL_MS, vec![slow(50)]).remove(0);
+    assert!((found.lag_time.unwrap().ms - 20 * INTERVAL_MS).abs() < 1000, "{:?}", found.lag_time);
+    let since = found.lags_since.unwrap();
+    assert!((10..=13).contains(&((since.timestamp - START) / INTERVAL_MS)) && !since.or_earlier, "{since:?}");
+    assert_eq!(history.lagging_in(&names(&["orders"])), [("billing".to_owned(), since)]);
+    add_groups(&history, 51, vec![group("billing", &[("orders", 15_300, 15_300)])]);
+    assert_eq!(history.lagging_in(&names(&["orders"])), []);
+}
+
+#[test]
+fn a_lag_from_before_the_first_sample_is_a_lower_bound_also_after_the_coordinator_moved() {
+    let history = History::default();
+    let stopped = || vec![group("audit", &[("orders", 5, 100)])];
+    for (step, groups) in (0..).zip([stopped(), vec![], stopped()]) {
+        add_groups(&history, step, groups);
+    }
+    let found = measure(&history, START + 3 * INTERVAL_MS, stopped()).remove(0);
+    assert_eq!(found.lags_since, Some(Since { timestamp: START, or_earlier: true }));
+}
+
+#[test]
+fn a_marker_is_no_lag_until_a_record_follows_it() {
+    let history = History::default();
+    let with_end = |end| vec![group("billing", &[("orders", 5, end)])];
+    let unread = Unread { topic: "orders".to_owned(), partition: 0, offset: 5 };
+    history.samples().lags.complete(&mut with_end(6), &RecordTimes::from([(unread, None)]));
+    assert_eq!(measure(&history, START, with_end(6))[0].lag_time.map(|time| time.ms), Some(0));
+    assert_eq!(measure(&history, START, with_end(7))[0].lag_time, None);
+}
+
+#[test]
+fn a_visitor_gets_no_lag_in_topics_that_the_visitor_may_not_describe() {
+    let history = History::default();
+    let both = || group("billing", &[("orders", 7, 10), ("secret", 0, 500)]);
+    for step in 0..4 {
+        add_groups(&history, step, vec![both()]);
+    }
+    let last = |group: &Group| history.lag(group, START + HOUR_MS, HOUR_MS).unwrap().records.points.pop();
+    assert_eq!(last(&both()), Some((START + 3 * INTERVAL_MS, 503.0)));
+    assert_eq!(last(&group("billing", &[("orders", 7, 10)])), Some((START + 3 * INTERVAL_MS, 3.0)));
+    assert_eq!((history.lagging_in(&names(&["secret"])).len(), history.lagging_in(&names(&["other"])).len()), (1, 0));
+}
+
+#[test]
+fn groups_above_the_limit_get_a_history_when_others_are_gone() {
+    let history = History::default();
+    let numbered = |number: usize| group(&format!("group-{number:05}"), &[("orders", 0, 0)]);
+    let has_history = |number| history.lag(&numbered(number), START, HOUR_MS).is_some();
+    add_groups(&history, 0, (0..=MAX_SERIES).map(numbered).collect());
+    assert!(has_history(0) && !has_history(MAX_SERIES));
+    for step in 1..=2 {
+        add_groups(&history, step, (1..=MAX_SERIES).map(numbered).collect());
+    }
+    assert!(!has_history(0) && has_history(MAX_SERIES));
+}
+
+#[test]
+fn rates_count_only_visible_topics() {
+    let history = History::default();
+    for step in 0..2 {
+        let end = |leader, rate: i64| vec![PartitionEnd { leader: Some(leader), offset: Some(30 * rate * step) }];
+        let ends = BTreeMap::from([("orders".to_owned(), end(1, 10)), ("secret".to_owned(), end(2, 500))]);
+        history.add(START + step * INTERVAL_MS, &Sample { ends, ..Sample::default() });
+    }
+    let now = START + INTERVAL_MS;
+    let seen_with = |topics: &[&str]| {
+        let brokers = [1, 2].map(|id| Broker { id, state: BrokerState::Up, ..Broker::default() }).to_vec();
+        let mut health = Health { topic_names: names(topics), brokers, ..Health::default() };
+        history.complete_health(&mut health, now);
+        let has_chart = history.traffic(&health, now, HOUR_MS).is_some();
+        (health.records_per_second, health.brokers[1].records_per_second, has_chart)
+    };
+    assert_eq!(seen_with(&["orders", "secret"]), (Some(510.0), Some(500.0), true));
+    assert_eq!(seen_with(&["new", "orders"]), (Some(10.0), None, false));
+    let ends = [(0, Some(350)), (0, Some(2)), (0, None), (1, Some(5))];
+    assert_eq!(history.rates("orders", now + 10_000, ends), [Some(5.0), None, None, None]);
+}
+
+#[test]
+fn a_problem_exists_since_a_sample_or_a_visitor_first_saw_it() {
+    let history = History::default();
+    let health = |down: &[i32]| {
+        let problem = |id: &i32| Problem {
+            kind: ProblemKind::BrokerDown,
+            summary: String::new(),
+            next_step: String::new(),
+            broker: Some(*id),
+            partitions: 0,
+            examples: Vec::new(),
+            since: None,
+        };
+        Health { problems: down.iter().map(problem).collect(), ..Health::default() }
+    };
+    for (step, down) in (0..).zip([&[0, 1][..], &[0], &[0, 1], &[0, 1]]) {
+        history.add(START + step * INTERVAL_MS, &Sample { health: health(down), ..Sample::default() });
+    }
+    let starts = |now| {
+        let mut seen = health(&[0, 1, 2]);
+        history.complete_health(&mut seen, START + now);
+        let starts = seen.problems.iter().filter_map(|problem| problem.since);
+        starts.map(|since| (since.timestamp - START, since.or_earlier)).collect::<Vec<_>>()
+    };
+    assert_eq!(starts(100_000), [(0, true), (60_000, false), (100_000, true)]);
+    history.add(START + 120_000, &Sample { health: health(&[0, 1, 2]), ..Sample::default() });
+    assert_eq!(starts(130_000)[2], (100_000, false));
+}
+
+#[test]
+fn the_time_left_of_a_move_follows_from_its_progress() {
+    let history = History::default();
+    let moves = |left| {
+        let adding = vec![NewReplica { broker: 3, bytes_left: Some(left) }];
+        vec![MovingPartition { topic: "orders".to_owned(), adding, ..MovingPartition::default() }]
+    };
+    history.add(START, &Sample { health: Health { moves: moves(1000), ..Health::default() }, ..Sample::default() });
+    let time_left = |left| {
+        let mut moves = moves(left);
+        history.complete_moves(&mut moves, START + 10_000);
+        moves[0].time_left_ms
+    };
+    assert_eq!([800, 1000, 1200].map(time_left), [Some(40_000), None, None]);
+}

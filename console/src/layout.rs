@@ -1,0 +1,259 @@
+// SPDX-License-Identifier: Apache-2.0
+//! A page, and what surrounds its content: header, navigation, title and tabs.
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use maud::{DOCTYPE, Markup, html};
+
+use crate::options::Options;
+use crate::{assets, urls};
+
+/// An entry of the navigation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Section {
+    Health,
+    Topics,
+    Groups,
+    Brokers,
+    Users,
+    /// A page of no section, such as an error.
+    Other,
+    /// A narrow page without navigation.
+    Login,
+}
+
+/// Section, label, URL, and the key that opens it after `g`.
+const NAVIGATION: [(Section, &str, &str, &str); 5] = [
+    (Section::Health, "Health", "/", "h"),
+    (Section::Topics, "Topics", "/topics", "t"),
+    (Section::Groups, "Groups", "/groups", "g"),
+    (Section::Brokers, "Brokers", "/brokers", "b"),
+    (Section::Users, "Users", "/users", "u"),
+];
+
+/// A page of a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TopicTab {
+    Records,
+    Partitions,
+    Settings,
+    Groups,
+    Access,
+}
+
+/// The response of a handler: `Page::new(Section::Groups, name).crumb("Groups", "/groups").body(html! { … })`.
+#[derive(Clone, Debug)]
+pub(crate) struct Page {
+    section: Section,
+    title: String,
+    status: StatusCode,
+    /// Label and URL.
+    crumbs: Vec<(String, String)>,
+    /// The topic whose tabs the page has.
+    topic: Option<(String, TopicTab)>,
+    subtitle: Option<Markup>,
+    actions: Option<Markup>,
+    scripts: Vec<&'static str>,
+    head: Markup,
+    body: Markup,
+}
+
+impl Page {
+    pub(crate) fn new(section: Section, title: impl Into<String>) -> Self {
+        Self {
+            section,
+            title: title.into(),
+            status: StatusCode::OK,
+            crumbs: Vec::new(),
+            topic: None,
+            subtitle: None,
+            actions: None,
+            scripts: Vec::new(),
+            head: Markup::default(),
+            body: Markup::default(),
+        }
+    }
+
+    /// A page of a topic, with its title, breadcrumbs and tabs.
+    pub(crate) fn topic(name: &str, tab: TopicTab) -> Self {
+        Self { topic: Some((name.to_owned(), tab)), ..Self::new(Section::Topics, name).crumb("Topics", "/topics") }
+    }
+
+    /// Adds a page above this one, beginning with the highest.
+    pub(crate) fn crumb(mut self, label: impl Into<String>, url: impl Into<String>) -> Self {
+        self.crumbs.push((label.into(), url.into()));
+        self
+    }
+
+    /// Badges or a few words beside the title.
+    pub(crate) fn subtitle(self, subtitle: Markup) -> Self {
+        Self { subtitle: Some(subtitle), ..self }
+    }
+
+    /// Buttons at the right of the title: `a.button`, `a.button.primary`.
+    pub(crate) fn actions(self, actions: Markup) -> Self {
+        Self { actions: Some(actions), ..self }
+    }
+
+    /// Loads a module of `assets`, such as `records.js`.
+    pub(crate) fn script(mut self, name: &'static str) -> Self {
+        self.scripts.push(name);
+        self
+    }
+
+    /// More elements for the head of the document.
+    pub(crate) fn head(self, head: Markup) -> Self {
+        Self { head, ..self }
+    }
+
+    /// For a form that is shown again with an error.
+    pub(crate) fn status(self, status: StatusCode) -> Self {
+        Self { status, ..self }
+    }
+
+    /// The content. Its headings begin with `h2`, and its elements get space between them.
+    pub(crate) fn body(self, body: Markup) -> Self {
+        Self { body, ..self }
+    }
+
+    /// The whole document.
+    pub(crate) fn render(&self, options: &Options, viewer: &Viewer) -> Markup {
+        let tab = self.topic.as_ref().map(|(_, tab)| format!("{tab:?} · ")).unwrap_or_default();
+        html! {
+            (DOCTYPE)
+            html lang="en" data-theme=[viewer.theme] {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    title { (self.title) " · " (tab) "Odradek" }
+                    link rel="icon" href=(assets::url("icon.svg"));
+                    link rel="stylesheet" href=(assets::url("console.css"));
+                    @for name in ["keys.js", "parts.js"].iter().chain(&self.scripts) {
+                        script type="module" src=(assets::url(name)) {}
+                    }
+                    (self.head)
+                }
+                body {
+                    (self.header(options, viewer))
+                    main #main.stack.narrow[self.section == Section::Login] tabindex="-1" {
+                        (self.heading(options))
+                        @if let Some(confirmation) = &viewer.confirmation {
+                            div #confirmation.notice.good role="status" { div.stack { (confirmation) } }
+                        }
+                        (self.body)
+                        div #announcer.unseen role="status" {}
+                    }
+                    (keys_dialog())
+                }
+            }
+        }
+    }
+
+    fn header(&self, options: &Options, viewer: &Viewer) -> Markup {
+        html! {
+            header.top {
+                a.skip href="#main" { "Skip to the content" }
+                a.brand href="/" { img src=(assets::url("icon.svg")) alt="" width="22" height="22"; "Odradek" }
+                @if self.section != Section::Login {
+                    nav.tabs aria-label="Sections" {
+                        @for (section, label, url, key) in NAVIGATION {
+                            a href=(url) data-key=(key) aria-current=[(section == self.section).then_some("true")] {
+                                (label)
+                            }
+                        }
+                    }
+                }
+                div.about {
+                    span title="Cluster" { (options.cluster_name) }
+                    @if !options.allow_changes { span.badge { "read-only" } }
+                    @if let Some(account) = &viewer.account {
+                        strong title="Account" { bdi { (account) } }
+                        form method="post" action="/logout" { button.small type="submit" { "Log out" } }
+                    }
+                }
+                div.actions.scripted {
+                    button #theme.small type="button" { "Theme: " (viewer.theme.unwrap_or("system")) }
+                    button #show-keys.small type="button" { "Keys" }
+                }
+            }
+        }
+    }
+
+    fn heading(&self, options: &Options) -> Markup {
+        html! {
+            div.heading {
+                @if !self.crumbs.is_empty() {
+                    nav.crumbs aria-label="Breadcrumbs" {
+                        @for (label, url) in &self.crumbs { (crate::html::link(url, label)) }
+                    }
+                }
+                div.title {
+                    h1 { bdi { @if self.title.trim().is_empty() { "\"" (self.title) "\"" } @else { (self.title) } } }
+                    @if let Some(subtitle) = &self.subtitle { div.subtitle { (subtitle) } }
+                    div.actions {
+                        span #stale.status.warning hidden {}
+                        button #pause type="button" hidden { "Pause updates" }
+                        @if let Some(actions) = &self.actions { (actions) }
+                    }
+                }
+                @if let Some((name, current)) = &self.topic { (topic_tabs(name, *current, options)) }
+            }
+        }
+    }
+}
+
+/// `render` writes the document, since it knows the options and the visitor.
+impl IntoResponse for Page {
+    fn into_response(self) -> Response {
+        let mut response = self.status.into_response();
+        response.extensions_mut().insert(self);
+        response
+    }
+}
+
+fn topic_tabs(name: &str, current: TopicTab, options: &Options) -> Markup {
+    let tabs = [
+        (TopicTab::Records, "Records", urls::topic(name)),
+        (TopicTab::Partitions, "Partitions", urls::topic_page(name, "partitions")),
+        (TopicTab::Settings, "Settings", urls::topic_page(name, "settings")),
+        (TopicTab::Groups, "Groups", urls::topic_page(name, "groups")),
+        (TopicTab::Access, "Access", urls::topic_page(name, "access")),
+    ];
+    html! {
+        nav.tabs aria-label="Topic" {
+            @for (tab, label, url) in tabs {
+                @if tab != TopicTab::Records || !options.no_records {
+                    a href=(url) aria-current=[(tab == current).then_some("page")] { (label) }
+                }
+            }
+        }
+    }
+}
+
+fn keys_dialog() -> Markup {
+    html! {
+        dialog #keys aria-labelledby="keys-title" {
+            form.stack method="dialog" {
+                h2 #keys-title { "Keys" }
+                dl.facts {
+                    dt { kbd { "/" } } dd { "Search" }
+                    dt { kbd { "j" } " " kbd { "k" } } dd { "Next and previous row" }
+                    @for (_, label, _, key) in NAVIGATION { dt { kbd { "g" } " then " kbd { (key) } } dd { (label) } }
+                    dt { kbd { "?" } } dd { "This list" }
+                }
+                label.check { input #use-keys type="checkbox" checked; span { "Use these keys" } }
+                div.actions { button { "Close" } }
+            }
+        }
+    }
+}
+
+/// What a page shows about its visitor.
+#[derive(Debug, Default)]
+pub(crate) struct Viewer {
+    /// `light` or `dark`. Without it, the system's setting decides.
+    pub(crate) theme: Option<&'static str>,
+    /// The name of the account, after a login.
+    pub(crate) account: Option<String>,
+    /// The result of the change that led to this page.
+    pub(crate) confirmation: Option<Markup>,
+}

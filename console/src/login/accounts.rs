@@ -1,0 +1,229 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Asks the brokers whether they accept a password or a token, and starts the session.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::hmac;
+use aws_lc_rs::rand::SystemRandom;
+use axum::http::StatusCode;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use odradek_client::oauth::{remaining_lifetime, unverified_claims};
+use odradek_client::{Client, Error, Sasl, ScramMechanism, SecurityFailure};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::timeout;
+
+use super::cached::Cached;
+use super::oidc::{OidcOptions, Provider};
+use crate::problem::Problem;
+use crate::session::{Account, SessionKey, Sessions, Use, Visitor};
+
+/// Logins at the same time. Each has a connection to a broker or to the provider. A broker delays a refusal by 100 ms, so
+/// this also limits guesses to 160 a second.
+const MAX_LOGINS: usize = 16;
+/// How long a login waits for its turn: the time limit of one that runs.
+const LOGIN_WAIT: Duration = Duration::from_secs(10);
+/// Maximum size of user name and password together. Brokers accept names of 255 characters.
+pub(super) const MAX_PASSWORD_BYTES: usize = 4096;
+/// The account of a token whose subject only the brokers can read.
+const UNKNOWN_SUBJECT: &str = "token";
+
+/// A mechanism for passwords.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PasswordMechanism {
+    Scram(ScramMechanism),
+    Plain,
+}
+
+/// An account that the brokers have accepted.
+pub(super) struct Accepted {
+    account: Account,
+    client: Client,
+    /// Until the token expires, if it cannot be renewed.
+    lifetime: Option<Duration>,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Accounts {
+    pub(super) sessions: Sessions,
+    pub(super) provider: Option<Provider>,
+    /// For [`SessionKey`]s. Each process has its own.
+    key: hmac::Key,
+    logins: Semaphore,
+    mechanisms: Cached<Vec<String>>,
+}
+
+impl Accounts {
+    pub(super) fn new(sessions: Sessions, oidc: Option<OidcOptions>) -> Self {
+        let key = || {
+            hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).expect("the system provides random numbers")
+        };
+        let provider = oidc.map(|options| Provider::new(options, key()));
+        Self { sessions, provider, key: key(), logins: Semaphore::new(MAX_LOGINS), mechanisms: Cached::new() }
+    }
+
+    pub(super) fn cookie_key(&self, id: &str) -> SessionKey {
+        self.session_key(b"cookie ", id.as_bytes())
+    }
+
+    fn session_key(&self, kind: &[u8], secret: &[u8]) -> SessionKey {
+        let mut key = SessionKey::default();
+        key.copy_from_slice(hmac::sign(&self.key, &[kind, secret].concat()).as_ref());
+        key
+    }
+
+    /// Waits until another login may run.
+    pub(super) async fn turn(&self) -> Result<SemaphorePermit<'_>, Problem> {
+        let permit = timeout(LOGIN_WAIT, self.logins.acquire()).await.ok().and_then(Result::ok);
+        permit.ok_or_else(|| Problem::too_many("too many visitors are logging in; try again in a minute"))
+    }
+
+    /// The mechanisms for passwords, in the order in which they are tried. Not empty.
+    pub(super) async fn password_mechanisms(&self) -> Result<Vec<PasswordMechanism>, Problem> {
+        let config = self.sessions.visitor_config(None);
+        let expected = self.sessions.own_mechanism().or(self.provider.as_ref().map(|_| "OAUTHBEARER"));
+        let offered = self.mechanisms.get(async { config.offered_mechanisms(expected).await.map_err(explain) }).await?;
+        usable_mechanisms(&offered, config.tls.is_some()).map_err(Problem::unauthorized)
+    }
+
+    /// With SCRAM the account keeps only the keys that are derived from the password.
+    pub(super) async fn check_password(&self, user: &str, password: &str) -> Result<Accepted, Problem> {
+        let wrong = || Problem::unauthorized("the user name or the password is wrong");
+        // PLAIN separates its fields by the character 0.
+        let is_valid = |text: &str| !text.is_empty() && !text.contains('\0');
+        if !is_valid(user) || !is_valid(password) || user.len() + password.len() > MAX_PASSWORD_BYTES {
+            return Err(wrong());
+        }
+        let mechanisms = self.password_mechanisms().await?;
+        let _turn = self.turn().await?;
+        // A user may have a credential for only one of them.
+        for mechanism in mechanisms {
+            let sasl = match mechanism {
+                PasswordMechanism::Scram(mechanism) => Sasl::scram(mechanism, user, password),
+                PasswordMechanism::Plain => Sasl::plain(user, password),
+            };
+            if let Some(client) = self.connect(&sasl).await? {
+                sasl.forget_password();
+                let account = Account { name: user.to_owned(), display_name: user.to_owned(), sasl };
+                return Ok(Accepted { account, client, lifetime: None });
+            }
+        }
+        Err(wrong())
+    }
+
+    /// The caller has its [`Self::turn`].
+    pub(super) async fn check_token(&self, account: Account, lifetime: Option<Duration>) -> Result<Accepted, Problem> {
+        let refused = "the brokers refuse the token; it must be a JWT that has not expired, with the issuer and the \
+                       audience of their listener, and the broker's log has the reason";
+        let client = self.connect(&account.sasl).await?.ok_or_else(|| Problem::unauthorized(refused))?;
+        Ok(Accepted { account, client, lifetime })
+    }
+
+    /// `None` if the brokers refuse the account.
+    async fn connect(&self, sasl: &Sasl) -> Result<Option<Client>, Problem> {
+        match Client::connect(self.sessions.visitor_config(Some(sasl.clone()))).await {
+            Ok(client) => Ok(Some(client)),
+            Err(_) if sasl.is_refused() => Ok(None),
+            Err(error) => Err(explain(error)),
+        }
+    }
+
+    pub(super) fn start_session(&self, key: SessionKey, accepted: Accepted) -> Result<Visitor, Problem> {
+        let Accepted { account, client, lifetime } = accepted;
+        let mechanism = account.sasl.mechanism();
+        let started = self.sessions.start(key, account, lifetime, Some(client));
+        let visitor = started.map_err(|error| Problem::too_many(error.to_string()))?;
+        tracing::info!(account = ?visitor.account().unwrap_or_default(), mechanism, "visitor logged in");
+        Ok(visitor)
+    }
+
+    /// The session of a script, by its header `Authorization`. Its first request logs in.
+    pub(super) async fn authorize(&self, header: &[u8]) -> Result<Visitor, Problem> {
+        let key = self.session_key(b"header ", header);
+        if let Some(visitor) = self.sessions.find(&key, Use::Request) {
+            return Ok(visitor);
+        }
+        let malformed =
+            || Problem::unauthorized("`Authorization` must be `Basic` with USER:PASSWORD in Base64, or `Bearer TOKEN`");
+        let header = std::str::from_utf8(header).map_err(|_| malformed())?;
+        let (scheme, credentials) = header.split_once(' ').ok_or_else(malformed)?;
+        let credentials = credentials.trim();
+        let accepted = if scheme.eq_ignore_ascii_case("basic") {
+            let text = STANDARD.decode(credentials).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+            let (user, password) = text.as_deref().and_then(|text| text.split_once(':')).ok_or_else(malformed)?;
+            self.check_password(user, password).await?
+        } else if scheme.eq_ignore_ascii_case("bearer") {
+            // The claims count only after the brokers have verified the token.
+            let claims = unverified_claims(credentials).unwrap_or_default();
+            let name = claims["sub"].as_str().unwrap_or(UNKNOWN_SUBJECT).to_owned();
+            let sasl = Sasl::token(Arc::new(credentials.to_owned()));
+            let _turn = self.turn().await?;
+            self.check_token(Account { display_name: name.clone(), name, sasl }, remaining_lifetime(&claims)).await?
+        } else {
+            return Err(malformed());
+        };
+        self.start_session(key, accepted)
+    }
+}
+
+/// The error says why the listener takes no password.
+fn usable_mechanisms(offered: &[String], has_tls: bool) -> Result<Vec<PasswordMechanism>, String> {
+    let has = |name: &str| offered.iter().any(|one| one == name);
+    let scram = [ScramMechanism::Sha512, ScramMechanism::Sha256].into_iter().filter(|scram| has(scram.name()));
+    let plain = (has("PLAIN") && has_tls).then_some(PasswordMechanism::Plain);
+    let usable: Vec<_> = scram.map(PasswordMechanism::Scram).chain(plain).collect();
+    if !usable.is_empty() {
+        return Ok(usable);
+    }
+    Err(if offered.is_empty() {
+        "the brokers' listener has no login by SASL; start the console for a listener with SCRAM, PLAIN or OAUTHBEARER"
+            .to_owned()
+    } else if has("PLAIN") {
+        "the brokers' listener has PLAIN without TLS, which would reveal passwords; start the console for a listener \
+         with SCRAM or TLS"
+            .to_owned()
+    } else {
+        format!(
+            "the brokers' listener has only {}, which takes no password; with OAUTHBEARER, scripts send a token, and \
+             browsers need a console with `--oidc-issuer`",
+            offered.join(" and ")
+        )
+    })
+}
+
+/// Why the console cannot ask the brokers about an account.
+fn explain(error: Error) -> Problem {
+    match &error {
+        Error::Security { failure: SecurityFailure::ClientCertificateRequired, .. } => Problem::new(
+            StatusCode::BAD_GATEWAY,
+            format!("{error}, which visitors do not have; start the console for a listener with SASL"),
+        ),
+        Error::Security {
+            failure: failure @ (SecurityFailure::MechanismNotOffered { .. } | SecurityFailure::LoginNotOffered),
+            ..
+        } => Problem::unauthorized(format!("the broker cannot check this account: {failure}")),
+        _ => error.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_is_the_last_choice_and_needs_tls() {
+        use PasswordMechanism::{Plain, Scram};
+        let usable = |offered: &[&str], has_tls| {
+            usable_mechanisms(&offered.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>(), has_tls)
+        };
+        let all = ["PLAIN", "SCRAM-SHA-256", "OAUTHBEARER", "SCRAM-SHA-512"];
+        let scram = [Scram(ScramMechanism::Sha512), Scram(ScramMechanism::Sha256)];
+        assert_eq!(usable(&all, true).unwrap(), [scram[0], scram[1], Plain]);
+        assert_eq!(usable(&all, false).unwrap(), scram);
+        assert!(usable(&["PLAIN"], false).unwrap_err().contains("without TLS"));
+        assert!(usable(&["OAUTHBEARER"], true).unwrap_err().contains("--oidc-issuer"));
+        assert!(usable(&[], true).unwrap_err().contains("no login"));
+    }
+}

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The cookies of the login. Outside of loopback they are `Secure`, and the prefix `__Host-` keeps other hosts of the
+//! domain from setting them.
+
+use std::time::Duration;
+
+use aws_lc_rs::rand;
+use axum::http::header::{HOST, SET_COOKIE};
+use axum::http::{HeaderMap, HeaderName};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
+use crate::options::is_loopback;
+use crate::render::cookie;
+
+/// Time for the login at the provider, including a second factor.
+pub(super) const FLOW_LIMIT: Duration = Duration::from_mins(10);
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Cookie {
+    /// The id of the session. Browsers send it only with the console's own requests.
+    Session,
+    /// A login at the OpenID provider that has begun. Browsers also send it on their way back from there.
+    Flow,
+}
+
+/// The header `Host`, which `guard` has checked.
+pub(super) fn host(request: &HeaderMap) -> &str {
+    request.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default()
+}
+
+/// 256 random bits, as text for cookies and URLs.
+pub(super) fn random_id() -> String {
+    let mut id = [0; 32];
+    rand::fill(&mut id).expect("the system provides random numbers");
+    URL_SAFE_NO_PAD.encode(id)
+}
+
+impl Cookie {
+    fn name(self, host: &str) -> String {
+        let name = match self {
+            Self::Session => "odradek-session",
+            Self::Flow => "odradek-login",
+        };
+        // Browsers share cookies between the ports of a host, and each port may have a console.
+        let port = host.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+        let port = port.map(|port| format!("-{port}")).unwrap_or_default();
+        format!("{}{name}{port}", if is_loopback(host) { "" } else { "__Host-" })
+    }
+
+    pub(super) fn read(self, request: &HeaderMap) -> Option<&str> {
+        cookie(request, &self.name(host(request)))
+    }
+
+    /// The header of the response to `request` that sets it. An empty value removes it.
+    pub(super) fn set(self, request: &HeaderMap, value: &str) -> (HeaderName, String) {
+        let host = host(request);
+        let (same_site, max_age) = match self {
+            Self::Session => ("Strict", None),
+            Self::Flow => ("Lax", Some(FLOW_LIMIT.as_secs())),
+        };
+        let max_age = if value.is_empty() { Some(0) } else { max_age };
+        let max_age = max_age.map(|seconds| format!("; Max-Age={seconds}")).unwrap_or_default();
+        let secure = if is_loopback(host) { "" } else { "; Secure" };
+        (SET_COOKIE, format!("{}={value}; Path=/; HttpOnly; SameSite={same_site}{secure}{max_age}", self.name(host)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cookies_are_secure_outside_of_loopback() {
+        let set =
+            |host: &str, value| Cookie::Session.set(&HeaderMap::from_iter([(HOST, host.parse().unwrap())]), value).1;
+        assert_eq!(set("localhost:9080", "x"), "odradek-session-9080=x; Path=/; HttpOnly; SameSite=Strict");
+        assert_eq!(set("a.test", "x"), "__Host-odradek-session=x; Path=/; HttpOnly; SameSite=Strict; Secure");
+        assert_eq!(set("[::1]", ""), "odradek-session=; Path=/; HttpOnly; SameSite=Strict; Max-Age=0");
+    }
+}

@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The page that a visitor gets after the login. It comes from a link, so it must not lead to another site.
+
+/// Longest path: the usual limit of a URL. The login page repeats it, also for visitors without an account.
+const MAX_BYTES: usize = 8 * 1024;
+
+/// A path of the console, with its query.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ReturnPath(String);
+
+impl ReturnPath {
+    /// The start page, unless `text` is a path.
+    pub(super) fn new(text: &str) -> Self {
+        // Browsers read `//host` and `/\host` as another site, and skip tabs and line ends in a URL.
+        let is_path = text.starts_with('/')
+            && text.len() <= MAX_BYTES
+            && !text.starts_with("//")
+            && !text.starts_with("/\\")
+            && text.bytes().all(|byte| byte.is_ascii_graphic());
+        Self(if is_path { text } else { "/" }.to_owned())
+    }
+
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// The URL of a step of the login that ends at this path.
+    pub(super) fn after(&self, step: &str) -> String {
+        if self.0 == "/" {
+            return step.to_owned();
+        }
+        format!("{step}?next={}", form_urlencoded::byte_serialize(self.0.as_bytes()).collect::<String>())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_paths_of_the_console_are_kept() {
+        for other in ["", "https://evil.test", "//evil.test", "/\\evil.test", "/\t/evil.test", " //a", "javascript:1"] {
+            assert_eq!(ReturnPath::new(other).as_str(), "/", "{other}");
+        }
+        assert_eq!(ReturnPath::new(&"/a".repeat(MAX_BYTES)).as_str(), "/");
+        assert_eq!(ReturnPath::new("/group?name=a%20b&x").after("/login"), "/login?next=%2Fgroup%3Fname%3Da%2520b%26x");
+    }
+}

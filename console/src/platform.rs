@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What Kafka's protocol does not tell: the status of the `Cluster` resource, and the `Topic` and `User` resources.
+//! Must not depend on Kubernetes; the program that runs the console reads them.
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// Kubernetes, or the files of `odradek dev --file`. The console caches the results, and limits the time of a call. An
+/// error is a message for visitors.
+pub trait Platform: Debug + Send + Sync + 'static {
+    /// The status of the `Cluster`. `None` if there is no operator that reports one.
+    fn status(&self) -> BoxFuture<'_, Result<Option<ClusterStatus>, String>>;
+
+    /// The resources of this cluster's topics and users.
+    fn owners(&self) -> BoxFuture<'_, Result<Owners, String>>;
+}
+
+/// The status of a `Cluster`, as `odradek status` shows it.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ClusterStatus {
+    /// Name of the resource.
+    pub name: String,
+    /// Its namespace.
+    pub namespace: Option<String>,
+    /// Whether all brokers run the current spec, and clients reach them. Absent if it is unknown.
+    pub ready: Option<bool>,
+    /// Why the Cluster is in this state, as one word.
+    pub reason: String,
+    /// The same as a sentence, with the next step.
+    pub message: String,
+    /// Since when it is in this state, in milliseconds since 1970.
+    pub since_ms: Option<i64>,
+    /// Version that all brokers run.
+    pub version: Option<String>,
+    /// Id of the active controller, which Kafka's protocol does not tell.
+    pub controller: Option<i64>,
+    /// The progress of a rollout, as a sentence. Absent without one.
+    pub rollout: Option<String>,
+    /// The progress of a rebalance, as a sentence. Absent without one.
+    pub rebalance: Option<String>,
+    /// All conditions.
+    pub conditions: Vec<Condition>,
+}
+
+/// A condition of a `Cluster`.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Condition {
+    /// Such as `Ready`.
+    #[serde(rename = "type")]
+    pub type_: String,
+    /// `True`, `False` or `Unknown`.
+    pub status: String,
+    /// Whether the status is the desired one. Absent if it is unknown, or neither status is a problem.
+    pub ok: Option<bool>,
+    /// The cause, as one word.
+    pub reason: String,
+    /// The cause, as a sentence.
+    pub message: String,
+    /// Time of the last change of the status, in milliseconds since 1970.
+    pub since_ms: Option<i64>,
+}
+
+/// The resources that own topics and users, by the name in Kafka (for users without `User:`).
+#[derive(Clone, Debug, Default)]
+pub struct Owners {
+    /// `Topic` resources.
+    pub topics: BTreeMap<String, Arc<Owner>>,
+    /// `User` resources.
+    pub users: BTreeMap<String, Arc<Owner>>,
+}
+
+/// A `Topic` or `User` resource. The operator would undo a change that is not made there.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Owner {
+    /// `Topic` or `User`.
+    pub kind: String,
+    /// Name of the resource.
+    pub name: String,
+    /// Its namespace on Kubernetes. Absent in `odradek dev`, where the resource is in a file.
+    pub namespace: Option<String>,
+    /// Its field `spec`.
+    pub spec: serde_json::Value,
+}
+
+impl Owner {
+    /// The next step for a visitor who wants to change the topic or user.
+    pub(crate) fn how_to_edit(&self) -> String {
+        match &self.namespace {
+            Some(namespace) => format!(
+                "change it with `kubectl edit {}s.odradek.dev {} --namespace {namespace}`, or where its YAML is kept",
+                self.kind.to_lowercase(),
+                self.name
+            ),
+            None => "change it in the file that `odradek dev --file` reads".to_owned(),
+        }
+    }
+}

@@ -1,0 +1,232 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Searches and tails as streams with one JSON object on each line.
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::{Path, Query as UrlQuery, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse as _, Response};
+use odradek_admin::acl::Operation;
+use odradek_admin::records::{Event, Progress, Query, Reader, Record, Scope};
+use odradek_admin::topic_name;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+
+use super::buffer::{Buffer, Overflow};
+use super::selection::{Selection, require, rights_on, unread_parameter};
+use super::worker::{self, Reads};
+use crate::problem::{Problem, ProblemDocument};
+use crate::session::Visitor;
+use crate::state::Console;
+
+/// Default size of a preview.
+const PREVIEW_BYTES: usize = 1024;
+/// Largest preview. A line then has less than a third of the buffer, also if each byte is escaped in 6.
+const PREVIEW_BYTES_MAX: usize = 16 << 10;
+/// Default number of the newest records.
+const NEWEST: u64 = 100;
+/// Maximum number of the newest records. They are in memory until all partitions are read.
+const NEWEST_MAX: u64 = 1000;
+/// Maximum of that number times the size of a preview: [`NEWEST`] of the largest previews fit. Key, value and headers
+/// each have a preview, and up to three times as many records are read, so a request takes about 20 MB.
+const NEWEST_PREVIEW_BYTES_MAX: usize = 2 << 20;
+/// Longest search. Other visitors may wait for its permit; the last line says how to continue.
+const SEARCH_LIMIT: Duration = Duration::from_mins(10);
+
+/// How much to return.
+#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
+pub(super) struct Sizes {
+    /// Maximum number of records. By default all that match, or the newest 100; at most the newest 1,000, and fewer
+    /// with a `preview` above 2,048.
+    limit: Option<u64>,
+    /// Bytes of each key, of each value, and of the headers of each record. By default 1,024, at most 16,384.
+    preview: Option<usize>,
+}
+
+/// A line of a stream. A complete stream begins with `start`, and ends with `end` or `error`.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(tag = "type", rename_all = "camelCase")]
+#[schemars(rename = "RecordStreamLine")]
+pub(super) enum Line {
+    /// Which partitions are left out. A tail has all records that are written after this line.
+    Start(Scope),
+    /// A record that matches. Those of a partition are in their order, or for the newest ones in the reverse order.
+    Record(Record),
+    /// Sent four times a second.
+    Progress {
+        #[serde(flatten)]
+        progress: Progress,
+        /// Continues a search behind this line. Null in a tail, and if it is too long for a URL.
+        unread: Option<String>,
+    },
+    /// The receiver of a tail was too slow.
+    Dropped {
+        /// Number of records that are missing at this place.
+        records: u64,
+    },
+    /// The range was read, or a limit was reached.
+    End {
+        #[serde(flatten)]
+        progress: Progress,
+        /// Whether the whole range was read. False also if a partition had no leader at the start.
+        complete: bool,
+        /// Continues with the rest. Null if there is none, and if it is too long for a URL.
+        unread: Option<String>,
+    },
+    /// The stream has failed.
+    Error {
+        #[serde(flatten)]
+        problem: ProblemDocument,
+        /// As in `end`.
+        unread: Option<String>,
+    },
+}
+
+impl Line {
+    fn encode(&self) -> Box<[u8]> {
+        let mut line = serde_json::to_vec(self).expect("lines have only text as keys");
+        line.push(b'\n');
+        line.into()
+    }
+}
+
+/// What a stream reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Newest { limit: usize },
+    Search { limit: u64 },
+    Tail,
+}
+
+pub(super) async fn search(
+    State(console): State<Console>,
+    Extension(reads): Extension<Reads>,
+    visitor: Visitor,
+    Path(name): Path<String>,
+    UrlQuery(selection): UrlQuery<Selection>,
+    UrlQuery(sizes): UrlQuery<Sizes>,
+) -> Result<Response, Problem> {
+    let query = check(&console, &reads, &visitor, &name, &selection, sizes).await?;
+    if query.filter.is_empty() && query.from.is_none() {
+        let limit = sizes.limit.unwrap_or(NEWEST).min(NEWEST_MAX) as usize;
+        let kind = Kind::Newest { limit: limit.min(NEWEST_PREVIEW_BYTES_MAX / query.preview_bytes.max(1)) };
+        return start(console, visitor, query, kind, reads.permit().await?).await;
+    }
+    let permit = visitor.search_permit().await.map_err(|limit| Problem::too_many(limit.to_string()))?;
+    start(console, visitor, query, Kind::Search { limit: sizes.limit.unwrap_or(u64::MAX) }, permit).await
+}
+
+pub(super) async fn tail(
+    State(console): State<Console>,
+    Extension(reads): Extension<Reads>,
+    visitor: Visitor,
+    Path(name): Path<String>,
+    UrlQuery(selection): UrlQuery<Selection>,
+    UrlQuery(sizes): UrlQuery<Sizes>,
+) -> Result<Response, Problem> {
+    let query = check(&console, &reads, &visitor, &name, &selection, sizes).await?;
+    let permit = visitor.tail_permit().map_err(|limit| Problem::too_many(limit.to_string()))?;
+    start(console, visitor, query, Kind::Tail, permit).await
+}
+
+async fn check(
+    console: &Console,
+    reads: &Reads,
+    visitor: &Visitor,
+    name: &str,
+    selection: &Selection,
+    sizes: Sizes,
+) -> Result<Query, Problem> {
+    console.require_records()?;
+    let (topic, preview_bytes) = (topic_name(name)?, sizes.preview.unwrap_or(PREVIEW_BYTES));
+    if preview_bytes > PREVIEW_BYTES_MAX || sizes.limit == Some(0) {
+        return Err(Problem::bad_request(format!("`preview` is at most {PREVIEW_BYTES_MAX}, and `limit` at least 1")));
+    }
+    let query = reads.parse(|| selection.query(console.options(), &topic, preview_bytes)).await??;
+    require(rights_on(visitor, &topic).await?, Operation::Read, &topic)?;
+    Ok(query)
+}
+
+/// Closes a stream when one of its two sides is dropped.
+struct Closer(Arc<Buffer>, CancellationToken);
+
+impl Drop for Closer {
+    fn drop(&mut self) {
+        self.0.close();
+        self.1.cancel();
+    }
+}
+
+/// Finds the offsets, and starts to read them. Errors until then have a status; later ones are the last line.
+async fn start(
+    console: Console,
+    visitor: Visitor,
+    query: Query,
+    kind: Kind,
+    permit: impl Send + 'static,
+) -> Result<Response, Problem> {
+    let mut reader = worker::in_time(async {
+        let client = visitor.dedicated_client().await?;
+        Ok(if kind == Kind::Tail { Reader::open_tail(client, query).await } else { Reader::open(client, query).await }?)
+    })
+    .await?;
+    let buffer = Arc::new(Buffer::new(if kind == Kind::Tail { Overflow::DropOldest } else { Overflow::End }));
+    let receiver = Closer(Arc::clone(&buffer), CancellationToken::new());
+    let sender = Closer(buffer, receiver.1.clone());
+    drop(worker::spawn(async move {
+        let (Closer(buffer, closed), _permit) = (&sender, permit);
+        buffer.push(Line::Start(reader.scope().clone()).encode(), false);
+        let outcome = worker::while_wanted(&console, &visitor, closed, send(&mut reader, kind, buffer)).await;
+        let is_exact = matches!(kind, Kind::Search { .. }) || outcome.is_ok();
+        let unread = unread_parameter(reader.unread()).filter(|_| is_exact);
+        let last = match outcome {
+            Ok(()) => Line::End { progress: reader.progress(), complete: reader.is_complete(), unread },
+            Err(problem) => Line::Error { problem: problem.into_document(), unread },
+        };
+        buffer.finish(last.encode());
+        Ok(())
+    }));
+    let chunks = futures::stream::unfold(receiver, |receiver| async move {
+        let (records, mut lines) = receiver.0.take().await?;
+        if records > 0 {
+            lines.splice(..0, Line::Dropped { records }.encode());
+        }
+        Some((Ok::<_, Infallible>(lines), receiver))
+    });
+    // nginx would collect the lines before it passes them on.
+    let headers = [(CONTENT_TYPE.as_str(), "application/x-ndjson"), ("x-accel-buffering", "no")];
+    Ok((headers, Body::from_stream(chunks)).into_response())
+}
+
+/// Writes records and progress into the buffer.
+async fn send(reader: &mut Reader, kind: Kind, buffer: &Buffer) -> Result<(), Problem> {
+    let (mut left, deadline) = match kind {
+        Kind::Search { limit } => (limit, Some(Instant::now() + SEARCH_LIMIT)),
+        Kind::Tail => (u64::MAX, None),
+        Kind::Newest { limit } => {
+            let records = worker::in_time(async { Ok(reader.newest(limit).await?) }).await?;
+            let is_sent = records.into_iter().all(|record| buffer.push(Line::Record(record).encode(), true));
+            return if is_sent { Ok(()) } else { Err(Problem::unavailable("the receiver takes no more lines")) };
+        }
+    };
+    let report = |event: Event<'_>| {
+        let goes_on = match event {
+            Event::Record(record) => {
+                left -= 1;
+                buffer.push(Line::Record(record).encode(), true) && left > 0
+            }
+            Event::Progress(progress, unread) => {
+                let unread = deadline.and_then(|_| unread_parameter(unread));
+                buffer.push(Line::Progress { progress, unread }.encode(), false)
+                    && deadline.is_none_or(|deadline| Instant::now() < deadline)
+            }
+        };
+        if goes_on { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    };
+    Ok(reader.search(report).await?)
+}

@@ -1,0 +1,188 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The lines of a stream between the thread that reads records and the connection. Each stream has its own buffer, so a
+//! slow browser delays no other one.
+use std::collections::VecDeque;
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use tokio::sync::Notify;
+
+/// Size of the lines in a buffer, unless a single one is larger.
+const BUFFER_BYTES: usize = 1 << 20;
+/// The connection takes lines up to this size at a time.
+const CHUNK_BYTES: usize = 64 << 10;
+/// How long a browser may be behind a tail before records are dropped. A burst can be larger than the buffer, and a
+/// browser that keeps up gets all of it.
+const TAIL_PATIENCE: Duration = Duration::from_secs(1);
+/// How long a search waits for a browser that takes nothing. Other visitors may wait for its permit.
+const SEARCH_PATIENCE: Duration = Duration::from_secs(30);
+
+/// What happens to a line for a buffer that stays full.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Overflow {
+    /// The oldest lines are dropped, and their records are counted.
+    DropOldest,
+    /// The line is added, and the writer is told to end.
+    End,
+}
+
+#[derive(Debug)]
+pub(super) struct Buffer {
+    overflow: Overflow,
+    state: Mutex<State>,
+    has_space: Condvar,
+    has_lines: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Each with whether it is a record.
+    lines: VecDeque<(Box<[u8]>, bool)>,
+    bytes: usize,
+    /// Records that were dropped since the last chunk.
+    dropped: u64,
+    /// When the buffer became full, until it is empty again.
+    behind_since: Option<Instant>,
+    is_closed: bool,
+}
+
+impl State {
+    fn is_full(&self, further_bytes: usize) -> bool {
+        !self.is_closed && !self.lines.is_empty() && self.bytes + further_bytes > BUFFER_BYTES
+    }
+
+    fn pop(&mut self) -> Option<(Box<[u8]>, bool)> {
+        self.lines.pop_front().inspect(|(line, _)| self.bytes -= line.len())
+    }
+}
+
+impl Buffer {
+    pub(super) fn new(overflow: Overflow) -> Self {
+        Self { overflow, state: Mutex::default(), has_space: Condvar::new(), has_lines: Notify::new() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds a line, and may block the thread. Returns whether the writer should go on.
+    pub(super) fn push(&self, line: Box<[u8]>, is_record: bool) -> bool {
+        let mut state = self.lock();
+        if state.is_full(line.len()) {
+            let patience = match self.overflow {
+                Overflow::DropOldest => {
+                    TAIL_PATIENCE.saturating_sub(state.behind_since.get_or_insert_with(Instant::now).elapsed())
+                }
+                Overflow::End => SEARCH_PATIENCE,
+            };
+            let waited = self.has_space.wait_timeout_while(state, patience, |state| state.is_full(line.len()));
+            state = waited.unwrap_or_else(PoisonError::into_inner).0;
+        }
+        while self.overflow == Overflow::DropOldest && state.is_full(line.len()) {
+            state.dropped += state.pop().map_or(0, |(_, is_record)| u64::from(is_record));
+        }
+        let goes_on = !state.is_closed && !state.is_full(line.len());
+        state.bytes += line.len();
+        state.lines.push_back((line, is_record));
+        self.has_lines.notify_one();
+        goes_on
+    }
+
+    /// Adds the last line without waiting, and closes the buffer.
+    pub(super) fn finish(&self, line: Box<[u8]>) {
+        let mut state = self.lock();
+        state.bytes += line.len();
+        state.lines.push_back((line, false));
+        drop(state);
+        self.close();
+    }
+
+    /// The writer ends, and [`Self::take`] ends after the remaining lines.
+    pub(super) fn close(&self) {
+        self.lock().is_closed = true;
+        self.has_space.notify_one();
+        self.has_lines.notify_one();
+    }
+
+    /// Waits for lines. Returns the number of records that were dropped before them, and the lines.
+    pub(super) async fn take(&self) -> Option<(u64, Vec<u8>)> {
+        loop {
+            {
+                let mut state = self.lock();
+                let mut chunk = Vec::with_capacity(state.bytes.min(CHUNK_BYTES));
+                while state
+                    .lines
+                    .front()
+                    .is_some_and(|(line, _)| chunk.is_empty() || chunk.len() + line.len() <= CHUNK_BYTES)
+                    && let Some((line, _)) = state.pop()
+                {
+                    chunk.extend_from_slice(&line);
+                }
+                if state.lines.is_empty() {
+                    state.behind_since = None;
+                }
+                if !chunk.is_empty() {
+                    self.has_space.notify_one();
+                    return Some((std::mem::take(&mut state.dropped), chunk));
+                }
+                if state.is_closed {
+                    return None;
+                }
+            }
+            self.has_lines.notified().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    const LINES: usize = 3000;
+
+    fn line(number: usize) -> Box<[u8]> {
+        format!("{number:1023}\n").into_bytes().into()
+    }
+
+    async fn take_all(buffer: &Buffer) -> (usize, Vec<usize>) {
+        let (mut dropped, mut numbers) = (0, Vec::new());
+        while let Some((count, chunk)) = buffer.take().await {
+            dropped += count as usize;
+            numbers.extend(str::from_utf8(&chunk).unwrap().lines().map(|line| line.trim().parse::<usize>().unwrap()));
+        }
+        (dropped, numbers)
+    }
+
+    #[tokio::test]
+    async fn a_tail_without_a_reader_keeps_the_newest_mebibyte_and_counts_the_rest() {
+        let buffer = Buffer::new(Overflow::DropOldest);
+        assert!(buffer.push(line(0), false));
+        assert!((0..LINES).all(|number| buffer.push(line(number), true)));
+        buffer.close();
+        assert_eq!(take_all(&buffer).await, (LINES - 1024, (LINES - 1024..LINES).collect()));
+    }
+
+    #[tokio::test]
+    async fn a_search_waits_for_its_reader() {
+        let buffer = Arc::new(Buffer::new(Overflow::End));
+        let writer = Arc::clone(&buffer);
+        std::thread::spawn(move || {
+            (0..LINES).all(|number| writer.push(line(number), true) && writer.lock().bytes <= BUFFER_BYTES);
+            writer.finish(line(LINES));
+        });
+        assert_eq!(take_all(&buffer).await, (0, (0..=LINES).collect()));
+    }
+
+    #[test]
+    fn a_closed_connection_ends_a_waiting_search() {
+        let (buffer, begun) = (Buffer::new(Overflow::End), Instant::now());
+        assert!((0..1024).all(|number| buffer.push(line(number), true)));
+        std::thread::scope(|scope| {
+            scope.spawn(|| buffer.close());
+            assert!(!buffer.push(line(0), true));
+        });
+        assert!(begun.elapsed() < SEARCH_PATIENCE);
+    }
+}

@@ -1,0 +1,190 @@
+// SPDX-License-Identifier: Apache-2.0
+//! One record: its page, its JSON, and the download of its key or value.
+use axum::Extension;
+use axum::extract::{Path, State};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse as _, Response};
+use bytes::Bytes;
+use maud::{Markup, html};
+use odradek_admin::acl::Operation;
+use odradek_admin::records::{self, Masked, Record, RecordId, TopicMask};
+use odradek_admin::topic_name;
+use odradek_model::{TopicName, TopicPartition};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::content::{self, Content};
+use super::list::mask_notice;
+use super::selection::{require, rights_on};
+use super::worker::{self, Reads};
+use crate::html::{Column, Table, facts, section};
+use crate::json::Json;
+use crate::layout::{Page, Section};
+use crate::problem::Problem;
+use crate::session::Visitor;
+use crate::state::Console;
+use crate::{format, urls};
+
+/// A key or a value up to this size is shown whole. A browser needs about 100 ms to lay it out.
+const WHOLE_BYTES: usize = 256 << 10;
+/// What is shown of a larger one, and as hex.
+const START_BYTES: usize = 1024;
+/// Headers on a page. The preview of a record can have thousands.
+const HEADERS_MAX: usize = 200;
+
+/// Reads a record, and converts it on the reading thread.
+async fn read<T: Send + 'static>(
+    (console, reads, visitor): (&Console, &Reads, &Visitor),
+    topic: &TopicName,
+    id: RecordId,
+    convert: impl FnMut(&TopicPartition, &Masked<'_>) -> T + Send + 'static,
+) -> Result<T, Problem> {
+    console.require_records()?;
+    require(rights_on(visitor, topic).await?, Operation::Read, topic)?;
+    let (mask, topic, account) = (TopicMask::new(&console.options().masks, topic), topic.clone(), visitor.clone());
+    let work = async move {
+        let found = records::read_one(account.dedicated_client().await?, &topic, id, &mask, convert).await?;
+        found.ok_or_else(|| Problem::not_found(records::missing_record(&topic, id)))
+    };
+    worker::read(console, visitor, reads.permit().await?, Box::pin(work)).await
+}
+
+fn preview(partition: &TopicPartition, record: &Masked<'_>) -> Record {
+    Record::new(partition, record, WHOLE_BYTES)
+}
+
+pub(super) async fn json(
+    State(console): State<Console>,
+    Extension(reads): Extension<Reads>,
+    visitor: Visitor,
+    Path((name, partition, offset)): Path<(String, i32, i64)>,
+) -> Result<Json<Record>, Problem> {
+    read((&console, &reads, &visitor), &topic_name(&name)?, RecordId { partition, offset }, preview).await.map(Json)
+}
+
+/// Bytes that count as a download until they are sent.
+struct Download {
+    bytes: Vec<u8>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Download {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+pub(super) async fn download(
+    State(console): State<Console>,
+    Extension(reads): Extension<Reads>,
+    visitor: Visitor,
+    Path((name, partition, offset, part)): Path<(String, i32, i64, String)>,
+) -> Result<Response, Problem> {
+    let (topic, is_key) = (topic_name(&name)?, part == "key");
+    if !is_key && part != "value" {
+        return Err(Problem::not_found("the parts of a record are `key` and `value`"));
+    }
+    let permit = reads.download_permit().await?;
+    let convert = move |_: &TopicPartition, record: &Masked<'_>| {
+        if is_key { &record.key } else { &record.value }.as_deref().map(<[u8]>::to_vec)
+    };
+    let bytes = read((&console, &reads, &visitor), &topic, RecordId { partition, offset }, convert).await?;
+    let bytes = bytes.ok_or_else(|| Problem::not_found(format!("the {part} of this record is null")))?;
+    // A browser never shows an attachment, whatever it contains. A topic name needs no escapes.
+    let disposition = format!("attachment; filename=\"{topic}-{partition}-{offset}-{part}.bin\"");
+    let headers = [(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, &disposition)];
+    Ok((headers, Bytes::from_owner(Download { bytes, _permit: permit })).into_response())
+}
+
+pub(super) async fn page(
+    State(console): State<Console>,
+    Extension(reads): Extension<Reads>,
+    visitor: Visitor,
+    Path((name, partition, offset)): Path<(String, i32, i64)>,
+) -> Result<Page, Problem> {
+    let (topic, id) = (topic_name(&name)?, RecordId { partition, offset });
+    let record = read((&console, &reads, &visitor), &topic, id, preview).await?;
+    let url = urls::record(&name, partition, offset);
+    let from_here = [("from", &*offset.to_string()), ("partition", &partition.to_string())];
+    let actions = html! {
+        a.button href=(urls::with_query(&urls::topic(&name), &from_here)) { "Records from here" }
+        @if console.options().allow_changes {
+            a.button href=(urls::with_query(&urls::topic_page(&name, "copy"), &[("record", &id.to_string())])) {
+                "Copy to a topic"
+            }
+        }
+    };
+    let body = html! {
+        (mask_notice(console.options(), &topic))
+        div.card {
+            (facts([
+                ("Partition", html! { (partition) }),
+                ("Offset", html! { (offset) }),
+                ("Time (UTC)", html! { time { (content::timestamp(record.timestamp)) } }),
+            ]))
+        }
+        (section("Key", part("key", Content::key(&record), &url)))
+        (section("Value", part("value", Content::value(&record), &url)))
+        (section("Headers", headers(&record)))
+    };
+    let page = Page::new(Section::Topics, format!("Record {id}")).crumb("Topics", "/topics");
+    Ok(page.crumb(&name, urls::topic(&name)).actions(actions).body(body))
+}
+
+/// The key or the value, as indented JSON, as text or as hex.
+fn part(name: &str, content: Option<Content>, record_url: &str) -> Markup {
+    let id = format!("record-{name}");
+    let content = match content {
+        Some(content) if content.size > 0 => content,
+        other => return html! { p.card id=(id) { (content::inline(other.as_ref())) } },
+    };
+    let start = &content.bytes[..content.bytes.len().min(START_BYTES)];
+    let is_whole = !content.is_shortened();
+    let text = content.text().map(|text| if is_whole { text } else { &text[..text.floor_char_boundary(START_BYTES)] });
+    // Indenting rarely doubles the size.
+    let json = text.filter(|_| is_whole).and_then(|text| records::indent(text, 4 * WHOLE_BYTES));
+    let kind = if json.is_some() { "JSON" } else { text.map_or("Bytes", |_| "Text") };
+    let has_more_bytes = content.size > start.len();
+    html! {
+        div.copyable {
+            div {
+                span {
+                    (kind) ", " (format::count(content.size, "byte"))
+                    @if has_more_bytes && (!is_whole || text.is_none()) { "; only the first KiB is shown" }
+                }
+                span.actions {
+                    @if text.is_some() && is_whole { button.small.scripted type="button" data-copy { "Copy" } }
+                    a.button.small href={ (record_url) "/" (name) } { "Download " (name) }
+                }
+            }
+            // Browsers drop one line break at the start.
+            pre id=(id) dir="ltr" { "\n" (json.as_deref().or(text).unwrap_or(&content::hex_dump(start))) }
+        }
+        @if text.is_some() {
+            details {
+                summary { "The " (name) " in hex" @if has_more_bytes { " (first KiB)" } }
+                pre.card { (content::hex_dump(start)) }
+            }
+        }
+    }
+}
+
+fn headers(record: &Record) -> Markup {
+    let count = record.header_count.unwrap_or(record.headers.len());
+    let shown = &record.headers[..record.headers.len().min(HEADERS_MAX)];
+    let rows = shown.iter().map(|header| {
+        let name = Content { bytes: header.key.clone().into(), size: header.key.len() };
+        [Some(name), Content::header(header)].map(|content| html! { span.mono { (content::inline(content.as_ref())) } })
+    });
+    html! {
+        div #record-headers {
+            @if count == 0 { p.muted { "This record has no headers." } }
+            @if !shown.is_empty() { (Table::new("Headers", [Column::long("Name"), Column::long("Value")]).rows(rows)) }
+            @if count > shown.len() {
+                p.muted {
+                    "Only " (format::number(shown.len())) " of " (format::count(count, "header")) " are shown. "
+                    code { "odradek consume --output json" } " prints all."
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,356 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The first page of a topic: its newest records, those from a position on, or a search. It works without scripts.
+//! `records.js` continues a search that takes longer, and draws a tail.
+use std::ops::ControlFlow;
+use std::time::{Duration, Instant};
+
+use axum::Extension;
+use axum::extract::{Path, Query as UrlQuery, State};
+use axum::response::{IntoResponse as _, Redirect, Response};
+use maud::{Markup, html};
+use odradek_admin::acl::Operation;
+use odradek_admin::records::{Event, Progress, Query, Ranges, Reader, Record, Scope};
+use odradek_admin::{Error, topic_name};
+use odradek_model::TopicName;
+use serde::Deserialize;
+
+use super::content::{self, Content};
+use super::selection::{Selection, require, rights_on, unread_parameter};
+use super::worker::{self, Reads};
+use crate::html::{Tone, command, empty_state, message, notice};
+use crate::layout::{Page, TopicTab};
+use crate::options::Options;
+use crate::problem::Problem;
+use crate::routes::API;
+use crate::session::Visitor;
+use crate::state::Console;
+use crate::{format, urls};
+
+/// Records on a page.
+const ROWS: usize = 100;
+/// Bytes of a key or a value in a row: more than the widest cell shows.
+const CELL_BYTES: usize = 256;
+/// How long a search runs before its page appears.
+const FIRST_SEARCH: Duration = Duration::from_secs(1);
+/// How long it runs after the link that continues it. Only this way searches for visitors without scripts.
+const CONTINUED_SEARCH: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Follow {
+    follow: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    Newest,
+    Oldest,
+    Search,
+    Tail,
+}
+
+/// What was read for a page.
+#[derive(Debug, Default)]
+struct Found {
+    records: Vec<Record>,
+    scope: Scope,
+    progress: Progress,
+    unread: Ranges,
+}
+
+pub(super) async fn page(
+    State(console): State<Console>,
+    Extension(reads): Extension<Reads>,
+    visitor: Visitor,
+    Path(name): Path<String>,
+    UrlQuery(selection): UrlQuery<Selection>,
+    UrlQuery(Follow { follow }): UrlQuery<Follow>,
+) -> Result<Response, Problem> {
+    let (options, topic) = (console.options(), topic_name(&name)?);
+    if options.no_records {
+        return Ok(Redirect::to(&urls::topic_page(&name, "partitions")).into_response());
+    }
+    let rights = rights_on(&visitor, &topic).await?;
+    let may_write = options.allow_changes && rights.allows(Operation::Write) && !topic.is_internal();
+    let write = html! { @if may_write { a.button href=(urls::topic_page(&name, "write")) { "Write a record" } } };
+    let page = Page::topic(&name, TopicTab::Records).actions(write);
+    if let Err(denied) = require(rights, Operation::Read, &topic) {
+        return Ok(page.status(denied.status).body(notice(Tone::Neutral, message(&denied.detail))).into_response());
+    }
+    let failed = |page: Page, field: Option<&str>, problem: Problem| {
+        // The error of a filter begins with the visitor's term, which has to stay as it is.
+        let text = if field == Some("filter") {
+            html! { bdi { (problem.detail) } }
+        } else {
+            message(&problem.detail)
+        };
+        let error = html! { div id={ (field.unwrap_or("records")) "-error" } { (notice(Tone::Bad, text)) } };
+        Ok(page.status(problem.status).body(form(&name, &selection, field, &error)).into_response())
+    };
+    let query = match reads.parse(|| selection.query(options, &topic, CELL_BYTES)).await? {
+        Ok(query) => query,
+        Err(error @ Error::Invalid { field, .. }) => return failed(page, Some(field), error.into()),
+        Err(error) => return Err(error.into()),
+    };
+    let mode = match (follow.is_some(), query.filter.is_empty(), query.from) {
+        (true, ..) => Mode::Tail,
+        (false, false, _) => Mode::Search,
+        (false, true, Some(_)) => Mode::Oldest,
+        (false, true, None) => Mode::Newest,
+    };
+    let found = match read(&console, &reads, &visitor, query, mode).await {
+        Ok(found) => found,
+        Err(problem) => return failed(page, None, problem),
+    };
+    let view = View { options, topic: &topic, selection: &selection, mode, found };
+    Ok(page.script("records.js").body(view.render()).into_response())
+}
+
+async fn read(console: &Console, reads: &Reads, visitor: &Visitor, query: Query, mode: Mode) -> Result<Found, Problem> {
+    let account = visitor.clone();
+    let work = async move {
+        let time = if query.unread.is_some() { CONTINUED_SEARCH } else { FIRST_SEARCH };
+        let mut reader = Reader::open(account.dedicated_client().await?, query).await?;
+        let records = match mode {
+            Mode::Newest => reader.newest(ROWS).await?,
+            Mode::Oldest => reader.oldest(ROWS).await?,
+            Mode::Search => search(&mut reader, Instant::now() + time).await?,
+            // The script reads the records. Opening the reader has checked the partition.
+            Mode::Tail => Vec::new(),
+        };
+        Ok(Found {
+            records,
+            scope: reader.scope().clone(),
+            progress: reader.progress(),
+            unread: reader.unread().clone(),
+        })
+    };
+    if mode == Mode::Search {
+        let permit = visitor.search_permit().await.map_err(|limit| Problem::too_many(limit.to_string()))?;
+        return worker::read(console, visitor, permit, Box::pin(work)).await;
+    }
+    worker::read(console, visitor, reads.permit().await?, Box::pin(work)).await
+}
+
+async fn search(reader: &mut Reader, deadline: Instant) -> Result<Vec<Record>, Error> {
+    let mut records = Vec::new();
+    let report = |event: Event<'_>| {
+        if let Event::Record(record) = event {
+            records.push(record);
+        }
+        if records.len() < ROWS && Instant::now() < deadline {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    };
+    reader.search(report).await?;
+    Ok(records)
+}
+
+/// The form of the selection. `wrong` is the field that has an error.
+fn form(topic: &str, selection: &Selection, wrong: Option<&str>, error: &Markup) -> Markup {
+    let field = |name: &str, label: &str, value: &str, placeholder: &str| {
+        let is_wrong = wrong == Some(name);
+        html! {
+            div.field.(name) {
+                label for=(name) { (label) }
+                input id=(name) name=(name) type=(if name == "filter" { "search" } else { "text" }) value=(value)
+                    placeholder=(placeholder) aria-invalid=[is_wrong.then_some("true")] autofocus[is_wrong]
+                    aria-describedby=[is_wrong.then(|| format!("{name}-error"))] autocomplete="off" autocapitalize="off"
+                    spellcheck="false";
+            }
+        }
+    };
+    html! {
+        section {
+            form #selection.toolbar role="search" action=(urls::topic(topic)) {
+                (field("filter", "Filter", &selection.filter, "for example key=alice value.total>100"))
+                (field("from", "Start", &selection.from, "15m, -10, beginning"))
+                (field("partition", "Partition", &selection.partition, "all"))
+                button.primary type="submit" { "Search" }
+                button.scripted type="submit" name="follow" value="1" { "Follow" }
+            }
+            (error)
+            details.hint open[wrong == Some("filter")] { summary { "Help for filter and start" } (help()) }
+        }
+    }
+}
+
+fn help() -> Markup {
+    let entries = [
+        ("word \"two words\"", "The key, the value or a header contains the text. All terms must match."),
+        ("key:ali", "The field contains the text. Fields are key, value, header.NAME, and members of JSON."),
+        ("value.customer.id=42", "The field is equal; != is the opposite. value=null finds tombstones."),
+        ("value.total>100", "Also <, <= and >=. Numbers are compared exactly, other text by its bytes."),
+        ("key~^(alice|bob)$", "The field matches a regular expression. (?i) ignores the case."),
+        ("-test", "The term does not match."),
+        ("beginning, 1234, -10", "Start at the first record, at an offset, or before the end of each partition."),
+        ("15m, 2026-08-01T12:00Z", "Start at a time. Without a start, a filter searches the whole topic."),
+    ];
+    html! { dl.facts.card { @for (example, text) in entries { dt { code { (example) } } dd { (text) } } } }
+}
+
+/// Names the masks of a topic, if it has any.
+pub(super) fn mask_notice(options: &Options, topic: &TopicName) -> Markup {
+    let masks: Vec<_> = options.masks.iter().filter(|mask| mask.applies_to(topic)).collect();
+    let text = html! {
+        "This console masks " @for mask in &masks { code { (mask) } " " } "as " code { "***" }
+        ", also for filters, downloads and copies."
+    };
+    html! { @if !masks.is_empty() { (notice(Tone::Neutral, text)) } }
+}
+
+struct View<'a> {
+    options: &'a Options,
+    topic: &'a TopicName,
+    selection: &'a Selection,
+    mode: Mode,
+    found: Found,
+}
+
+impl View<'_> {
+    fn render(&self) -> Markup {
+        let stream = self.stream_url();
+        let consume = match self.mode {
+            Mode::Tail => self.selection.command(self.topic, "end"),
+            Mode::Newest => self.selection.command(self.topic, &format!("-{ROWS}")).flag("--exit-at-end"),
+            Mode::Oldest | Mode::Search => self.selection.command(self.topic, "").flag("--exit-at-end"),
+        };
+        html! {
+            (form(self.topic, self.selection, None, &html! { div #records-error hidden { (notice(Tone::Bad, "")) } }))
+            (mask_notice(self.options, self.topic))
+            (self.scope_notices())
+            section {
+                (self.status(stream.as_deref()))
+                @if self.found.records.is_empty() && stream.is_none() { (self.empty()) } @else { (self.table()) }
+            }
+            (command(self.options, consume))
+        }
+    }
+
+    /// The stream with the records that the script adds.
+    fn stream_url(&self) -> Option<String> {
+        let (operation, unread) = match self.mode {
+            Mode::Tail => ("tail", None),
+            Mode::Search if !self.found.unread.is_empty() => ("records", unread_parameter(&self.found.unread)),
+            _ => return None,
+        };
+        let url = self.selection.url(&format!("{API}{}", urls::topic_page(self.topic, operation)));
+        Some(urls::with_query(&url, &[("preview", &CELL_BYTES.to_string()), ("unread", &unread.unwrap_or_default())]))
+    }
+
+    fn scope_notices(&self) -> Markup {
+        let Scope { partitions, key_partition, leaderless } = &self.found.scope;
+        let all = Selection { all_partitions: true, ..self.selection.clone() }.url(&urls::topic(self.topic));
+        html! {
+            @if let Some(index) = key_partition.filter(|_| self.mode == Mode::Search) {
+                (notice(Tone::Neutral, html! {
+                    "This search reads only partition " (index) " of " (format::number(partitions))
+                    ", where Kafka's Java client puts this key. Other clients, such as librdkafka, and records from "
+                    "before partitions were added may use another one. " a href=(all) { "Search all partitions" }
+                }))
+            }
+            @if let Some(first) = leaderless.first() {
+                (notice(Tone::Warning, html! {
+                    "Partition " (first)
+                    @if leaderless.len() > 1 { " and " (format::number(leaderless.len() - 1)) " more have" } @else { " has" }
+                    " no leader, so records are missing here. "
+                    a href=(urls::topic_page(self.topic, "partitions")) { "Show the partitions" }
+                }))
+            }
+        }
+    }
+
+    /// What was read and what was not, and the controls.
+    fn status(&self, stream: Option<&str>) -> Markup {
+        let Found { records, progress, unread, .. } = &self.found;
+        let (count, is_done) = (format::count(records.len(), "record"), unread.is_empty() && self.mode != Mode::Tail);
+        let (url, parameter) = (self.selection.url(&urls::topic(self.topic)), unread_parameter(unread));
+        let next =
+            parameter.filter(|_| self.mode != Mode::Tail).map(|text| urls::with_query(&url, &[("unread", &text)]));
+        let label = match self.mode {
+            Mode::Newest => "Older records",
+            Mode::Oldest => "Next records",
+            Mode::Search | Mode::Tail => "Continue search",
+        };
+        html! {
+            div.paging {
+                span #records-status role="status" data-state=(if is_done { "done" } else { "stopped" })
+                    data-received=(records.len()) data-dropped="0" data-read=(progress.read)
+                    data-fraction=(progress.fraction) data-skipped=(progress.skipped) data-stream=[stream] data-page=(url) {
+                    @match self.mode {
+                        Mode::Newest => { (count) ", the newest first." }
+                        Mode::Oldest => { (count) ", the oldest first." }
+                        Mode::Tail => noscript { "Following needs scripts." },
+                        Mode::Search => {
+                            "Found " (format::number(records.len())) " in " (format::count(progress.read, "record")) ". "
+                            @if is_done && self.found.scope.leaderless.is_empty() { "The search is complete." }
+                            @else if is_done { "Partitions without a leader are not read." }
+                            @else { (((1.0 - progress.fraction) * 100.0).ceil().max(1.0)) " % of the range is not read." }
+                        }
+                    }
+                    @if progress.skipped > 0 {
+                        " Retention removed " (format::count(progress.skipped, "offset")) " before they were read."
+                    }
+                    @if !is_done && next.is_none() && self.mode != Mode::Tail { " Choose a partition to see more." }
+                }
+                progress #records-progress aria-label="Progress of the search" hidden {}
+                button #records-control type="button" hidden { "Stop" }
+                a #records-next.button href=[&next] hidden[next.is_none()] { (label) }
+                @if self.options.allow_changes && (!records.is_empty() || stream.is_some()) {
+                    form #records-copy action=(urls::topic_page(self.topic, "copy")) { button { "Copy chosen records" } }
+                }
+            }
+        }
+    }
+
+    fn empty(&self) -> Markup {
+        let Selection { from, partition, unread, .. } = self.selection;
+        if self.mode == Mode::Search {
+            empty_state("No record matches", "Text is compared with its case. Remove a term, or start earlier.")
+        } else if [from, partition, unread].iter().all(|text| text.trim().is_empty()) {
+            empty_state("This topic has no records", "Follow shows new ones as they arrive.")
+        } else {
+            empty_state("No records in this range", "Start earlier, or choose all partitions.")
+        }
+    }
+
+    /// `records.js` draws the same rows.
+    fn table(&self) -> Markup {
+        let may_copy = self.options.allow_changes;
+        let row = |record: &Record| {
+            let (id, value) = (record.id(), Content::value(record));
+            html! {
+                tr data-record=(id) {
+                    @if may_copy {
+                        td { input type="checkbox" form="records-copy" name="record" value=(id) aria-label={ "Choose record " (id) }; }
+                    }
+                    td.number { (id.partition) }
+                    td.number { a href=(urls::record(self.topic, id.partition, id.offset)) { (id.offset) } }
+                    td.muted { (content::timestamp(record.timestamp)) }
+                    td.key.clip { (content::inline(Content::key(record).as_ref())) }
+                    td.value.clip { (content::inline(value.as_ref())) }
+                    td.number.muted { (value.map_or_else(|| format::NONE.to_owned(), |value| format::number(value.size))) }
+                }
+            }
+        };
+        html! {
+            div #records-box role="region" aria-label="Rows of the records" tabindex="0" {
+                table #records aria-label="Records" data-topic=(urls::topic(self.topic)) {
+                    thead {
+                        tr {
+                            @if may_copy { th scope="col" { span.unseen { "Choose" } } }
+                            th.number scope="col" { "Partition" }
+                            th.number scope="col" { "Offset" }
+                            th scope="col" { "Time (UTC)" }
+                            th.key scope="col" { "Key" }
+                            th.value scope="col" { "Value" }
+                            th.number scope="col" { "Bytes" }
+                        }
+                    }
+                    tbody { @for record in &self.found.records { (row(record)) } }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Runs work on records on threads of its own. Decompressing and filtering must not occupy the threads that serve
+//! pages.
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::{block_in_place, spawn_blocking};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use crate::problem::Problem;
+use crate::session::Visitor;
+use crate::state::Console;
+
+/// Lists, single records and changes at the same time. Each has a thread, and a response of each leader in memory.
+const READS_MAX: usize = 8;
+/// Downloads at the same time. Each keeps its record in memory until the browser has it.
+const DOWNLOADS_MAX: usize = 4;
+/// Filters that are parsed at the same time, each on a core.
+const PARSES_MAX: usize = 2;
+/// How long a request waits for a permit. Most reads take milliseconds.
+const PERMIT_WAIT: Duration = Duration::from_secs(5);
+/// Time limit of a read that is no stream. It includes an election, which takes at most 18 s in Kafka.
+const READ_LIMIT: Duration = Duration::from_secs(30);
+
+/// Bounds the work that is neither a search nor a tail. Sessions bound those.
+#[derive(Clone, Debug)]
+pub(super) struct Reads {
+    requests: Arc<Semaphore>,
+    downloads: Arc<Semaphore>,
+    parses: Arc<Semaphore>,
+}
+
+impl Default for Reads {
+    fn default() -> Self {
+        let [requests, downloads, parses] = [READS_MAX, DOWNLOADS_MAX, PARSES_MAX].map(Semaphore::new).map(Arc::new);
+        Self { requests, downloads, parses }
+    }
+}
+
+impl Reads {
+    pub(super) async fn permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        acquire(&self.requests, READS_MAX, "requests for records").await
+    }
+
+    pub(super) async fn download_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        acquire(&self.downloads, DOWNLOADS_MAX, "downloads").await
+    }
+
+    /// Parses a selection while another thread serves the pages. A regular expression that ignores the case in large
+    /// classes of Unicode takes seconds to compile.
+    pub(super) async fn parse<T>(&self, parse: impl FnOnce() -> T) -> Result<T, Problem> {
+        let _permit = acquire(&self.parses, PARSES_MAX, "new filters at a time").await?;
+        Ok(block_in_place(parse))
+    }
+}
+
+async fn acquire(permits: &Arc<Semaphore>, limit: usize, what: &str) -> Result<OwnedSemaphorePermit, Problem> {
+    let permit = timeout(PERMIT_WAIT, Arc::clone(permits).acquire_owned()).await.ok().and_then(Result::ok);
+    permit.ok_or_else(|| Problem::too_many(format!("the console serves {limit} {what}, its limit; try again later")))
+}
+
+/// Starts `work` on a thread of its own, on which it may block. It goes on when the returned future is dropped.
+pub(super) fn spawn<T: Send + 'static>(
+    work: impl Future<Output = Result<T, Problem>> + Send + 'static,
+) -> impl Future<Output = Result<T, Problem>> {
+    let runtime = Handle::current();
+    let thread = spawn_blocking(move || runtime.block_on(work));
+    async { thread.await.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))? }
+}
+
+/// Like [`spawn`], for a read: it has a time limit, and ends when the returned future is dropped. `permit` is kept
+/// until the thread is free.
+pub(super) async fn read<T: Send + 'static>(
+    console: &Console,
+    visitor: &Visitor,
+    permit: impl Send + 'static,
+    work: impl Future<Output = Result<T, Problem>> + Send + 'static,
+) -> Result<T, Problem> {
+    let (console, visitor, closed) = (console.clone(), visitor.clone(), CancellationToken::new());
+    let _close_on_drop = closed.clone().drop_guard();
+    spawn(async move {
+        let _permit = permit;
+        while_wanted(&console, &visitor, &closed, in_time(work)).await
+    })
+    .await
+}
+
+/// Gives `work` the time limit of a read.
+pub(super) async fn in_time<T>(work: impl Future<Output = Result<T, Problem>>) -> Result<T, Problem> {
+    timeout(READ_LIMIT, Box::pin(work)).await.unwrap_or_else(|_| {
+        Err(Problem::unavailable(format!(
+            "the leaders did not return the records within {} s; the page Partitions shows which brokers they are",
+            READ_LIMIT.as_secs()
+        )))
+    })
+}
+
+/// Cancels `work` when the connection is closed, the session ends or the console stops.
+pub(super) async fn while_wanted<T>(
+    console: &Console,
+    visitor: &Visitor,
+    closed: &CancellationToken,
+    work: impl Future<Output = Result<T, Problem>>,
+) -> Result<T, Problem> {
+    tokio::select! {
+        biased;
+        () = console.stopping().cancelled() => Err(Problem::unavailable("the console stops; reload the page later")),
+        () = closed.cancelled() => Err(Problem::unavailable("the connection is closed")),
+        () = visitor.ended() => Err(Problem::unauthorized("the session has ended; log in again")),
+        outcome = work => outcome,
+    }
+}

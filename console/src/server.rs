@@ -1,0 +1,276 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The HTTP server: its threads, its connections with their limits, and the order of the checks around the handlers.
+#[cfg(test)]
+mod tests;
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, HttpBody as _, to_bytes};
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_DISPOSITION;
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_response, map_response_with_state};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use bytes::Bytes;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use odradek_client::ClientConfig;
+use thiserror::Error;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tower::ServiceExt as _;
+
+use crate::login::{Login, LoginOptions};
+use crate::options::Options;
+use crate::problem::Problem;
+use crate::routes::Routes;
+use crate::state::Console;
+use crate::{assets, guard, render};
+
+/// Threads for requests. Two keep pages fast while one of them is busy, and leave the other cores to the brokers of
+/// `odradek dev`. Searches and tails have threads of their own.
+const THREADS: usize = 2;
+/// Open connections; further ones wait in the listener's queue. A browser opens at most 6, and idle ones are closed
+/// after [`HEAD_LIMIT`]. Half of the usual limit of 1,024 descriptors remains for connections to brokers.
+const CONNECTIONS_MAX: usize = 512;
+/// Time for the head of a request, also for the next one on an idle connection. Live parts ask more often.
+const HEAD_LIMIT: Duration = Duration::from_secs(15);
+/// Size of the head of a request, and of the buffers of a connection: a URL of 8 KiB, a token, and the cookies of all
+/// other programs on localhost.
+const HEAD_MAX: usize = 64 * 1024;
+/// Size of the body of a request: a record of Kafka's default maximum, 1 MiB, of which a form encodes each byte as three.
+const BODY_MAX: usize = 4 * 1024 * 1024;
+/// Size of all bodies that are larger than [`HEAD_MAX`] together. Smaller ones, such as a login, never wait for it.
+const BODIES_MAX: usize = 4 * BODY_MAX;
+/// Time for the body of a request: [`BODY_MAX`] at about 1 Mbit/s.
+const BODY_LIMIT: Duration = Duration::from_secs(30);
+/// A larger response counts in [`RESPONSES_MAX`]. Smaller ones take at most 64 MiB on [`CONNECTIONS_MAX`] connections.
+const LARGE_RESPONSE: usize = 128 * 1024;
+/// Size of all large responses that wait for their peers. Escaping can make a page twelve times as large as the body of
+/// its request, [`BODY_MAX`].
+const RESPONSES_MAX: usize = 16 * BODY_MAX;
+/// How long a peer may accept no byte of a response. A tail has no other end if the browser has disappeared.
+#[cfg(target_os = "linux")]
+const WRITE_LIMIT_MS: u32 = 120_000;
+/// How long requests may go on after the stop. Pages and changes take milliseconds, and streams do not end by waiting.
+const STOP_LIMIT: Duration = Duration::from_secs(1);
+/// Pause after a failed `accept`, which usually means that no descriptor is free.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// Why the console did not start.
+#[derive(Debug, Error)]
+pub enum StartError {
+    /// The address is not loopback, there is no login, and anonymous visitors are not allowed.
+    #[error(
+        "each visitor who reaches {0} could use the cluster without a login; listen on 127.0.0.1, use a listener with \
+         SASL, or accept that with --allow-anonymous"
+    )]
+    Anonymous(String),
+    /// The system refused a socket or a thread.
+    #[error("cannot start the console: {0}")]
+    Io(#[from] io::Error),
+}
+
+/// A running console. It stops when this is dropped.
+#[derive(Debug)]
+pub struct Server {
+    stop: DropGuard,
+    /// Is cancelled when the thread ends.
+    ended: CancellationToken,
+}
+
+impl Server {
+    /// Serves the console on these sockets, on threads of its own. Returns at once, and does not need the cluster to be
+    /// reachable. Without `login`, all visitors use the account of `cluster`.
+    pub fn start(
+        sockets: Vec<std::net::TcpListener>,
+        options: Options,
+        cluster: watch::Receiver<ClientConfig>,
+        login: Option<LoginOptions>,
+    ) -> Result<Self, StartError> {
+        if login.is_none() && !options.allow_anonymous {
+            require_loopback(&sockets, &options)?;
+        }
+        let console = Console::new(options);
+        let server = Self { stop: console.stopping().clone().drop_guard(), ended: CancellationToken::new() };
+        let running = server.ended.clone().drop_guard();
+        std::thread::Builder::new().name("console".to_owned()).spawn(move || {
+            if let Err(error) = run(sockets, &console, cluster, login) {
+                tracing::error!(%error, "console failed to start; no pages are served");
+            }
+            drop(running);
+        })?;
+        Ok(server)
+    }
+
+    /// Waits until the console has ended by itself. Its log has the reason.
+    pub async fn failed(&self) {
+        self.ended.cancelled().await;
+    }
+
+    /// Stops the console. Running requests get a second.
+    pub async fn stop(self) {
+        drop(self.stop);
+        self.ended.cancelled().await;
+    }
+}
+
+/// Refuses what other machines can reach: directly, or through a proxy.
+fn require_loopback(sockets: &[std::net::TcpListener], options: &Options) -> Result<(), StartError> {
+    for socket in sockets {
+        let address = socket.local_addr()?;
+        if !address.ip().is_loopback() {
+            return Err(StartError::Anonymous(address.to_string()));
+        }
+    }
+    let public = options.public_urls.iter().find(|url| !url.is_loopback());
+    public.map_or(Ok(()), |url| Err(StartError::Anonymous(url.to_string())))
+}
+
+/// Runs the console until it is stopped.
+fn run(
+    sockets: Vec<std::net::TcpListener>,
+    console: &Console,
+    cluster: watch::Receiver<ClientConfig>,
+    login: Option<LoginOptions>,
+) -> io::Result<()> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime = builder.worker_threads(THREADS).thread_name("console").enable_all().build()?;
+    let served = runtime.block_on(async {
+        let listen = |socket: std::net::TcpListener| socket.set_nonblocking(true).and(TcpListener::from_std(socket));
+        let listeners = sockets.into_iter().map(listen).collect::<io::Result<_>>()?;
+        // A file for single sign-on has no credentials.
+        let own_account = (login.is_none() || cluster.borrow().sasl.is_some()).then(|| cluster.clone());
+        accept(listeners, router(console, &Login::start(cluster, login), own_account), console.stopping()).await;
+        Ok(())
+    });
+    // A search on a blocking thread must not delay the end of the process.
+    runtime.shutdown_background();
+    served
+}
+
+/// All routes inside of their checks; the last layer runs first. Starts the tasks of the modules.
+fn router(console: &Console, login: &Login, own_account: Option<watch::Receiver<ClientConfig>>) -> Router {
+    let mut routes = Routes::new(console.clone());
+    crate::history::register(&mut routes, own_account);
+    crate::register(&mut routes);
+    let (routes, tasks) = routes.finish();
+    for task in tasks {
+        tokio::spawn(task);
+    }
+    login
+        .protect(routes.layer(from_fn(render::note_account)))
+        .merge(login.routes())
+        .route(assets::PATH, get(assets::serve))
+        .layer(DefaultBodyLimit::max(BODY_MAX))
+        .layer(from_fn_with_state(Arc::new(Semaphore::new(BODIES_MAX)), read_body))
+        .layer(from_fn_with_state(console.clone(), guard::check_origin))
+        .layer(from_fn_with_state((console.clone(), Arc::default()), render::render))
+        .layer(map_response_with_state(Arc::new(Semaphore::new(RESPONSES_MAX)), count_response))
+        .layer(from_fn_with_state(console.clone(), guard::check_host))
+        // The kubelet names the address of the pod as the host.
+        .route("/livez", get(async || "ok\n"))
+        .layer(map_response(guard::add_headers))
+        .with_state(console.clone())
+}
+
+/// Reads the body of a request within its limits of size and time. `budget` has a permit for each byte.
+async fn read_body(State(budget): State<Arc<Semaphore>>, request: Request, next: Next) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    let too_large = || {
+        let detail = format!("the request is incomplete, or larger than {} MiB", BODY_MAX >> 20);
+        Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail)
+    };
+    let size = body.size_hint().upper().unwrap_or(BODY_MAX as u64);
+    if size > BODY_MAX as u64 {
+        return Err(too_large());
+    }
+    let read = async {
+        let permits = budget.acquire_many(if size > HEAD_MAX as u64 { size as u32 } else { 0 }).await;
+        (permits, to_bytes(body, BODY_MAX).await)
+    };
+    let (_permits, body) = timeout(BODY_LIMIT, read).await.map_err(|_| {
+        let detail = format!("the request did not arrive within {} s; send it again", BODY_LIMIT.as_secs());
+        Problem::new(StatusCode::REQUEST_TIMEOUT, detail)
+    })?;
+    Ok(next.run(Request::from_parts(head, Body::from(body.map_err(|_| too_large())?))).await)
+}
+
+/// Bytes that count in a budget until they are sent.
+struct Counted {
+    bytes: Bytes,
+    _permits: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// Bounds the memory that peers occupy by not reading. `budget` has a permit for each byte. Streams and downloads have
+/// limits of their own.
+async fn count_response(State(budget): State<Arc<Semaphore>>, response: Response) -> Response {
+    let size = response.body().size_hint().exact().unwrap_or(0).min(RESPONSES_MAX as u64);
+    if size <= LARGE_RESPONSE as u64 || response.headers().contains_key(CONTENT_DISPOSITION) {
+        return response;
+    }
+    let (head, body) = response.into_parts();
+    let (Ok(permits), Ok(bytes)) = (budget.try_acquire_many_owned(size as u32), to_bytes(body, usize::MAX).await)
+    else {
+        let detail = "The console has handled the request, but too many large responses wait for slow browsers. Reload \
+                      the page later; check whether a change has taken effect before you repeat it.\n";
+        return (StatusCode::SERVICE_UNAVAILABLE, detail).into_response();
+    };
+    Response::from_parts(head, Body::from(Bytes::from_owner(Counted { bytes, _permits: permits })))
+}
+
+/// Serves connections until the stop.
+async fn accept(listeners: Vec<TcpListener>, router: Router, stop: &CancellationToken) {
+    let mut connections = JoinSet::new();
+    loop {
+        let next = poll_fn(|context| {
+            listeners.iter().map(|listener| listener.poll_accept(context)).find(Poll::is_ready).unwrap_or(Poll::Pending)
+        });
+        tokio::select! {
+            () = stop.cancelled() => break,
+            Some(_) = connections.join_next() => {}
+            accepted = next, if connections.len() < CONNECTIONS_MAX => match accepted {
+                Ok((stream, _)) => drop(connections.spawn(serve(stream, router.clone(), stop.clone()))),
+                Err(error) => {
+                    tracing::debug!(%error, "console cannot accept a connection; backing off");
+                    sleep(ACCEPT_BACKOFF).await;
+                }
+            },
+        }
+    }
+    drop(listeners);
+    let _ = timeout(STOP_LIMIT, async { while connections.join_next().await.is_some() {} }).await;
+}
+
+/// Serves one connection. Its errors are the peer's, and are not logged.
+async fn serve(stream: TcpStream, router: Router, stop: CancellationToken) {
+    let _ = stream.set_nodelay(true);
+    #[cfg(target_os = "linux")]
+    let _ = rustix::net::sockopt::set_tcp_user_timeout(&stream, WRITE_LIMIT_MS);
+    let service = service_fn(move |request| router.clone().oneshot(request));
+    let mut builder = http1::Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(HEAD_LIMIT).max_buf_size(HEAD_MAX);
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+    tokio::select! {
+        _ = connection.as_mut() => return,
+        () = stop.cancelled() => connection.as_mut().graceful_shutdown(),
+    }
+    let _ = connection.await;
+}

@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The state that all handlers share: the options, and what the platform reported last.
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::options::Options;
+use crate::platform::{ClusterStatus, Owner, Owners};
+use crate::problem::Problem;
+
+/// How long a result of the platform is used: the usual interval of live parts, so that any number of visitors causes
+/// the requests of one.
+const PLATFORM_CACHE: Duration = Duration::from_secs(5);
+/// Time limit of a call to the platform. A page waits for it, and kubectl needs about a second with a cold cache.
+const PLATFORM_LIMIT: Duration = Duration::from_secs(5);
+
+/// The state of a running console. Clones share it.
+#[derive(Clone, Debug)]
+pub(crate) struct Console(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    options: Options,
+    stop: CancellationToken,
+    status: Cached<Option<ClusterStatus>>,
+    owners: Cached<Arc<Owners>>,
+}
+
+impl Console {
+    pub(crate) fn new(options: Options) -> Self {
+        let (status, owners) = (Cached(Mutex::new(None)), Cached(Mutex::new(None)));
+        Self(Arc::new(Shared { options, stop: CancellationToken::new(), status, owners }))
+    }
+
+    pub(crate) fn options(&self) -> &Options {
+        &self.0.options
+    }
+
+    /// Is cancelled when the console stops. Streams end then.
+    pub(crate) fn stopping(&self) -> &CancellationToken {
+        &self.0.stop
+    }
+
+    /// Refuses a change unless the console allows changes.
+    pub(crate) fn require_changes(&self) -> Result<(), Problem> {
+        if self.options().allow_changes {
+            return Ok(());
+        }
+        Err(Problem::forbidden(
+            "this console only reads; `--allow-changes`, or `spec.console.allowChanges` of a Cluster, allows changes",
+        ))
+    }
+
+    /// Refuses to show records if the console hides them.
+    pub(crate) fn require_records(&self) -> Result<(), Problem> {
+        if self.options().no_records {
+            return Err(Problem::forbidden("this console shows no records, since it was started with `--no-records`"));
+        }
+        Ok(())
+    }
+
+    /// The status of the `Cluster` resource. `None` without Kubernetes. The error is a message for visitors.
+    pub(crate) async fn cluster_status(&self) -> Result<Option<ClusterStatus>, String> {
+        let Some(platform) = &self.options().platform else { return Ok(None) };
+        self.0.status.get(platform.status()).await
+    }
+
+    /// The `Topic` and `User` resources. Empty without a platform. The error is a message for visitors.
+    pub(crate) async fn owners(&self) -> Result<Arc<Owners>, String> {
+        let Some(platform) = &self.options().platform else { return Ok(Arc::default()) };
+        self.0.owners.get(Box::pin(async { platform.owners().await.map(Arc::new) })).await
+    }
+
+    /// The `Topic` resource of a topic. Fails if the resources cannot be read: a change must not go ahead then.
+    pub(crate) async fn topic_owner(&self, topic: &str) -> Result<Option<Arc<Owner>>, Problem> {
+        Ok(self.owners().await.map_err(Problem::unavailable)?.topics.get(topic).cloned())
+    }
+
+    /// The `User` resource of a user, whose name is without `User:`. Fails like [`Self::topic_owner`].
+    pub(crate) async fn user_owner(&self, user: &str) -> Result<Option<Arc<Owner>>, Problem> {
+        Ok(self.owners().await.map_err(Problem::unavailable)?.users.get(user).cloned())
+    }
+}
+
+/// The latest result of a call, and its time. Concurrent callers wait for one call.
+#[derive(Debug)]
+struct Cached<T>(Mutex<Option<(Instant, Result<T, String>)>>);
+
+impl<T: Clone> Cached<T> {
+    async fn get(&self, call: BoxFuture<'_, Result<T, String>>) -> Result<T, String> {
+        let mut latest = self.0.lock().await;
+        if let Some((_, result)) = latest.as_ref().filter(|(time, _)| time.elapsed() < PLATFORM_CACHE) {
+            return result.clone();
+        }
+        let late = |_| Err(format!("Kubernetes did not respond within {} s", PLATFORM_LIMIT.as_secs()));
+        let result = timeout(PLATFORM_LIMIT, call).await.unwrap_or_else(late);
+        *latest = Some((Instant::now(), result.clone()));
+        result
+    }
+}

@@ -1,0 +1,180 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The list of topics, and a topic's pages Partitions and Settings.
+mod partitions;
+
+use axum::Extension;
+use axum::extract::{Path, Query, State};
+use maud::{Markup, Render, html};
+use odradek_admin::acl::Operation as Right;
+use odradek_admin::overview::{Survey, TopicList, TopicSummary};
+use odradek_admin::settings::{Setting, topic_settings};
+use odradek_admin::topic_name;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::history::History;
+use crate::html::{Column, Paging, Table, Tone, badge, empty_state, link, live, message, notice, search_form, status};
+use crate::json::Json;
+use crate::layout::{Page, Section, TopicTab};
+use crate::measurements::{REFRESH_SECONDS, missing, optional, rows};
+use crate::problem::Problem;
+use crate::routes::{Operation, Routes};
+use crate::session::Visitor;
+use crate::settings::{self, SettingsQuery};
+use crate::state::Console;
+use crate::{format, html, urls};
+
+/// Topics on a page. Offsets and sizes are requested only for them.
+const PAGE_TOPICS: usize = 50;
+/// Groups that a row names.
+const SHOWN_GROUPS: usize = 2;
+
+pub(crate) fn register(routes: &mut Routes) {
+    routes.page("/topics", list_page);
+    routes.page("/topics/{name}/settings", settings_page);
+    let list = Operation::get("/topics", "listTopics", "Lists topics, 50 on a page.");
+    routes.api(list.query::<ListQuery>().returns::<TopicList>(), list_api);
+    let settings = Operation::get("/topics/{name}/settings", "listTopicSettings", "Lists the settings of a topic.");
+    routes.api(settings.returns::<Vec<Setting>>(), settings_api);
+    partitions::register(routes);
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+struct ListQuery {
+    /// Words that the name must have.
+    #[serde(default)]
+    q: String,
+    /// Number of the page, from 1.
+    page: Option<usize>,
+}
+
+async fn read_list(survey: &mut Survey<'_>, history: &History, query: &ListQuery) -> Result<TopicList, Problem> {
+    let mut list = survey.topics(&query.q, rows(query.page, PAGE_TOPICS)).await?;
+    history.complete_topics(survey, &mut list.topics, format::now_ms()).await?;
+    list.missing.extend(history.failure());
+    Ok(list)
+}
+
+async fn list_api(
+    visitor: Visitor,
+    Extension(history): Extension<History>,
+    Query(query): Query<ListQuery>,
+) -> Result<Json<TopicList>, Problem> {
+    read_list(&mut Survey::new(&mut *visitor.client().await?), &history, &query).await.map(Json)
+}
+
+async fn list_page(
+    State(console): State<Console>,
+    visitor: Visitor,
+    Extension(history): Extension<History>,
+    Query(mut query): Query<ListQuery>,
+) -> Result<Page, Problem> {
+    let mut client = visitor.client().await?;
+    let mut survey = Survey::new(&mut client);
+    let mut list = read_list(&mut survey, &history, &query).await?;
+    // A page behind the end shows the last one.
+    if list.topics.is_empty() && list.total > 0 {
+        query.page = Some(list.total.div_ceil(PAGE_TOPICS));
+        list = read_list(&mut survey, &history, &query).await?;
+    }
+    let may_create = console.options().allow_changes && survey.cluster_rights().await?.allows(Right::Create);
+    let content = html! {
+        (missing(&list.missing))
+        @if !list.topics.is_empty() {
+            div {
+                (table(&list.topics, console.options().no_records))
+                @let url = urls::with_query("/topics", &[("q", &query.q)]);
+                (Paging::new(query.page, PAGE_TOPICS, list.total).links(&url, "topic"))
+            }
+        } @else if !query.q.trim().is_empty() {
+            (empty_state("No topic matches", "A topic matches if its name has all words of the search."))
+        } @else if visitor.account().is_some() {
+            (empty_state("No topics", "The cluster has no topic that this account may describe."))
+        } @else {
+            @let create = odradek_admin::Command::new("topic create").argument("orders");
+            @let command = html::command_line(console.options(), create);
+            (empty_state("No topics yet", html! { "Create one with " code { (command) } }))
+        }
+    };
+    let actions = html! { @if may_create { a.button.primary href="/create-topic" { "Create topic" } } };
+    Ok(Page::new(Section::Topics, "Topics").actions(actions).body(html! {
+        (search_form("/topics", "Search topics", &query.q, "topics", ""))
+        (live("topics", REFRESH_SECONDS, content))
+    }))
+}
+
+fn table(topics: &[TopicSummary], hides_records: bool) -> Table<'static> {
+    let numbers = ["Partitions", "Replicas", "Records", "Size", "Records/s"].map(Column::number);
+    let columns = [Column::long("Topic"), Column::text("State")].into_iter().chain(numbers);
+    Table::new("Topics", columns.chain([Column::long("Groups")])).rows(topics.iter().map(|topic| {
+        let url = if hides_records { urls::topic_page(&topic.name, "partitions") } else { urls::topic(&topic.name) };
+        [
+            html! { (link(&url, &topic.name)) @if topic.internal { " " (badge("internal")) } },
+            state(topic),
+            format::number(topic.partitions).render(),
+            topic.replicas.render(),
+            optional(topic.records.map(format::number)),
+            optional(topic.bytes.map(format::bytes)),
+            optional(topic.records_per_second.map(format::rate)),
+            optional(topic.groups.as_deref().filter(|groups| !groups.is_empty()).map(|groups| readers(topic, groups))),
+        ]
+    }))
+}
+
+fn state(topic: &TopicSummary) -> Markup {
+    match (topic.offline, topic.under_replicated) {
+        (0, 0) => status(Tone::Good, "In sync"),
+        (0, count) => status(Tone::Warning, format!("{} not in sync", format::number(count))),
+        (count, _) => status(Tone::Bad, format!("{} without a leader", format::number(count))),
+    }
+}
+
+fn readers(topic: &TopicSummary, groups: &[String]) -> Markup {
+    html! {
+        @if groups.len() > SHOWN_GROUPS {
+            a href=(urls::topic_page(&topic.name, "groups")) { (format::count(groups.len(), "group")) }
+        } @else {
+            @for (index, group) in groups.iter().enumerate() {
+                @if index > 0 { ", " }
+                (link(&urls::group(group), group))
+            }
+        }
+    }
+}
+
+async fn settings_api(visitor: Visitor, Path(name): Path<String>) -> Result<Json<Vec<Setting>>, Problem> {
+    settings::read(topic_settings(&mut *visitor.client().await?, &topic_name(&name)?)).await.map(Json)
+}
+
+async fn settings_page(
+    State(console): State<Console>,
+    visitor: Visitor,
+    Path(name): Path<String>,
+    Query(query): Query<SettingsQuery>,
+) -> Result<Page, Problem> {
+    let topic = topic_name(&name)?;
+    let mut client = visitor.client().await?;
+    let rights = Survey::new(&mut client).topic_rights(&topic).await?;
+    let offers = |right| console.options().allow_changes && rights.allows(right);
+    let page = Page::topic(&name, TopicTab::Settings).actions(html! {
+        @if offers(Right::AlterConfigs) {
+            a.button href=(urls::topic_page(&name, "change-settings")) { "Change settings" }
+        }
+        @if offers(Right::Delete) && !topic.is_internal() {
+            a.button.danger href=(urls::topic_page(&name, "delete")) { "Delete topic" }
+        }
+    });
+    let found = match settings::read(topic_settings(&mut client, &topic)).await {
+        Ok(found) => found,
+        Err(problem) => return Ok(page.status(problem.status).body(notice(Tone::Bad, message(&problem.detail)))),
+    };
+    Ok(page.body(html! {
+        @if let Ok(Some(owner)) = console.topic_owner(&name).await {
+            details {
+                summary { "This topic belongs to the resource " code { (owner.name) } }
+                div.stack { (html::owned_by(&owner)) }
+            }
+        }
+        (settings::list(&found, &urls::topic_page(&name, "settings"), &query, "topic"))
+    }))
+}
