@@ -19,7 +19,7 @@ run: setup-base ## Builds and starts a broker on this machine (odradek dev); end
 	@exec $(CARGO_TARGET_DIR)/release/odradek dev $(ARGS)
 
 .PHONY: test
-test: setup-test ## All quick tests: unit, property, codec, crash, real clients, operator on a real API server.
+test: setup-test ## All quick tests: unit, property, codec, crash, real clients, the console in Chromium, operator on a real API server.
 	setup/test
 
 .PHONY: model
@@ -109,6 +109,10 @@ check-isolation: setup-base ## Attacks a broker with every request, with and wit
 check-monitoring: setup-test ## A real Prometheus scrapes brokers and operator: dashboards, alerts with real faults, the cost of a scrape; ARGS=name.
 	setup/check-monitoring $(ARGS)
 
+.PHONY: check-console
+check-console: setup-console ## The console in Chromium: keyboard, hostile records, accounts, layout, failures, speed; ARGS=name, or --help.
+	setup/check-console $(ARGS)
+
 .PHONY: bench
 bench: setup-bench ## Measures Odradek beside Apache Kafka in one run and prints the ratios; ARGS=--help for more.
 	cargo build --quiet --locked --profile dist --features odradek/jemalloc \
@@ -144,11 +148,11 @@ lint: setup-lint ## Format, clippy with warnings denied, licences and sources of
 format: ## Formats the code.
 	cargo fmt --all
 
-.PHONY: setup-base setup-test setup-clients setup-ecosystem setup-exactly-once setup-frameworks setup-bench setup-images setup-e2e setup-lint
+.PHONY: setup-base setup-test setup-clients setup-ecosystem setup-exactly-once setup-frameworks setup-console setup-bench setup-images setup-e2e setup-lint
 setup-base:
 	@setup/install base
 setup-test:
-	@setup/install base clients control-plane monitoring
+	@setup/install base clients control-plane monitoring browser
 setup-clients:
 	@setup/install base clients
 setup-ecosystem:
@@ -157,6 +161,8 @@ setup-exactly-once:
 	@setup/install base clients streams
 setup-frameworks:
 	@setup/install base clients frameworks
+setup-console:
+	@setup/install base clients browser
 setup-bench:
 	@setup/install base clients bench
 setup-images:

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-# The compilers and the Java runtime: whether they are there and new enough. To be sourced after cache.sh.
+# The compilers and the runtimes of Java and Node.js: whether they are there and new enough. To be sourced after cache.sh.
 #
-# Each minimum stands in one place: Rust's in Cargo.toml, Go's in the go.mod files beside this file, Java's here.
+# Each minimum stands in one place: Rust's in Cargo.toml, Go's in the go.mod files beside this file, the others here.
 # They are never installed or changed by us, only named, with the next step.
 
 java_minimum=17
+node_minimum=18.19
 
 # at_least VERSION MINIMUM: whether a version is not below another, number by number.
 at_least() {
@@ -48,4 +49,9 @@ java_present() {
       sed -n -e 's/^.* version "\([0-9.]*\).*/\1/p' -e 's/^javac \([0-9.]*\).*/\1/p' | head -n 1)"
     new_enough "$tool" "$version" "$java_minimum" "$how"
   done
+}
+
+node_present() {
+  new_enough Node.js "$(node --version 2>/dev/null | sed 's/^v//')" "$node_minimum" \
+    "install Node.js $node_minimum or newer (Debian: apt-get install nodejs npm) and put it first in PATH"
 }
