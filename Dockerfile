@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The images of the broker and the operator, with nothing in them but what they run with.
+# The images of the broker, the operator and the command `odradek`, with nothing in them but what they run with.
 #
 # `make dist` lays out one root folder per image: the binary, the shared libraries that it links, certificate
 # authorities, time zones and a non-root account. The build context is the folder that holds these root folders, so
@@ -24,3 +24,12 @@ USER 65532:65532
 # HTTP (probes and metrics).
 EXPOSE 8080
 ENTRYPOINT ["/usr/bin/odradek-operator"]
+
+FROM scratch AS odradek
+LABEL org.opencontainers.image.title="odradek" \
+      org.opencontainers.image.licenses="Apache-2.0"
+COPY odradek/ /
+USER 65532:65532
+# HTTP of `odradek console`.
+EXPOSE 9080
+ENTRYPOINT ["/usr/bin/odradek"]

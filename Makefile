@@ -35,6 +35,11 @@ sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every 
 sim-mistakes: setup-base ## Looks for every planted mistake of replicas and controller in histories of clusters; ODRADEK_MISTAKE=part of a name.
 	cargo test --locked --release -p odradek-sim --test cluster -- --ignored --nocapture
 
+# The images that `make images` builds. Only consoles need the image `odradek`, whose release build takes minutes.
+SERVER_IMAGES = odradek-broker odradek-operator
+IMAGES = $(SERVER_IMAGES) odradek
+E2E_IMAGES = $(SERVER_IMAGES) $(if $(filter --include-ignored,$(ARGS))$(findstring console,$(ARGS)),odradek)
+
 # The scenarios also need the next minor version of the brokers and the operator: the same sources with another name. The long
 # scenario `updates_…` needs the next two.
 LATER_MINORS = 1 $(if $(filter --include-ignored updates%,$(ARGS)),2)
@@ -45,8 +50,8 @@ E2E_TESTS = cargo test --locked --workspace --exclude odradek-sim --features odr
 
 .PHONY: e2e
 e2e: setup-e2e ## Scenarios on a real multi-node Kubernetes with real pods; ARGS=name, or --include-ignored for the long ones too.
-	for version in $(LATER_VERSIONS); do ODRADEK_VERSION=$$version $(MAKE) --no-print-directory images; done
-	$(MAKE) --no-print-directory images
+	for version in $(LATER_VERSIONS); do ODRADEK_VERSION=$$version $(MAKE) --no-print-directory images IMAGES="$(SERVER_IMAGES)"; done
+	$(MAKE) --no-print-directory images IMAGES="$(E2E_IMAGES)"
 	ODRADEK_BROKER_BIN=$(CARGO_TARGET_DIR)/release/odradek-broker \
 	$(E2E_TESTS) --test site --test teardown --test brokers --test cluster -- --test-threads=1 $(ARGS)
 
@@ -57,7 +62,8 @@ check-outages: setup-test ## Brokers, API server and network fail in every way w
 	$(E2E_TESTS) --test site --test brokers -- $(or $(ARGS),--include-ignored)
 
 .PHONY: demo
-demo: setup-e2e images ## Three brokers on a real Kubernetes are changed, killed and drained under load; KEEP=1 leaves it up.
+demo: setup-e2e ## Three brokers on a real Kubernetes are changed, killed and drained under load; KEEP=1 leaves it up.
+	$(MAKE) --no-print-directory images IMAGES="$(SERVER_IMAGES)"
 	cargo run --quiet --locked -p odradek-e2e --bin odradek-demo
 
 .PHONY: demo-down
@@ -122,15 +128,19 @@ bench: setup-bench ## Measures Odradek beside Apache Kafka in one run and prints
 	ODRADEK_BROKER_LOSS_BIN=$(or $(ODRADEK_BROKER_LOSS_BIN),$(CARGO_TARGET_DIR)/dist/odradek-broker-loss) \
 	$(CARGO_TARGET_DIR)/dist/odradek-bench $(ARGS)
 
+# `odradek` is built by itself, as by `make run`, so that the features of its dependencies do not change the other programs.
+.PHONY: image-programs
+image-programs: setup-base
+	cargo build --quiet --locked --release $(addprefix -p ,$(SERVER_IMAGES))
+	$(if $(filter odradek,$(IMAGES)),cargo build --quiet --locked --release -p odradek)
+
 .PHONY: images
-images: setup-images ## Builds the container images and prints their sizes.
-	cargo build --quiet --locked --release -p odradek-broker -p odradek-operator
-	setup/images
+images: setup-images image-programs ## Builds the container images and prints their sizes.
+	setup/images $(IMAGES)
 
 .PHONY: dist
-dist: setup-base ## Lays out the root folders that the images are copied from.
-	cargo build --quiet --locked --release -p odradek-broker -p odradek-operator
-	setup/dist
+dist: image-programs ## Lays out the root folders that the images are copied from.
+	setup/dist $(IMAGES)
 
 .PHONY: generate
 generate: ## Generates the CRDs, the CRD chart and manifests/install.yaml from the Rust types; dashboards and manifests/monitoring.yaml.
