@@ -232,6 +232,114 @@ spec:
                   without a restart.
                 maxProperties: 256
                 type: object
+              console:
+                description: >-
+                  A web console for the Cluster, as the Deployment and the Service
+                  <cluster>-console. {} gives one that only reads.
+                properties:
+                  allowAnonymous:
+                    description: |-
+                      For a listener without authentication: whether everyone who reaches the Service may use the console. Defaults to false:
+                      only kubectl port-forward reaches it.
+                    type: boolean
+                  allowChanges:
+                    description: "Whether visitors may change what their account may change. Defaults to false: the console only reads."
+                    type: boolean
+                  listener:
+                    description: |-
+                      Name of the listener whose accounts log in. Defaults to one with oauth if oidc is set; otherwise to one with
+                      passwords, or else one without authentication. Internal listeners come first.
+                    maxLength: 11
+                    minLength: 1
+                    type: string
+                  masks:
+                    description: >-
+                      Parts of records that the console hides, each as TOPICS:FIELDS, such as
+                      customers*:value.card,value.iban.
+                    items:
+                      maxLength: 1024
+                      pattern: ^[^:]+:.+$
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: set
+                  oidc:
+                    description: >-
+                      Login through an OpenID Connect provider, for a listener with authentication by
+                      oauth.
+                    properties:
+                      clientId:
+                        description: The id that the provider has given to the console.
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                      clientSecretRef:
+                        description: >-
+                          Where the client secret is, in the namespace of the Cluster. Without it, the
+                          console is a public client.
+                        properties:
+                          key:
+                            description: Key in the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                      issuer:
+                        description: URL of the provider. Defaults to the issuer of the listener.
+                        maxLength: 2048
+                        pattern: ^https://.+
+                        type: string
+                      scope:
+                        description: |-
+                          The scopes to request, separated by spaces. With them, the provider has to issue an access token with an audience of
+                          the listener. Defaults to openid profile.
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                    required:
+                    - clientId
+                    type: object
+                  publicUrl:
+                    description: >-
+                      The address under which browsers reach the console through your Ingress, such
+                      as `https://kafka.example.com`.
+                    maxLength: 512
+                    pattern: ^https?://[^/?#@ ]+/?$
+                    type: string
+                  resources:
+                    description: >-
+                      Compute resources of the container. Defaults to requests of 50m CPU and 64Mi
+                      memory, and a limit of 512Mi.
+                    properties:
+                      limits:
+                        additionalProperties:
+                          pattern: >-
+                            ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-int-or-string: true
+                        description: Resource limits, by resource name.
+                        maxProperties: 16
+                        type: object
+                      requests:
+                        additionalProperties:
+                          pattern: >-
+                            ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-int-or-string: true
+                        description: Requested resources, by resource name.
+                        maxProperties: 16
+                        type: object
+                    type: object
+                  showRecords:
+                    description: Whether the console shows the contents of records. Defaults to true.
+                    type: boolean
+                type: object
               decommission:
                 description: |-
                   Ids of brokers that have to go. With the same number of replicas they are replaced; with fewer they are the ones
@@ -2119,7 +2227,7 @@ rules:
   verbs: [get, list, watch, patch]
 - apiGroups: [odradek.dev]
   resources: [users]
-  verbs: [get, list, watch]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [odradek.dev]
   resources: [clusters/status, topics/status, users/status]
   verbs: [patch]
@@ -2129,6 +2237,9 @@ rules:
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch, delete]
+- apiGroups: [apps]
+  resources: [deployments]
+  verbs: [get, create, patch, delete]
 - apiGroups: [""]
   resources: [services, configmaps]
   verbs: [get, list, watch, create, patch, delete]
@@ -2275,6 +2386,8 @@ spec:
           value: ""
         - name: ODRADEK_BROKER_IMAGE
           value: localhost/odradek-broker
+        - name: ODRADEK_CONSOLE_IMAGE
+          value: localhost/odradek
         - name: ODRADEK_BROKER_IMAGE_PULL_POLICY
           value: IfNotPresent
         - name: ODRADEK_LOG_FORMAT

@@ -30,7 +30,7 @@ rules:
   verbs: [get, list, watch, patch]
 - apiGroups: [odradek.dev]
   resources: [users]
-  verbs: [get, list, watch]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [odradek.dev]
   resources: [clusters/status, topics/status, users/status]
   verbs: [patch]
@@ -40,6 +40,9 @@ rules:
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch, delete]
+- apiGroups: [apps]
+  resources: [deployments]
+  verbs: [get, create, patch, delete]
 - apiGroups: [""]
   resources: [services, configmaps]
   verbs: [get, list, watch, create, patch, delete]
@@ -186,6 +189,8 @@ spec:
           value: ""
         - name: ODRADEK_BROKER_IMAGE
           value: localhost/odradek-broker
+        - name: ODRADEK_CONSOLE_IMAGE
+          value: localhost/odradek
         - name: ODRADEK_BROKER_IMAGE_PULL_POLICY
           value: IfNotPresent
         - name: ODRADEK_LOG_FORMAT

@@ -1,17 +1,22 @@
 # SPDX-License-Identifier: Apache-2.0
 image:
-  # Registry of the operator's and the brokers' images. If empty, image names have no registry.
+  # Registry of all images. If empty, image names have no registry.
   registry: localhost
   # Repository of the operator's image.
   repository: odradek-operator
   # Tag of the operator's image. Defaults to the chart's appVersion. The brokers' tag is spec.version of their Cluster.
   tag: ""
-  # Pull policy for both images: Always, IfNotPresent or Never.
+  # Pull policy for all images: Always, IfNotPresent or Never.
   pullPolicy: IfNotPresent
 
 brokerImage:
   # Repository of the brokers' image in the same registry. Brokers take imagePullSecrets from the Cluster's spec.template.
   repository: odradek-broker
+
+consoleImage:
+  # Repository of the image with the command odradek in the same registry, for Clusters with spec.console. Its tag is the version
+  # of the operator.
+  repository: odradek
 
 # Secrets with the credentials of a private registry: [{name: NAME}].
 imagePullSecrets: []

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::DeletionPolicy;
 use crate::access::AccessRule;
+use crate::console::Console;
 use crate::listener::{CertificateSource, ListenerConfiguration};
 use crate::logging::Logging;
 use crate::network::NetworkPolicyPeer;
@@ -143,6 +144,10 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
     pub access: Vec<AccessRule>,
+
+    /// A web console for the Cluster, as the Deployment and the Service <cluster>-console. {} gives one that only reads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub console: Option<Console>,
 
     /// If true, the operator applies no changes of the spec, and neither restarts brokers nor moves replicas. It still renews
     /// certificates. Topics and Users of the Cluster are paused too.

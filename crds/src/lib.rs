@@ -9,6 +9,7 @@
 
 pub mod access;
 pub mod cluster;
+pub mod console;
 mod definitions;
 pub mod listener;
 pub mod logging;

@@ -53,7 +53,11 @@ pub struct Options {
     #[arg(long, env = "ODRADEK_BROKER_IMAGE", default_value = "localhost/odradek-broker")]
     pub broker_image: String,
 
-    /// Pull policy of the broker image: Always, IfNotPresent or Never; the default of Kubernetes if empty.
+    /// Repository of the image with the command odradek, which runs consoles. The tag is the version of the operator.
+    #[arg(long, env = "ODRADEK_CONSOLE_IMAGE", default_value = "localhost/odradek")]
+    pub console_image: String,
+
+    /// Pull policy of both images: Always, IfNotPresent or Never; the default of Kubernetes if empty.
     #[arg(long, env = "ODRADEK_BROKER_IMAGE_PULL_POLICY", value_parser = ["", "Always", "IfNotPresent", "Never"], default_value = "")]
     pub broker_image_pull_policy: String,
 

@@ -14,13 +14,13 @@ use std::time::{Duration, Instant};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
-use kube::api::{Api, DeleteParams, DynamicObject, ObjectMeta, Patch, PatchParams, PostParams};
-use kube::core::{ApiResource, GroupVersionKind};
-use kube::{Client, ResourceExt};
+use kube::Client;
+use kube::api::{Api, DeleteParams, ObjectMeta, Patch, PatchParams, PostParams};
 use odradek_crds::{Cluster, Topic, User};
 use odradek_e2e::control_plane::ControlPlane;
-use odradek_e2e::{ports, tools};
+use odradek_e2e::ports;
 use serde_json::json;
+use support::plain_install::install;
 use support::{small_cluster, until};
 
 /// Maximum private memory of an idle operator, in KiB. Its code adds up to 20 MiB, which the kernel can drop, and more
@@ -69,27 +69,6 @@ impl Process {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
         let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();
         line.split_whitespace().nth(1).unwrap().parse().unwrap()
-    }
-}
-
-/// Applies the plain install manifest like `kubectl apply --server-side -f`.
-async fn install(client: &Client) {
-    let yaml = std::fs::read_to_string(tools::project_root().join("manifests/install.yaml")).unwrap();
-    let params = PatchParams::apply("kubectl").force();
-    for document in yaml.split("\n---\n") {
-        if document.lines().all(|line| line.trim().is_empty() || line.starts_with('#')) {
-            continue;
-        }
-        let object: DynamicObject = serde_yaml::from_str(document).unwrap();
-        let types = object.types.clone().unwrap();
-        let resource = ApiResource::from_gvk(&GroupVersionKind::try_from(&types).unwrap());
-        let api: Api<DynamicObject> = match object.namespace() {
-            Some(namespace) => Api::namespaced_with(client.clone(), &namespace, &resource),
-            None => Api::all_with(client.clone(), &resource),
-        };
-        api.patch(&object.name_any(), &params, &Patch::Apply(&object))
-            .await
-            .unwrap_or_else(|error| panic!("{} {}: {error}", types.kind, object.name_any()));
     }
 }
 

@@ -103,6 +103,7 @@ fn all_values_are_used() {
         "logFormat=text",
         "resources.limits.memory=64Mi",
         "brokerImage.repository=my-broker",
+        "consoleImage.repository=my-console",
         "imagePullSecrets[0].name=registry",
         "extraEnv[0].name=RUST_LOG",
         "extraEnv[0].value=debug",
@@ -125,6 +126,7 @@ fn all_values_are_used() {
         all.iter().find(|entry| entry["name"] == name).unwrap()["value"].clone()
     };
     assert_eq!(env("ODRADEK_BROKER_IMAGE"), "registry.example/team/my-broker");
+    assert_eq!(env("ODRADEK_CONSOLE_IMAGE"), "registry.example/team/my-console");
     assert_eq!(env("RUST_LOG"), "debug");
     let pod = &deployment["spec"]["template"];
     assert_eq!(pod["metadata"]["annotations"]["scrape"], "yes");

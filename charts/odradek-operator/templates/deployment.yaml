@@ -70,6 +70,8 @@ spec:
           value: {{ join "," .Values.watchNamespaces | quote }}
         - name: ODRADEK_BROKER_IMAGE
           value: {{ include "odradek-operator.image" (dict "registry" .Values.image.registry "repository" .Values.brokerImage.repository) }}
+        - name: ODRADEK_CONSOLE_IMAGE
+          value: {{ include "odradek-operator.image" (dict "registry" .Values.image.registry "repository" .Values.consoleImage.repository) }}
         - name: ODRADEK_BROKER_IMAGE_PULL_POLICY
           value: {{ .Values.image.pullPolicy }}
         - name: ODRADEK_LOG_FORMAT

@@ -140,6 +140,7 @@ fn is_ok(type_: &str, status: &str) -> Option<bool> {
         | "ConfigurationApplied"
         | "CertificatesValid"
         | "ListenersReady"
+        | "ConsoleReady"
         | "RolloutComplete"
         | "Balanced" => "True",
         "Stalled" | "ScaleDownBlocked" | "NodeLost" | "NodeShared" | "DiskNearlyFull" => "False",

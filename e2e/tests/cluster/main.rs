@@ -239,7 +239,7 @@ const RIGHTS_WITHOUT_REQUESTS: &[&str] = &[
     "update odradek.dev/clusters/finalizers",
     "update odradek.dev/topics/finalizers",
     "update odradek.dev/users/finalizers",
-    // The API server may ask for them when an object gets another owner.
+    // The API server may ask for them when an object gets another owner. The removal of a console needs some too.
     "delete coordination.k8s.io/leases",
     "delete /serviceaccounts",
     "delete rbac.authorization.k8s.io/roles",
@@ -255,6 +255,14 @@ const RIGHTS_WITHOUT_REQUESTS: &[&str] = &[
     "get /configmaps",
     // For the pod that reads the cluster id of old volumes, which a long scenario covers.
     "create /pods",
+    // For `spec.console`, which a long scenario and the operator's own tests cover.
+    "get apps/deployments",
+    "create apps/deployments",
+    "patch apps/deployments",
+    "delete apps/deployments",
+    "create odradek.dev/users",
+    "patch odradek.dev/users",
+    "delete odradek.dev/users",
     // For a User that changes to OAuth, and so has no Secret any more.
     "delete /secrets",
     // For a broker from before `spec.rack`.

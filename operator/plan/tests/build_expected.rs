@@ -20,6 +20,7 @@ fn settings() -> OperatorSettings {
     OperatorSettings {
         version: env!("CARGO_PKG_VERSION").into(),
         repository: "registry.example/odradek-broker".into(),
+        console_repository: "localhost/odradek".into(),
         pull_policy: Some("IfNotPresent".into()),
         namespace: "odradek-system".into(),
         assigns_users: false,
@@ -145,6 +146,7 @@ fn another_operator_does_not_restart_brokers() {
     let moved = OperatorSettings {
         version: env!("CARGO_PKG_VERSION").into(),
         repository: "elsewhere/odradek-broker".into(),
+        console_repository: "localhost/odradek".into(),
         pull_policy: Some("Always".into()),
         namespace: "elsewhere".into(),
         assigns_users: false,

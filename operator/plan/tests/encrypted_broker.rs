@@ -157,6 +157,7 @@ async fn a_user_writes_with_the_files_in_its_secret(
     let signer = Signer { identity, has_reached_brokers: true };
     let signed = user::certificate::determine(&user, &authority, &signer, None, Timestamp::now()).unwrap();
     let listener = ClientListener {
+        name: "machines".into(),
         bootstrap_servers: machines.to_string(),
         authentication: ListenerAuthentication::Certificate,
         tls: true,

@@ -16,7 +16,7 @@ use odradek_plan::cluster::status;
 use serde_json::json;
 use tracing::info;
 
-use crate::calls::with_timeout;
+use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 use crate::reconcile_error::ReconcileError;
 use crate::resource_writes;
@@ -208,14 +208,14 @@ pub(super) async fn find_mounted(
 }
 
 /// Deletes exactly the object with this metadata, and not a newer one of the same name.
-pub(super) async fn delete<K>(api: &Api<K>, live: &ObjectMeta) -> Result<(), ReconcileError>
+pub(super) async fn delete<K>(api: &Api<K>, live: &ObjectMeta) -> Result<(), CallError>
 where
     K: Clone + serde::de::DeserializeOwned + std::fmt::Debug,
 {
     delete_with(api, live, DeleteParams::default()).await
 }
 
-async fn delete_with<K>(api: &Api<K>, live: &ObjectMeta, params: DeleteParams) -> Result<(), ReconcileError>
+async fn delete_with<K>(api: &Api<K>, live: &ObjectMeta, params: DeleteParams) -> Result<(), CallError>
 where
     K: Clone + serde::de::DeserializeOwned + std::fmt::Debug,
 {
@@ -224,6 +224,6 @@ where
     match with_timeout(format!("delete {name}"), api.delete(name, &DeleteParams { preconditions, ..params })).await {
         Ok(_) => Ok(()),
         Err(error) if matches!(error.code(), Some(404 | 409)) => Ok(()),
-        Err(error) => Err(error.into()),
+        Err(error) => Err(error),
     }
 }

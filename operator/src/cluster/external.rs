@@ -16,8 +16,7 @@ use odradek_plan::cluster::validate::{self, ValidatedCluster};
 use odradek_plan::cluster::{ObservedCluster, build};
 
 use super::deletion::delete;
-use super::objects::Writer;
-use super::scaling::reconcile_failure;
+use super::objects::{Writer, call_failure};
 use super::{CONCURRENT_CALLS, may_write};
 use crate::apply::phase_failure;
 use crate::context::Context;
@@ -44,7 +43,7 @@ pub(super) async fn write_services(
     for live in &outdated {
         match delete(&services, &live.metadata).await {
             Ok(()) => writer.publish_write("Deleted", live).await,
-            Err(error) => failures.push(reconcile_failure(error)),
+            Err(error) => failures.push(call_failure(error)),
         }
         terminating.insert(live.name_any());
     }

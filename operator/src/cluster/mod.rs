@@ -5,6 +5,7 @@
 //! Waiting for something is a condition and a requeue, not an error.
 
 pub mod certificates;
+mod console;
 pub mod deletion;
 mod external;
 pub mod fetch;
@@ -25,11 +26,12 @@ use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, ClusterStatus};
+use odradek_plan::cluster::console::condition as console_condition;
 use odradek_plan::cluster::pod::{self, PodState};
 use odradek_plan::cluster::status::ReconcileReport;
 use odradek_plan::cluster::validate::{Pause, ValidatedCluster};
 use odradek_plan::cluster::{ObservedCluster, status, validate, warnings};
-use odradek_plan::conditions;
+use odradek_plan::conditions::{self, ConditionStatus};
 use odradek_plan::kafka::ClusterKey;
 
 use self::objects::{Writer, broker_states, build_brokers};
@@ -77,6 +79,10 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     for failure in failures {
         report.fail(Some(failure));
     }
+    let writer = Writer { cluster, valid: &valid, context: &context };
+    report.console = Box::pin(writer.reconcile_console(&report.observed)).await;
+    // No watch reports the progress of the console.
+    let awaits_console = report.console.as_ref().is_some_and(|console| console.status == ConditionStatus::False);
     let status = status::status(cluster, &valid, &report, &Context::now());
     let settled = status::is_settled(&status) && !matches!(report.view, Some(Err(_)));
     let is_stalled = conditions::find(&status.conditions, "Stalled").is_some_and(|stalled| stalled.status == "True");
@@ -88,7 +94,7 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     if matches!(report.bootstrap, Some(Ok(()))) {
         Box::pin(revoke_deleted(cluster, &context)).await;
     }
-    if settled || changed {
+    if settled && !awaits_console || changed {
         context.backoff.reset(KIND, &namespace, &name);
     }
     if let Some(wait) = report.scaling.next_step_after() {
@@ -99,7 +105,8 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     }
     context.stalled_clusters.remove(&key(cluster));
     if settled {
-        return Ok(Action::requeue(RESYNC));
+        let wait = if awaits_console { context.backoff.next(KIND, &namespace, &name).min(RESYNC) } else { RESYNC };
+        return Ok(Action::requeue(wait));
     }
     let wait = context.backoff.next(KIND, &namespace, &name);
     Ok(Action::requeue(if report.restart.is_some() { wait.min(RESTART_RETRY) } else { wait }))
@@ -212,7 +219,9 @@ async fn write_status(cluster: &Cluster, status: ClusterStatus, context: &Contex
 fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
     match (condition.type_.as_str(), condition.status.as_str()) {
         // A new load balancer takes minutes.
-        ("Ready" | "Available" | "Paused", "True") | ("ListenersReady", "False") => Some(EventType::Normal),
+        ("Ready" | "Available" | "Paused" | console_condition::TYPE, "True") | ("ListenersReady", "False") => {
+            Some(EventType::Normal)
+        }
         // A new Cluster is not available yet.
         ("Available", "False") if condition.reason == "Deleting" || !was_available => None,
         ("Stalled" | "NodeLost" | "NodeShared" | "DiskNearlyFull" | "ScaleDownBlocked", "True")
@@ -224,6 +233,9 @@ fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
         },
         ("ConfigurationApplied", "False") if condition.reason == "RestartRequired" => Some(EventType::Normal),
         ("ConfigurationApplied", "False") if condition.reason == "Overridden" => Some(EventType::Warning),
+        (console_condition::TYPE, "False") if console_condition::needs_attention(&condition.reason) => {
+            Some(EventType::Warning)
+        }
         ("CertificatesValid", "False") => Some(EventType::Warning),
         ("StorageReady", "False") if condition.reason != "Pending" => Some(EventType::Warning),
         ("Reconciling", "True") if condition.reason == status::VOLUME_MOUNTED => Some(EventType::Warning),

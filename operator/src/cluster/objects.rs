@@ -239,7 +239,7 @@ impl Writer<'_> {
     }
 
     /// Writes an object of which there is only one, so that it is read by name.
-    async fn write_unlisted<K>(&self, desired: &K) -> Result<K, ApplyError>
+    pub(super) async fn write_unlisted<K>(&self, desired: &K) -> Result<K, ApplyError>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned,
     {
@@ -264,7 +264,7 @@ impl Writer<'_> {
         self.record(Box::pin(apply(&self.context.client, desired, &self.ownership(), None)).await).await
     }
 
-    fn ownership(&self) -> Ownership {
+    pub(super) fn ownership(&self) -> Ownership {
         Ownership::ControlledOrClusterId(self.valid.owner.clone(), self.valid.cluster_id.clone())
     }
 

@@ -218,7 +218,7 @@ impl Scaler<'_> {
     {
         let Some(live) = live else { return Ok(()) };
         let api: Api<K> = Api::namespaced(self.context.client.clone(), &self.valid.namespace);
-        delete(&api, live.meta()).await.map_err(reconcile_failure)
+        delete(&api, live.meta()).await.map_err(call_failure)
     }
 
     async fn publish(&self, reason: &str, note: String) {

@@ -17,7 +17,6 @@ use tracing::info;
 use super::deletion::delete;
 use super::key;
 use super::objects::{Writer, call_failure};
-use super::scaling::reconcile_failure;
 use crate::calls::with_timeout;
 use crate::context::Context;
 use crate::reconcile_error::ReconcileError;
@@ -29,7 +28,7 @@ pub(super) async fn identify(writer: &Writer<'_>, observed: &ObservedCluster) ->
     match (&writer.valid.volume_to_read, &observed.volume_reader) {
         (None, None) => None,
         (None, Some(done)) if done.metadata.deletion_timestamp.is_some() => None,
-        (None, Some(done)) => delete(&pods, &done.metadata).await.err().map(reconcile_failure),
+        (None, Some(done)) => delete(&pods, &done.metadata).await.err().map(call_failure),
         (Some((claim, _)), Some(_)) => Some(volume_reader::obstacle(claim, observed.volume_reader.as_ref())),
         (Some((claim, image)), None) => {
             let reader = build::volume_reader(writer.valid, claim, image);
@@ -73,7 +72,7 @@ pub(super) async fn recreate_unbound(writer: &Writer<'_>, report: &mut Reconcile
                 let message = format!("PersistentVolumeClaim {name} never had a volume, and is created again");
                 PhaseFailure { reason: "RecreatingVolume", message, stalled: false }
             }
-            Err(error) => reconcile_failure(error),
+            Err(error) => call_failure(error),
         };
         report.storage.insert(id, failure);
     }

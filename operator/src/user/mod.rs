@@ -257,7 +257,7 @@ async fn write_secret(
     live: Option<&Secret>,
     context: &Context,
 ) -> Result<Option<ValidationError>, UserOutcome> {
-    let listener = client_files::listener(&proof, &cluster.listeners);
+    let listener = client_files::listener(&proof, client_files::candidates(user, &cluster.listeners));
     let obstacle = listener.is_none().then(|| plan::no_listener(&proof));
     let username = user.username();
     let files = client_files::files(&Login { username: &username, proof }, listener);

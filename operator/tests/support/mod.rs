@@ -4,6 +4,7 @@
 
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used, clippy::missing_panics_doc)]
 
+pub mod plain_install;
 pub mod users;
 
 use std::collections::{BTreeMap, HashMap};
@@ -372,6 +373,7 @@ impl TestEnvironment {
         let settings = OperatorSettings {
             version: env!("CARGO_PKG_VERSION").into(),
             repository: "localhost/odradek-broker".into(),
+            console_repository: "localhost/odradek".into(),
             pull_policy: None,
             namespace: "odradek-system".into(),
             assigns_users: false,
@@ -513,9 +515,6 @@ pub struct Requests {
 
 impl Requests {
     pub async fn so_far(client: &Client) -> Self {
-        let request = kube::core::Request::new("/metrics").list(&kube::api::ListParams::default()).unwrap();
-        let metrics = client.request_text(request).await.unwrap();
-        let mut sum = Self { reads: 0, writes: 0 };
         let resources = [
             "clusters",
             "topics",
@@ -529,6 +528,14 @@ impl Requests {
             "secrets",
             "events",
         ];
+        Self::of(client, &resources).await
+    }
+
+    /// Number of requests for these resources.
+    pub async fn of(client: &Client, resources: &[&str]) -> Self {
+        let request = kube::core::Request::new("/metrics").list(&kube::api::ListParams::default()).unwrap();
+        let metrics = client.request_text(request).await.unwrap();
+        let mut sum = Self { reads: 0, writes: 0 };
         for line in metrics.lines().filter(|line| line.starts_with("apiserver_request_total{")) {
             let label = |name: &str| {
                 let from = line.find(&format!("{name}=\""))? + name.len() + 2;

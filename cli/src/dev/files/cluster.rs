@@ -107,6 +107,7 @@ impl LocalCluster {
         let operator = OperatorSettings {
             version: env!("CARGO_PKG_VERSION").into(),
             repository: String::new(),
+            console_repository: String::new(),
             pull_policy: None,
             namespace: String::new(),
             assigns_users: false,

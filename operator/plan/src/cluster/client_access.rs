@@ -14,6 +14,8 @@ use super::certificates::AuthoritySource;
 /// A listener as its clients see it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClientListener {
+    /// Name of the listener.
+    pub name: String,
     /// Value of the client setting `bootstrap.servers`.
     pub bootstrap_servers: String,
     /// How clients authenticate.
@@ -22,6 +24,28 @@ pub struct ClientListener {
     pub tls: bool,
     /// Certificates of the authority in PEM format, if connections are encrypted.
     pub ca: Option<String>,
+}
+
+impl ClientListener {
+    /// Value of the client setting `sasl.mechanism`; `None` if the listener has no SASL.
+    pub fn mechanism(&self) -> Option<&'static str> {
+        match self.authentication {
+            ListenerAuthentication::None | ListenerAuthentication::Certificate => None,
+            ListenerAuthentication::Scram(mechanism) => Some(mechanism.name()),
+            ListenerAuthentication::Plain => Some("PLAIN"),
+            ListenerAuthentication::Token => Some("OAUTHBEARER"),
+        }
+    }
+
+    /// Value of the client setting `security.protocol`.
+    pub fn security_protocol(&self) -> &'static str {
+        match (self.mechanism().is_some(), self.tls) {
+            (true, true) => "SASL_SSL",
+            (true, false) => "SASL_PLAINTEXT",
+            (false, true) => "SSL",
+            (false, false) => "PLAINTEXT",
+        }
+    }
 }
 
 /// How the clients of a listener authenticate.
@@ -60,6 +84,7 @@ pub fn listeners(cluster: &Cluster) -> Vec<ClientListener> {
             known.iter().find(|status| status.name == listener.name && !status.bootstrap_servers.is_empty())?;
         let has_tls = listener.tls == Some(true);
         Some(ClientListener {
+            name: listener.name.clone(),
             bootstrap_servers: status.bootstrap_servers.clone(),
             authentication: authentication(listener),
             tls: has_tls,
@@ -124,6 +149,7 @@ status:
         assert_eq!(
             listeners(&cluster),
             [ClientListener {
+                name: "tls".into(),
                 bootstrap_servers: "events-bootstrap.kafka.svc:9093".into(),
                 authentication: ListenerAuthentication::Scram(ScramMechanism::Sha512),
                 tls: true,

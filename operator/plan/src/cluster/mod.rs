@@ -6,6 +6,8 @@ pub mod brokers;
 pub mod build;
 pub mod certificates;
 pub mod client_access;
+pub(crate) mod client_properties;
+pub mod console;
 pub mod crash;
 pub mod external;
 pub mod lease;

@@ -64,6 +64,8 @@ pub fn is_updated(stateful_set: &StatefulSet, pod: Option<&Pod>) -> Option<bool>
 
 /// Name of the broker's container, by which dashboards for Kafka select its series.
 pub(super) const CONTAINER: &str = "kafka";
+/// Name of the console's container.
+pub(super) const CONSOLE_CONTAINER: &str = "console";
 
 /// Maximum length of messages copied from containers, the scheduler or conditions.
 const MESSAGE_MAX: usize = 400;
@@ -75,7 +77,11 @@ pub(super) fn truncated(text: &str) -> String {
 }
 
 pub(super) fn broker_container(pod: &Pod) -> Option<&ContainerStatus> {
-    pod.status.as_ref()?.container_statuses.iter().flatten().find(|container| container.name == CONTAINER)
+    container(pod, CONTAINER)
+}
+
+fn container<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerStatus> {
+    pod.status.as_ref()?.container_statuses.iter().flatten().find(|container| container.name == name)
 }
 
 /// Whether the broker cannot start because its image cannot be pulled.
@@ -87,16 +93,21 @@ pub fn lacks_image(pod: &Pod) -> bool {
 
 /// A word for the state of a pod, and the reason if the broker does not run.
 pub(super) fn describe(pod: &Pod) -> (String, Option<String>) {
+    describe_container(pod, CONTAINER)
+}
+
+/// A word for the state of a pod, and the reason if its container with this name does not run.
+pub(super) fn describe_container(pod: &Pod, name: &str) -> (String, Option<String>) {
     if pod.metadata.deletion_timestamp.is_some() {
         return ("Stopping".into(), None);
     }
     let Some(status) = pod.status.as_ref() else { return ("Starting".into(), None) };
-    if let Some(container) = broker_container(pod) {
+    if let Some(container) = container(pod, name) {
         let waiting = container.state.as_ref().and_then(|state| state.waiting.as_ref());
         if let Some(waiting) = waiting
             && let Some(reason) = waiting.reason.as_deref().filter(|reason| *reason != "ContainerCreating")
         {
-            // The broker's last message is more useful than "back-off restarting failed container".
+            // The program's last message is more useful than "back-off restarting failed container".
             let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
             let last_message = last.and_then(|ended| ended.message.as_deref()).filter(|text| !text.trim().is_empty());
             let reason = reason.chars().take(STATE_MAX).collect();

@@ -104,6 +104,8 @@ pub struct ReconcileReport {
     pub lost_node: Option<PhaseFailure>,
     /// A volume that is nearly full.
     pub nearly_full: Option<PhaseFailure>,
+    /// The condition of the console, if the Cluster has one.
+    pub console: Option<NewCondition>,
 }
 
 /// Replicas that move, and brokers that leave.
@@ -271,6 +273,7 @@ fn new_conditions(
     all.extend([brokers_ready, storage, configuration, report.certificates.condition(now.0), complete]);
     all.extend(paused(cluster, valid));
     all.extend(listeners_ready);
+    all.extend(report.console.clone());
     all.extend(balanced);
     all.extend(scaling::blocked(valid, report));
     all.extend(placement::warnings(valid, &report.observed));

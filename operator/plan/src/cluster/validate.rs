@@ -19,6 +19,7 @@ use super::broker_settings::BrokerSettings;
 use super::brokers::BrokerSet;
 use super::build::VERSION_SOURCE;
 use super::certificates::AuthoritySource;
+use super::console::{self, ValidatedConsole};
 use super::external::ExternalAddresses;
 use super::omitted::OmittedKinds;
 use super::pod_additions::Additions;
@@ -37,6 +38,8 @@ pub struct OperatorSettings {
     pub version: String,
     /// Repository of the brokers' image, without a tag.
     pub repository: String,
+    /// Repository of the image with the command `odradek`, which runs consoles, without a tag.
+    pub console_repository: String,
     /// Pull policy of new images; `None` for the default of Kubernetes.
     pub pull_policy: Option<String>,
     /// Namespace of the operator, from which the private listener is reachable.
@@ -175,6 +178,8 @@ pub struct ValidatedCluster {
     pub resources: Option<ResourceRequirements>,
     /// User-defined additions.
     pub template: Template,
+    /// The console, or why it is refused, which does not affect the brokers; `None` if the Cluster has none.
+    pub console: Option<Result<ValidatedConsole, ValidationError>>,
     /// Value of the annotation that requests a restart.
     pub restart: Option<String>,
     /// What the operator must not change.
@@ -293,6 +298,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         may_create,
         resources: spec.resources.as_ref().map(requirements),
         template: spec.template.clone().unwrap_or_default(),
+        console: console::validate(spec, operator),
         restart: restart_request(cluster, observed),
         pause,
         operator_namespace: operator.namespace.clone(),
@@ -503,7 +509,7 @@ fn default_pull_policy(image: &str) -> &'static str {
     if is_latest { "Always" } else { "IfNotPresent" }
 }
 
-fn requirements(resources: &Resources) -> ResourceRequirements {
+pub(super) fn requirements(resources: &Resources) -> ResourceRequirements {
     let quantities = |given: &BTreeMap<String, IntOrString>| {
         (!given.is_empty()).then(|| {
             given

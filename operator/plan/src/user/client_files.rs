@@ -4,10 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use kube::ResourceExt;
+use odradek_crds::{User, names};
 use odradek_security::sasl::ScramMechanism;
 
 use crate::certificates::Identity;
 use crate::cluster::client_access::{ClientListener, ListenerAuthentication};
+use crate::cluster::client_properties::{PROPERTIES, line, lines, trust_store};
 
 /// Name of the file with the user's name.
 pub const USERNAME: &str = "username";
@@ -68,6 +71,12 @@ impl Proof<'_> {
     }
 }
 
+/// The listeners from which [`listener`] chooses: all, unless the User names one, as that of a console does.
+pub fn candidates<'a>(user: &User, listeners: &'a [ClientListener]) -> &'a [ClientListener] {
+    let Some(name) = user.annotations().get(names::LISTENER_ANNOTATION) else { return listeners };
+    listeners.iter().find(|listener| listener.name == *name).map_or(&[], std::slice::from_ref)
+}
+
 /// The listener for a user: the first one with SCRAM, or else the first one with PLAIN, which reveals the password to
 /// the broker.
 pub fn listener<'a>(proof: &Proof<'_>, listeners: &'a [ClientListener]) -> Option<&'a ClientListener> {
@@ -93,15 +102,14 @@ pub fn files(login: &Login<'_>, listener: Option<&ClientListener>) -> BTreeMap<&
         settings.set("bootstrap.servers", &listener.bootstrap_servers);
         authenticate(login, listener, &mut settings, &mut files);
         if let Some(ca) = &listener.ca {
-            // The certificates are in the file itself, so that it works in every folder.
-            settings.java.extend([("ssl.truststore.type", "PEM".into()), ("ssl.truststore.certificates", line(ca))]);
+            settings.java.extend(trust_store(ca));
             // Programs read this file line by line, so certificates do not fit into it.
             settings.librdkafka.push(("ssl.ca.location", CA.into()));
             files.insert(CA, ca.clone());
         }
         files.extend([
             ("bootstrap-servers", listener.bootstrap_servers.clone()),
-            ("client.properties", lines(&settings.java)),
+            (PROPERTIES, lines(&settings.java)),
             ("librdkafka.conf", lines(&settings.librdkafka)),
         ]);
     }
@@ -152,7 +160,7 @@ fn authenticate(
                 "org.apache.kafka.common.security.{module} required username=\"{}\" password=\"{password}\";",
                 login.username
             );
-            settings.set("security.protocol", if listener.tls { "SASL_SSL" } else { "SASL_PLAINTEXT" });
+            settings.set("security.protocol", listener.security_protocol());
             settings.set("sasl.mechanism", mechanism);
             settings.java.push(("sasl.jaas.config", jaas_config.clone()));
             settings
@@ -161,15 +169,6 @@ fn authenticate(
             files.insert("sasl.jaas.config", jaas_config);
         }
     }
-}
-
-/// A text of several lines as the value of a setting in a Java properties file.
-fn line(pem: &str) -> String {
-    pem.trim_end().replace('\n', "\\n")
-}
-
-fn lines(settings: &[(&str, String)]) -> String {
-    settings.iter().flat_map(|(name, value)| [name, "=", value, "\n"]).collect()
 }
 
 #[cfg(test)]
@@ -182,6 +181,7 @@ mod tests {
     fn with(port: u16, authentication: ListenerAuthentication) -> ClientListener {
         let bootstrap_servers = format!("events-bootstrap.kafka.svc:{port}");
         ClientListener {
+            name: format!("l{port}"),
             bootstrap_servers,
             authentication,
             tls: true,

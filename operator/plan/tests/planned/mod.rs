@@ -36,6 +36,7 @@ pub fn settings() -> OperatorSettings {
     OperatorSettings {
         version: env!("CARGO_PKG_VERSION").into(),
         repository: "r".into(),
+        console_repository: "registry.example/odradek".into(),
         pull_policy: None,
         namespace: "odradek-system".into(),
         assigns_users: false,

@@ -5,6 +5,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::{Secret, ServiceAccount};
 use k8s_openapi::api::rbac::v1::{PolicyRule, Role, RoleBinding, RoleRef, Subject};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use odradek_crds::names;
 
 use super::owned_metadata;
@@ -13,12 +14,9 @@ use crate::cluster::validate::ValidatedCluster;
 /// Name of the file in the Secret.
 pub(super) const SECRET_FILE: &str = "secret";
 
-pub(super) fn service_account(valid: &ValidatedCluster) -> ServiceAccount {
-    ServiceAccount {
-        metadata: owned_metadata(valid, names::service_account(&valid.name), None),
-        automount_service_account_token: Some(false),
-        ..ServiceAccount::default()
-    }
+/// A ServiceAccount whose pods mount their token explicitly.
+pub(super) fn service_account(metadata: ObjectMeta) -> ServiceAccount {
+    ServiceAccount { metadata, automount_service_account_token: Some(false), ..ServiceAccount::default() }
 }
 
 /// The brokers may use only the Leases of their own cluster, by name. A broker creates a missing Lease with a PUT,
@@ -38,17 +36,18 @@ pub(super) fn role(valid: &ValidatedCluster) -> Role {
     }
 }
 
-pub(super) fn role_binding(valid: &ValidatedCluster) -> RoleBinding {
-    let account = names::service_account(&valid.name);
+/// Gives the Role with this name to the ServiceAccount with this name.
+pub(super) fn role_binding(metadata: ObjectMeta) -> RoleBinding {
+    let account = metadata.name.clone().unwrap_or_default();
     RoleBinding {
-        metadata: owned_metadata(valid, account.clone(), None),
         role_ref: RoleRef { api_group: "rbac.authorization.k8s.io".into(), kind: "Role".into(), name: account.clone() },
         subjects: Some(vec![Subject {
             kind: "ServiceAccount".into(),
             name: account,
-            namespace: Some(valid.namespace.clone()),
+            namespace: metadata.namespace.clone(),
             ..Subject::default()
         }]),
+        metadata,
     }
 }
 

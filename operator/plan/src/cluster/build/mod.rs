@@ -3,6 +3,7 @@
 
 mod access;
 mod broker_config;
+mod console;
 mod disruption_budget;
 mod listener_security;
 mod network_policy;
@@ -25,6 +26,7 @@ use odradek_crds::template::TemplateMetadata;
 
 pub use access::secret;
 pub use broker_config::{advertised_of, file_of, settings_of};
+pub use console::{ConsoleObjects, console};
 pub use disruption_budget::disruption_budget;
 pub use services::external_services;
 pub(super) use stateful_set::{DATA_VOLUME, RESERVED_PATHS, RESERVED_VARIABLES, RESERVED_VOLUMES};
@@ -73,10 +75,11 @@ pub struct Workload {
 
 /// Builds the objects of the whole Cluster.
 pub fn cluster(valid: &ValidatedCluster) -> ClusterObjects {
+    let account = owned_metadata(valid, names::service_account(&valid.name), None);
     ClusterObjects {
-        service_account: access::service_account(valid),
+        service_account: access::service_account(account.clone()),
         role: access::role(valid),
-        role_binding: access::role_binding(valid),
+        role_binding: access::role_binding(account),
         network_policy: network_policy::network_policy(valid),
         services: services::cluster_services(valid),
     }

@@ -10,11 +10,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use odradek_crds::{names, network};
 
-use super::{cluster_selector, owned_metadata};
+use super::{cluster_selector, console, owned_metadata};
 use crate::OPERATOR;
 use crate::cluster::validate::ValidatedCluster;
 
 /// Only the brokers and the operator reach the private port. The other ports are open, unless the spec has peers for them.
+/// The console is a peer of its listener.
 pub(super) fn network_policy(valid: &ValidatedCluster) -> NetworkPolicy {
     let selector = |labels: BTreeMap<String, String>| {
         Some(LabelSelector { match_labels: Some(labels), ..LabelSelector::default() })
@@ -31,7 +32,17 @@ pub(super) fn network_policy(valid: &ValidatedCluster) -> NetworkPolicy {
         // It asks starting brokers what they wait for.
         http.push(operator.clone());
     }
-    let listeners = valid.listeners.iter().map(|listener| (listener.port, peers(&listener.network_policy_peers)));
+    let of_console = valid.console.as_ref().and_then(|console| Some(&console.as_ref().ok()?.listener));
+    let listeners = valid.listeners.iter().map(|listener| {
+        let mut from = peers(&listener.network_policy_peers);
+        if !from.is_empty() && of_console == Some(&listener.name) {
+            from.push(NetworkPolicyPeer {
+                pod_selector: selector(console::selector(valid)),
+                ..NetworkPolicyPeer::default()
+            });
+        }
+        (listener.port, from)
+    });
     let all = listeners.chain([(names::HTTP_PORT, http), (names::PRIVATE_PORT, vec![brokers, operator])]);
     let (open, restricted): (Vec<_>, Vec<_>) = all.partition(|(_, from)| from.is_empty());
     let open: Vec<NetworkPolicyPort> = open.into_iter().map(|(number, _)| port(number)).collect();

@@ -148,7 +148,7 @@ fn external_service(
     Service { metadata: owned_metadata(valid, name, Some(&additions)), spec: Some(spec), status: None }
 }
 
-fn common_additions(valid: &ValidatedCluster) -> Option<&TemplateMetadata> {
+pub(super) fn common_additions(valid: &ValidatedCluster) -> Option<&TemplateMetadata> {
     valid.template.service.as_ref()?.metadata.as_ref()
 }
 
@@ -173,7 +173,7 @@ fn all_ports(valid: &ValidatedCluster) -> Vec<ServicePort> {
 }
 
 /// A port with an explicit protocol, which is a part of the merge key of ports.
-fn port(name: &str, number: i32) -> ServicePort {
+pub(super) fn port(name: &str, number: i32) -> ServicePort {
     ServicePort {
         name: Some(name.to_owned()),
         port: number,

@@ -69,7 +69,7 @@ const IMAGE_SOURCE_ANNOTATION: &str = "odradek.dev/image-source";
 /// Begins the source of an image that a version determined.
 pub const VERSION_SOURCE: &str = "version ";
 /// Where Kubernetes clients find the pod's identity.
-const IDENTITY_FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+pub(super) const IDENTITY_FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Lifetime of the pod's token. The kubelet replaces it in time.
 const TOKEN_SECONDS: i64 = 3600;
 /// Uid and gid of the image's non-root user.
@@ -230,7 +230,7 @@ fn add_to_pod(pod: &mut PodSpec, valid: &ValidatedCluster, broker: &Broker, addi
     pod.containers.extend(additions.sidecars.iter().map(sidecar));
 }
 
-/// What all pods with a volume of the Cluster have in common: where they may run, and as which user.
+/// What all pods of a Cluster have in common: where they may run, and as which user.
 pub(super) fn restricted_pod(valid: &ValidatedCluster, given: &PodTemplate) -> PodSpec {
     let user = (!valid.assigns_users).then_some(USER);
     PodSpec {
@@ -305,12 +305,12 @@ fn certificates_volume(valid: &ValidatedCluster, broker: &Broker) -> Volume {
     }
 }
 
-fn key_to_path(key: &str, path: &str) -> KeyToPath {
+pub(super) fn key_to_path(key: &str, path: &str) -> KeyToPath {
     KeyToPath { key: key.into(), path: path.into(), ..KeyToPath::default() }
 }
 
 /// Token, certificate authority and namespace, as the kubelet would mount them by default.
-fn identity_volume() -> Volume {
+pub(super) fn identity_volume() -> Volume {
     let token = ServiceAccountTokenProjection {
         expiration_seconds: Some(TOKEN_SECONDS),
         path: "token".into(),
@@ -379,9 +379,9 @@ fn container(valid: &ValidatedCluster, broker: &Broker, image: &Image) -> Contai
         ]),
         // `/startupz` and `/livez` succeed as long as recovery makes progress. So this limits only the time until
         // the HTTP port responds.
-        startup_probe: Some(probe("/startupz", 1, 60)),
-        readiness_probe: Some(probe("/readyz", 2, 2)),
-        liveness_probe: Some(probe("/livez", 10, 3)),
+        startup_probe: Some(probe("/startupz", names::HTTP_PORT, 1, 60)),
+        readiness_probe: Some(probe("/readyz", names::HTTP_PORT, 2, 2)),
+        liveness_probe: Some(probe("/livez", names::HTTP_PORT, 10, 3)),
         // Copies the last log lines of a failed broker into the pod's status, from where they get into the
         // Cluster's status.
         termination_message_policy: Some("FallbackToLogsOnError".into()),
@@ -389,7 +389,7 @@ fn container(valid: &ValidatedCluster, broker: &Broker, image: &Image) -> Contai
     }
 }
 
-fn read_only(volume: &str, path: &str) -> VolumeMount {
+pub(super) fn read_only(volume: &str, path: &str) -> VolumeMount {
     VolumeMount { name: volume.into(), mount_path: path.into(), read_only: Some(true), ..VolumeMount::default() }
 }
 
@@ -413,7 +413,7 @@ fn data_volume(valid: &ValidatedCluster, broker: &Broker) -> Volume {
     }
 }
 
-fn container_port(name: &str, port: i32) -> ContainerPort {
+pub(super) fn container_port(name: &str, port: i32) -> ContainerPort {
     ContainerPort {
         name: Some(name.to_owned()),
         container_port: port,
@@ -434,11 +434,11 @@ fn field(path: &str) -> ObjectFieldSelector {
     ObjectFieldSelector { field_path: path.into(), ..ObjectFieldSelector::default() }
 }
 
-fn probe(path: &str, period_seconds: i32, failure_threshold: i32) -> Probe {
+pub(super) fn probe(path: &str, port: i32, period_seconds: i32, failure_threshold: i32) -> Probe {
     Probe {
         http_get: Some(HTTPGetAction {
             path: Some(path.into()),
-            port: IntOrString::Int(names::HTTP_PORT),
+            port: IntOrString::Int(port),
             ..HTTPGetAction::default()
         }),
         period_seconds: Some(period_seconds),

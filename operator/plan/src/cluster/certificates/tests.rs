@@ -47,6 +47,7 @@ impl Store {
         let settings = OperatorSettings {
             version: env!("CARGO_PKG_VERSION").into(),
             repository: "r".into(),
+            console_repository: "localhost/odradek".into(),
             pull_policy: None,
             namespace: "o".into(),
             assigns_users: false,

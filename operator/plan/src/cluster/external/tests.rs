@@ -28,6 +28,7 @@ fn validated(cluster: &Cluster, observed: &ObservedCluster) -> ValidatedCluster 
     let settings = OperatorSettings {
         version: env!("CARGO_PKG_VERSION").into(),
         repository: "r".into(),
+        console_repository: "localhost/odradek".into(),
         pull_policy: None,
         namespace: "o".into(),
         assigns_users: false,

@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The console of a `Cluster`. Types and validation rules only. The operator checks what depends on the listeners, so that the
+//! API server never refuses a change of the brokers because of the console.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::template::Resources;
+use crate::user::SecretKeyRef;
+
+/// The web console of a Cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Console {
+    /// Name of the listener whose accounts log in. Defaults to one with oauth if oidc is set; otherwise to one with
+    /// passwords, or else one without authentication. Internal listeners come first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 11))]
+    pub listener: Option<String>,
+
+    /// Whether visitors may change what their account may change. Defaults to false: the console only reads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow_changes: Option<bool>,
+
+    /// Whether the console shows the contents of records. Defaults to true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub show_records: Option<bool>,
+
+    /// Parts of records that the console hides, each as TOPICS:FIELDS, such as customers*:value.card,value.iban.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(max = 1024), regex(pattern = r"^[^:]+:.+$")), extend("x-kubernetes-list-type" = "set"))]
+    pub masks: Vec<String>,
+
+    /// The address under which browsers reach the console through your Ingress, such as `https://kafka.example.com`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 512), regex(pattern = r"^https?://[^/?#@ ]+/?$"))]
+    pub public_url: Option<String>,
+
+    /// For a listener without authentication: whether everyone who reaches the Service may use the console. Defaults to false:
+    /// only kubectl port-forward reaches it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allow_anonymous: Option<bool>,
+
+    /// Login through an OpenID Connect provider, for a listener with authentication by oauth.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oidc: Option<Oidc>,
+
+    /// Compute resources of the container. Defaults to requests of 50m CPU and 64Mi memory, and a limit of 512Mi.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resources: Option<Resources>,
+}
+
+/// The console as a client of an OpenID Connect provider.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Oidc {
+    /// URL of the provider. Defaults to the issuer of the listener.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 2048), regex(pattern = r"^https://.+"))]
+    pub issuer: Option<String>,
+
+    /// The id that the provider has given to the console.
+    #[schemars(length(min = 1, max = 256))]
+    pub client_id: String,
+
+    /// Where the client secret is, in the namespace of the Cluster. Without it, the console is a public client.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_secret_ref: Option<SecretKeyRef>,
+
+    /// The scopes to request, separated by spaces. With them, the provider has to issue an access token with an audience of
+    /// the listener. Defaults to openid profile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 1024))]
+    pub scope: Option<String>,
+}
