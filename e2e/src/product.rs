@@ -30,15 +30,17 @@ pub fn later_version(minors: u32) -> String {
 /// Time limit until a broker is ready, which takes seconds on an idle machine.
 pub const READY_LIMIT: Duration = Duration::from_mins(3);
 
-/// The image archives of the operator and the broker of a version, written by `make images`.
-pub fn image_archives(version: &str) -> Result<[PathBuf; 2]> {
+/// The archive of an image of a version, written by `make images`.
+pub fn image_archive(name: &str, version: &str) -> Result<PathBuf> {
     let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| tools::project_root().join("target"), PathBuf::from);
-    let archive = |name: &str| target.join(format!("images/{name}-{version}.tar"));
-    let archives = ["odradek-operator", "odradek-broker"].map(archive);
-    for archive in &archives {
-        ensure!(archive.is_file(), "{} is missing: run make images", archive.display());
-    }
-    Ok(archives)
+    let archive = target.join(format!("images/{name}-{version}.tar"));
+    ensure!(archive.is_file(), "{} is missing: run make images", archive.display());
+    Ok(archive)
+}
+
+/// The image archives of the operator and the broker of a version.
+pub fn image_archives(version: &str) -> Result<[PathBuf; 2]> {
+    Ok([image_archive("odradek-operator", version)?, image_archive("odradek-broker", version)?])
 }
 
 /// A chart's folder.

@@ -5,6 +5,7 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
+mod console;
 mod default_clients;
 mod first_start;
 mod full_volume;
@@ -201,6 +202,14 @@ const SCENARIOS: &[Scenario] = &[
         needs_operator: true,
         is_long: true,
         run: |cluster| settings::settings_change_while_the_brokers_run(cluster).boxed_local(),
+    },
+    // Needs the image `odradek`, which `make e2e` builds if its arguments have the word "console".
+    Scenario {
+        name: "a_console_comes_and_goes_with_its_field",
+        needs: Reach::Pods,
+        needs_operator: true,
+        is_long: true,
+        run: |cluster| console::a_console_comes_and_goes_with_its_field(cluster).boxed_local(),
     },
     Scenario {
         name: "every_mistake_can_be_corrected",
