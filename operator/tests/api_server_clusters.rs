@@ -38,8 +38,10 @@ async fn clusters() {
     Box::pin(deleting_keeps_the_volume_and_creating_again_adopts_it(TestEnvironment::new(&client, "adopted").await))
         .await;
     volumes_of_a_larger_cluster_block_the_reconciliation(TestEnvironment::new(&client, "larger").await).await;
-    a_new_configuration_restarts_the_pod_and_removed_fields_are_removed(TestEnvironment::new(&client, "rolled").await)
-        .await;
+    Box::pin(a_new_configuration_restarts_the_pod_and_removed_fields_are_removed(
+        TestEnvironment::new(&client, "rolled").await,
+    ))
+    .await;
     the_delete_policy_deletes_the_volume_only_once_no_pod_mounts_it(TestEnvironment::new(&client, "deleted").await)
         .await;
     Box::pin(a_lost_volume_is_not_replaced_by_an_empty_one(TestEnvironment::new(&client, "lost").await)).await;

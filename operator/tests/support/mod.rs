@@ -264,7 +264,7 @@ impl Kafka for FakeKafka {
     ) -> KafkaFuture<'a, ()> {
         Box::pin(async move {
             self.reached(cluster, |state| {
-                alter(&mut state.serving.get_mut(cluster).unwrap().operator_settings, changes)
+                alter(&mut state.serving.get_mut(cluster).unwrap().operator_settings, changes);
             })
         })
     }
