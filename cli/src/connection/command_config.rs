@@ -119,7 +119,7 @@ mod tests {
         assert_eq!(
             format!("{:?}", interpret_text(&text).unwrap()),
             "ClientConfig { bootstrap: [\"a:1\", \"b:9092\"], tls: Some(Tls { authorities: 1, has_identity: false, \
-             checks_names: false }), sasl: Some(Sasl { mechanism: \"SCRAM-SHA-256\", user: Some(\"alice\") }) }"
+             checks_names: false, .. }), sasl: Some(Sasl { mechanism: \"SCRAM-SHA-256\", user: Some(\"alice\") }) }"
         );
         assert!(interpret_text(OAUTH).unwrap().sasl.is_none());
     }
