@@ -188,7 +188,7 @@ impl History {
         }
     }
 
-    /// Records a second in the whole cluster over time, for a visitor who may describe all topics.
+    /// Records a second in the whole cluster over time, if the account may describe all topics.
     pub(crate) fn traffic(&self, health: &Health, now: i64, span_ms: i64) -> Option<Curve> {
         self.samples().traffic.curve(&health.topic_names, now, span_ms)
     }

@@ -90,7 +90,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// The next step for a visitor who wants to change the topic or user.
+    /// Says how to change the topic or user through its resource.
     pub(crate) fn how_to_edit(&self) -> String {
         match &self.namespace {
             Some(namespace) => format!(

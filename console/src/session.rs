@@ -30,7 +30,7 @@ const MAX_SESSION_TAILS: usize = 8;
 /// page of the previous search.
 const SEARCH_WAIT: Duration = Duration::from_secs(2);
 
-/// A visitor who has logged in.
+/// The account of a login.
 #[derive(Debug)]
 pub(crate) struct Account {
     /// The user name, or the subject of the token.

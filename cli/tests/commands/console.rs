@@ -10,31 +10,38 @@ use crate::process::{BINARY, Dev, Messages};
 use crate::security::{run_with_config, succeed};
 use crate::{ONE_OFFSETS_PARTITION, wait_until};
 
-/// `admin` may do everything. The topic `owned` and the user `shop` belong to resources.
-const RESOURCES: &str = r#"
+/// A Cluster with SCRAM and ACLs, its User `admin` with all rights, and further resources.
+pub(crate) fn manifest(brokers: u32, resources: &str) -> String {
+    format!(
+        r#"
 apiVersion: odradek.dev/v1alpha1
 kind: Cluster
-metadata: {name: demo}
+metadata: {{name: demo}}
 spec:
   version: 0.1.0
-  replicas: 3
-  storage: {type: persistent-claim, volumes: [{id: 0, size: 1Gi}]}
-  listeners: [{name: scram, port: 9093, type: internal, tls: true, authentication: {type: scram-sha-512}}]
-  authorization: {type: simple}
+  replicas: {brokers}
+  storage: {{type: persistent-claim, volumes: [{{id: 0, size: 1Gi}}]}}
+  listeners: [{{name: scram, port: 9093, type: internal, tls: true, authentication: {{type: scram-sha-512}}}}]
+  authorization: {{type: simple}}
 ---
 apiVersion: odradek.dev/v1alpha1
 kind: User
-metadata: {name: admin}
+metadata: {{name: admin}}
 spec:
-  clusterRef: {name: demo}
-  authentication: {type: scram-sha-512}
+  clusterRef: {{name: demo}}
+  authentication: {{type: scram-sha-512}}
   authorization:
     type: simple
     acls:
-    - {resource: {type: cluster}, operations: [All]}
-    - {resource: {type: topic, name: "*"}, operations: [All]}
-    - {resource: {type: group, name: "*"}, operations: [All]}
----
+    - {{resource: {{type: cluster}}, operations: [All]}}
+    - {{resource: {{type: topic, name: "*"}}, operations: [All]}}
+    - {{resource: {{type: group, name: "*"}}, operations: [All]}}
+---{resources}"#
+    )
+}
+
+/// The topic `owned` and the user `shop` belong to resources.
+const RESOURCES: &str = r#"
 apiVersion: odradek.dev/v1alpha1
 kind: User
 metadata: {name: shop}
@@ -63,7 +70,7 @@ impl Cluster {
     fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("all.yaml");
-        std::fs::write(&file, RESOURCES).unwrap();
+        std::fs::write(&file, manifest(3, RESOURCES)).unwrap();
         // With one byte a second, a move does not end before it is cancelled.
         let settings = ["--set", "follower.replication.throttled.rate=1", ONE_OFFSETS_PARTITION];
         let (dev, messages) = Dev::start_with_messages(&[&["--file", file.to_str().unwrap()], &settings[..]].concat());

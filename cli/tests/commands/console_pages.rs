@@ -5,6 +5,7 @@ use std::process::Stdio;
 
 use serde_json::{Value, json};
 
+use crate::console::manifest;
 use crate::http::Console;
 use crate::process::Dev;
 use crate::security::succeed;
@@ -12,29 +13,6 @@ use crate::{ONE_OFFSETS_PARTITION, wait_until};
 
 /// `shop` may describe the topic `orders` and the group `billing`, and may not read records.
 const RESOURCES: &str = r#"
-apiVersion: odradek.dev/v1alpha1
-kind: Cluster
-metadata: {name: demo}
-spec:
-  version: 0.1.0
-  replicas: 1
-  storage: {type: persistent-claim, volumes: [{id: 0, size: 1Gi}]}
-  listeners: [{name: scram, port: 9093, type: internal, tls: true, authentication: {type: scram-sha-512}}]
-  authorization: {type: simple}
----
-apiVersion: odradek.dev/v1alpha1
-kind: User
-metadata: {name: admin}
-spec:
-  clusterRef: {name: demo}
-  authentication: {type: scram-sha-512}
-  authorization:
-    type: simple
-    acls:
-    - {resource: {type: cluster}, operations: [All]}
-    - {resource: {type: topic, name: "*"}, operations: [All]}
-    - {resource: {type: group, name: "*"}, operations: [All]}
----
 apiVersion: odradek.dev/v1alpha1
 kind: User
 metadata: {name: shop}
@@ -52,7 +30,7 @@ spec:
 fn pages_and_history_have_only_what_the_visitor_may_describe() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("all.yaml");
-    std::fs::write(&file, RESOURCES).unwrap();
+    std::fs::write(&file, manifest(1, RESOURCES)).unwrap();
     let (dev, _messages) =
         Dev::start_with_messages(&["--file", file.to_str().unwrap(), "--no-console", ONE_OFFSETS_PARTITION]);
     let path = |user: &str, key: &str| Path::new(dev.ready["users"][user].as_str().unwrap()).join(key);

@@ -89,7 +89,7 @@ impl Traffic {
         sum(partitions.filter(|partition| partition.leader == broker)).filter(|_| !self.is_cut)
     }
 
-    /// The rate of the cluster over time. It is the sum of all topics, so only a visitor who sees them all gets it.
+    /// The rate of the cluster over time. It is the sum of all topics, so it needs Describe on all of them.
     pub(super) fn curve(&self, visible: &[String], now: i64, span_ms: i64) -> Option<Curve> {
         let sees_all = visible.iter().filter(|name| self.topics.contains_key(*name)).count() == self.topics.len();
         sees_all.then(|| self.total.curve(now, span_ms))
