@@ -119,7 +119,7 @@ fn every_mistake_about_transactions_is_found() {
         (Planted::Log(LogBug::RepeatedMarkersRefused), Emphasis::Restarts),
         (Planted::Log(LogBug::AbortedIndexTruncated), Emphasis::Stale),
         (Planted::Groups(GroupBug::TransactionalOffsetsVisibleAtOnce), Emphasis::Calm),
-        (Planted::VerifiedWithoutBarrier, Emphasis::Coordinators),
+        (Planted::Transactions(TransactionBug::VerifiedWithoutBarrier), Emphasis::Coordinators),
     ]);
 }
 

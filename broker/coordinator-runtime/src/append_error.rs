@@ -22,9 +22,9 @@ pub enum AppendError {
     /// A disk error, or the disk is full.
     #[error("the journal cannot be stored")]
     Storage,
-    /// The records belong to a transaction that has ended since.
-    #[error("the transaction of the records has ended")]
-    TransactionEnded,
+    /// A marker or a new leader epoch came after the confirmation that the transaction includes the journal.
+    #[error("the transaction of the records is not confirmed")]
+    TransactionUnconfirmed,
     /// The marker is late: the producer has a newer epoch.
     #[error("the producer has a newer epoch")]
     ProducerFenced,
@@ -45,7 +45,7 @@ impl From<&odradek_partition::AppendError> for AppendError {
             odradek_partition::AppendError::Leadership(_) => Self::NotLeader,
             odradek_partition::AppendError::NotEnoughReplicas { .. } => Self::NotEnoughReplicas,
             odradek_partition::AppendError::Wait(_) => Self::TimedOut,
-            odradek_partition::AppendError::Transaction(_) => Self::TransactionEnded,
+            odradek_partition::AppendError::Transaction(_) => Self::TransactionUnconfirmed,
             odradek_partition::AppendError::Log(error) => match error {
                 odradek_log::AppendError::InvalidProducerEpoch { .. } => Self::ProducerFenced,
                 odradek_log::AppendError::CoordinatorFenced { .. } => Self::CoordinatorFenced,

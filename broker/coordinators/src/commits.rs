@@ -72,6 +72,8 @@ pub(super) fn append_error(replica: &Replica, error: &odradek_partition::AppendE
     let outcome = AppendError::from(error);
     if outcome == AppendError::NotLeader {
         tracing::info!(%topic, partition, %error, "lost leadership of the journal; its coordinator moves to another broker");
+    } else if matches!(outcome, AppendError::TransactionUnconfirmed | AppendError::ProducerFenced) {
+        tracing::debug!(%topic, partition, %error, "the journal refuses the records of a transaction");
     } else {
         tracing::error!(%topic, partition, %error, "cannot append to the journal");
     }

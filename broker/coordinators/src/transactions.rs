@@ -35,25 +35,18 @@ pub fn transaction_settings(settings: &BrokerSettings) -> TransactionSettings {
 }
 
 impl TransactionCoordinators {
-    /// Handles a request.
+    /// Handles a request. The response is never [`TransactionResponse::Unconfirmed`].
     pub async fn execute(self: &Arc<Self>, request: TransactionRequest) -> TransactionResponse {
-        let id = Arc::clone(request.transactional_id());
         let not_here = request.error_response(TransactionError::NotCoordinator);
         let too_late = request.error_response(TransactionError::CoordinatorNotAvailable);
-        let Some(response) = self.request(&id, request) else { return not_here };
-        match timeout(COMMIT_TIMEOUT, response).await {
+        let Some(hosted) = self.coordinator_of(request.transactional_id()) else { return not_here };
+        match timeout(COMMIT_TIMEOUT, self.request_to(&hosted, request)).await {
+            Ok(Ok(response @ TransactionResponse::Unconfirmed(_))) => {
+                response.after_barrier(is_confirmed(&hosted).await)
+            }
             // The coordinator was dropped with the request.
             Ok(response) => response.unwrap_or(not_here),
             Err(_) => too_late,
-        }
-    }
-
-    /// Whether this broker still coordinates the transactional id, confirmed by other replicas of the journal. Without
-    /// that, a coordinator that is cut off could confirm a transaction that its successor has ended.
-    pub async fn confirm(&self, transactional_id: &str) -> bool {
-        match self.coordinator_of(transactional_id) {
-            Some(hosted) => is_confirmed(&hosted).await,
-            None => false,
         }
     }
 
@@ -122,7 +115,8 @@ impl TransactionCoordinators {
     }
 }
 
-/// Whether the coordinator's journal still had no other leader when this was called, confirmed by other replicas.
+/// Whether the coordinator's journal still had no other leader when this was called, confirmed by other replicas. The
+/// read barrier limits the wait.
 async fn is_confirmed(hosted: &HostedCoordinator<TransactionCoordinator>) -> bool {
     match hosted.replica.confirm_leadership(hosted.leader_epoch()) {
         Some(check) => check.await == Ok(LeadershipCheck::Confirmed),

@@ -51,10 +51,6 @@ pub enum GroupError {
     /// An open transaction may change the offset; the client retries (`UNSTABLE_OFFSET_COMMIT`, KIP-447).
     #[error("an open transaction may change the offset")]
     UnstableOffsetCommit,
-    /// The producer's transaction ended before its offsets were appended (`INVALID_TXN_STATE`, or `TRANSACTION_ABORTABLE`
-    /// for clients that know it: TxnOffsetCommit 4 and above).
-    #[error("the transaction has ended")]
-    TransactionEnded,
     /// The marker is late: the producer has a newer epoch (`INVALID_PRODUCER_EPOCH`).
     #[error("the producer has a newer epoch")]
     ProducerFenced,
@@ -83,7 +79,8 @@ impl From<AppendError> for GroupError {
                 Self::CoordinatorNotAvailable
             }
             AppendError::NotLeader | AppendError::Storage => Self::NotCoordinator,
-            AppendError::TransactionEnded => Self::TransactionEnded,
+            // The client sends the offsets again, and the transaction coordinator decides about them.
+            AppendError::TransactionUnconfirmed => Self::CoordinatorLoadInProgress,
             AppendError::ProducerFenced => Self::ProducerFenced,
             AppendError::CoordinatorFenced => Self::TransactionCoordinatorFenced,
             AppendError::TooLarge | AppendError::Other => Self::UnknownServerError,

@@ -71,7 +71,7 @@ pub enum TransactionRefusal {
     /// partition. The client has to abort it.
     #[error("the transaction does not include the partition")]
     NotIncluded,
-    /// INVALID_TXN_STATE 48: the transaction ended before the records got their place in the log.
+    /// INVALID_TXN_STATE 48: the coordinator reports that the transaction has ended.
     #[error("the transaction has ended")]
     Ended,
     /// INVALID_PRODUCER_ID_MAPPING 49: the transactional id has another producer id.
@@ -81,7 +81,8 @@ pub enum TransactionRefusal {
     /// completed. The client sends the batch again.
     #[error("the previous transaction is being completed")]
     Concurrent,
-    /// NOT_ENOUGH_REPLICAS 19, which clients retry without new metadata: the coordinator did not answer.
+    /// NOT_ENOUGH_REPLICAS 19, which clients retry without new metadata: the coordinator did not answer, or its answer is
+    /// void.
     #[error("the transaction coordinator is not available")]
     CoordinatorUnavailable,
 }

@@ -66,7 +66,7 @@ pub use follower::{
 pub use isolation::Isolation;
 pub use leader::{IsrChange, IsrChangeOutcome, IsrMember, Leadership};
 pub use partition::{
-    Acks, AppendOutcome, CompletedCheck, CompletedResponse, CompletedWrite, DeleteOutcome, FollowerFetch,
+    Acks, AppendOutcome, CheckVerdict, CompletedCheck, CompletedResponse, CompletedWrite, DeleteOutcome, FollowerFetch,
     FollowerFetchOutcome, FollowerJob, HeldProducer, MaintenanceJob, Partition, PartitionEffect, PartitionSettings,
     ProduceOutcome, ProduceWait, ReadQuorum, RoleChange, TransactionCheck, WriteJob,
 };

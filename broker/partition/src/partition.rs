@@ -30,7 +30,7 @@ pub use self::maintenance::MaintenanceJob;
 pub use self::read_quorum::ReadQuorum;
 pub use self::roles::RoleChange;
 use self::transactions::Transactions;
-pub use self::transactions::{CompletedCheck, HeldProducer, TransactionCheck};
+pub use self::transactions::{CheckVerdict, CompletedCheck, HeldProducer, TransactionCheck};
 use crate::brokers::LocalBroker;
 use crate::error::LeadershipError;
 use crate::follower::Follower;

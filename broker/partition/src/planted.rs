@@ -36,6 +36,8 @@ pub enum PlantedBug {
     UnflushedRecordsCompacted,
     /// The coordinator's answer counts also if the transaction was ended meanwhile (KAFKA-14884).
     LateTransactionChecksAccepted,
+    /// Offsets are refused permanently if the previous marker or a new leader epoch has voided the coordinator's answer.
+    VoidAnswerEndsTransaction,
     /// The last stable offset ignores transactions whose marker is not committed yet.
     UncommittedMarkersStable,
     /// One confirmation is a read quorum, whatever `min.insync.replicas` is.

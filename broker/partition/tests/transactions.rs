@@ -8,8 +8,8 @@ use std::sync::Arc;
 use harness::{NOW, Replicas, batch, plain};
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
 use odradek_partition::{
-    Acks, AppendError, Isolation, Partition, PartitionEffect, ProduceOutcome, TransactionCheck, TransactionRefusal,
-    WaitToken, Waiting,
+    Acks, AppendError, CheckVerdict, Isolation, Partition, PartitionEffect, ProduceOutcome, TransactionCheck,
+    TransactionRefusal, WaitToken, Waiting,
 };
 use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker, ValidatedBatch};
 
@@ -125,8 +125,26 @@ fn a_coordinators_records_are_refused_after_the_end_of_the_transaction() {
     partition.enqueue(WaitToken(1), offsets(), Acks::Leader, Some(1), NOW).expect("included");
     partition.enqueue(WaitToken(2), marker(true), Acks::Leader, Some(1), NOW).expect("queued");
     let refused = partition.enqueue(WaitToken(3), offsets(), Acks::Leader, Some(1), NOW);
-    assert!(matches!(refused, Err(AppendError::Transaction(TransactionRefusal::Ended))), "{refused:?}");
+    let is_retriable = matches!(refused, Err(AppendError::Transaction(TransactionRefusal::CoordinatorUnavailable)));
+    assert!(is_retriable, "the marker may belong to the previous transaction: {refused:?}");
     assert_eq!(write(partition), [(1, Some(0)), (2, Some(1))]);
+}
+
+#[test]
+fn a_void_answer_about_a_coordinators_records_is_replaced_by_another_question() {
+    let mut replicas = leading();
+    let confirm = |partition: &mut Partition, check: &TransactionCheck| {
+        let _ = partition.complete_transaction_check(check, Ok(()));
+        partition.check_verdict(check, Ok(()))
+    };
+    let check = replicas.on(0).check_transaction(&Arc::from("id"), PRODUCER, TransactionVersion::V2);
+    let check = check.expect("leads").expect("not known yet");
+    replicas.on(0).enqueue(WaitToken(1), marker(true), Acks::Leader, None, NOW).expect("queued");
+    write(replicas.on(0));
+    let CheckVerdict::AskAgain(check) = confirm(replicas.on(0), &check) else { panic!("the marker voids it") };
+    replicas.elect(0, 2, 2, &[0]);
+    let CheckVerdict::AskAgain(check) = confirm(replicas.on(0), &check) else { panic!("the leader epoch voids it") };
+    assert!(matches!(confirm(replicas.on(0), &check), CheckVerdict::Confirmed));
 }
 
 #[test]
@@ -174,8 +192,10 @@ fn a_change_of_role_refuses_batches_that_wait_for_the_coordinator() {
     replicas.elect(0, 3, 3, &[0]);
     let again = send(replicas.on(0), 2, transactional(PRODUCER, 0)).expect("a check");
     let late = replicas.on(0).complete_transaction_check(&check, Ok(()));
-    assert_eq!(late.next.map(|next| next.producer), Some(again.producer), "the coordinator is asked again");
+    assert_eq!(late.next, None, "a second question and the running one would void each other for ever");
     assert_eq!(write(replicas.on(0)), []);
+    assert_eq!(replicas.on(0).complete_transaction_check(&again, Ok(())).next, None);
+    assert_eq!(write(replicas.on(0)), [(2, Some(0))]);
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod lost_leaders;
 mod metadata_publisher;
 mod partition_health;
 mod reconnections;
+mod shared_responses;
 mod transactions;
 
 use std::collections::HashSet;

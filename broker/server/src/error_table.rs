@@ -35,7 +35,6 @@ pub(crate) fn group_code(error: Option<GroupError>) -> i16 {
         Some(GroupError::OffsetMetadataTooLarge) => ErrorCode::OffsetMetadataTooLarge,
         Some(GroupError::UnstableOffsetCommit) => ErrorCode::UnstableOffsetCommit,
         // The code that all clients know.
-        Some(GroupError::TransactionEnded) => ErrorCode::InvalidTxnState,
         Some(GroupError::ProducerFenced) => ErrorCode::InvalidProducerEpoch,
         Some(GroupError::TransactionCoordinatorFenced) => ErrorCode::TransactionCoordinatorFenced,
         Some(GroupError::CoordinatorLoadInProgress) => ErrorCode::CoordinatorLoadInProgress,

@@ -6,7 +6,8 @@
 //! refused because of a timeout may still be committed, but the next change of the id replaces its record.
 //!
 //! Kafka refuses requests with `CONCURRENT_TRANSACTIONS` while a change is in flight or markers are missing. Here they wait
-//! for a moment, since this takes a few milliseconds and clients sleep longer before they repeat a request.
+//! for a moment, since this takes a few milliseconds and clients sleep longer before they repeat a request. They do not wait
+//! for markers that are late already: such a request would only delay those that share its connection.
 
 mod describing;
 mod ending;
@@ -16,7 +17,7 @@ mod journalling;
 mod markers;
 mod partitions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use describing::{IdPattern, InvalidIdPattern, TransactionDescription, TransactionFilter, TransactionSummary};
@@ -61,6 +62,15 @@ struct WaitingRequest {
     deadline: MonotonicTime,
 }
 
+/// The markers that an ended transaction lacks.
+#[derive(Debug)]
+struct Unmarked {
+    /// Never empty.
+    partitions: TopicPartitions,
+    /// When they were asked for.
+    since: MonotonicTime,
+}
+
 /// What follows from a request.
 enum Decision {
     /// Respond at once.
@@ -85,8 +95,10 @@ pub struct TransactionCoordinator {
     transactions: BTreeMap<Arc<str>, JournalValue<TransactionMetadata>>,
     /// When each open transaction began. Not the time of day: a step of the clock must not abort transactions.
     open_since: BTreeMap<Arc<str>, MonotonicTime>,
-    /// The partitions without a marker of each transaction whose `PREPARE_*` is committed. Never empty for an id.
-    unmarked: BTreeMap<Arc<str>, TopicPartitions>,
+    /// The partitions without a marker of each transaction whose `PREPARE_*` is committed.
+    unmarked: BTreeMap<Arc<str>, Unmarked>,
+    /// The ids whose producer has tried to add partitions to its next transaction, which has no record yet.
+    begun: BTreeSet<Arc<str>>,
     /// Requests that wait until a change of their id is complete. Bounded by the in-flight requests of the caller's
     /// connections.
     waiting: BTreeMap<Arc<str>, Vec<WaitingRequest>>,
@@ -114,6 +126,7 @@ impl CoordinatorMachine for TransactionCoordinator {
             transactions: BTreeMap::new(),
             open_since: BTreeMap::new(),
             unmarked: BTreeMap::new(),
+            begun: BTreeSet::new(),
             waiting: BTreeMap::new(),
             timers: Timers::default(),
             next_append: AppendToken(0),
@@ -149,7 +162,12 @@ impl CoordinatorMachine for TransactionCoordinator {
         let checked = if is_valid { self.check_serving() } else { Err(TransactionError::InvalidTransactionalId) };
         match checked {
             Ok(()) => {
-                let deadline = self.after(self.settings.concurrent_wait_ms);
+                let wait_ms = self.settings.concurrent_wait_ms;
+                let is_late = self.unmarked.get(id).is_some_and(|markers| now.millis_since(markers.since) >= wait_ms);
+                let deadline = if is_late { now } else { self.after(wait_ms) };
+                if let TransactionRequest::AddPartitions(add) = &request {
+                    self.note_begin(add);
+                }
                 self.handle_request(WaitingRequest { token, request, deadline });
             }
             Err(error) => self.reply(token, request.error_response(error)),
@@ -204,6 +222,7 @@ impl CoordinatorMachine for TransactionCoordinator {
         self.transactions.clear();
         self.open_since.clear();
         self.unmarked.clear();
+        self.begun.clear();
         self.take_effects()
     }
 }
@@ -243,7 +262,7 @@ impl TransactionCoordinator {
         let WaitingRequest { token, request, .. } = &waiting;
         let id = Arc::clone(request.transactional_id());
         match decision {
-            Ok(Decision::Reply(response)) => self.reply(*token, response),
+            Ok(Decision::Reply(response)) => self.reply_from_memory(*token, response),
             Ok(Decision::Change(metadata, response)) => {
                 let is_end = matches!(request, TransactionRequest::EndTransaction(_));
                 if is_end && self.settings.has_bug(PlantedBug::EndAnsweredBeforeCommit) {
@@ -256,8 +275,23 @@ impl TransactionCoordinator {
                 self.append(vec![(id, Some(metadata))], Completion::Repeat(waiting));
             }
             Err(TransactionError::ConcurrentTransactions) => self.wait_for_change(waiting),
-            Err(error) => self.reply(*token, request.error_response(error)),
+            Err(error) => self.reply_from_memory(*token, request.error_response(error)),
         }
+    }
+
+    /// Responds without a record that shows that this coordinator has no successor. The successor may have ended the
+    /// transaction that this one confirms, or may know the producer that this one refuses permanently.
+    fn reply_from_memory(&mut self, token: RequestToken, response: TransactionResponse) {
+        let needs_barrier = match &response {
+            TransactionResponse::Verified(Ok(missing)) if missing.is_empty() => {
+                !self.settings.has_bug(PlantedBug::VerifiedWithoutBarrier)
+            }
+            TransactionResponse::Verified(_)
+            | TransactionResponse::Added(Err(_))
+            | TransactionResponse::Producer(Err(_)) => !self.settings.has_bug(PlantedBug::RefusedWithoutBarrier),
+            _ => false,
+        };
+        self.reply(token, if needs_barrier { TransactionResponse::Unconfirmed(Box::new(response)) } else { response });
     }
 
     /// Keeps the request until no change of its transactional id is in progress, or its deadline.

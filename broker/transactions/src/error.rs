@@ -59,7 +59,7 @@ impl From<AppendError> for TransactionError {
             }
             AppendError::NotLeader | AppendError::Storage => Self::NotCoordinator,
             AppendError::TooLarge
-            | AppendError::TransactionEnded
+            | AppendError::TransactionUnconfirmed
             | AppendError::ProducerFenced
             | AppendError::CoordinatorFenced
             | AppendError::Other => Self::UnknownServerError,

@@ -12,6 +12,10 @@
 //! 2. Pass each [`MarkerOutput::Written`] to [`TransactionCoordinator::markers_written`] of the coordinator of that
 //!    transactional id.
 //! 3. Repeat a request whose response is [`TransactionResponse::NeedsProducerId`] with a new producer id.
+//! 4. Run the read barrier of the journal for a response that is [`TransactionResponse::Unconfirmed`].
+//!
+//! Two more state machines connect brokers: [`QuestionSender`] asks coordinators for the partitions of a broker, and
+//! [`SharedResponses`] decides when a broker responds to the markers and the questions of another one.
 //!
 //! The crate must not depend on the wire protocol, tokio, clocks or randomness. Behaviour follows Kafka 4.4
 //! (`TransactionCoordinator`, `TransactionMetadata`, `TransactionStateManager`, `TransactionMarkerChannelManager`).
@@ -22,14 +26,18 @@ mod marker_sender;
 mod messages;
 mod metadata;
 mod planted;
+mod question_sender;
 mod records;
 mod settings;
+mod shared_responses;
 
 pub use coordinator::{
     IdPattern, InvalidIdPattern, TransactionCoordinator, TransactionDescription, TransactionFilter, TransactionSummary,
 };
 pub use error::TransactionError;
-pub use marker_sender::{MarkerOutcome, MarkerOutput, MarkerRequest, MarkerResponse, MarkerSender, PartitionLeader};
+pub use marker_sender::{
+    MARKER_TIMEOUT_MS, MarkerOutcome, MarkerOutput, MarkerRequest, MarkerResponse, MarkerSender, PartitionLeader,
+};
 pub use messages::{
     AddPartitions, EndTransaction, EndedTransaction, InitProducerId, SendMarkers, TransactionEffect,
     TransactionRequest, TransactionResponse, VerifyPartitions,
@@ -37,5 +45,7 @@ pub use messages::{
 pub use metadata::{TopicPartitions, TransactionState};
 #[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;
+pub use question_sender::{Answer, QUESTION_TIMEOUT_MS, QuestionLane, QuestionRequest, QuestionSender};
 pub use records::RecordError;
 pub use settings::TransactionSettings;
+pub use shared_responses::{BegunRequest, PART_TIMEOUT_MS, Part, SharedResponses};

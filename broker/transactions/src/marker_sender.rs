@@ -3,8 +3,8 @@
 //! (`TransactionMarkerChannelManager` in Kafka).
 //!
 //! Markers for one broker share requests, and a broker has one request at a time. A marker that cannot be written is retried
-//! later by itself, so it delays no other one; only the response to its request may take longer. The caller limits that
-//! time, and reports a request without a response like a disconnect.
+//! later by itself, and the leader responds without it ([`SharedResponses`](crate::SharedResponses)), so it does not hold up
+//! others. The caller reports a request without a response after [`MARKER_TIMEOUT_MS`] like a disconnect.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -15,6 +15,9 @@ use tracing::{info, warn};
 
 use crate::messages::{EndedTransaction, SendMarkers};
 use crate::metadata::TopicPartitions;
+
+/// Time for the response to a request. The leader may have to wait for its followers.
+pub const MARKER_TIMEOUT_MS: i64 = 10_000;
 
 /// A request gets no more markers once it has this number of partitions. The markers of one transaction stay together, so
 /// it can have more: those in one record of the journal, which has less than 1 MiB.

@@ -87,6 +87,9 @@ pub enum TransactionResponse {
     Added(Result<(), TransactionError>),
     /// The partitions of the request that are not part of the transaction (`TRANSACTION_ABORTABLE`).
     Verified(Result<TopicPartitions, TransactionError>),
+    /// A response of any request that holds only if no other broker has replaced the coordinator. The caller runs the read
+    /// barrier of the journal, and then calls [`Self::after_barrier`].
+    Unconfirmed(Box<TransactionResponse>),
 }
 
 /// An ended transaction, with what distinguishes it from earlier and later ones of its transactional id. It is the same
@@ -136,12 +139,34 @@ impl TransactionRequest {
 }
 
 impl TransactionResponse {
+    /// The response for the client, after the read barrier has confirmed the coordinator or has failed.
+    #[must_use]
+    pub fn after_barrier(self, is_confirmed: bool) -> Self {
+        match self {
+            Self::Unconfirmed(response) if is_confirmed => *response,
+            Self::Unconfirmed(response) => response.with_error(TransactionError::NotCoordinator),
+            response => response,
+        }
+    }
+
+    /// Whether the coordinator has decided the request, in contrast to an error after which the client retries it.
+    pub fn is_decided(&self) -> bool {
+        use TransactionError::{
+            ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator,
+        };
+        let (Self::Producer(Err(error)) | Self::Added(Err(error)) | Self::Verified(Err(error))) = self else {
+            return true;
+        };
+        !matches!(error, ConcurrentTransactions | CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator)
+    }
+
     /// The same kind of response with an error, since the append on which it depends has failed.
     pub(crate) fn with_error(&self, error: TransactionError) -> Self {
         match self {
             Self::Producer(_) | Self::NeedsProducerId => Self::Producer(Err(error)),
             Self::Added(_) => Self::Added(Err(error)),
             Self::Verified(_) => Self::Verified(Err(error)),
+            Self::Unconfirmed(response) => response.with_error(error),
         }
     }
 }

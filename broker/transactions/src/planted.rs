@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Bugs that tests switch on to show that their checks find them. Product builds contain none.
 
-/// A bug in the coordinator.
+/// A bug in the coordinator, or in what connects it with partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[cfg_attr(not(any(test, feature = "planted-bugs")), expect(unreachable_pub, reason = "exported for tests only"))]
 pub enum PlantedBug {
@@ -18,4 +18,12 @@ pub enum PlantedBug {
     RepeatedEndNotWritten,
     /// AddPartitions for partitions of the open transaction is answered from memory, likewise.
     RepeatedAddNotWritten,
+    /// A coordinator confirms a transaction to a partition without knowing whether it has a successor.
+    VerifiedWithoutBarrier,
+    /// A coordinator refuses a producer permanently without knowing whether it has a successor.
+    RefusedWithoutBarrier,
+    /// With the first protocol, an abort fails if AddPartitions was refused and the previous transaction is committed.
+    AbortAfterRefusedAddFails,
+    /// The response to a broker's markers or questions waits for all partitions, however long one of them takes.
+    ResponseAwaitsStuckPartition,
 }

@@ -14,7 +14,7 @@ use odradek_partition::{Acks, FetchPlan, Isolation, LeaderFetchResponse, LeaderO
 use odradek_peers::controller::{CommittedReply, ControllerError, HeartbeatResult};
 use odradek_records::TransactionMarker;
 use odradek_replication::PartitionRequest;
-use odradek_transactions::{MarkerResponse, TopicPartitions, TransactionRequest, TransactionResponse};
+use odradek_transactions::{Answer, MarkerResponse, TopicPartitions, TransactionRequest, TransactionResponse};
 
 /// The rack of a broker or a client by its number.
 pub(super) fn rack_name(rack: u8) -> String {
@@ -83,8 +83,10 @@ pub(super) enum Request {
     Group(String, GroupRequest),
     /// Offsets in a transaction, from a client to the coordinator of the group.
     TransactionalOffsets(TransactionalOffsets),
-    /// From a client, or from the leader of a partition, to the coordinator of the transactional id.
+    /// From a client to the coordinator of the transactional id.
     Transaction(TransactionRequest),
+    /// From the leader of partitions to the coordinator of the transactional ids.
+    Questions(Vec<TransactionRequest>),
     /// From a transaction coordinator to the leader of the partitions.
     WriteMarkers(Vec<(TransactionMarker, TopicPartitions)>),
     /// From the leader of journals: it asks for the newest leader epochs that the broker knows.
@@ -169,5 +171,6 @@ pub(super) enum Response {
     ConfirmLeadership(BTreeMap<TopicIdPartition, LeaderEpoch>),
     Group(Result<GroupResponse, GroupError>),
     Transaction(TransactionResponse),
+    Answers(Vec<Answer>),
     MarkersWritten(Vec<MarkerResponse>),
 }

@@ -58,6 +58,7 @@ use self::markers::Markers;
 use self::read_barrier::ReadBarrier;
 use self::replicas::Replica;
 use self::serving::DelayedOperation;
+use self::transactions::Questions;
 use super::folder::{DATA, METADATA};
 use super::message::{CallId, Request, Response, rack_name};
 use super::profile::{Planted, Profile};
@@ -96,6 +97,10 @@ pub(super) enum Input {
     FinishFlush(TopicIdPartition),
     Checkpoint,
     OperationExpired(u64),
+    /// The response to this request with markers waits no longer.
+    MarkersExpired(u64),
+    /// The response to this request with questions waits no longer.
+    QuestionsExpired(u64),
     Stop,
     /// The Lease was not released in time.
     HandoverTimedOut,
@@ -298,6 +303,7 @@ pub(super) struct Process {
     groups: Coordinators<GroupCoordinator>,
     transactions: Coordinators<TransactionCoordinator>,
     markers: Markers,
+    questions: Questions,
     /// That of new transactional ids.
     first_producer_epoch: ProducerEpoch,
     read_barrier: ReadBarrier,
@@ -402,7 +408,8 @@ impl Process {
             cleaner,
             groups: Coordinators::default(),
             transactions: Coordinators::default(),
-            markers: Markers::default(),
+            markers: Markers::new(profile.planted),
+            questions: Questions::new(profile.planted),
             first_producer_epoch: profile.first_producer_epoch,
             read_barrier: ReadBarrier::default(),
             damaged: Vec::new(),
@@ -453,6 +460,8 @@ impl Process {
             Input::FinishFlush(key) => self.finish_flush(key),
             Input::Checkpoint => self.checkpoint_truncations(),
             Input::OperationExpired(operation) => self.expire_operation(operation),
+            Input::MarkersExpired(request) => self.expire_markers(request),
+            Input::QuestionsExpired(request) => self.expire_questions(request),
             Input::Stop => self.handle_lifecycle_input(LifecycleInput::Stop),
             Input::HandoverTimedOut => self.end(),
             Input::ClockStepped(offset_ms) => self.clock_offset_ms = offset_ms,
@@ -564,8 +573,11 @@ impl Process {
                 self.wake(operation);
                 continue;
             }
-            let has_sent =
-                self.send_fetches() | self.propose_isr_changes() | self.run_read_barrier() | self.send_markers();
+            let has_sent = self.send_fetches()
+                | self.propose_isr_changes()
+                | self.run_read_barrier()
+                | self.send_markers()
+                | self.send_questions();
             if !has_sent && self.woken.is_empty() {
                 return;
             }

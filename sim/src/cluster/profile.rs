@@ -35,8 +35,6 @@ pub enum Planted {
     Transactions(TransactionBug),
     /// In logs.
     Log(LogBug),
-    /// A transaction coordinator answers partitions without knowing whether it has a successor.
-    VerifiedWithoutBarrier,
     /// A start does not complete the replacement of segments by a compacted one, which a crash has interrupted.
     ReplacementForgotten,
     /// A broker does not report damaged logs to the controller.

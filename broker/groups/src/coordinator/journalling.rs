@@ -272,8 +272,8 @@ impl GroupCoordinator {
             Appended::Marker { .. } => Vec::new(),
         };
         let error = outcome.err().map(|error| {
-            if error == AppendError::TransactionEnded {
-                debug!(records = keys.len(), "transaction ended before its offsets were appended; reverting them");
+            if error == AppendError::TransactionUnconfirmed {
+                debug!(records = keys.len(), "transaction is no longer confirmed; reverting its offsets");
             } else {
                 warn!(%error, records = keys.len(), "append to group journal failed; reverting the change");
             }

@@ -20,6 +20,10 @@ use crate::error::{AppendError, TransactionRefusal};
 use crate::planted::PlantedBug;
 use crate::waits::WaitToken;
 
+/// How often the coordinator is asked again for a coordinator's records. The marker of the previous transaction voids one
+/// answer, and a new leader epoch another. Then the client gets an error that it retries.
+const MAX_REPEATS: u8 = 2;
+
 /// A question for the transaction coordinator: whether the producer's transaction includes this partition, or with
 /// [`TransactionVersion::V2`] the request to include it. Pass the answer to [`Partition::complete_transaction_check`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -33,6 +37,20 @@ pub struct TransactionCheck {
     pub version: TransactionVersion,
     /// Which question about this producer it is.
     attempt: u64,
+    /// How many answers were void before, for a question of [`Partition::check_transaction`].
+    repeats: u8,
+}
+
+/// What the coordinator's answer means for the caller of [`Partition::check_transaction`].
+#[derive(Debug)]
+#[must_use = "a request waits for it"]
+pub enum CheckVerdict {
+    /// The transaction includes the partition.
+    Confirmed,
+    /// The answer is void, since a marker or a new leader epoch came in between. This question replaces it.
+    AskAgain(TransactionCheck),
+    /// The records must not be appended.
+    Refused(AppendError),
 }
 
 /// A producer whose batches wait until [`Partition::release_producer`].
@@ -69,10 +87,18 @@ pub(super) struct Transactions {
 struct Asked {
     attempt: u64,
     epoch: ProducerEpoch,
+    /// Whether a marker came after the question. The transaction may have ended then, whatever the answer is.
+    is_void: bool,
     /// Whether the producer is held, instead of a question about it.
     is_held: bool,
     /// Bounded by the memory for requests, as the queue is.
     batches: VecDeque<UnconfirmedBatch>,
+}
+
+impl Asked {
+    fn new(attempt: u64, epoch: ProducerEpoch) -> Self {
+        Self { attempt, epoch, is_void: false, is_held: false, batches: VecDeque::new() }
+    }
 }
 
 #[derive(Debug)]
@@ -89,7 +115,8 @@ impl UnconfirmedBatch {
             BatchOrigin::Coordinator | BatchOrigin::Marker(_) => TransactionVersion::V1,
         };
         let producer = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
-        TransactionCheck { transactional_id: Arc::clone(&self.transactional_id), producer, version, attempt }
+        let transactional_id = Arc::clone(&self.transactional_id);
+        TransactionCheck { transactional_id, producer, version, attempt, repeats: 0 }
     }
 }
 
@@ -112,9 +139,8 @@ impl Transactions {
     /// A marker gets its place in the log. What the coordinator has answered before is no longer valid.
     pub(super) fn end(&mut self, producer: ProducerId) {
         self.confirmed.remove(&producer);
-        let attempt = self.new_attempt();
         if let Some(asked) = self.asked.get_mut(&producer) {
-            asked.attempt = attempt;
+            asked.is_void = true;
         }
     }
 
@@ -152,13 +178,13 @@ impl Partition {
         }
         let attempt = self.transactions.new_attempt();
         let check = waiting.check(attempt);
-        let asked = Asked { attempt, epoch: producer.epoch, is_held: false, batches: VecDeque::from([waiting]) };
+        let asked = Asked { batches: VecDeque::from([waiting]), ..Asked::new(attempt, producer.epoch) };
         self.transactions.asked.insert(producer.id, asked);
         Ok(Some(check))
     }
 
     /// Starts to check whether a producer's transaction includes this partition, for a coordinator's records in it. `None`
-    /// if it does.
+    /// if it does. [`Self::check_verdict`] follows the answer.
     pub fn check_transaction(
         &mut self,
         transactional_id: &Arc<str>,
@@ -173,13 +199,33 @@ impl Partition {
             Some(asked) => asked.attempt,
             None => {
                 let attempt = transactions.new_attempt();
-                let asked = Asked { attempt, epoch: producer.epoch, is_held: false, batches: VecDeque::new() };
-                transactions.asked.insert(producer.id, asked);
+                transactions.asked.insert(producer.id, Asked::new(attempt, producer.epoch));
                 attempt
             }
         };
         let transactional_id = Arc::clone(transactional_id);
-        Ok(Some(TransactionCheck { transactional_id, producer, version, attempt }))
+        Ok(Some(TransactionCheck { transactional_id, producer, version, attempt, repeats: 0 }))
+    }
+
+    /// What follows for the caller of [`Self::check_transaction`] after [`Self::complete_transaction_check`] got the answer.
+    pub fn check_verdict(&mut self, check: &TransactionCheck, answer: Result<(), TransactionRefusal>) -> CheckVerdict {
+        if let Err(refusal) = answer {
+            return CheckVerdict::Refused(refusal.into());
+        }
+        if self.transactions.includes(check.producer) {
+            return CheckVerdict::Confirmed;
+        }
+        if self.planted.has(PlantedBug::VoidAnswerEndsTransaction) {
+            return CheckVerdict::Refused(TransactionRefusal::Ended.into());
+        }
+        if check.repeats >= MAX_REPEATS {
+            return CheckVerdict::Refused(TransactionRefusal::CoordinatorUnavailable.into());
+        }
+        match self.check_transaction(&check.transactional_id, check.producer, check.version) {
+            Ok(Some(next)) => CheckVerdict::AskAgain(TransactionCheck { repeats: check.repeats + 1, ..next }),
+            Ok(None) => CheckVerdict::Confirmed,
+            Err(error) => CheckVerdict::Refused(error),
+        }
     }
 
     /// Handles the coordinator's answer: queues the batches that waited for it, or refuses them. [`Self::next_write`] has
@@ -201,7 +247,7 @@ impl Partition {
             return None;
         }
         let attempt = transactions.new_attempt();
-        let asked = Asked { attempt, epoch: producer.epoch, is_held: true, batches: VecDeque::new() };
+        let asked = Asked { is_held: true, ..Asked::new(attempt, producer.epoch) };
         transactions.asked.insert(producer.id, asked);
         Some(HeldProducer { producer, attempt })
     }
@@ -222,9 +268,11 @@ impl Partition {
         let id = producer.id;
         let next_attempt = self.transactions.new_attempt();
         let Some(asked) = self.transactions.asked.get_mut(&id) else { return completed };
-        // After a marker the transaction may have ended, whatever the coordinator has answered before.
-        let is_current = asked.attempt == attempt || self.planted.has(PlantedBug::LateTransactionChecksAccepted);
-        if is_current && asked.epoch == producer.epoch {
+        if (asked.attempt, asked.epoch) != (attempt, producer.epoch) {
+            // Another question is running. If this answer replaced it, two answers could void each other for ever.
+            return completed;
+        }
+        if !asked.is_void || self.planted.has(PlantedBug::LateTransactionChecksAccepted) {
             let is_of_epoch = |batch: &mut UnconfirmedBatch| batch.queued.batch.header().producer_epoch == asked.epoch;
             while let Some(batch) = asked.batches.pop_front_if(is_of_epoch) {
                 match answer {
@@ -247,18 +295,20 @@ impl Partition {
         };
         asked.attempt = next_attempt;
         asked.epoch = next.queued.batch.header().producer_epoch;
-        asked.is_held = false;
+        (asked.is_void, asked.is_held) = (false, false);
         completed.next = Some(next.check(next_attempt));
         completed
     }
 
-    /// Whether a batch may be appended: a coordinator's records in a transaction must not follow its end.
+    /// Whether a batch may be appended: a coordinator's records in a transaction must not follow its end. Only the transaction
+    /// coordinator knows whether it has ended, so the client has to retry, which asks that coordinator.
     pub(super) fn check_transactional(&self, batch: &ValidatedBatch) -> Result<(), AppendError> {
         let header = batch.header();
         let producer = ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
         let needs_transaction = header.is_transactional() && !header.is_control();
         if needs_transaction && !self.transactions.includes(producer) {
-            return Err(TransactionRefusal::Ended.into());
+            self.leader(None)?;
+            return Err(TransactionRefusal::CoordinatorUnavailable.into());
         }
         Ok(())
     }

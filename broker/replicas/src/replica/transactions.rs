@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use odradek_model::{ProducerIdAndEpoch, Timestamp, TransactionVersion};
 use odradek_partition::{
-    Acks, AppendError, AppendOutcome, CompletedCheck, HeldProducer, TransactionCheck, TransactionRefusal,
+    Acks, AppendError, AppendOutcome, CheckVerdict, CompletedCheck, HeldProducer, TransactionCheck, TransactionRefusal,
 };
 use odradek_records::ValidatedBatch;
 use tokio::sync::{mpsc, oneshot};
@@ -106,7 +106,8 @@ impl Replica {
         Ok(PendingAppend::new(result, wait))
     }
 
-    /// Makes sure that a producer's transaction includes this partition, for a coordinator's records in it.
+    /// Makes sure that a producer's transaction includes this partition, for a coordinator's records in it. The partition
+    /// limits the number of questions, and their sender the time of each.
     ///
     /// # Errors
     /// As for batches.
@@ -117,10 +118,18 @@ impl Replica {
         version: TransactionVersion,
     ) -> Result<(), AppendError> {
         let check = self.lock().check_transaction(transactional_id, producer, version)?;
-        let Some(check) = check else { return Ok(()) };
-        let (answered, answer) = oneshot::channel();
-        self.ask(check, Some(answered));
-        Ok(answer.await.unwrap_or(Err(TransactionRefusal::CoordinatorUnavailable))?)
+        let Some(mut check) = check else { return Ok(()) };
+        loop {
+            let (answered, answer) = oneshot::channel();
+            self.ask(check.clone(), Some(answered));
+            let answer = answer.await.unwrap_or(Err(TransactionRefusal::CoordinatorUnavailable));
+            let verdict = self.lock().check_verdict(&check, answer);
+            match verdict {
+                CheckVerdict::Confirmed => return Ok(()),
+                CheckVerdict::AskAgain(next) => check = next,
+                CheckVerdict::Refused(error) => return Err(error),
+            }
+        }
     }
 
     fn ask(

@@ -66,7 +66,7 @@ pub(crate) fn handle(
                         let topics = response.topics.iter().filter(|committed| committed.topic_id == *found);
                         let mut partitions = topics.flat_map(|topic| &topic.partitions);
                         let outcome = partitions.find(|(committed, _)| *committed == partition);
-                        outcome.map_or(ErrorCode::UnknownTopicOrPartition, |(_, error)| error_code(*error, version))
+                        outcome.map_or(ErrorCode::UnknownTopicOrPartition, |(_, error)| error_code(*error))
                     }
                 },
             }
@@ -143,13 +143,10 @@ async fn commit(
         topics,
     };
     let group_id = Arc::clone(&commit.group_id);
-    broker.coordinators.start(&group_id, commit).wait().await.map_err(|error| error_code(Some(error), version))
+    broker.coordinators.start(&group_id, commit).wait().await.map_err(|error| error_code(Some(error)))
 }
 
-fn error_code(error: Option<groups::GroupError>, version: i16) -> ErrorCode {
-    if error == Some(groups::GroupError::TransactionEnded) && version >= KNOWS_ABORTABLE {
-        return ErrorCode::TransactionAbortable;
-    }
+fn error_code(error: Option<groups::GroupError>) -> ErrorCode {
     ErrorCode::from_code(group_code(error)).unwrap_or(ErrorCode::UnknownServerError)
 }
 

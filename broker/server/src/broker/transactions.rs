@@ -6,15 +6,23 @@ use odradek_coordinators::{Action, TransactionCoordinators, transaction_settings
 use odradek_metadata::BrokerSettings;
 use odradek_process::clock::Clock;
 use odradek_replicas::{TransactionQuestion, TransactionQuestions};
-use odradek_transactions::TransactionCoordinator;
+use odradek_transactions::{SharedResponses, TransactionCoordinator};
+use odradek_wire::ErrorCode;
+use odradek_wire::messages::AddPartitionsToTxnResult;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
+
+use super::shared_responses::SharedRequests;
 
 /// See the module.
 #[derive(Debug)]
 pub struct Transactions {
     /// The coordinators.
     pub coordinators: Arc<TransactionCoordinators>,
+    /// The markers that coordinators send to this broker.
+    pub(crate) marker_writes: Arc<SharedRequests<ErrorCode>>,
+    /// The questions that partitions send to this broker.
+    pub(crate) answers: Arc<SharedRequests<AddPartitionsToTxnResult>>,
     inbox: Mutex<Option<TransactionInbox>>,
 }
 
@@ -34,9 +42,12 @@ impl Transactions {
         clock: Arc<dyn Clock>,
         runtime: Handle,
     ) -> (Self, TransactionQuestions) {
+        let marker_writes = SharedRequests::new(SharedResponses::for_markers(), Arc::clone(&clock));
+        let answers = SharedRequests::new(SharedResponses::for_questions(), Arc::clone(&clock));
         let (coordinators, markers) = TransactionCoordinators::new(transaction_settings(settings), clock, runtime);
         let (asking, questions) = mpsc::unbounded_channel();
-        (Self { coordinators, inbox: Mutex::new(Some(TransactionInbox { markers, questions })) }, asking)
+        let inbox = Mutex::new(Some(TransactionInbox { markers, questions }));
+        (Self { coordinators, marker_writes, answers, inbox }, asking)
     }
 
     /// The inbox, for the first caller.

@@ -2,10 +2,9 @@
 //! Answers brokers whose partitions ask whether a producer's transaction includes them, or which include them.
 use std::sync::Arc;
 
-use odradek_model::ProducerIdAndEpoch;
-use odradek_transactions::{
-    AddPartitions, TopicPartitions, TransactionError, TransactionRequest, TransactionResponse, VerifyPartitions,
-};
+use odradek_coordinator_runtime::journal_partition;
+use odradek_model::{ProducerIdAndEpoch, TRANSACTIONS_TOPIC};
+use odradek_transactions::{AddPartitions, TopicPartitions, TransactionRequest, TransactionResponse, VerifyPartitions};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
@@ -15,59 +14,57 @@ use odradek_wire::messages::{
 use crate::broker::Broker;
 use crate::error_table::transaction_code;
 
-/// Handles a request of a broker, or of this one. Transactions that wait do not delay each other.
+/// Handles a request of a broker, or of this one. Transactions whose journal takes too long get an error after which their
+/// producers retry.
 pub(crate) async fn answer_brokers(
     broker: &Arc<Broker>,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
-    let mut answers = Vec::with_capacity(request.transactions.len());
-    for transaction in request.transactions {
-        let broker = Arc::clone(broker);
-        #[expect(clippy::disallowed_methods, reason = "a panic ends only this request, which is sent again")]
-        answers.push(tokio::spawn(async move { answer_one(&broker, transaction).await }));
-    }
-    let mut response = AddPartitionsToTxnResponse::default();
-    for answer in answers {
-        // Without a result, the sender asks again.
-        response.results_by_transaction.extend(answer.await);
-    }
-    response
+    let count = broker.image().topic(TRANSACTIONS_TOPIC).map_or(0, |topic| topic.partitions.len());
+    let (topic, count) = (Arc::<str>::from(TRANSACTIONS_TOPIC), i32::try_from(count).unwrap_or(i32::MAX).max(1));
+    let ids = request.transactions.iter().map(|transaction| &transaction.transactional_id);
+    let journals = ids.map(|id| (Arc::clone(&topic), journal_partition(id, count))).collect();
+    let start = |index: usize| answer_one(Arc::clone(broker), request.transactions[index].clone());
+    let answers = broker.transactions.answers.run(journals, start).await;
+    let results = answers.into_iter().zip(&request.transactions).map(|(answer, transaction)| {
+        answer.unwrap_or_else(|| AddPartitionsToTxnResult {
+            transactional_id: transaction.transactional_id.detached(),
+            topic_results: results(&transaction.topics, |_, _| ErrorCode::CoordinatorNotAvailable),
+        })
+    });
+    AddPartitionsToTxnResponse { results_by_transaction: results.collect(), ..AddPartitionsToTxnResponse::default() }
 }
 
-async fn answer_one(broker: &Arc<Broker>, transaction: AddPartitionsToTxnTransaction) -> AddPartitionsToTxnResult {
+/// The result, and whether the coordinator has reached the replicas of its journal.
+async fn answer_one(
+    broker: Arc<Broker>,
+    transaction: AddPartitionsToTxnTransaction,
+) -> (AddPartitionsToTxnResult, bool) {
     let AddPartitionsToTxnTransaction { transactional_id, producer_id, producer_epoch, verify_only, topics } =
         transaction;
     let id: Arc<str> = (*transactional_id).into();
     let producer = ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch };
-    let coordinators = &broker.transactions.coordinators;
-    let (missing, error) = if verify_only {
-        let verify = VerifyPartitions { transactional_id: Arc::clone(&id), producer, partitions: partitions(&topics) };
-        let verified = coordinators.execute(TransactionRequest::VerifyPartitions(verify)).await;
-        // Another coordinator may have ended the transaction.
-        let verified = if coordinators.confirm(&id).await {
-            verified
-        } else {
-            TransactionResponse::Verified(Err(TransactionError::NotCoordinator))
-        };
-        match verified {
-            TransactionResponse::Verified(Ok(missing)) => (missing, None),
-            TransactionResponse::Verified(Err(error)) => (TopicPartitions::new(), Some(error)),
-            _ => unreachable!("the response has the kind of its request"),
-        }
-    } else if let Some(topic_results) = refuse_unknown(broker, &topics) {
-        return AddPartitionsToTxnResult { transactional_id, topic_results };
+    let partitions = partitions(&topics);
+    let request = if verify_only {
+        TransactionRequest::VerifyPartitions(VerifyPartitions { transactional_id: id, producer, partitions })
+    } else if let Some(topic_results) = refuse_unknown(&broker, &topics) {
+        return (AddPartitionsToTxnResult { transactional_id, topic_results }, false);
     } else {
-        let add = AddPartitions { transactional_id: id, producer, partitions: partitions(&topics) };
-        match coordinators.execute(TransactionRequest::AddPartitions(add)).await {
-            TransactionResponse::Added(added) => (TopicPartitions::new(), added.err()),
-            _ => unreachable!("the response has the kind of its request"),
-        }
+        TransactionRequest::AddPartitions(AddPartitions { transactional_id: id, producer, partitions })
+    };
+    let response = broker.transactions.coordinators.execute(request).await;
+    let is_success = response.is_decided();
+    let (missing, error) = match response {
+        TransactionResponse::Verified(Ok(missing)) => (missing, None),
+        TransactionResponse::Verified(Err(error)) => (TopicPartitions::new(), Some(error)),
+        TransactionResponse::Added(added) => (TopicPartitions::new(), added.err()),
+        _ => unreachable!("the response has the kind of its request"),
     };
     let topic_results = results(&topics, |topic, partition| {
         let is_missing = missing.get(topic).is_some_and(|partitions| partitions.contains(&partition));
         if is_missing { ErrorCode::TransactionAbortable } else { transaction_code(error, true) }
     });
-    AddPartitionsToTxnResult { transactional_id, topic_results }
+    (AddPartitionsToTxnResult { transactional_id, topic_results }, is_success)
 }
 
 /// The results if this broker's metadata lacks one of the partitions, and so none may be added: its marker would be dropped

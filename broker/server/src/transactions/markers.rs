@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_coordinators::Action;
+use odradek_coordinators::{Action, GroupCoordinators};
 use odradek_metadata::Image;
 use odradek_model::{BrokerId, MonotonicTime, OFFSETS_TOPIC, TransactionVersion};
 use odradek_partition::Acks;
@@ -12,8 +12,8 @@ use odradek_peers::PeerLane;
 use odradek_records::{BatchBuilder, TransactionMarker};
 use odradek_replicas::AppendFailure;
 use odradek_transactions::{
-    MarkerOutcome, MarkerOutput, MarkerRequest, MarkerResponse, MarkerSender, PartitionLeader, TopicPartitions,
-    TransactionCoordinator,
+    MARKER_TIMEOUT_MS, MarkerOutcome, MarkerOutput, MarkerRequest, MarkerResponse, MarkerSender, PartitionLeader,
+    TopicPartitions, TransactionCoordinator,
 };
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
@@ -25,8 +25,7 @@ use tokio_util::sync::CancellationToken;
 use crate::broker::{Broker, replica_of};
 use crate::error_table::{append_code, group_code, produce_outcome_code};
 
-/// Time for a response. The leader may have to wait for its followers.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_millis(MARKER_TIMEOUT_MS as u64);
 /// Maximum pause between two looks at the markers that wait for a leader.
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 
@@ -160,24 +159,32 @@ pub(crate) struct WrittenMarker {
     pub(crate) code: ErrorCode,
 }
 
-/// Writes markers to partitions that this broker leads. Returns when all are replicated or refused.
+/// Writes markers to partitions that this broker leads. Those that take too long get `REQUEST_TIMED_OUT`, and may still be
+/// committed.
 pub(crate) async fn write_markers(
     broker: &Arc<Broker>,
     markers: Vec<(TransactionMarker, TopicPartitions)>,
 ) -> Vec<WrittenMarker> {
-    let mut started = Vec::new();
+    let mut written = Vec::new();
     for (marker, topics) in markers {
         for (topic, partitions) in topics {
-            for partition in partitions {
-                // All are started before the first one is awaited.
-                let write = WritingMarker::start(broker, marker, &topic, partition);
-                started.push((marker, Arc::clone(&topic), partition, write));
-            }
+            let code = ErrorCode::RequestTimedOut;
+            let of = |partition| WrittenMarker { marker, topic: Arc::clone(&topic), partition, code };
+            written.extend(partitions.into_iter().map(of));
         }
     }
-    let mut written = Vec::with_capacity(started.len());
-    for (marker, topic, partition, write) in started {
-        written.push(WrittenMarker { marker, topic, partition, code: write.code().await });
+    let partitions = written.iter().map(|write| (Arc::clone(&write.topic), write.partition)).collect();
+    let start = |index: usize| {
+        let WrittenMarker { marker, topic, partition, .. } = &written[index];
+        let writing = WritingMarker::start(broker, *marker, topic, *partition);
+        async move {
+            let code = writing.code().await;
+            (code, code == ErrorCode::None)
+        }
+    };
+    let codes = broker.transactions.marker_writes.run(partitions, start).await;
+    for (write, code) in written.iter_mut().zip(codes) {
+        write.code = code.unwrap_or(write.code);
     }
     written
 }
@@ -187,15 +194,13 @@ enum WritingMarker {
     Refused(ErrorCode),
     Appending(Box<odradek_replicas::PendingAppend>),
     /// The group coordinator writes it, and applies the offsets of the transaction.
-    Offsets(tokio::task::JoinHandle<Result<(), odradek_groups::GroupError>>),
+    Offsets(Arc<GroupCoordinators>, i32, TransactionMarker),
 }
 
 impl WritingMarker {
     fn start(broker: &Arc<Broker>, marker: TransactionMarker, topic: &str, partition: i32) -> Self {
         if topic == OFFSETS_TOPIC {
-            let coordinators = Arc::clone(&broker.coordinators);
-            #[expect(clippy::disallowed_methods, reason = "a panic refuses only this marker, which is sent again")]
-            return Self::Offsets(tokio::spawn(async move { coordinators.end_transaction(partition, marker).await }));
+            return Self::Offsets(Arc::clone(&broker.coordinators), partition, marker);
         }
         let topic = broker.replicas.topic(topic);
         let replica = match replica_of(topic.as_deref(), partition) {
@@ -218,19 +223,20 @@ impl WritingMarker {
                 Err(AppendFailure::NotCommitted(outcome)) => produce_outcome_code(outcome),
                 Err(AppendFailure::Refused(_)) => ErrorCode::UnknownServerError,
             },
-            Self::Offsets(ended) => match ended.await {
-                Ok(Ok(())) => ErrorCode::None,
-                Ok(Err(error)) => match ErrorCode::from_code(group_code(Some(error))) {
-                    // The coordinator of the group is the leader of the partition.
-                    Some(
-                        ErrorCode::CoordinatorLoadInProgress
-                        | ErrorCode::CoordinatorNotAvailable
-                        | ErrorCode::NotCoordinator,
-                    ) => ErrorCode::NotLeaderOrFollower,
-                    code => code.unwrap_or(ErrorCode::UnknownServerError),
-                },
-                Err(_) => ErrorCode::UnknownServerError,
-            },
+            Self::Offsets(coordinators, partition, marker) => {
+                match coordinators.end_transaction(partition, marker).await {
+                    Ok(()) => ErrorCode::None,
+                    Err(error) => match ErrorCode::from_code(group_code(Some(error))) {
+                        // The coordinator of the group is the leader of the partition.
+                        Some(
+                            ErrorCode::CoordinatorLoadInProgress
+                            | ErrorCode::CoordinatorNotAvailable
+                            | ErrorCode::NotCoordinator,
+                        ) => ErrorCode::NotLeaderOrFollower,
+                        code => code.unwrap_or(ErrorCode::UnknownServerError),
+                    },
+                }
+            }
         }
     }
 }

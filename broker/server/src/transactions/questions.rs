@@ -1,23 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Asks transaction coordinators whether a producer's transaction includes a partition of this broker, or to include it
-//! (`AddPartitionsToTxnManager`).
-//!
-//! Each coordinator has several connections, and the transactional id determines which one. Questions that arrive during a
-//! request are asked together by the next one. So a transaction that waits for its coordinator delays few others.
-use std::collections::HashMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+//! Carries the questions of this broker's partitions to transaction coordinators, and the answers back. The lanes, the
+//! batches and the meaning of a response are decided by [`QuestionSender`].
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use odradek_coordinators::leader_of;
-use odradek_model::{BrokerId, ProducerIdAndEpoch, TransactionVersion};
-use odradek_partition::TransactionRefusal;
 use odradek_peers::PeerLane;
 use odradek_replicas::TransactionQuestion;
-use odradek_transactions::TransactionCoordinator;
+use odradek_transactions::{
+    AddPartitions, Answer, QUESTION_TIMEOUT_MS, QuestionLane, QuestionRequest, QuestionSender, TopicPartitions,
+    TransactionCoordinator, TransactionError, TransactionRequest, TransactionResponse, VerifyPartitions,
+};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
-    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResult, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -26,15 +22,9 @@ use tokio_util::sync::CancellationToken;
 use super::answer_brokers;
 use crate::broker::Broker;
 
-/// Connections to each coordinator.
-const LANES: u64 = 4;
-/// Maximum number of questions in a request. Together they have at most some 100 KiB.
-const QUESTIONS_PER_REQUEST: usize = 1_000;
-/// Time for a response. A coordinator that does not respond has usually lost its place by then, and the producer sends its
-/// batch again.
-const TIMEOUT: Duration = Duration::from_secs(5);
-
-type Lane = (BrokerId, u8);
+const TIMEOUT: Duration = Duration::from_millis(QUESTION_TIMEOUT_MS as u64);
+/// Maximum number of questions that are taken before the next requests are sent.
+const MAX_RECEIVED: usize = 1_000;
 
 /// Answers the questions of all partitions until `stopping`.
 pub(super) async fn run(
@@ -43,122 +33,103 @@ pub(super) async fn run(
     mut questions: mpsc::UnboundedReceiver<TransactionQuestion>,
     stopping: CancellationToken,
 ) {
-    // At most `LANES` for each broker that was a coordinator.
-    let mut lanes: HashMap<Lane, mpsc::UnboundedSender<TransactionQuestion>> = HashMap::new();
+    let mut sender = QuestionSender::<TransactionQuestion>::default();
+    // One response at most for each lane.
+    let (respond, mut responses) = mpsc::unbounded_channel::<(QuestionLane, Option<Vec<Answer>>)>();
+    let mut received = Vec::new();
     loop {
-        let question = tokio::select! {
-            question = questions.recv() => question,
-            () = stopping.cancelled() => None,
-        };
-        let Some(question) = question else { return };
-        let id = &question.check().transactional_id;
-        let Some(coordinator) = leader_of::<TransactionCoordinator>(&broker.image(), id) else {
-            question.answer(Err(TransactionRefusal::CoordinatorUnavailable));
-            continue;
-        };
-        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(id);
-        let lane = (coordinator, (hash % LANES) as u8);
-        let queue = lanes.entry(lane).or_insert_with(|| {
-            let (queue, questions) = mpsc::unbounded_channel();
-            let asking = ask_on(Arc::clone(&broker), lane, questions);
-            broker.failure.spawn(&runtime, "transaction checks of one coordinator", asking);
-            queue
-        });
-        // Fails only if the task has panicked. Then the question is refused.
-        let _ = queue.send(question);
-    }
-}
-
-async fn ask_on(broker: Arc<Broker>, lane: Lane, mut queue: mpsc::UnboundedReceiver<TransactionQuestion>) {
-    let mut questions = Vec::new();
-    while queue.recv_many(&mut questions, QUESTIONS_PER_REQUEST).await > 0 {
-        while !questions.is_empty() {
-            let (now, later) = distinct(std::mem::take(&mut questions));
-            questions = later;
-            ask(&broker, lane, now).await;
+        tokio::select! {
+            1.. = questions.recv_many(&mut received, MAX_RECEIVED) => {}
+            Some((lane, answers)) = responses.recv() => sender.responded(lane, answers.as_deref()),
+            () = stopping.cancelled() => return,
+        }
+        for question in received.drain(..) {
+            let (check, replica) = (question.check().clone(), question.replica());
+            let partition = (replica.topic.as_str().into(), replica.index);
+            let coordinator = leader_of::<TransactionCoordinator>(&broker.image(), &check.transactional_id);
+            sender.add(question, check, partition, coordinator);
+        }
+        for request in sender.take_requests() {
+            let (asking, respond) = (Arc::clone(&broker), respond.clone());
+            broker.failure.spawn(&runtime, "a request with transaction checks", async move {
+                // Fails only if the broker stops.
+                let _ = respond.send((request.lane, ask(&asking, &request).await));
+            });
+        }
+        let answers = sender.take_answers();
+        if !answers.is_empty() {
+            let failures = answers.iter().filter(|(_, answer)| answer.is_err()).count();
+            broker.metrics.transactions.check_failures.inc_by(failures as u64);
+            // An answer appends the batches that waited for it, which must not delay the other lanes.
+            broker.failure.spawn(&runtime, "answers to transaction checks", async move {
+                for (question, answer) in answers {
+                    question.answer(answer);
+                }
+            });
         }
     }
 }
 
-/// Separates the questions that one request can have: a transactional id has one producer in it, and one version.
-fn distinct(questions: Vec<TransactionQuestion>) -> (Vec<TransactionQuestion>, Vec<TransactionQuestion>) {
-    let mut asked: HashMap<Arc<str>, (ProducerIdAndEpoch, TransactionVersion)> = HashMap::new();
-    questions.into_iter().partition(|question| {
-        let check = question.check();
-        let of = (check.producer, check.version);
-        *asked.entry(Arc::clone(&check.transactional_id)).or_insert(of) == of
-    })
-}
-
-async fn ask(broker: &Arc<Broker>, (coordinator, lane): Lane, questions: Vec<TransactionQuestion>) {
-    let request = request(&questions);
+/// `None` without a response.
+async fn ask(broker: &Arc<Broker>, request: &QuestionRequest) -> Option<Vec<Answer>> {
+    let (coordinator, lane) = request.lane;
+    let transactions = request.transactions.iter().filter_map(to_wire).collect();
+    let request = AddPartitionsToTxnRequest { transactions, ..AddPartitionsToTxnRequest::default() };
     let begun = Instant::now();
     let response = if coordinator == broker.id {
         Ok(answer_brokers(broker, request).await)
     } else {
         broker.peers.call(coordinator, PeerLane::Transactions(lane), &request, TIMEOUT).await
     };
-    let response = response.unwrap_or_else(|error| {
-        tracing::info!(coordinator = coordinator.0, %error, "transaction coordinator did not respond; producers retry");
-        AddPartitionsToTxnResponse::default()
-    });
-    let metrics = &broker.metrics.transactions;
-    metrics.check_time.observe(begun.elapsed());
-    for question in questions {
-        let code = code_for(&response, &question);
-        metrics.check_failures.inc_by(u64::from(code != ErrorCode::None));
-        let version = question.check().version;
-        question.answer(refusal(code, version));
-    }
-}
-
-fn request(questions: &[TransactionQuestion]) -> AddPartitionsToTxnRequest {
-    let mut transactions: Vec<AddPartitionsToTxnTransaction> = Vec::new();
-    let mut places: HashMap<Arc<str>, usize> = HashMap::new();
-    for question in questions {
-        let (check, replica) = (question.check(), question.replica());
-        let place = *places.entry(Arc::clone(&check.transactional_id)).or_insert_with(|| {
-            transactions.push(AddPartitionsToTxnTransaction {
-                transactional_id: (&*check.transactional_id).into(),
-                producer_id: check.producer.id,
-                producer_epoch: check.producer.epoch,
-                verify_only: check.version == TransactionVersion::V1,
-                topics: Vec::new(),
-            });
-            transactions.len() - 1
-        });
-        let topics = &mut transactions[place].topics;
-        match topics.iter_mut().find(|topic| *topic.name == *replica.topic) {
-            Some(topic) if topic.partitions.contains(&replica.index) => {}
-            Some(topic) => topic.partitions.push(replica.index),
-            None => {
-                let partitions = vec![replica.index];
-                topics.push(AddPartitionsToTxnTopic { name: (&*replica.topic).into(), partitions });
-            }
+    broker.metrics.transactions.check_time.observe(begun.elapsed());
+    match response {
+        Ok(response) => Some(response.results_by_transaction.iter().map(from_wire).collect()),
+        Err(error) => {
+            tracing::info!(coordinator = coordinator.0, %error, "transaction coordinator did not respond; producers retry");
+            None
         }
     }
-    AddPartitionsToTxnRequest { transactions, ..AddPartitionsToTxnRequest::default() }
 }
 
-/// The code of a partition. A response without it has failed as a whole.
-fn code_for(response: &AddPartitionsToTxnResponse, question: &TransactionQuestion) -> ErrorCode {
-    let (id, replica) = (&question.check().transactional_id, question.replica());
-    let transaction = response.results_by_transaction.iter().find(|result| *result.transactional_id == **id);
-    let topics = transaction.into_iter().flat_map(|result| &result.topic_results);
-    let partitions = topics.filter(|topic| *topic.name == *replica.topic).flat_map(|topic| &topic.results_by_partition);
-    let code =
-        partitions.filter(|result| result.partition_index == replica.index).map(|r| r.partition_error_code).next();
-    code.and_then(ErrorCode::from_code).unwrap_or(ErrorCode::CoordinatorNotAvailable)
-}
-
-fn refusal(code: ErrorCode, version: TransactionVersion) -> Result<(), TransactionRefusal> {
-    Err(match code {
-        ErrorCode::None => return Ok(()),
-        ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => TransactionRefusal::ProducerFenced,
-        ErrorCode::TransactionAbortable => TransactionRefusal::NotIncluded,
-        ErrorCode::InvalidTxnState => TransactionRefusal::Ended,
-        ErrorCode::InvalidProducerIdMapping => TransactionRefusal::OtherProducer,
-        ErrorCode::ConcurrentTransactions if version == TransactionVersion::V2 => TransactionRefusal::Concurrent,
-        _ => TransactionRefusal::CoordinatorUnavailable,
+fn to_wire(request: &TransactionRequest) -> Option<AddPartitionsToTxnTransaction> {
+    let (TransactionRequest::AddPartitions(AddPartitions { transactional_id, producer, partitions })
+    | TransactionRequest::VerifyPartitions(VerifyPartitions { transactional_id, producer, partitions })) = request
+    else {
+        return None;
+    };
+    let topics = partitions.iter().map(|(name, indexes)| AddPartitionsToTxnTopic {
+        name: (&**name).into(),
+        partitions: indexes.iter().copied().collect(),
+    });
+    Some(AddPartitionsToTxnTransaction {
+        transactional_id: (&**transactional_id).into(),
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        verify_only: matches!(request, TransactionRequest::VerifyPartitions(_)),
+        topics: topics.collect(),
     })
+}
+
+/// The wire has a code for each partition of the request. All but `TRANSACTION_ABORTABLE` are about the whole transaction.
+fn from_wire(result: &AddPartitionsToTxnResult) -> Answer {
+    let id = (*result.transactional_id).into();
+    let mut missing = TopicPartitions::new();
+    for topic in &result.topic_results {
+        for partition in &topic.results_by_partition {
+            let error = match ErrorCode::from_code(partition.partition_error_code) {
+                Some(ErrorCode::None) => continue,
+                Some(ErrorCode::TransactionAbortable) => {
+                    missing.entry((*topic.name).into()).or_default().insert(partition.partition_index);
+                    continue;
+                }
+                Some(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch) => TransactionError::ProducerFenced,
+                Some(ErrorCode::InvalidTxnState) => TransactionError::InvalidTransactionState,
+                Some(ErrorCode::InvalidProducerIdMapping) => TransactionError::InvalidProducerIdMapping,
+                Some(ErrorCode::ConcurrentTransactions) => TransactionError::ConcurrentTransactions,
+                _ => TransactionError::CoordinatorNotAvailable,
+            };
+            return (id, TransactionResponse::Verified(Err(error)));
+        }
+    }
+    (id, TransactionResponse::Verified(Ok(missing)))
 }

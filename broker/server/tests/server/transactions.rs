@@ -15,7 +15,7 @@ use odradek_wire::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction, EndTxnRequest,
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
     PartitionProduceData, ProduceRequest, TopicProduceData, TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition,
-    TxnOffsetCommitRequestTopic,
+    TxnOffsetCommitRequestTopic, WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
 use odradek_wire::private::FindTransactionsRequest;
 use tokio::runtime::Handle;
@@ -188,5 +188,32 @@ async fn a_leader_cannot_add_a_partition_that_the_coordinator_does_not_know() {
         let result = &response.results_by_transaction[0].topic_results[0].results_by_partition[0];
         assert_eq!(result.partition_error_code, expected.code(), "partition {partition}");
     }
+    cluster.stop().await;
+}
+
+/// The coordinator has one request at a time for each broker, so a response that waited would stop all its transactions.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_that_commits_nothing_does_not_hold_up_the_markers_of_others() {
+    let cluster = Cluster::with(&[0, 1], &[], &[("min.insync.replicas", "2")]);
+    cluster.create("healthy", TopicId(Uuid::from_u128(81)), &[0], &[]);
+    assert_eq!(cluster.produce(0, "first", -1).await, 0);
+    cluster.isolate(1);
+    // A fetch that waits at the leader still gets this record, but the follower cannot acknowledge it.
+    assert_eq!(cluster.produce(0, "second", 1).await, 0);
+    let topic = |name: &str| WritableTxnMarkerTopic { name: name.into(), partition_indexes: vec![0] };
+    let topics = vec![topic("t"), topic("healthy")];
+    let marker = WritableTxnMarker { producer_id: PRODUCER, topics, ..WritableTxnMarker::default() };
+    let (broker, request) = (cluster.broker(0), WriteTxnMarkersRequest { markers: vec![marker] });
+    let retries = async {
+        let mut written = 0;
+        while written < 3 {
+            let response = later::<WriteTxnMarkersRequest>(&broker, &request, 1).await;
+            let codes: Vec<_> = response.markers[0].topics.iter().map(|topic| topic.partitions[0].error_code).collect();
+            assert_eq!(codes[0], ErrorCode::RequestTimedOut.code());
+            written += i32::from(codes[1] == 0);
+        }
+    };
+    timeout(TEST_TIMEOUT, retries).await.expect("the healthy partition gets its markers");
+    assert_eq!(cluster.log_end(0), Some(3), "retries append no further marker");
     cluster.stop().await;
 }

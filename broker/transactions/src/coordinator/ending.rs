@@ -23,9 +23,17 @@ impl TransactionCoordinator {
         let unknown = TransactionError::InvalidProducerIdMapping;
         check_producer(self.committed(&request.transactional_id).ok_or(unknown)?, request.producer)?;
         let metadata = self.settled(&request.transactional_id)?.ok_or(unknown)?;
+        // librdkafka aborts while its AddPartitionsToTxn is in flight. If that was refused, the abort ends an empty
+        // transaction, not the committed one before.
+        let has_begun = self.begun.contains(&request.transactional_id)
+            && !self.settings.has_bug(PlantedBug::AbortAfterRefusedAddFails);
         match (metadata.state, request.is_commit) {
             (TransactionState::Ongoing, is_commit) => {
                 let changed = metadata.prepared(is_commit, request.version, None, self.wall_ms);
+                Ok(Decision::Change(changed, TransactionResponse::Producer(Ok(metadata.producer))))
+            }
+            (TransactionState::Empty | TransactionState::CompleteCommit, false) if has_begun => {
+                let changed = metadata.prepared(false, request.version, None, self.wall_ms);
                 Ok(Decision::Change(changed, TransactionResponse::Producer(Ok(metadata.producer))))
             }
             (TransactionState::CompleteCommit, true) | (TransactionState::CompleteAbort, false) => {

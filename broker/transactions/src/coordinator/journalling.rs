@@ -139,7 +139,12 @@ impl TransactionCoordinator {
 
     /// What the state of a transactional id requires after an append.
     fn continue_after_append(&mut self, id: &Arc<str>, is_committed: bool) {
-        match self.committed(id).map(|metadata| metadata.state) {
+        let state = self.committed(id).map(|metadata| metadata.state);
+        // These two states are written for the transaction before the one that has begun.
+        if is_committed && !matches!(state, Some(TransactionState::PrepareCommit | TransactionState::CompleteCommit)) {
+            self.begun.remove(id);
+        }
+        match state {
             Some(TransactionState::Ongoing) => {
                 self.open_since.entry(Arc::clone(id)).or_insert(self.now);
             }

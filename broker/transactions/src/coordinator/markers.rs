@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use odradek_model::{MonotonicTime, Timestamp, TransactionVersion};
 
-use super::{Completion, Timer, TransactionCoordinator};
+use super::{Completion, Timer, TransactionCoordinator, Unmarked};
 use crate::messages::{EndedTransaction, SendMarkers, TransactionEffect};
 use crate::metadata::{TopicPartitions, TransactionState};
 use crate::planted::PlantedBug;
@@ -29,7 +29,7 @@ impl TransactionCoordinator {
         let is_same = self.committed(id).is_some_and(|metadata| {
             metadata.producer == transaction.producer && metadata.updated_ms == transaction.ended_ms
         });
-        let Some(unmarked) = self.unmarked.get_mut(id).filter(|_| is_same) else {
+        let Some(Unmarked { partitions: unmarked, .. }) = self.unmarked.get_mut(id).filter(|_| is_same) else {
             return Vec::new();
         };
         for (topic, indexes) in partitions {
@@ -75,7 +75,7 @@ impl TransactionCoordinator {
             version: metadata.version,
             partitions: partitions.clone(),
         };
-        self.unmarked.insert(Arc::clone(id), partitions);
+        self.unmarked.insert(Arc::clone(id), Unmarked { partitions, since: self.now });
         self.effects.push(TransactionEffect::Act(action));
     }
 

@@ -7,11 +7,20 @@ use std::sync::Arc;
 use super::{Decision, TransactionCoordinator, check_producer};
 use crate::TransactionError;
 use crate::messages::{AddPartitions, TransactionResponse, VerifyPartitions};
-use crate::metadata::TopicPartitions;
+use crate::metadata::{TopicPartitions, TransactionState};
 use crate::planted::PlantedBug;
 use crate::records::{MAX_PARTITIONS_BYTES, partitions_bytes};
 
 impl TransactionCoordinator {
+    /// Notes that the producer has begun its next transaction, whatever becomes of the request.
+    pub(super) fn note_begin(&mut self, request: &AddPartitions) {
+        let committed = self.committed(&request.transactional_id);
+        if committed.is_some_and(|value| value.producer == request.producer && value.state != TransactionState::Ongoing)
+        {
+            self.begun.insert(Arc::clone(&request.transactional_id));
+        }
+    }
+
     /// Writes the value also if the transaction has these partitions. With the first protocol the request may belong to the
     /// next transaction, after another coordinator has ended this one. A response from memory would let the producer write
     /// before the marker, so that its batches would end with the wrong transaction.

@@ -15,9 +15,9 @@ use odradek_peers::controller::{CommittedReply, ControllerError, HeartbeatResult
 use odradek_replication::{AlterPartitionBatch, AlterPartitionItem, ConfirmationRequest};
 use odradek_runtime::lifecycle::{HeartbeatError, LifecycleEffect, LifecycleInput, OwnRegistration};
 use odradek_runtime::metadata_node::{InputContext, NodeEffect, NodeInput};
+use odradek_transactions::QuestionLane;
 
 use super::fetching::LeaderCall;
-use super::transactions::TransactionQuestion;
 use super::{Exit, Input, Output, Process, ProcessObservation};
 use crate::cluster::message::{CallId, Request, Response};
 use crate::cluster::profile::Planted;
@@ -36,7 +36,7 @@ pub(super) enum Purpose {
     Admin(Endpoint, CallId),
     Leader(LeaderCall),
     Confirmation(ConfirmationRequest),
-    Question(TransactionQuestion),
+    Questions(QuestionLane),
     /// The markers for a broker.
     Markers(BrokerId),
 }
@@ -357,9 +357,7 @@ impl Process {
             (Some(Purpose::Confirmation(request)), Response::ConfirmLeadership(epochs)) => {
                 self.handle_confirmation(&request, Some(&epochs));
             }
-            (Some(Purpose::Question(question)), Response::Transaction(response)) => {
-                self.handle_answer(question, Some(response));
-            }
+            (Some(Purpose::Questions(lane)), Response::Answers(answers)) => self.handle_answers(lane, Some(&answers)),
             (Some(Purpose::Markers(broker)), Response::MarkersWritten(responses)) => {
                 self.handle_markers_response(broker, Some(&responses));
             }
@@ -379,7 +377,7 @@ impl Process {
             Some(Purpose::Admin(from, call)) => self.respond(from, call, Response::Admin(None)),
             Some(Purpose::Leader(sent)) => self.handle_leader_failure(call, &sent),
             Some(Purpose::Confirmation(request)) => self.handle_confirmation(&request, None),
-            Some(Purpose::Question(question)) => self.handle_answer(question, None),
+            Some(Purpose::Questions(lane)) => self.handle_answers(lane, None),
             Some(Purpose::Markers(broker)) => self.handle_markers_response(broker, None),
             None => {}
         }

@@ -3,6 +3,7 @@
 //! needs.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use odradek_coordinator_runtime::{
     AppendError as JournalError, AppendToken, Coordinator, CoordinatorMachine, LoadError, Output, append_outcome,
@@ -13,7 +14,7 @@ use odradek_metadata::Image;
 use odradek_model::{LeaderEpoch, TopicIdPartition};
 use odradek_partition::{Acks, AppendError, LeadershipError, ProduceOutcome, ProduceWait};
 use odradek_records::ValidatedBatch;
-use odradek_transactions::TransactionCoordinator;
+use odradek_transactions::{Part, TransactionCoordinator};
 
 use super::Process;
 use super::markers::MarkerWrite;
@@ -28,6 +29,8 @@ pub(super) enum Waiting {
     Call(Endpoint, CallId),
     /// A marker for a journal.
     Marker(MarkerWrite),
+    /// The question of a partition about a transactional id.
+    Question(Part, Arc<str>),
 }
 
 /// A kind of coordinator.

@@ -40,6 +40,7 @@ impl Hosted for GroupCoordinator {
                 process.complete_marker(write, error.map_or(Ok(()), Err));
             }
             (Waiting::Marker(_), other) => unreachable!("{other:?} does not belong to a marker"),
+            (Waiting::Question(..), _) => unreachable!("partitions ask only transaction coordinators"),
         }
     }
 }
@@ -52,7 +53,7 @@ impl Process {
         let serving = serving.filter(|(_, coordinator)| coordinator.machine().is_serving());
         if let (GroupRequest::Fetch(_), Some((key, coordinator))) = (&request, serving) {
             let epoch = coordinator.leader_epoch();
-            self.read_behind_barrier((from, call), (key, epoch), BarrierRead::Offsets(group.to_owned(), request));
+            self.read_behind_barrier((key, epoch), BarrierRead::Offsets((from, call), group.to_owned(), request));
         } else {
             self.call_group_coordinator(from, call, group, request);
         }

@@ -1,56 +1,50 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The markers that end transactions: sent for the coordinators of this broker, and written to the partitions that it
-//! leads, as in the server (`transactions/markers.rs`).
+//! Carries the markers that end transactions: from the coordinators of this broker to leaders, and into the partitions that
+//! it leads. [`MarkerSender`] and [`SharedResponses`] decide about them, as in the server.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_groups::{GroupCoordinator, GroupError, GroupRequest};
 use odradek_metadata::Image;
-use odradek_model::{BrokerId, LeaderEpoch, OFFSETS_TOPIC, ProducerId, TopicIdPartition};
+use odradek_model::{BrokerId, LeaderEpoch, OFFSETS_TOPIC, TopicIdPartition};
 use odradek_partition::{Acks, AppendError, LeadershipError, ProduceOutcome};
 use odradek_records::{BatchBuilder, TransactionMarker};
 use odradek_transactions::{
-    MarkerOutcome, MarkerOutput, MarkerResponse, MarkerSender, PartitionLeader, SendMarkers, TopicPartitions,
-    TransactionCoordinator,
+    MARKER_TIMEOUT_MS, MarkerOutcome, MarkerOutput, MarkerResponse, MarkerSender, Part, PartitionLeader, SendMarkers,
+    SharedResponses, TopicPartitions, TransactionCoordinator,
 };
 
-use super::Process;
 use super::control::Purpose;
 use super::coordinators::{Waiting, journal_of};
 use super::serving::DelayedOperation;
+use super::{Input, Output, Process};
 use crate::cluster::message::{CallId, Request, Response};
+use crate::cluster::profile::Planted;
 use crate::network::Endpoint;
 
-/// The server's timeout of WriteTxnMarkers.
-const TIMEOUT_MS: u64 = 10_000;
-
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Markers {
     sender: MarkerSender,
-    /// Requests with markers that are not written yet.
-    requests: BTreeMap<u64, MarkersRequest>,
-}
-
-#[derive(Debug)]
-struct MarkersRequest {
-    from: Endpoint,
-    call: CallId,
-    /// Number of markers without an outcome.
-    missing: usize,
-    responses: Vec<MarkerResponse>,
+    responses: SharedResponses<(Endpoint, CallId), MarkerResponse>,
 }
 
 /// A marker on its way into one partition.
 #[derive(Clone, Debug)]
 pub(super) struct MarkerWrite {
-    request: u64,
-    producer_id: ProducerId,
-    topic: Arc<str>,
-    partition: i32,
+    part: Part,
+    /// Its outcome is not known yet.
+    response: MarkerResponse,
 }
 
 impl Markers {
+    pub(super) fn new(planted: Option<Planted>) -> Self {
+        let mut responses = SharedResponses::for_markers();
+        if let Some(Planted::Transactions(bug)) = planted {
+            responses.plant(bug);
+        }
+        Self { sender: MarkerSender::default(), responses }
+    }
+
     pub(super) fn wake_at(&self) -> Option<u64> {
         self.sender.next_deadline().map(|deadline| deadline.0 as u64)
     }
@@ -81,7 +75,7 @@ impl Process {
             match output {
                 MarkerOutput::Send(request) => {
                     let (to, purpose) = (request.broker, Purpose::Markers(request.broker));
-                    self.call(to, Request::WriteMarkers(request.markers), purpose, TIMEOUT_MS);
+                    self.call(to, Request::WriteMarkers(request.markers), purpose, MARKER_TIMEOUT_MS as u64);
                 }
                 MarkerOutput::Written { transaction, partitions } => {
                     let wall_ms = self.wall_ms();
@@ -107,34 +101,48 @@ impl Process {
 
     // === partitions ===
 
-    /// Writes markers to partitions of this broker, and responds when all are committed or refused.
+    /// Writes markers to partitions of this broker.
     pub(super) fn write_markers(
         &mut self,
         from: Endpoint,
         call: CallId,
         markers: Vec<(TransactionMarker, TopicPartitions)>,
     ) {
-        let request = self.number();
         let mut writes = Vec::new();
         for (marker, topics) in markers {
             for (topic, partitions) in topics {
                 writes.extend(partitions.into_iter().map(|partition| {
                     let (producer_id, topic) = (marker.producer.id, Arc::clone(&topic));
-                    (marker, MarkerWrite { request, producer_id, topic, partition })
+                    (marker, MarkerResponse { producer_id, topic, partition, outcome: MarkerOutcome::Failed })
                 }));
             }
         }
-        let waiting = MarkersRequest { from, call, missing: writes.len(), responses: Vec::new() };
-        self.markers.requests.insert(request, waiting);
-        for (marker, write) in writes {
-            self.write_marker(marker, write);
+        let partitions = writes.iter().map(|(_, write)| (Arc::clone(&write.topic), write.partition)).collect();
+        let now = self.monotonic();
+        let begun = self.markers.responses.begin((from, call), partitions, now);
+        self.out.push(Output::After(begun.wait_ms as u64, Input::MarkersExpired(begun.number)));
+        for part in begun.parts {
+            let (marker, response) = writes[part.index].clone();
+            self.write_marker(marker, MarkerWrite { part, response });
+        }
+    }
+
+    pub(super) fn expire_markers(&mut self, request: u64) {
+        let now = self.monotonic();
+        let response = self.markers.responses.expire(request, now);
+        self.respond_to_markers(response);
+    }
+
+    fn respond_to_markers(&mut self, response: Option<((Endpoint, CallId), Vec<Option<MarkerResponse>>)>) {
+        if let Some(((from, call), outcomes)) = response {
+            self.respond(from, call, Response::MarkersWritten(outcomes.into_iter().flatten().collect()));
         }
     }
 
     fn write_marker(&mut self, marker: TransactionMarker, write: MarkerWrite) {
-        let topic = self.applied.topic(&write.topic).map(|topic| topic.id);
-        let key = topic.map(|topic| TopicIdPartition { topic, partition: write.partition });
-        if *write.topic == *OFFSETS_TOPIC {
+        let topic = self.applied.topic(&write.response.topic).map(|topic| topic.id);
+        let key = topic.map(|topic| TopicIdPartition { topic, partition: write.response.partition });
+        if *write.response.topic == *OFFSETS_TOPIC {
             let request = GroupRequest::EndTransaction(marker);
             if let Err(Waiting::Marker(write)) =
                 self.request_coordinator::<GroupCoordinator>(key, request, Waiting::Marker(write))
@@ -177,20 +185,14 @@ impl Process {
 
     /// The outcome of one marker. Errors are those of a group coordinator, also for other partitions.
     pub(super) fn complete_marker(&mut self, write: MarkerWrite, outcome: Result<(), GroupError>) {
-        let MarkerWrite { request, producer_id, topic, partition } = write;
         let outcome = match outcome {
             Ok(()) => MarkerOutcome::Written,
             Err(GroupError::ProducerFenced | GroupError::TransactionCoordinatorFenced) => MarkerOutcome::Fenced,
             Err(_) => MarkerOutcome::Failed,
         };
-        let Some(waiting) = self.markers.requests.get_mut(&request) else { return };
-        waiting.responses.push(MarkerResponse { producer_id, topic, partition, outcome });
-        waiting.missing -= 1;
-        if waiting.missing == 0
-            && let Some(MarkersRequest { from, call, responses, .. }) = self.markers.requests.remove(&request)
-        {
-            self.respond(from, call, Response::MarkersWritten(responses));
-        }
+        let (response, now) = (MarkerResponse { outcome, ..write.response }, self.monotonic());
+        let response = self.markers.responses.complete(&write.part, response, outcome == MarkerOutcome::Written, now);
+        self.respond_to_markers(response);
     }
 }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The read barrier of the coordinators: offset fetches, and the answers to partitions whether a transaction includes
-//! them, wait until other replicas have confirmed that the journal has no newer leader, as in the server
+//! The read barrier of the coordinators: offset fetches, and what transaction coordinators answer from
+//! memory, wait until other replicas have confirmed that the journal has no newer leader, as in the server
 //! (`coordinators/offset_read.rs`, `replication/read_barrier.rs`).
 
 use std::collections::BTreeMap;
@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use odradek_groups::{GroupError, GroupRequest};
 use odradek_model::{LeaderEpoch, TopicIdPartition};
 use odradek_replication::{ConfirmationRequest, LeadershipCheck, LeadershipConfirmations, READ_WAIT_MS, ReadToken};
-use odradek_transactions::{TransactionError, TransactionResponse};
+use odradek_transactions::TransactionResponse;
 
 use super::Process;
 use super::control::Purpose;
+use super::coordinators::Waiting;
 use crate::cluster::message::{CallId, Request, Response};
 use crate::network::Endpoint;
 
@@ -22,15 +23,13 @@ const TIMEOUT_MS: u64 = READ_WAIT_MS as u64 / 2;
 #[derive(Debug)]
 pub(super) enum BarrierRead {
     /// The request of a group.
-    Offsets(String, GroupRequest),
-    /// The partitions that a transaction does not include.
-    Verification(TransactionResponse),
+    Offsets((Endpoint, CallId), String, GroupRequest),
+    /// The response of a transaction coordinator.
+    Transaction(Waiting, TransactionResponse),
 }
 
 #[derive(Debug)]
 struct DelayedRead {
-    from: Endpoint,
-    call: CallId,
     key: TopicIdPartition,
     leader_epoch: LeaderEpoch,
     read: BarrierRead,
@@ -53,7 +52,6 @@ impl Process {
     /// Reads at once if no other leader can have committed records, otherwise once that is confirmed.
     pub(super) fn read_behind_barrier(
         &mut self,
-        (from, call): (Endpoint, CallId),
         (key, leader_epoch): (TopicIdPartition, LeaderEpoch),
         read: BarrierRead,
     ) {
@@ -61,12 +59,12 @@ impl Process {
         if let Some(Ok(quorum)) = quorum
             && quorum.is_met(|_| false)
         {
-            self.finish_read(from, call, read);
+            self.finish_read(read);
             return;
         }
         let now = self.monotonic();
         let token = self.read_barrier.confirmations.add_read(key, leader_epoch, now);
-        let read = DelayedRead { from, call, key, leader_epoch, read };
+        let read = DelayedRead { key, leader_epoch, read };
         self.read_barrier.reads.insert(token, read);
     }
 
@@ -84,24 +82,23 @@ impl Process {
         let has_acted = !actions.finished.is_empty() || !actions.requests.is_empty();
         for (token, check) in actions.finished {
             let Some(read) = self.read_barrier.reads.remove(&token) else { continue };
-            let DelayedRead { from, call, key, leader_epoch, read } = read;
+            let DelayedRead { key, leader_epoch, read } = read;
             if check == LeadershipCheck::Confirmed {
-                self.finish_read(from, call, read);
+                self.finish_read(read);
                 continue;
             }
             match read {
-                BarrierRead::Offsets(group, request)
+                BarrierRead::Offsets((from, call), group, request)
                     if self.groups.get(key).is_some_and(|present| present.leader_epoch() != leader_epoch) =>
                 {
                     self.handle_group_request(from, call, &group, request);
                 }
                 // The server closes the connection, and the client looks for the coordinator again.
-                BarrierRead::Offsets(..) => {
+                BarrierRead::Offsets((from, call), ..) => {
                     self.respond(from, call, Response::Group(Err(GroupError::NotCoordinator)));
                 }
-                BarrierRead::Verification(_) => {
-                    let refused = TransactionResponse::Verified(Err(TransactionError::NotCoordinator));
-                    self.respond(from, call, Response::Transaction(refused));
+                BarrierRead::Transaction(to, response) => {
+                    self.respond_about_transaction(to, response.after_barrier(false));
                 }
             }
         }
@@ -113,10 +110,12 @@ impl Process {
         has_acted
     }
 
-    fn finish_read(&mut self, from: Endpoint, call: CallId, read: BarrierRead) {
+    fn finish_read(&mut self, read: BarrierRead) {
         match read {
-            BarrierRead::Offsets(group, request) => self.call_group_coordinator(from, call, &group, request),
-            BarrierRead::Verification(response) => self.respond(from, call, Response::Transaction(response)),
+            BarrierRead::Offsets((from, call), group, request) => {
+                self.call_group_coordinator(from, call, &group, request)
+            }
+            BarrierRead::Transaction(to, response) => self.respond_about_transaction(to, response.after_barrier(true)),
         }
     }
 

@@ -13,7 +13,7 @@ use odradek_records::{ProduceRules, validate_produced};
 use odradek_replication::PartitionRequest;
 
 use super::control::Requester;
-use super::coordinators::JournalWait;
+use super::coordinators::{self, JournalWait};
 use super::markers::MarkerWrite;
 use super::{Input, Output, Process};
 use crate::cluster::message::{
@@ -107,7 +107,10 @@ impl Process {
             }
             Request::Group(group, request) => self.handle_group_request(from, call, &group, request),
             Request::TransactionalOffsets(offsets) => self.commit_in_transaction((from, call), offsets),
-            Request::Transaction(request) => self.handle_transaction_request(from, call, request),
+            Request::Transaction(request) => {
+                self.handle_transaction_request(coordinators::Waiting::Call(from, call), request)
+            }
+            Request::Questions(requests) => self.handle_questions(from, call, &requests),
             Request::WriteMarkers(markers) => self.write_markers(from, call, markers),
             Request::ConfirmLeadership(partitions) => self.report_leader_epochs(from, call, &partitions),
             Request::LatestOffset { key, leader_epoch, isolation } => {

@@ -1,43 +1,61 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Requests to the transaction coordinators of this broker, and the questions of its partitions for coordinators, as in the
-//! server (`transactions/questions.rs`). Here each question is a request of its own.
+//! Carries requests to the transaction coordinators of this broker, and the questions of its partitions to coordinators.
+//! [`QuestionSender`] and [`SharedResponses`] decide about those, as in the server.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use odradek_groups::{GroupCoordinator, GroupError, GroupRequest, TxnOffsetCommit};
 use odradek_metadata::Image;
-use odradek_model::{BrokerId, LeaderEpoch, ProducerId, TopicIdPartition, TransactionVersion};
-use odradek_partition::{AppendOutcome, TransactionCheck, TransactionRefusal};
+use odradek_model::{LeaderEpoch, ProducerId, TRANSACTIONS_TOPIC, TopicIdPartition};
+use odradek_partition::{AppendError, AppendOutcome, CheckVerdict, TransactionCheck, TransactionRefusal};
 use odradek_transactions::{
-    AddPartitions, SendMarkers, TopicPartitions, TransactionCoordinator, TransactionError, TransactionRequest,
-    TransactionResponse, TransactionSettings, VerifyPartitions,
+    AddPartitions, Answer, QUESTION_TIMEOUT_MS, QuestionLane, QuestionRequest, QuestionSender, SendMarkers,
+    SharedResponses, TopicPartitions, TransactionCoordinator, TransactionError, TransactionRequest,
+    TransactionResponse, TransactionSettings,
 };
 
-use super::Process;
 use super::control::Purpose;
 use super::coordinators::{Coordinators, Hosted, Waiting, journal_of};
 use super::read_barrier::BarrierRead;
+use super::{Input, Output, Process};
 use crate::cluster::message::{CallId, Request, Response, TransactionalOffsets};
 use crate::cluster::profile::Planted;
 use crate::network::Endpoint;
 
-/// The server's timeout of a question.
-const TIMEOUT_MS: u64 = 5_000;
 /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`, shorter than Kafka's default.
 const ABORT_INTERVAL_MS: i64 = 1_000;
 /// Producer ids from here on are for transactional ids.
 const FIRST_PRODUCER_ID: u64 = 1 << 61;
 
+/// A client's request with offsets.
+type WaitingOffsets = ((Endpoint, CallId), TxnOffsetCommit);
+
+/// The questions that this broker asks, and those that it answers.
+#[derive(Debug)]
+pub(super) struct Questions {
+    sender: QuestionSender<TransactionQuestion>,
+    responses: SharedResponses<(Endpoint, CallId), Answer>,
+}
+
+impl Questions {
+    pub(super) fn new(planted: Option<Planted>) -> Self {
+        let mut responses = SharedResponses::for_questions();
+        if let Some(Planted::Transactions(bug)) = planted {
+            responses.plant(bug);
+        }
+        Self { sender: QuestionSender::default(), responses }
+    }
+}
+
 /// A question of a replica for a transaction coordinator.
 #[derive(Debug)]
-pub(super) struct TransactionQuestion {
+struct TransactionQuestion {
     key: TopicIdPartition,
     /// The number of the replica: it may have been closed and opened again since.
     replica: u64,
     check: TransactionCheck,
     /// Offsets that wait for the answer.
-    offsets: Option<((Endpoint, CallId), TxnOffsetCommit)>,
+    offsets: Option<WaitingOffsets>,
 }
 
 impl Hosted for TransactionCoordinator {
@@ -65,20 +83,19 @@ impl Hosted for TransactionCoordinator {
         response: TransactionResponse,
         journal: (TopicIdPartition, LeaderEpoch),
     ) {
-        let Waiting::Call(from, call) = to else { unreachable!("this journal has no transactions") };
-        let is_verified = matches!(response, TransactionResponse::Verified(Ok(_)));
-        if is_verified && process.planted != Some(Planted::VerifiedWithoutBarrier) {
-            // Another coordinator may have ended the transaction.
-            process.read_behind_barrier((from, call), journal, BarrierRead::Verification(response));
+        if matches!(response, TransactionResponse::Unconfirmed(_)) {
+            process.read_behind_barrier(journal, BarrierRead::Transaction(to, response));
         } else {
-            process.respond(from, call, Response::Transaction(response));
+            process.respond_about_transaction(to, response);
         }
     }
 }
 
 impl Process {
+    // === coordinators ===
+
     /// Hands a request of a client or a partition to the coordinator of the transactional id.
-    pub(super) fn handle_transaction_request(&mut self, from: Endpoint, call: CallId, mut request: TransactionRequest) {
+    pub(super) fn handle_transaction_request(&mut self, waiting: Waiting, mut request: TransactionRequest) {
         // The server gets one only when the coordinator asks for it.
         let spare = Some((FIRST_PRODUCER_ID | self.number()) as ProducerId);
         match &mut request {
@@ -88,48 +105,87 @@ impl Process {
                 if !exist(&self.applied, partitions) =>
             {
                 let refused = request.error_response(TransactionError::CoordinatorNotAvailable);
-                return self.respond(from, call, Response::Transaction(refused));
+                return self.respond_about_transaction(waiting, refused);
             }
             TransactionRequest::AddPartitions(_) | TransactionRequest::VerifyPartitions(_) => {}
         }
         let refused = request.error_response(TransactionError::NotCoordinator);
         let key = journal_of::<TransactionCoordinator>(&self.applied, request.transactional_id());
-        if self.request_coordinator::<TransactionCoordinator>(key, request, Waiting::Call(from, call)).is_err() {
-            self.respond(from, call, Response::Transaction(refused));
+        if let Err(waiting) = self.request_coordinator::<TransactionCoordinator>(key, request, waiting) {
+            self.respond_about_transaction(waiting, refused);
         }
     }
+
+    pub(super) fn respond_about_transaction(&mut self, to: Waiting, response: TransactionResponse) {
+        match to {
+            Waiting::Call(from, call) => self.respond(from, call, Response::Transaction(response)),
+            Waiting::Question(part, id) => {
+                let (is_success, now) = (response.is_decided(), self.monotonic());
+                let answers = self.questions.responses.complete(&part, (id, response), is_success, now);
+                self.send_answers(answers);
+            }
+            Waiting::Marker(_) => unreachable!("this journal has no transactions"),
+        }
+    }
+
+    /// Starts to answer the questions of a broker.
+    pub(super) fn handle_questions(&mut self, from: Endpoint, call: CallId, requests: &[TransactionRequest]) {
+        let journals = requests.iter().map(|request| {
+            let journal = journal_of::<TransactionCoordinator>(&self.applied, request.transactional_id());
+            (TRANSACTIONS_TOPIC.into(), journal.map_or(0, |key| key.partition))
+        });
+        let (journals, now) = (journals.collect(), self.monotonic());
+        let begun = self.questions.responses.begin((from, call), journals, now);
+        self.out.push(Output::After(begun.wait_ms as u64, Input::QuestionsExpired(begun.number)));
+        for part in begun.parts {
+            let request = requests[part.index].clone();
+            self.handle_transaction_request(Waiting::Question(part, Arc::clone(request.transactional_id())), request);
+        }
+    }
+
+    pub(super) fn expire_questions(&mut self, request: u64) {
+        let now = self.monotonic();
+        let answers = self.questions.responses.expire(request, now);
+        self.send_answers(answers);
+    }
+
+    fn send_answers(&mut self, answers: Option<((Endpoint, CallId), Vec<Option<Answer>>)>) {
+        if let Some(((from, call), answers)) = answers {
+            self.respond(from, call, Response::Answers(answers.into_iter().flatten().collect()));
+        }
+    }
+
+    // === partitions ===
 
     /// Passes offsets to the coordinator of the group once the transaction includes its journal.
     pub(super) fn commit_in_transaction(&mut self, (from, call): (Endpoint, CallId), offsets: TransactionalOffsets) {
         let TransactionalOffsets { transactional_id, version, commit } = offsets;
         let key = journal_of::<GroupCoordinator>(&self.applied, &commit.group_id).filter(|_| self.is_serving);
         let replica = key.and_then(|key| Some((key, self.replicas.get_mut(&key)?)));
-        let check = replica.and_then(|(key, replica)| {
-            let check = replica.partition.check_transaction(&transactional_id, commit.producer, version).ok()?;
-            Some((key, check))
-        });
-        match check {
-            Some((key, Some(check))) => self.ask_coordinator(key, check, Some(((from, call), commit))),
-            Some((_, None)) => self.finish_commit((from, call), commit, Ok(())),
-            None => self.respond(from, call, Response::Group(Err(GroupError::NotCoordinator))),
-        }
+        let Some((key, replica)) = replica else {
+            return self.respond(from, call, Response::Group(Err(GroupError::NotCoordinator)));
+        };
+        let verdict = match replica.partition.check_transaction(&transactional_id, commit.producer, version) {
+            Ok(check) => check.map_or(CheckVerdict::Confirmed, CheckVerdict::AskAgain),
+            Err(error) => CheckVerdict::Refused(error),
+        };
+        self.continue_commit(key, ((from, call), commit), verdict);
     }
 
-    fn finish_commit(
-        &mut self,
-        (from, call): (Endpoint, CallId),
-        commit: TxnOffsetCommit,
-        answer: Result<(), TransactionRefusal>,
-    ) {
-        let error = match answer {
-            Ok(()) => {
+    fn continue_commit(&mut self, key: TopicIdPartition, offsets: WaitingOffsets, verdict: CheckVerdict) {
+        let ((from, call), commit) = offsets;
+        let error = match verdict {
+            CheckVerdict::Confirmed => {
                 let group = Arc::clone(&commit.group_id);
                 return self.call_group_coordinator(from, call, &group, GroupRequest::CommitInTransaction(commit));
             }
-            Err(TransactionRefusal::Concurrent | TransactionRefusal::CoordinatorUnavailable) => {
-                GroupError::CoordinatorNotAvailable
-            }
-            Err(_) => GroupError::TransactionEnded,
+            CheckVerdict::AskAgain(check) => return self.ask_coordinator(key, check, Some(((from, call), commit))),
+            CheckVerdict::Refused(AppendError::Transaction(
+                TransactionRefusal::Concurrent | TransactionRefusal::CoordinatorUnavailable,
+            )) => GroupError::CoordinatorLoadInProgress,
+            // It stands for all errors after which the client has to abort.
+            CheckVerdict::Refused(AppendError::Transaction(_)) => GroupError::ProducerFenced,
+            CheckVerdict::Refused(_) => GroupError::NotCoordinator,
         };
         self.respond(from, call, Response::Group(Err(error)));
     }
@@ -139,46 +195,46 @@ impl Process {
         &mut self,
         key: TopicIdPartition,
         check: TransactionCheck,
-        offsets: Option<((Endpoint, CallId), TxnOffsetCommit)>,
+        offsets: Option<WaitingOffsets>,
     ) {
         let Some((topic, replica)) = self.replicas.get(&key).map(|replica| (replica.topic.clone(), replica.number))
         else {
             return;
         };
         let journal = journal_of::<TransactionCoordinator>(&self.applied, &check.transactional_id);
-        let coordinator: Option<BrokerId> = journal.and_then(|key| self.applied.partition(key)?.leader);
-        let (transactional_id, producer) = (Arc::clone(&check.transactional_id), check.producer);
-        let partitions: TopicPartitions = BTreeMap::from([((*topic).into(), BTreeSet::from([key.partition]))]);
-        let request = match check.version {
-            TransactionVersion::V1 => {
-                TransactionRequest::VerifyPartitions(VerifyPartitions { transactional_id, producer, partitions })
-            }
-            TransactionVersion::V2 => {
-                TransactionRequest::AddPartitions(AddPartitions { transactional_id, producer, partitions })
-            }
-        };
-        let question = TransactionQuestion { key, replica, check, offsets };
-        match coordinator {
-            Some(coordinator) => {
-                self.call(coordinator, Request::Transaction(request), Purpose::Question(question), TIMEOUT_MS);
-            }
-            None => self.handle_answer(question, None),
-        }
+        let coordinator = journal.and_then(|key| self.applied.partition(key)?.leader);
+        let question = TransactionQuestion { key, replica, check: check.clone(), offsets };
+        self.questions.sender.add(question, check, ((*topic).into(), key.partition), coordinator);
     }
 
-    /// Handles the answer to a question; `None` without one.
-    pub(super) fn handle_answer(&mut self, question: TransactionQuestion, response: Option<TransactionResponse>) {
+    /// Sends the questions that are due, and passes answers on; returns false if there is nothing to do.
+    pub(super) fn send_questions(&mut self) -> bool {
+        let (requests, answers) = (self.questions.sender.take_requests(), self.questions.sender.take_answers());
+        let has_acted = !requests.is_empty() || !answers.is_empty();
+        for QuestionRequest { lane, transactions } in requests {
+            self.call(lane.0, Request::Questions(transactions), Purpose::Questions(lane), QUESTION_TIMEOUT_MS as u64);
+        }
+        for (question, answer) in answers {
+            self.handle_answer(question, answer);
+        }
+        has_acted
+    }
+
+    /// Handles the response to the questions of a lane; `None` if there was none.
+    pub(super) fn handle_answers(&mut self, lane: QuestionLane, answers: Option<&[Answer]>) {
+        self.questions.sender.responded(lane, answers);
+    }
+
+    fn handle_answer(&mut self, question: TransactionQuestion, answer: Result<(), TransactionRefusal>) {
         let TransactionQuestion { key, replica: number, check, offsets } = question;
-        let Some(replica) = self.replicas.get_mut(&key).filter(|replica| replica.number == number) else { return };
-        let answer = match response {
-            Some(TransactionResponse::Added(added)) => added.map_err(|error| refusal(error, check.version)),
-            Some(TransactionResponse::Verified(Ok(missing))) if missing.is_empty() => Ok(()),
-            Some(TransactionResponse::Verified(Ok(_))) => Err(TransactionRefusal::NotIncluded),
-            Some(TransactionResponse::Verified(Err(error))) => Err(refusal(error, check.version)),
-            Some(other) => unreachable!("{other:?} is no answer"),
-            None => Err(TransactionRefusal::CoordinatorUnavailable),
+        let Some(replica) = self.replicas.get_mut(&key).filter(|replica| replica.number == number) else {
+            if let Some(((from, call), _)) = offsets {
+                self.respond(from, call, Response::Group(Err(GroupError::NotCoordinator)));
+            }
+            return;
         };
         let completed = replica.partition.complete_transaction_check(&check, answer);
+        let offsets = offsets.map(|offsets| (offsets, replica.partition.check_verdict(&check, answer)));
         for AppendOutcome { token, result } in completed.refused {
             if let (Some(operation), Err(error)) = (self.tokens.remove(&token), result) {
                 self.complete_append(operation, Err(error));
@@ -188,8 +244,8 @@ impl Process {
             self.ask_coordinator(key, next, None);
         }
         self.write_queued(key);
-        if let Some((waiting, commit)) = offsets {
-            self.finish_commit(waiting, commit, answer);
+        if let Some((offsets, verdict)) = offsets {
+            self.continue_commit(key, offsets, verdict);
         }
     }
 }
@@ -199,13 +255,4 @@ fn exist(image: &Image, partitions: &TopicPartitions) -> bool {
         let count = image.topic(topic).map_or(0, |topic| topic.partitions.len());
         indexes.iter().all(|index| (*index as usize) < count)
     })
-}
-
-fn refusal(error: TransactionError, version: TransactionVersion) -> TransactionRefusal {
-    match error {
-        TransactionError::ProducerFenced => TransactionRefusal::ProducerFenced,
-        TransactionError::InvalidProducerIdMapping => TransactionRefusal::OtherProducer,
-        TransactionError::ConcurrentTransactions if version == TransactionVersion::V2 => TransactionRefusal::Concurrent,
-        _ => TransactionRefusal::CoordinatorUnavailable,
-    }
 }

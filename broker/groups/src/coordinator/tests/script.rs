@@ -106,7 +106,7 @@ impl Script {
                 "too-large" => AppendError::TooLarge,
                 "not-enough-replicas" => AppendError::NotEnoughReplicas,
                 "unknown-partition" => AppendError::UnknownPartition,
-                "transaction-ended" => AppendError::TransactionEnded,
+                "transaction-unconfirmed" => AppendError::TransactionUnconfirmed,
                 other => panic!("no such failure: {other}"),
             })),
             "restart" => self.restart(),

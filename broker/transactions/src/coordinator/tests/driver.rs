@@ -122,7 +122,9 @@ impl Driver {
     fn take(&mut self, effects: Vec<TransactionEffect>) {
         for effect in effects {
             match effect {
-                TransactionEffect::Reply { token, response } => self.events.push(Event::Reply(token.0, response)),
+                TransactionEffect::Reply { token, response } => {
+                    self.events.push(Event::Reply(token.0, response.after_barrier(true)));
+                }
                 TransactionEffect::Append { token, records, .. } => {
                     self.events.extend(records.iter().map(decode).map(|(id, value)| Event::Append(id, value)));
                     self.waiting.push_back((token, records));

@@ -12,7 +12,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{AppendError, CoordinatorMachine, JournalRecord};
+use odradek_coordinator_runtime::{AppendError, CoordinatorMachine, JournalRecord, RequestToken};
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
 
 use super::driver::{Driver, Event};
@@ -172,7 +172,7 @@ impl Script {
                         TransactionResponse::Producer(Err(error))
                         | TransactionResponse::Added(Err(error))
                         | TransactionResponse::Verified(Err(error)) => format!("{error:?}"),
-                        TransactionResponse::NeedsProducerId => unreachable!("handled above"),
+                        other => unreachable!("{other:?} is handled before"),
                     };
                     writeln!(self.out, "  #{number} {text}").expect("text");
                 }
@@ -244,4 +244,21 @@ fn a_transaction_with_too_many_partitions_for_a_record_is_refused_and_stays_as_i
     }
     assert!(driver.journal.iter().all(|record| record.value.as_ref().is_some_and(|value| value.len() < 1 << 20)));
     assert_eq!(driver.coordinator.describe("x").expect("known").partitions["t"].len(), 200_000);
+}
+
+/// The successor may have ended the transaction, or may have given the producer its next epoch.
+#[test]
+fn a_replaced_coordinator_neither_confirms_a_transaction_nor_fences_a_producer() {
+    let mut driver = Driver::new(TransactionSettings::default(), Vec::new());
+    let init =
+        InitProducerId { transactional_id: "x".into(), timeout_ms: 1, current: None, spare_producer_id: Some(1) };
+    driver.request(TransactionRequest::InitProducerId(init));
+    driver.request(request(&["add", "1:0", "t-0"], "x".into()));
+    for words in [["verify", "1:0", "t-0"], ["verify", "1:0", "t-1"], ["add", "1:1", "t-0"], ["commit", "1:1", ""]] {
+        let (request, (now, wall_ms)) = (request(&words, "x".into()), driver.time());
+        let expected = request.error_response(TransactionError::NotCoordinator);
+        let mut effects = driver.coordinator.handle(RequestToken(9), request, now, wall_ms);
+        let Some(TransactionEffect::Reply { response, .. }) = effects.pop() else { panic!("{words:?}: no response") };
+        assert_eq!(response.after_barrier(false), expected, "{words:?}");
+    }
 }

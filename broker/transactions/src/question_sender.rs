@@ -1,0 +1,173 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Asks transaction coordinators whether a producer's transaction includes a partition of this broker, or to include it
+//! (`AddPartitionsToTxnManager` in Kafka).
+//!
+//! Each coordinator has several lanes with one request at a time, and the transactional id determines the lane. Questions
+//! that arrive during a request are asked together by the next one. Each question gets an answer: a failure is a refusal
+//! after which the producer retries.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use odradek_coordinator_runtime::journal_partition;
+use odradek_model::{BrokerId, TransactionVersion};
+use odradek_partition::{TransactionCheck, TransactionRefusal};
+
+use crate::TransactionError;
+use crate::messages::{AddPartitions, TransactionRequest, TransactionResponse, VerifyPartitions};
+use crate::metadata::TopicPartitions;
+
+/// Time for the response to a request. A coordinator that does not respond has usually been replaced by then.
+pub const QUESTION_TIMEOUT_MS: i64 = 5_000;
+
+/// Lanes to each coordinator. Each is a connection.
+const LANES: i32 = 4;
+
+/// Maximum number of questions in a request. Together they have at most some 100 KiB.
+const MAX_QUESTIONS: usize = 1_000;
+
+/// A coordinator's broker, and the number of a connection to it.
+pub type QuestionLane = (BrokerId, u8);
+
+/// The coordinator's response about a transactional id.
+pub type Answer = (Arc<str>, TransactionResponse);
+
+/// A request to send. Pass its outcome to [`QuestionSender::responded`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct QuestionRequest {
+    /// Where it goes.
+    pub lane: QuestionLane,
+    /// `AddPartitions` or `VerifyPartitions`, each with another transactional id.
+    pub transactions: Vec<TransactionRequest>,
+}
+
+/// The questions of this broker's partitions. `W` is what waits for an answer.
+#[derive(Debug)]
+pub struct QuestionSender<W> {
+    /// Only lanes with questions. A partition has a question only while a request waits for it, so the memory for requests
+    /// bounds them.
+    lanes: BTreeMap<QuestionLane, Lane<W>>,
+    answered: Vec<(W, Result<(), TransactionRefusal>)>,
+}
+
+#[derive(Debug)]
+struct Lane<W> {
+    queued: VecDeque<Question<W>>,
+    /// The questions of the request without a response.
+    in_flight: Vec<Question<W>>,
+}
+
+#[derive(Debug)]
+struct Question<W> {
+    waiter: W,
+    check: TransactionCheck,
+    topic: Arc<str>,
+    partition: i32,
+}
+
+impl<W> Default for QuestionSender<W> {
+    fn default() -> Self {
+        Self { lanes: BTreeMap::new(), answered: Vec::new() }
+    }
+}
+
+impl<W> QuestionSender<W> {
+    /// Adds the question of a partition. `coordinator` leads the journal of its transactional id, if any broker does.
+    pub fn add(
+        &mut self,
+        waiter: W,
+        check: TransactionCheck,
+        (topic, partition): (Arc<str>, i32),
+        coordinator: Option<BrokerId>,
+    ) {
+        let Some(coordinator) = coordinator else {
+            return self.answered.push((waiter, Err(TransactionRefusal::CoordinatorUnavailable)));
+        };
+        let lane = (coordinator, journal_partition(&check.transactional_id, LANES) as u8);
+        let lane = self.lanes.entry(lane).or_insert_with(|| Lane { queued: VecDeque::new(), in_flight: Vec::new() });
+        lane.queued.push_back(Question { waiter, check, topic, partition });
+    }
+
+    /// The requests to send. To be called after each other method.
+    pub fn take_requests(&mut self) -> Vec<QuestionRequest> {
+        self.lanes.retain(|_, lane| !lane.in_flight.is_empty() || !lane.queued.is_empty());
+        let idle = self.lanes.iter_mut().filter(|(_, lane)| lane.in_flight.is_empty());
+        idle.map(|(key, lane)| QuestionRequest { lane: *key, transactions: lane.start_request() }).collect()
+    }
+
+    /// The answers to pass on. To be called after each other method.
+    pub fn take_answers(&mut self) -> Vec<(W, Result<(), TransactionRefusal>)> {
+        std::mem::take(&mut self.answered)
+    }
+
+    /// Handles the response on a lane; `None` after a disconnect or [`QUESTION_TIMEOUT_MS`]. Then the queued questions are
+    /// refused too: their coordinators may have moved, and they would wait for another timeout.
+    pub fn responded(&mut self, lane: QuestionLane, answers: Option<&[Answer]>) {
+        let Some(lane) = self.lanes.get_mut(&lane) else { return };
+        let mut questions = std::mem::take(&mut lane.in_flight);
+        if answers.is_none() {
+            questions.extend(lane.queued.drain(..));
+        }
+        let answers: BTreeMap<&str, &TransactionResponse> =
+            answers.unwrap_or_default().iter().map(|(id, response)| (&**id, response)).collect();
+        for question in questions {
+            let answer = question.answer(answers.get(&*question.check.transactional_id).copied());
+            self.answered.push((question.waiter, answer));
+        }
+    }
+}
+
+impl<W> Lane<W> {
+    /// Takes the questions that one request can have: a transactional id has one producer in it, and one version.
+    fn start_request(&mut self) -> Vec<TransactionRequest> {
+        let mut transactions = BTreeMap::new();
+        let mut later = Vec::new();
+        for question in self.queued.drain(..self.queued.len().min(MAX_QUESTIONS)) {
+            let asked = (question.check.producer, question.check.version);
+            let id = Arc::clone(&question.check.transactional_id);
+            let (first, partitions) = transactions.entry(id).or_insert((asked, TopicPartitions::new()));
+            if *first == asked {
+                partitions.entry(Arc::clone(&question.topic)).or_default().insert(question.partition);
+                self.in_flight.push(question);
+            } else {
+                later.push(question);
+            }
+        }
+        for question in later.into_iter().rev() {
+            self.queued.push_front(question);
+        }
+        let requests =
+            transactions.into_iter().map(|(transactional_id, ((producer, version), partitions))| match version {
+                TransactionVersion::V1 => {
+                    TransactionRequest::VerifyPartitions(VerifyPartitions { transactional_id, producer, partitions })
+                }
+                TransactionVersion::V2 => {
+                    TransactionRequest::AddPartitions(AddPartitions { transactional_id, producer, partitions })
+                }
+            });
+        requests.collect()
+    }
+}
+
+impl<W> Question<W> {
+    fn answer(&self, response: Option<&TransactionResponse>) -> Result<(), TransactionRefusal> {
+        let error = match response {
+            Some(TransactionResponse::Added(Ok(()))) => return Ok(()),
+            Some(TransactionResponse::Verified(Ok(missing))) => {
+                let is_missing = missing.get(&self.topic).is_some_and(|missing| missing.contains(&self.partition));
+                return if is_missing { Err(TransactionRefusal::NotIncluded) } else { Ok(()) };
+            }
+            Some(TransactionResponse::Added(Err(error)) | TransactionResponse::Verified(Err(error))) => *error,
+            Some(_) | None => TransactionError::CoordinatorNotAvailable,
+        };
+        Err(match error {
+            TransactionError::ProducerFenced => TransactionRefusal::ProducerFenced,
+            TransactionError::InvalidTransactionState => TransactionRefusal::Ended,
+            TransactionError::InvalidProducerIdMapping => TransactionRefusal::OtherProducer,
+            TransactionError::ConcurrentTransactions if self.check.version == TransactionVersion::V2 => {
+                TransactionRefusal::Concurrent
+            }
+            _ => TransactionRefusal::CoordinatorUnavailable,
+        })
+    }
+}
