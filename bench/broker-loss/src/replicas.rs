@@ -98,7 +98,10 @@ fn update_replica(
             Ok(!led)
         }
         Some(leader) => {
-            replica.become_follower(Followership { leader, leader_epoch, partition_epoch }, now);
+            replica.become_follower(
+                Followership { leader, leader_epoch, partition_epoch, is_fully_replicated: false },
+                now,
+            );
             Ok(false)
         }
         None => {

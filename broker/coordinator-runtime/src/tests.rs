@@ -184,7 +184,12 @@ impl Broker {
     }
 
     fn follow_broker_1(&mut self, leader_epoch: LeaderEpoch) {
-        let followership = Followership { leader: BrokerId(1), leader_epoch, partition_epoch: leader_epoch };
+        let followership = Followership {
+            leader: BrokerId(1),
+            leader_epoch,
+            partition_epoch: leader_epoch,
+            is_fully_replicated: false,
+        };
         let effects = self.journal.become_follower(followership, NOW);
         self.report(effects);
     }

@@ -8,7 +8,11 @@
 //! 3. After each copied segment, [`Log::commit_cleaning`] replaces the old ones with it. That is short.
 //!
 //! Offsets never change. A tombstone gets a delete horizon in the first pass that keeps it, and is removed in a pass
-//! after `delete.retention.ms`. These batches remain even without records, as headers of 61 bytes:
+//! after `delete.retention.ms`, unless removals are held ([`Log::hold_removals`]). So is a transaction marker once its
+//! batches are gone. A pass removes either only if the records that it cancels were gone before the pass: a replica that
+//! starts to copy the log meanwhile relies on that.
+//!
+//! These batches remain even without records, as headers of 61 bytes:
 //! - the last batch of a segment: without it, recovery takes the gap to the next segment for lost records;
 //! - the first batch of a leader epoch: replicas that copy the log learn from it where the epoch starts;
 //! - the last batch of a producer that has state, for its sequence number and epoch. Later batches above the high watermark do
@@ -158,7 +162,7 @@ impl Log {
     ) -> Result<Option<CleaningPass>, LogError> {
         let Some(compaction) = self.settings.compaction else { return Ok(None) };
         let range = self.dirty_range(now_ms, committed)?;
-        if range.end <= range.start {
+        if range.end <= range.start && !self.removals.is_due() {
             return Ok(None);
         }
         let keys_max = (range.end - range.start) as u64;
@@ -174,6 +178,9 @@ impl Log {
             now_ms,
             delete_retention_ms: compaction.delete_retention_ms,
             last_batches: last_batches.collect(),
+            is_held: self.removals.is_held,
+            removal_offset: 0,
+            has_kept_expired: false,
             planted: self.planted,
         };
         Ok(Some(CleaningPass {
@@ -183,7 +190,7 @@ impl Log {
             filter,
             transactions: CleanedTransactions::default(),
             truncations: self.truncations,
-            phase: Phase::Map(range.start, None),
+            phase: if keys_max > 0 { Phase::Map(range.start, None) } else { Phase::Group(0) },
             buffer: ScanBuffer::default(),
             stats: CleaningStats::default(),
             replaced: None,
@@ -195,6 +202,11 @@ impl CleaningPass {
     /// The counters so far.
     pub fn stats(&self) -> CleaningStats {
         self.stats
+    }
+
+    /// Whether the pass has kept an expired tombstone or marker because removals were held ([`Log::hold_removals`]).
+    pub fn has_kept_expired(&self) -> bool {
+        self.filter.has_kept_expired
     }
 
     /// Reads and copies the next part of the log. Blocks.
@@ -352,7 +364,7 @@ impl CleaningPass {
             return Ok(CleaningStep::Continue { bytes: 0 });
         };
         let (start, written) = (source.position, group.writer.size());
-        let copied = group.copy_batches(&mut source, &mut self.buffer, &self.filter, &mut self.transactions);
+        let copied = group.copy_batches(&mut source, &mut self.buffer, &mut self.filter, &mut self.transactions);
         let bytes = source.position - start;
         self.stats.bytes_read += bytes;
         let bytes = bytes + group.writer.size() - written;
@@ -397,7 +409,7 @@ impl GroupCopy {
         &mut self,
         source: &mut Source,
         buffer: &mut ScanBuffer,
-        filter: &RecordFilter,
+        filter: &mut RecordFilter,
         transactions: &mut CleanedTransactions,
     ) -> Result<(), LogError> {
         let source_size = source.segment.0.size();

@@ -9,6 +9,8 @@ pub(crate) const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 /// Checksum of the index files that a clean shutdown has written for the active segment ([`crate::Log::close_clean`]).
 /// Kafka ignores it.
 pub(crate) const INDEX_CHECKSUM: &str = "index-checksum";
+/// The removal offset ([`crate::LogReader::removal_offset`]). Kafka ignores it.
+pub(crate) const REMOVAL_CHECKPOINT: &str = "removal-offset-checkpoint";
 /// Topic id.
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 

@@ -4,7 +4,8 @@
 //! Each directory `<topic>-<partition>` contains, per segment, `<base offset>.log` (record batches v2), `.index`
 //! and `.timeindex` (written when the segment is sealed or the log is closed, rebuilt if missing), `.txnindex` with the aborted
 //! transactions, producer state
-//! `.snapshot` files, `leader-epoch-checkpoint` and `partition.metadata`. Kafka's DumpLogSegments can read them.
+//! `.snapshot` files, `leader-epoch-checkpoint` and `partition.metadata`. Kafka's DumpLogSegments can read them. A compacted
+//! log also has `removal-offset-checkpoint` ([`LogReader::removal_offset`]).
 //!
 //! Compaction ([`CleaningPass`]) runs beside the writer.
 //!

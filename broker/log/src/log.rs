@@ -5,10 +5,12 @@
 mod append;
 mod leader_epochs;
 mod maintenance;
+mod removals;
 
 pub use self::append::LogAppendInfo;
 pub use self::maintenance::{DeletedFiles, DeletedSegments};
 
+use self::removals::Removals;
 use crate::cache::SegmentCache;
 use crate::damage::ExpectedLog;
 use crate::epochs::{LeaderEpochCache, LeaderEpochs};
@@ -107,6 +109,7 @@ pub struct Log {
     pub(crate) recovery_point: Offset,
     /// See [`Log::first_dirty_offset`].
     pub(crate) first_dirty_offset: Offset,
+    pub(crate) removals: Removals,
     /// The log end offset of the last clean shutdown, if its files were complete at the start.
     pub(crate) closed_end: Option<Offset>,
     /// Files of sealed segments (batches, indexes, producer snapshots) that have not been flushed, oldest first.
@@ -198,6 +201,7 @@ impl Log {
                 }
             }
         }
+        let removals = Removals::load(&*disk, &dir)?;
         let shared = Arc::new(SharedState {
             disk: disk.clone(),
             cache: cache.clone(),
@@ -205,6 +209,7 @@ impl Log {
             segments: Mutex::new(Arc::from(&*recovered.segments)),
             start: AtomicI64::new(report.log_start_offset),
             end: AtomicI64::new(end),
+            removal_offset: AtomicI64::new(removals.stored.unwrap_or(0).min(end)),
         });
         let log = Self {
             disk,
@@ -221,6 +226,7 @@ impl Log {
             snapshots: recovered.snapshots,
             recovery_point,
             first_dirty_offset: 0,
+            removals,
             closed_end: recovered.is_as_closed.then_some(end),
             unflushed_files,
             dir_version: 1,

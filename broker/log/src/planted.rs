@@ -10,6 +10,12 @@ pub enum PlantedBug {
     SegmentEndsDropped,
     /// Tombstones are removed by the first pass, whatever `delete.retention.ms` is.
     TombstonesRemovedAtOnce,
+    /// Tombstones are removed after `delete.retention.ms`, whatever other replicas have.
+    TombstonesRemovedByTimeAlone,
+    /// Transaction markers are removed after `delete.retention.ms`, whatever other replicas have.
+    MarkersRemovedByTimeAlone,
+    /// An idle log keeps the expired tombstones and markers that a pass had to keep for another replica.
+    NoPassAfterHold,
     /// The marker of an earlier transaction coordinator is accepted.
     OldCoordinatorsAccepted,
     /// A marker of [`TransactionVersion::V2`](odradek_model::TransactionVersion) is refused if the partition has it

@@ -31,6 +31,8 @@ pub(crate) struct SharedState {
     pub(crate) segments: Mutex<Arc<[Arc<Segment>]>>,
     pub(crate) start: AtomicI64,
     pub(crate) end: AtomicI64,
+    /// See [`LogReader::removal_offset`].
+    pub(crate) removal_offset: AtomicI64,
 }
 
 impl SharedState {

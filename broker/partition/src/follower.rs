@@ -14,6 +14,8 @@ pub struct Followership {
     pub leader_epoch: LeaderEpoch,
     /// Rises with each change of the partition.
     pub partition_epoch: PartitionEpoch,
+    /// Whether the ISR has all replicas.
+    pub is_fully_replicated: bool,
 }
 
 /// Identifies a request to the leader. Only the response to the latest request counts: a late one could truncate

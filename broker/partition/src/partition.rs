@@ -421,6 +421,7 @@ impl Partition {
             high_watermark: self.high_watermark,
             last_stable_offset: self.last_stable_offset(),
             log_end_offset: self.log.log_end_offset(),
+            removal_offset: self.reader.removal_offset(),
         }
     }
 

@@ -34,6 +34,8 @@ pub enum PlantedBug {
     UncommittedRecordsCompacted,
     /// Records are compacted before the later ones with their keys are fsynced.
     UnflushedRecordsCompacted,
+    /// A follower may continue its log also if its leader has removed a tombstone or a marker that it lacks.
+    MissedRemovalsIgnored,
     /// The coordinator's answer counts also if the transaction was ended meanwhile (KAFKA-14884).
     LateTransactionChecksAccepted,
     /// Offsets are refused permanently if the previous marker or a new leader epoch has voided the coordinator's answer.

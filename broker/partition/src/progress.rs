@@ -15,6 +15,9 @@ pub(crate) struct FollowerProgress {
     pub(crate) log_end: Option<Offset>,
     /// Broker epoch of the last fetch.
     pub(crate) broker_epoch: Option<BrokerEpoch>,
+    /// The latest broker epoch in which the follower has fetched with an empty log, below the removal offset. Then all its
+    /// records are from this leader.
+    empty_in: Option<BrokerEpoch>,
     last_fetch: Option<MonotonicTime>,
     leader_end_at_last_fetch: Option<Offset>,
     last_caught_up: Option<MonotonicTime>,
@@ -28,6 +31,7 @@ impl FollowerProgress {
             log_start: None,
             log_end: None,
             broker_epoch: None,
+            empty_in: None,
             last_fetch: None,
             leader_end_at_last_fetch: None,
             last_caught_up: in_sync.then_some(now),
@@ -68,6 +72,24 @@ impl FollowerProgress {
         self.broker_epoch = Some(broker_epoch);
         self.leader_end_at_last_fetch = self.leader_end_at_last_fetch.max(Some(leader_end));
         self.last_fetch = Some(now);
+    }
+
+    /// Records that the follower has fetched with an empty log. That holds also if the request is late.
+    pub(crate) fn record_empty_log(&mut self, broker_epoch: BrokerEpoch) {
+        self.empty_in = self.empty_in.max(Some(broker_epoch));
+    }
+
+    /// Whether a follower with records below `fetch_offset` may lack a tombstone or a marker for one of them that the
+    /// leader has removed (replication.md, "Tombstones and markers").
+    pub(crate) fn may_miss_removed(
+        &self,
+        fetch_offset: Offset,
+        broker_epoch: BrokerEpoch,
+        removal_offset: Offset,
+    ) -> bool {
+        // The request may be late.
+        let known_end = self.log_end.filter(|_| self.broker_epoch == Some(broker_epoch));
+        fetch_offset.max(known_end.unwrap_or(0)) < removal_offset && self.empty_in != Some(broker_epoch)
     }
 
     /// Whether the follower is at the leader's log end, or was within the lag time.

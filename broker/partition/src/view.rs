@@ -86,6 +86,8 @@ pub struct PartitionView {
     pub(crate) high_watermark: Offset,
     pub(crate) last_stable_offset: Offset,
     pub(crate) log_end_offset: Offset,
+    /// The log's removal offset, against which a follower's fetch was validated.
+    pub(crate) removal_offset: Offset,
 }
 
 impl PartitionView {
@@ -178,7 +180,17 @@ impl PartitionView {
         max_bytes: usize,
         first_batch_always: bool,
     ) -> Result<Fetched, ReadError> {
-        self.read_up_to(self.log_end_offset, offset, max_bytes, first_batch_always)
+        let fetched = self.read_up_to(self.log_end_offset, offset, max_bytes, first_batch_always)?;
+        if self.has_new_removals(offset) {
+            return Ok(Fetched { records: Bytes::new(), next_offset: offset, ..fetched });
+        }
+        Ok(fetched)
+    }
+
+    /// Whether compaction has removed a tombstone or a marker from `offset` on since the view was taken. A follower must
+    /// not get past the gap before its fetch is validated again. To be called after the read.
+    fn has_new_removals(&self, offset: Offset) -> bool {
+        self.reader.removal_offset() > self.removal_offset.max(offset)
     }
 
     /// The batches from `offset` on that end at or before `up_to`; none if `offset` is there already.
@@ -211,7 +223,7 @@ impl PartitionView {
     /// while they are sent. The follower detects this by the checksums, and because it refuses batches of a later
     /// epoch than its leader's and of an earlier epoch than the batch before.
     pub fn locate_for_follower(&self, offset: Offset, max_bytes: usize, least: usize) -> Option<(FileRegion, Offset)> {
-        self.reader.locate(offset, max_bytes, self.log_end_offset, least)
+        self.reader.locate(offset, max_bytes, self.log_end_offset, least).filter(|_| !self.has_new_removals(offset))
     }
 
     /// Looks up an offset. May block on the disk for timestamps.

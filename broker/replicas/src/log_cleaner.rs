@@ -106,7 +106,7 @@ impl LogCleaner {
         let now = self.replicas.clock.monotonic();
         self.failed.retain(|_, at| now.millis_since(*at) < RETRY_MS);
         let (replicas, failed, options) = (Arc::clone(&self.replicas), self.failed.clone(), self.options());
-        let (started, failures, max_ratio) =
+        let (started, Survey { failures, max_ratio, held }) =
             on_blocking_thread(move || start_dirtiest(&replicas, &failed, options)).await;
         for (replica, error) in failures {
             self.note_failure(&replica, &error);
@@ -114,6 +114,7 @@ impl LogCleaner {
         let metrics = &self.metrics.log_cleaner;
         metrics.max_dirty_percent.set((100.0 * max_ratio) as i64);
         metrics.uncleanable_partitions.set(self.failed.len() as i64);
+        metrics.held_partitions.set(held);
         metrics.last_run.set(self.replicas.clock.now_ms() / 1000);
         started
     }
@@ -157,6 +158,12 @@ impl LogCleaner {
                 Ok(Progress::Complete) => {
                     metrics.passes.inc();
                     metrics.last_pass_seconds.set(started.elapsed().as_secs_f64());
+                    if pass.has_kept_expired() {
+                        tracing::info!(
+                            topic = %replica.topic, partition = replica.index,
+                            "a replica is not in sync; keeping expired tombstones and transaction markers until it is"
+                        );
+                    }
                     break;
                 }
                 Ok(Progress::Abandoned) => break,
@@ -188,17 +195,24 @@ fn run_step(replica: &Arc<Replica>, pass: &mut CleaningPass) -> Result<Progress,
     }
 }
 
-type Failures = Vec<(Arc<Replica>, LogError)>;
+/// What a look at all compacted logs has found.
+#[derive(Default)]
+struct Survey {
+    failures: Vec<(Arc<Replica>, LogError)>,
+    /// The highest dirty ratio.
+    max_ratio: f64,
+    /// Number of logs that keep expired tombstones or markers for another replica.
+    held: i64,
+}
 
-/// Also returns the highest dirty ratio.
 fn start_dirtiest(
     replicas: &Replicas,
     failed: &BTreeMap<TopicIdPartition, MonotonicTime>,
     options: CleanerOptions,
-) -> (Option<(Arc<Replica>, CleaningPass)>, Failures, f64) {
+) -> (Option<(Arc<Replica>, CleaningPass)>, Survey) {
     let now_ms = replicas.clock.now_ms();
-    let (mut dirtiest, mut max_ratio): (Option<(f64, Arc<Replica>)>, f64) = (None, 0.0);
-    let mut failures = Vec::new();
+    let mut dirtiest: Option<(f64, Arc<Replica>)> = None;
+    let mut survey = Survey::default();
     for replica in replicas.all() {
         if !replica.settings().cleanup.compact || failed.contains_key(&replica.key()) {
             continue;
@@ -206,21 +220,22 @@ fn start_dirtiest(
         match replica.cleanable(now_ms) {
             Ok(Some(cleanable)) => {
                 let ratio = cleanable.dirty_ratio();
-                max_ratio = max_ratio.max(ratio);
+                survey.max_ratio = survey.max_ratio.max(ratio);
+                survey.held += i64::from(cleanable.is_held);
                 if cleanable.is_due && dirtiest.as_ref().is_none_or(|(highest, _)| ratio > *highest) {
                     dirtiest = Some((ratio, replica));
                 }
             }
             Ok(None) => {}
-            Err(error) => failures.push((replica, error)),
+            Err(error) => survey.failures.push((replica, error)),
         }
     }
-    let Some((_, replica)) = dirtiest else { return (None, failures, max_ratio) };
+    let Some((_, replica)) = dirtiest else { return (None, survey) };
     match replica.start_cleaning(now_ms, options) {
-        Ok(pass) => (pass.map(|pass| (replica, pass)), failures, max_ratio),
+        Ok(pass) => (pass.map(|pass| (replica, pass)), survey),
         Err(error) => {
-            failures.push((replica, error));
-            (None, failures, max_ratio)
+            survey.failures.push((replica, error));
+            (None, survey)
         }
     }
 }

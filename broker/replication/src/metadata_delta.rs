@@ -226,7 +226,10 @@ pub fn role_change(local: BrokerId, partition: &PartitionImage) -> RoleChange {
             let (replicas, in_sync) = (partition.replicas.clone(), partition.isr.clone());
             RoleChange::Leader(Leadership { leader_epoch, partition_epoch, replicas, in_sync })
         }
-        Some(leader) => RoleChange::Follower(Followership { leader, leader_epoch, partition_epoch }),
+        Some(leader) => {
+            let is_fully_replicated = partition.isr.len() == partition.replicas.len();
+            RoleChange::Follower(Followership { leader, leader_epoch, partition_epoch, is_fully_replicated })
+        }
         None => RoleChange::Leaderless,
     }
 }

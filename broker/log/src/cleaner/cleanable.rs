@@ -15,6 +15,8 @@ pub struct CleanableLog {
     pub dirty_bytes: u64,
     /// Whether a record has waited for longer than `max.compaction.lag.ms`.
     pub is_overdue: bool,
+    /// Whether expired tombstones or markers wait for the end of a hold ([`Log::hold_removals`]).
+    pub is_held: bool,
     /// Whether the log should be compacted now.
     pub is_due: bool,
 }
@@ -45,6 +47,7 @@ impl Log {
     pub fn set_first_dirty_offset(&mut self, offset: Offset) {
         let is_valid = (self.log_start_offset()..=self.end).contains(&offset);
         self.first_dirty_offset = if is_valid { offset } else { 0 };
+        self.assume_removals_in_clean_part();
     }
 
     /// How much can be compacted. `None` if the topic is not compacted, or there is nothing to do.
@@ -54,7 +57,8 @@ impl Log {
     pub fn cleanable(&self, now_ms: Timestamp, committed: Offset) -> Result<Option<CleanableLog>, LogError> {
         let Some(compaction) = self.settings.compaction else { return Ok(None) };
         let range = self.dirty_range(now_ms, committed)?;
-        let mut log = CleanableLog { clean_bytes: 0, dirty_bytes: 0, is_overdue: false, is_due: false };
+        let is_held = self.removals.is_pending && self.removals.is_held;
+        let mut log = CleanableLog { clean_bytes: 0, dirty_bytes: 0, is_overdue: false, is_held, is_due: false };
         // The first batch of a segment is usually its oldest.
         let overdue_below = now_ms.saturating_sub(compaction.max_lag_ms);
         for pair in self.segments.windows(2).take_while(|pair| pair[0].base_offset < range.end) {
@@ -69,8 +73,8 @@ impl Log {
                 log.is_overdue = first > 0 && first < overdue_below;
             }
         }
-        log.is_due = log.is_overdue || log.dirty_ratio() > compaction.min_dirty_ratio;
-        Ok((log.dirty_bytes > 0).then_some(log))
+        log.is_due = log.is_overdue || log.dirty_ratio() > compaction.min_dirty_ratio || self.removals.is_due();
+        Ok((log.dirty_bytes > 0 || self.removals.is_pending).then_some(log))
     }
 
     pub(crate) fn dirty_range(&self, now_ms: Timestamp, committed: Offset) -> Result<DirtyRange, LogError> {

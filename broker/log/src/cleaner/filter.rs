@@ -24,6 +24,12 @@ pub(crate) struct RecordFilter {
     /// The last batch of each producer that has state. `None` if that batch may be truncated, and the
     /// dirty part has no earlier one.
     pub(crate) last_batches: BTreeMap<ProducerId, Option<LastBatch>>,
+    /// Whether expired tombstones and markers remain, since another replica may lack them.
+    pub(crate) is_held: bool,
+    /// The offset after the last expired tombstone or marker that was removed; 0 without one.
+    pub(crate) removal_offset: Offset,
+    /// Whether an expired one has remained because of `is_held`.
+    pub(crate) has_kept_expired: bool,
     pub(crate) planted: Planted,
 }
 
@@ -60,7 +66,7 @@ impl RecordFilter {
     /// # Errors
     /// The batch is corrupt. Rewriting it would hide that behind a valid checksum.
     pub(crate) fn filter(
-        &self,
+        &mut self,
         batch: &Batch<'_>,
         transaction: BatchTransaction,
         keep_header: bool,
@@ -70,17 +76,17 @@ impl RecordFilter {
         if header.base_offset >= self.mapped_end || transaction == BatchTransaction::NeededMarker {
             return Ok(Filtered::Unchanged);
         }
-        let keeps_tombstones = header.delete_horizon_ms().is_none_or(|horizon_ms| self.now_ms < horizon_ms)
-            && !self.planted.has(PlantedBug::TombstonesRemovedAtOnce);
+        let is_expired = header.delete_horizon_ms().is_some_and(|horizon_ms| horizon_ms <= self.now_ms)
+            || self.planted.has(PlantedBug::TombstonesRemovedAtOnce);
         // The records that the last tombstones of a batch delete may still be there if the map was full before them.
         let is_mapped = header.last_offset() < self.mapped_end;
         let new_horizon_ms = is_mapped.then(|| self.now_ms.saturating_add(self.delete_retention_ms));
         let retained = batch.retain(new_horizon_ms, |offset, record| match transaction {
             BatchTransaction::Aborted => !is_mapped,
-            BatchTransaction::UnneededMarker => keeps_tombstones,
-            BatchTransaction::NeededMarker | BatchTransaction::Committed => {
-                self.keeps(offset, record, keeps_tombstones)
+            BatchTransaction::UnneededMarker => {
+                !is_expired || self.keeps_expired(offset, PlantedBug::MarkersRemovedByTimeAlone)
             }
+            BatchTransaction::NeededMarker | BatchTransaction::Committed => self.keeps(offset, record, is_expired),
         })?;
         Ok(match retained {
             RetainedBatch::Unchanged => Filtered::Unchanged,
@@ -93,13 +99,31 @@ impl RecordFilter {
 
     /// A record remains if it is the last one with its key, unless it is an old tombstone. Records without a key, from
     /// the time before the topic was compacted, are removed.
-    fn keeps(&self, offset: Offset, record: &Record<'_>, keeps_tombstones: bool) -> bool {
+    fn keeps(&mut self, offset: Offset, record: &Record<'_>, is_expired: bool) -> bool {
         if offset >= self.mapped_end {
             return true;
         }
         let Some(key) = record.key else { return false };
-        (record.value.is_some() || keeps_tombstones || self.is_dirty(offset))
-            && self.last_offsets.get(key).is_none_or(|last| offset >= last)
+        if self.last_offsets.get(key).is_some_and(|last| offset < last) {
+            return false;
+        }
+        record.value.is_some()
+            || !is_expired
+            || self.is_dirty(offset)
+            || self.keeps_expired(offset, PlantedBug::TombstonesRemovedByTimeAlone)
+    }
+
+    /// Decides about a tombstone or a marker that this log no longer needs, and notes the decision.
+    fn keeps_expired(&mut self, offset: Offset, by_time_alone: PlantedBug) -> bool {
+        if self.planted.has(by_time_alone) {
+            return false;
+        }
+        if self.is_held {
+            self.has_kept_expired = true;
+        } else {
+            self.removal_offset = self.removal_offset.max(offset + 1);
+        }
+        self.is_held
     }
 
     fn is_dirty(&self, offset: Offset) -> bool {

@@ -8,6 +8,7 @@ use crate::error::LogError;
 use crate::file_names::{FileKind, aborted_swap_path, swap_path};
 use crate::log::Log;
 use crate::partition_files::{remove_if_exists, remove_indexes};
+use crate::planted::PlantedBug;
 use crate::segment::Segment;
 use crate::segment_replacement::complete_replacement;
 use odradek_disk::DiskError;
@@ -42,12 +43,16 @@ impl Log {
         }
         match std::mem::replace(&mut pass.phase, Phase::Failed) {
             Phase::Replace(cleaned) => {
+                self.record_removals(pass.filter.removal_offset)?;
                 let is_replaced = self.replace_segments(&cleaned)?;
                 pass.phase = Phase::Group(if is_replaced { cleaned.end_offset } else { cleaned.base_offset });
                 pass.replaced = Some(cleaned);
                 Ok(CleaningState::Running)
             }
             Phase::Complete => {
+                self.record_removals(0)?;
+                self.removals.is_pending =
+                    pass.filter.has_kept_expired && !self.planted.has(PlantedBug::NoPassAfterHold);
                 self.first_dirty_offset = pass.filter.mapped_end;
                 pass.phase = Phase::Complete;
                 Ok(CleaningState::Complete)

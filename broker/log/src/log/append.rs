@@ -227,7 +227,7 @@ impl Log {
                 // The oldest epoch starts with the log, also if compaction has deleted its first batches.
                 let is_oldest = self.epochs.latest().is_none();
                 let start = if is_oldest { self.log_start_offset() } else { header.base_offset };
-                self.assign_epoch(epoch, start).map_err(append_error)?;
+                self.add_epoch(epoch, start).map_err(append_error)?;
             }
             if rolls {
                 self.roll_for(&header, now_ms)?;

@@ -12,6 +12,12 @@ impl Log {
     /// epoch in unflushed batches.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> Result<(), LogError> {
         self.check_writable()?;
+        self.limit_removal_offset()?;
+        self.add_epoch(epoch, start_offset)
+    }
+
+    /// As [`Self::assign_epoch`], for the epoch of a leader's batch that a follower appends.
+    pub(super) fn add_epoch(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> Result<(), LogError> {
         assert!(epoch >= 0 && start_offset >= 0, "epochs and offsets of a log are not negative");
         // Write to disk first: the next append assumes that epochs in memory are stored.
         let mut epochs = self.epochs.clone();

@@ -2,7 +2,7 @@
 //! How a leader handles fetches of its followers: it validates them, records the follower's progress, and updates
 //! ISR, high watermark and low watermark. Must not read records; [`PartitionView`] does.
 
-use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicTime, Offset};
+use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicTime, Offset, TopicPartition};
 
 use super::{Partition, PartitionEffect, Role};
 use crate::error::{FollowerFetchError, LeadershipError, ReadError};
@@ -34,7 +34,8 @@ pub enum FollowerFetchOutcome {
     /// Read with [`PartitionView::read_for_follower`], without the partition's lock.
     Read(PartitionView),
     /// The follower's log diverges. This is the largest epoch of this log at or below the follower's last one, and
-    /// where it ends. There are neither records nor watermarks, since they would not apply to the follower's log.
+    /// where it ends. There are neither records nor watermarks, since they would not apply to the follower's log. The
+    /// offset is 0 if the follower has to copy the log again, since it may lack a removed tombstone or marker.
     Diverging {
         /// The epoch.
         epoch: LeaderEpoch,
@@ -62,6 +63,9 @@ impl Partition {
             };
             let progress = leader.followers.get_mut(&fetch.replica).expect("follower_view fails for other brokers");
             progress.record_fetch(fetch.fetch_offset, fetch.log_start_offset, fetch.broker_epoch, log_end, now);
+            if fetch.last_fetched_epoch.is_none() && fetch.fetch_offset < view.removal_offset {
+                progress.record_empty_log(fetch.broker_epoch);
+            }
             let proposed = leader.propose_expand(fetch.replica, high_watermark, &*self.local.brokers, self.planted);
             effects.extend(proposed.map(PartitionEffect::ProposeIsr));
             effects.extend(self.advance_high_watermark());
@@ -69,7 +73,9 @@ impl Partition {
         }
         // The response contains a high watermark that rose with this fetch.
         let fetched = match fetched {
-            FollowerFetchOutcome::Read(view) => FollowerFetchOutcome::Read(self.view_from(view.epoch_start_offset)),
+            FollowerFetchOutcome::Read(PartitionView { epoch_start_offset, removal_offset, .. }) => {
+                FollowerFetchOutcome::Read(PartitionView { removal_offset, ..self.view_from(epoch_start_offset) })
+            }
             diverging @ FollowerFetchOutcome::Diverging { .. } => diverging,
         };
         Ok((fetched, effects))
@@ -80,9 +86,9 @@ impl Partition {
         let unchecked = self.planted.has(PlantedBug::FetchEpochUnchecked);
         let leader = self.leader((!unchecked).then_some(fetch.leader_epoch))?;
         let replica = fetch.replica;
-        if !leader.followers.contains_key(&replica) {
+        let Some(progress) = leader.followers.get(&replica) else {
             return Err(FollowerFetchError::NotAReplica { replica });
-        }
+        };
         let status = self.local.brokers.status(replica).filter(|status| !status.fenced);
         if let Some(status) = status.filter(|status| status.epoch > fetch.broker_epoch)
             && !self.planted.has(PlantedBug::BrokerEpochUnchecked)
@@ -102,7 +108,19 @@ impl Partition {
         if offset < start || offset > end {
             return Err(out_of_range);
         }
-        Ok(FollowerFetchOutcome::Read(self.view_from(leader.epoch_start_offset)))
+        let view = self.view_from(leader.epoch_start_offset);
+        if let Some(epoch) = fetch.last_fetched_epoch
+            && progress.may_miss_removed(offset, fetch.broker_epoch, view.removal_offset)
+            && !self.planted.has(PlantedBug::MissedRemovalsIgnored)
+        {
+            let TopicPartition { topic, partition } = &self.id.topic_partition;
+            tracing::info!(
+                %topic, partition, follower = %replica, log_end = offset, removal_offset = view.removal_offset,
+                "follower may lack a removed tombstone or transaction marker; it has to copy the log again"
+            );
+            return Ok(FollowerFetchOutcome::Diverging { epoch, end_offset: 0 });
+        }
+        Ok(FollowerFetchOutcome::Read(view))
     }
 
     /// Compares a reader's position with this log: `last_epoch` is the leader epoch of the last record before

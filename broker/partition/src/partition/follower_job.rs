@@ -82,7 +82,7 @@ impl FollowerJob {
                 if restarted.is_err() || changes.planned_end.is_some() {
                     return CompletedResponse { log, changes, result: restarted };
                 }
-                let appended = append_records(&mut log, &records, prefix, now_ms, &mut changes);
+                let appended = append_records(&mut log, &records, prefix, committed, now_ms, &mut changes);
                 if let Err(FollowError::Storage(_)) = appended {
                     appended
                 } else {
@@ -93,6 +93,7 @@ impl FollowerJob {
                 }
             }
             FollowerWork::Truncate { to, diverging_epoch } => {
+                let to = if is_compacted_beyond(&log, to) { 0 } else { to };
                 let end = end_after_truncation(&log, to);
                 if checkpointed > end {
                     changes.plan_truncation(end);
@@ -155,12 +156,14 @@ fn append_records(
     log: &mut Log,
     records: &Bytes,
     prefix: AppendablePrefix,
+    committed: Offset,
     now_ms: Timestamp,
     changes: &mut LogChanges,
 ) -> Result<(), FollowError> {
     if records.is_empty() {
         return Ok(());
     }
+    log.record_gaps(prefix.gap_end(log.log_end_offset()), committed)?;
     let appended = log.append_replicated(&records[..prefix.size], now_ms);
     let log_end = log.log_end_offset();
     changes.appended.extend(prefix.batches.into_iter().filter(|(next, _)| *next <= log_end));
@@ -187,6 +190,13 @@ fn advance_log_start(log: &mut Log, start: Offset, changes: &mut LogChanges) -> 
     // fetch, so it cannot join the ISR.
     changes.needs_checkpoint |= !is_common;
     Ok(())
+}
+
+/// Whether records from `offset` on may have replaced or deleted earlier ones. Only an unclean election truncates such
+/// records. The leader may still have the earlier ones, so this replica has to copy its whole log.
+fn is_compacted_beyond(log: &Log, offset: Offset) -> bool {
+    let compacted_end = log.first_dirty_offset().max(log.removal_offset()).min(log.log_end_offset());
+    log.log_start_offset() < offset && offset < compacted_end
 }
 
 /// Where the log ends after a truncation. A batch is removed as a whole, and the leader's may have other boundaries.
@@ -247,6 +257,8 @@ struct AppendablePrefix {
     first: Option<(Offset, Offset)>,
     /// The offset after each batch, and its bytes. Bounded by the size of the response.
     batches: Vec<(Offset, usize)>,
+    /// Records below this offset are missing in a batch or between two batches; 0 if none are.
+    inner_gap_end: Offset,
     /// Why the remaining batches are refused.
     error: Option<String>,
 }
@@ -279,8 +291,19 @@ impl AppendablePrefix {
                 return prefix;
             }
             last_epoch = epoch;
+            if header.record_count <= header.last_offset_delta {
+                prefix.inner_gap_end = header.next_offset();
+            } else if prefix.batches.last().is_some_and(|(next, _)| *next < header.base_offset) {
+                prefix.inner_gap_end = header.base_offset;
+            }
             prefix.first.get_or_insert((header.base_offset, header.next_offset()));
             prefix.batches.push((header.next_offset(), header.size_bytes()));
         }
+    }
+
+    /// The offset after the last record that compaction has removed from `log_end` on; 0 if there is none.
+    fn gap_end(&self, log_end: Offset) -> Offset {
+        let first = self.first.map(|(base, _)| base).filter(|base| *base > log_end);
+        self.inner_gap_end.max(first.unwrap_or(0))
     }
 }

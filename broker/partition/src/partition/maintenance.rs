@@ -5,7 +5,7 @@
 use odradek_log::{CleanableLog, CleanerOptions, CleaningPass, CleaningState, DeletedFiles, DeletedSegments, LogError};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
 
-use super::Partition;
+use super::{Partition, Role};
 use crate::Log;
 use crate::planted::{Planted, PlantedBug};
 
@@ -85,8 +85,23 @@ impl Partition {
         if self.closed.is_some() {
             return None;
         }
-        let log = self.log.take().expect("the caller waits for the running job");
+        let mut log = self.log.take().expect("the caller waits for the running job");
+        log.hold_removals(!self.is_fully_replicated());
         Some(MaintenanceJob { log, high_watermark: self.high_watermark, planted: self.planted })
+    }
+
+    /// Whether all replicas are known to have the committed records, so that tombstones and markers among them may be
+    /// removed (replication.md, "Tombstones and markers"). A leader asks its followers' progress and not the ISR, since
+    /// [`Self::follower_view`] relies on the hold for a follower that copies the whole log.
+    fn is_fully_replicated(&self) -> bool {
+        match &self.role {
+            Role::Leader(leader) => {
+                let needed = self.high_watermark.max(self.reader.removal_offset());
+                leader.followers.values().all(|progress| progress.log_end >= Some(needed))
+            }
+            Role::Follower(follower) => follower.following.is_fully_replicated,
+            Role::Idle => false,
+        }
     }
 
     /// Takes the log back.

@@ -295,7 +295,10 @@ impl Cluster {
             Some(leader) if leader == id => partition.become_leader(leadership, now).expect("the epoch is stored"),
             Some(leader) => {
                 let (leader_epoch, partition_epoch) = (metadata.leader_epoch, metadata.partition_epoch);
-                partition.become_follower(Followership { leader, leader_epoch, partition_epoch }, now)
+                partition.become_follower(
+                    Followership { leader, leader_epoch, partition_epoch, is_fully_replicated: false },
+                    now,
+                )
             }
             None => partition.become_leaderless(),
         });

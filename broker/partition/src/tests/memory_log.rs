@@ -217,6 +217,16 @@ impl MemoryLog {
         0
     }
 
+    pub fn removal_offset(&self) -> Offset {
+        0
+    }
+
+    pub fn hold_removals(&mut self, _is_held: bool) {}
+
+    pub fn record_gaps(&mut self, _gap_end: Offset, _committed: Offset) -> Result<(), LogError> {
+        Ok(())
+    }
+
     pub fn size_bytes(&self) -> u64 {
         0
     }

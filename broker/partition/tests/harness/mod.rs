@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use odradek_disk::{Disk, SimulatedDisk};
-use odradek_log::{Log, LogOptions, LogSettings};
+use odradek_log::{CompactionSettings, Log, LogOptions, LogSettings};
 use odradek_model::{
     BrokerId, LeaderEpoch, MonotonicTime, NamedPartition, Offset, Timestamp, TopicId, TopicName, TopicPartition,
 };
@@ -54,6 +54,7 @@ pub struct Replicas {
     pub each: Vec<Replica>,
     pub now: MonotonicTime,
     pub settings: PartitionSettings,
+    compaction: Option<CompactionSettings>,
 }
 
 /// Result of a follower's step.
@@ -108,10 +109,14 @@ pub fn open_log(disk: &SimulatedDisk, settings: LogSettings) -> Log {
 
 impl Replicas {
     pub fn new(count: i32, settings: PartitionSettings) -> Self {
+        Self::with_compaction(count, settings, None)
+    }
+
+    pub fn with_compaction(count: i32, settings: PartitionSettings, compaction: Option<CompactionSettings>) -> Self {
         let status = |broker: i32| BrokerStatus { epoch: 10 + i64::from(broker), fenced: false, shutting_down: false };
         let registered = (0..count).map(|broker| (id(broker), status(broker))).collect();
         let registered = Arc::new(Registered(Mutex::new(registered)));
-        let mut replicas = Self { registered, each: Vec::new(), now: MonotonicTime(0), settings };
+        let mut replicas = Self { registered, each: Vec::new(), now: MonotonicTime(0), settings, compaction };
         for broker in 0..count {
             let disk = SimulatedDisk::new(1);
             let partition = replicas.open(broker, &disk, 0);
@@ -121,7 +126,8 @@ impl Replicas {
     }
 
     fn open(&self, broker: i32, disk: &SimulatedDisk, high_watermark: Offset) -> Partition {
-        let log = open_log(disk, LogSettings { segment_bytes: 1_500, ..LogSettings::default() });
+        let log =
+            open_log(disk, LogSettings { segment_bytes: 1_500, compaction: self.compaction, ..LogSettings::default() });
         let brokers = Arc::clone(&self.registered) as Arc<dyn Brokers>;
         let local = LocalBroker { id: id(broker), replica_lag_time_max_ms: LAG, brokers };
         Partition::new(partition_id(), local, self.settings, log, high_watermark)
@@ -172,7 +178,10 @@ impl Replicas {
         partition_epoch: i32,
     ) -> Vec<PartitionEffect> {
         let now = self.now;
-        self.on(follower).become_follower(Followership { leader: id(leader), leader_epoch, partition_epoch }, now)
+        self.on(follower).become_follower(
+            Followership { leader: id(leader), leader_epoch, partition_epoch, is_fully_replicated: false },
+            now,
+        )
     }
 
     /// All replicas apply the election of a leader.

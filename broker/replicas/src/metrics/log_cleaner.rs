@@ -12,6 +12,8 @@ pub struct LogCleanerMetrics {
     pub max_dirty_percent: Gauge,
     /// Logs whose compaction has failed and waits for a retry.
     pub uncleanable_partitions: Gauge,
+    /// Logs that keep expired tombstones or transaction markers until all replicas are in sync.
+    pub held_partitions: Gauge,
     /// Unix time in seconds when the cleaner last looked for dirty logs.
     pub last_run: Gauge,
     /// Duration of the last pass.

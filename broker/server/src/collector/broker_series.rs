@@ -147,6 +147,8 @@ fn write_log_cleaner(text: &mut Exposition, metrics: &LogCleanerMetrics) {
     let help = "Logs whose compaction has failed; it is tried again after ten minutes";
     text.gauge("kafka_log_logcleanermanager_uncleanable_partitions_count", help)
         .value(metrics.uncleanable_partitions.get());
+    let help = "Logs that keep expired tombstones or transaction markers until all replicas are in sync";
+    text.gauge("odradek_log_cleaner_held_partitions", help).value(metrics.held_partitions.get());
     text.gauge("odradek_log_cleaner_last_run_timestamp_seconds", "When the log cleaner last looked for dirty logs")
         .value(metrics.last_run.get());
     text.gauge("odradek_log_cleaner_last_pass_seconds", "Duration of the last compaction of a log")

@@ -1,18 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Replicas of a compacted partition: followers copy gaps in the offsets, old leaders lose exactly their uncommitted
-//! records, a high watermark may lie within a gap, and compaction waits for fsyncs.
+//! records, a high watermark may lie within a gap, and compaction waits for fsyncs. No replica misses a tombstone or a
+//! transaction marker.
 
+#[path = "../harness/mod.rs"]
 mod harness;
+
+mod removals;
 
 use harness::{LOG_DIR, NOW, Replicas, open_log, partition_id, plain};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{CleanerOptions, CleaningState, CleaningStep, CompactionSettings, LogSettings};
-use odradek_model::{BrokerId, MonotonicTime};
+use odradek_model::{BrokerId, MonotonicTime, Timestamp};
 use odradek_partition::{Acks, Isolation, Leadership, LocalBroker, Partition, PartitionEffect, WaitToken, Waiting};
 use odradek_records::{BatchBuilder, BatchOptions, Batches};
 use std::path::Path;
 
 const READ: Isolation = Isolation::ReadUncommitted;
+const OPTIONS: CleanerOptions = CleanerOptions { offset_map_bytes: 1_000, hash_secret: [1, 2] };
 
 /// Deletes most batches of all sealed segments, but not the last of a segment and the first of a leader epoch.
 fn compact(disk: &SimulatedDisk) {
@@ -88,13 +93,12 @@ fn an_old_leader_truncates_its_uncommitted_records_also_for_a_leader_that_copied
     replicas.become_leader(3, 3, 3, &[1, 2, 3]);
     replicas.become_follower(0, 3, 3, 3);
     let committed = replicas.batches(0)[..10].to_vec();
-    while replicas.end(0) != replicas.end(3) {
+    while replicas.end(0) == 22 {
         replicas.round(0).result.expect("applied");
     }
-    let batches = replicas.batches(0);
-    assert_eq!(batches[..10], committed);
-    let copied = replicas.batches(3).into_iter().filter(|(_, epoch)| *epoch == 2);
-    assert_eq!(batches[10..], copied.collect::<Vec<_>>());
+    assert_eq!(replicas.batches(0), committed);
+    // The leader cannot know whether its gaps had tombstones, so the follower copies the whole log.
+    replicas.catch_up(0);
 }
 
 #[test]
@@ -123,10 +127,9 @@ fn a_fetch_waits_while_the_high_watermark_is_within_a_gap() {
 }
 
 /// Compacts all that can be compacted.
-fn run_cleaner(partition: &mut Partition) {
+fn run_cleaner(partition: &mut Partition, now_ms: Timestamp) {
     let mut job = partition.start_maintenance().expect("open");
-    let options = CleanerOptions { offset_map_bytes: 1_000, hash_secret: [1, 2] };
-    if let Some(mut pass) = job.start_cleaning(NOW, options).expect("readable") {
+    if let Some(mut pass) = job.start_cleaning(now_ms, OPTIONS).expect("readable") {
         while pass.run_step().expect("copied") != CleaningStep::Commit
             || job.commit_cleaning(&mut pass).expect("replaced") == CleaningState::Running
         {}
@@ -157,7 +160,7 @@ fn a_record_stays_until_a_later_one_with_its_key_is_fsynced() {
                 partition.complete_flush(flushed);
             }
         }
-        run_cleaner(&mut partition);
+        run_cleaner(&mut partition, NOW);
         drop(partition);
         disk.restart(Outage::PowerLossOfAllUnsynced);
         let log = open_log(&disk, settings.clone());

@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The *removal offset* of a log: below it, compaction may have removed a tombstone or a transaction marker. A replica
+//! whose log ends below it may have a record that this log no longer cancels (docs/protocol/replication.md, "Tombstones and
+//! markers"). The offset is durable before the log lacks the record. Must not depend on other replicas.
+
+use crate::checkpoint::{checkpoint_lines, checkpoint_text};
+use crate::error::LogError;
+use crate::file_names::REMOVAL_CHECKPOINT;
+use crate::log::Log;
+use crate::reader::LogReader;
+use odradek_disk::{Disk, DiskError, DiskErrorKind, read_small_file, write_file_durably};
+use odradek_model::Offset;
+use std::path::Path;
+use std::sync::atomic::Ordering;
+
+/// Size limit of the checkpoint, which has two short lines and an offset.
+const MAX_FILE_BYTES: usize = 64;
+
+/// What the writer of a log knows about the removal of tombstones and markers.
+#[derive(Debug, Default)]
+pub(crate) struct Removals {
+    /// The offset in the checkpoint, which is at least the removal offset. `None` without a checkpoint.
+    pub(crate) stored: Option<Offset>,
+    /// Whether the last write of the checkpoint has failed.
+    is_stale: bool,
+    /// See [`Log::hold_removals`].
+    pub(crate) is_held: bool,
+    /// Whether the last pass has kept an expired tombstone or marker because removals were held.
+    pub(crate) is_pending: bool,
+}
+
+impl Removals {
+    /// Reads the checkpoint. A corrupt one counts as missing.
+    pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Self, DiskError> {
+        let bytes = match read_small_file(disk, &dir.join(REMOVAL_CHECKPOINT), MAX_FILE_BYTES) {
+            Ok(Some(bytes)) => bytes,
+            Ok(None) => return Ok(Self::default()),
+            Err(error) if error.kind == DiskErrorKind::TooLarge => Vec::new(),
+            Err(error) => return Err(error),
+        };
+        let stored = checkpoint_lines(&bytes).and_then(|mut lines| lines.next()?.parse().ok());
+        let stored = stored.filter(|offset: &Offset| *offset >= 0);
+        if stored.is_none() {
+            tracing::warn!(
+                dir = %dir.display(),
+                "checkpoint of the removal offset is corrupt; using the first dirty offset instead"
+            );
+        }
+        Ok(Self { stored, ..Self::default() })
+    }
+
+    /// Whether a pass can remove what the last one had to keep. It needs no new records, so the log may be idle.
+    pub(crate) fn is_due(&self) -> bool {
+        self.is_pending && !self.is_held
+    }
+}
+
+impl LogReader {
+    /// The removal offset: this log may lack tombstones and transaction markers below it. If it is unchanged after a
+    /// read, the read has not seen a later removal.
+    pub fn removal_offset(&self) -> Offset {
+        self.shared.removal_offset.load(Ordering::Acquire)
+    }
+}
+
+impl Log {
+    /// See [`LogReader::removal_offset`].
+    pub fn removal_offset(&self) -> Offset {
+        self.shared.removal_offset.load(Ordering::Acquire)
+    }
+
+    /// Sets whether passes that start from now on keep expired tombstones and markers, since another replica may lack
+    /// them. A log in which a pass has kept one is due for another pass once the hold has ended.
+    pub fn hold_removals(&mut self, is_held: bool) {
+        self.removals.is_held = is_held;
+    }
+
+    /// To be called before each [`Self::append_replicated`]. The batches lack records below `gap_end`, which is 0 if
+    /// they lack none. These may have been tombstones or markers, so the removal offset rises.
+    ///
+    /// The checkpoint gets `committed`, the leader's high watermark, so that a copy of a whole log needs one fsync. It is
+    /// lowered again for a leader that has committed less: a removal offset above the high watermark would cost in-sync
+    /// replicas their logs.
+    ///
+    /// # Errors
+    /// The checkpoint could not be written. The batches must not be appended.
+    pub fn record_gaps(&mut self, gap_end: Offset, committed: Offset) -> Result<(), LogError> {
+        let offset = self.removal_offset().min(self.end).max(gap_end);
+        let highest = offset.max(committed);
+        if self.removals.is_stale || !(gap_end..=highest).contains(&self.removals.stored.unwrap_or(0)) {
+            self.check_writable()?;
+            self.store_removal_offset(highest)?;
+        }
+        self.shared.removal_offset.store(offset, Ordering::Release);
+        Ok(())
+    }
+
+    /// To be called before a pass changes the log: it has removed tombstones or markers below `offset`, or none if that
+    /// is 0. Then the checkpoint is still created, since a missing one stands for the first dirty offset.
+    pub(crate) fn record_removals(&mut self, offset: Offset) -> Result<(), DiskError> {
+        let offset = self.removal_offset().min(self.end).max(offset);
+        if self.removals.is_stale || self.removals.stored.is_none_or(|stored| stored < offset) {
+            self.store_removal_offset(offset)?;
+        }
+        self.shared.removal_offset.store(offset, Ordering::Release);
+        Ok(())
+    }
+
+    /// To be called before the log gets records as a leader. It may not have reached the offset in the checkpoint.
+    pub(crate) fn limit_removal_offset(&mut self) -> Result<(), DiskError> {
+        self.shared.removal_offset.fetch_min(self.end, Ordering::AcqRel);
+        if self.removals.stored.is_some_and(|stored| stored > self.end) {
+            self.store_removal_offset(self.removal_offset())?;
+        }
+        Ok(())
+    }
+
+    /// Without a checkpoint, the log was compacted by a version that kept no record of its removals.
+    pub(crate) fn assume_removals_in_clean_part(&self) {
+        if self.removals.stored.is_none() {
+            self.shared.removal_offset.store(self.first_dirty_offset, Ordering::Release);
+        }
+    }
+
+    fn store_removal_offset(&mut self, offset: Offset) -> Result<(), DiskError> {
+        let text = checkpoint_text([offset.to_string()].into_iter());
+        // After an error the file has either offset, so the next call writes it again.
+        self.removals.is_stale = true;
+        write_file_durably(&*self.disk, &self.dir.join(REMOVAL_CHECKPOINT), text.as_bytes())?;
+        (self.removals.stored, self.removals.is_stale) = (Some(offset), false);
+        Ok(())
+    }
+}
