@@ -258,6 +258,8 @@ impl FetchSessions {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
         let mut watch = locked.update(&request.topics, &request.forgotten_topics_data);
+        // Also if the session ends here: a request that still waits must not select its partitions from the changed one.
+        let epoch = locked.advance_epoch();
         if locked.is_empty() {
             cache.remove(id, is_follower);
             return Ok((distinct_partitions(&request.topics), FetchContext::Sessionless));
@@ -267,7 +269,6 @@ impl FetchSessions {
             cache.remove(id, is_follower);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
-        let epoch = locked.advance_epoch();
         drop(cache);
         let is_full_scan = watch.as_mut().is_none_or(|watch| watch.start_full_scan(now, self.full_scan_interval_ms));
         let requested = match &mut watch {

@@ -464,6 +464,23 @@ fn memory_of_sessions_is_bounded() {
     assert_eq!(sessions.counts().sessions, kept, "a session above the limit evicts no others");
 }
 
+/// Otherwise its response would lack a partition with records, and the others would get the file regions of their neighbours.
+#[test]
+fn a_waiting_request_fails_if_a_later_one_ends_its_session() {
+    let too_many: Vec<_> = (2..120_000).map(|partition| (partition, 0)).collect();
+    for (named, forgotten) in [(&too_many[..], &[0][..]), (&[], &[0, 1])] {
+        let sessions = FetchSessions::new(10, 30_000);
+        let mut client = opened(&sessions, false, 2, 0).expect("room");
+        let (requested, waiting) = client.begin(&sessions, &[], &[], 1).expect("continues");
+        client.epoch += 1;
+        drop(client.begin(&sessions, named, forgotten, 2));
+        assert_eq!(sessions.counts().sessions, 0);
+        let read = [with_records(data(1, 0)), with_records(data(1, 0))];
+        let outcome = sessions.end(&waiting, requested.iter().zip(&read), MonotonicTime(3), random());
+        assert_eq!((outcome.error, outcome.included), (ErrorCode::InvalidFetchSessionEpoch, IncludedPartitions::None));
+    }
+}
+
 // === random histories ===
 
 #[derive(Clone, Debug)]
