@@ -5,6 +5,7 @@ use crate::{DiskError, DiskFile};
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A range of bytes in an open file, consumed from the start. Keeps the file open even if it is deleted.
 /// Truncating the file makes later reads and sends fall short.
@@ -13,12 +14,25 @@ pub struct FileRegion {
     file: Arc<dyn DiskFile>,
     offset: u64,
     len: usize,
+    /// A counter and its value: the region is revoked once they differ.
+    revocations: Option<(Arc<AtomicU64>, u64)>,
 }
 
 impl FileRegion {
     /// `len` bytes of `file` from `offset`.
     pub fn new(file: Arc<dyn DiskFile>, offset: u64, len: usize) -> Self {
-        Self { file, offset, len }
+        Self { file, offset, len, revocations: None }
+    }
+
+    /// A region that behaves as if its file was truncated once this counter has changed. The file's writer raises it before
+    /// it replaces bytes.
+    #[must_use]
+    pub fn revoked_by(self, counter: &Arc<AtomicU64>) -> Self {
+        Self { revocations: Some((Arc::clone(counter), counter.load(Ordering::SeqCst))), ..self }
+    }
+
+    fn is_revoked(&self) -> bool {
+        self.revocations.as_ref().is_some_and(|(counter, value)| counter.load(Ordering::SeqCst) != *value)
     }
 
     /// Remaining bytes.
@@ -40,23 +54,27 @@ impl FileRegion {
     /// Sends up to `max` bytes to `socket` (see [`DiskFile::send`]) and advances.
     ///
     /// # Errors
-    /// `UnexpectedEof` if the file has been truncated; errors of the socket.
+    /// `UnexpectedEof` if the file has been truncated or the region revoked; errors of the socket.
     pub fn send(&mut self, socket: BorrowedFd<'_>, max: usize) -> io::Result<()> {
-        let sent = self.file.send(socket, self.offset, max.min(self.len))?;
-        if sent == 0 && !self.is_empty() {
+        let sent = if self.is_revoked() { 0 } else { self.file.send(socket, self.offset, max.min(self.len))? };
+        if (sent == 0 || self.is_revoked()) && !self.is_empty() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         self.advance(sent);
         Ok(())
     }
 
-    /// Reads up to `max` bytes and advances. May block on the device. Returns nothing at the end of the file.
+    /// Reads up to `max` bytes and advances. May block on the device. Returns nothing at the end of the file, and
+    /// if the region is revoked.
     ///
     /// # Errors
     /// I/O errors.
     pub fn read(&mut self, max: usize) -> Result<Vec<u8>, DiskError> {
         let mut bytes = Vec::new();
         let read = self.file.read_append(&mut bytes, max.min(self.len), self.offset)?;
+        if self.is_revoked() {
+            return Ok(Vec::new());
+        }
         self.advance(read);
         Ok(bytes)
     }

@@ -240,7 +240,7 @@ impl CleaningPass {
         self.buffer.clear();
         match segment.load(&*self.shared.disk, &self.shared.cache) {
             Ok(loaded) => {
-                let reader = LogReader { shared: Arc::clone(&self.shared) };
+                let reader = LogReader::new(&self.shared);
                 self.transactions.start_segment(&reader, segment.base_offset, end_offset)?;
                 let position = u64::from(loaded.indexes.position_of(from));
                 let next_offset = segment.base_offset;

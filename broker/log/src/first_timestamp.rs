@@ -13,24 +13,25 @@ impl LogReader {
     /// log start. Reads only indexes and batch headers, and may block on the disk.
     ///
     /// # Errors
-    /// A file cannot be read, also if retention deletes it meanwhile.
+    /// A file cannot be read, or the log is truncated or closed meanwhile.
     pub fn first_timestamp_from(&self, from: Offset, up_to: Offset) -> Result<Option<Timestamp>, ReadError> {
-        let from = from.max(self.log_start_offset());
         if from >= up_to {
             return Ok(None);
         }
-        let segments = self.shared.segments();
-        let first = segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
-        let is_wanted =
-            |header: &BatchHeader| header.last_offset() >= from && header.record_count > 0 && !header.is_control();
-        for segment in segments[first..].iter().take_while(|segment| segment.base_offset < up_to) {
-            let end = segment.size();
-            let (file, position) =
-                segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_of(from))?;
-            if let Some((_, header)) = segment.find_batch(&*file, position, end, is_wanted)? {
-                return Ok((header.base_offset < up_to).then_some(header.max_timestamp));
+        self.search(up_to, |segments, start| {
+            let from = from.max(start);
+            let first = segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
+            let is_wanted =
+                |header: &BatchHeader| header.last_offset() >= from && header.record_count > 0 && !header.is_control();
+            for segment in segments[first..].iter().take_while(|segment| segment.base_offset < up_to) {
+                let end = segment.size();
+                let (file, position) =
+                    segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_of(from))?;
+                if let Some((_, header)) = segment.find_batch(&*file, position, end, is_wanted)? {
+                    return Ok((header.base_offset < up_to).then_some(header.max_timestamp));
+                }
             }
-        }
-        Ok(None)
+            Ok(None)
+        })
     }
 }

@@ -34,6 +34,7 @@ mod partition_files;
 mod partition_metadata;
 mod planted;
 mod producers;
+mod read_guard;
 mod reader;
 mod recovery;
 mod recovery_report;

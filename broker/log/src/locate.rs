@@ -2,10 +2,13 @@
 //! Finds the file region of batches, so that the caller can send it with `sendfile` instead of reading it. Uses
 //! only data in the page cache, and reads only batch headers.
 
+use crate::read_guard::RegionReceiver;
 use crate::reader::LogReader;
+use crate::segment::Segment;
 use odradek_disk::{DiskFile, FileRegion};
 use odradek_model::Offset;
 use odradek_records::{BatchHeader, HEADER_BYTES};
+use std::sync::Arc;
 
 /// Bytes read at once while batches are small, so that several headers share a read. For larger batches only the
 /// header is read.
@@ -15,6 +18,8 @@ impl LogReader {
     /// The file region of the batches that [`read`](Self::read) would return, if it has at least `min_bytes` bytes
     /// and the headers are in the page cache (the records then most likely are, too). Otherwise `None`: the caller
     /// should `read`. Never blocks on the disk. Also returns the offset after the last batch.
+    ///
+    /// The bytes of the region never change. A truncation of them costs a copy of the segment, so they should be committed.
     pub fn locate(
         &self,
         from: Offset,
@@ -22,12 +27,50 @@ impl LogReader {
         up_to: Offset,
         min_bytes: usize,
     ) -> Option<(FileRegion, Offset)> {
-        self.shared.check(from).ok()?;
+        self.locate_for(RegionReceiver::Consumer, from, max_bytes, up_to, min_bytes)
+    }
+
+    /// As [`Self::locate`], for records that need not be committed. A truncation revokes the region, and may change bytes
+    /// that it has already passed to a socket: the receiver has to verify checksums.
+    pub fn locate_for_follower(
+        &self,
+        from: Offset,
+        max_bytes: usize,
+        up_to: Offset,
+        min_bytes: usize,
+    ) -> Option<(FileRegion, Offset)> {
+        self.locate_for(RegionReceiver::Follower, from, max_bytes, up_to, min_bytes)
+    }
+
+    fn locate_for(
+        &self,
+        receiver: RegionReceiver,
+        from: Offset,
+        max_bytes: usize,
+        up_to: Offset,
+        min_bytes: usize,
+    ) -> Option<(FileRegion, Offset)> {
         let up_to = up_to.min(self.log_end_offset());
         if from >= up_to || max_bytes < min_bytes {
             return None;
         }
-        let segments = self.shared.segments();
+        let located = self.with_segments(|list| {
+            self.shared.check(from)?;
+            let found = self.find_region(&list.segments, from, max_bytes, up_to, min_bytes);
+            Ok(found
+                .map(|(region, next_offset)| (self.shared.guard.hand_out(region, next_offset, receiver), next_offset)))
+        });
+        located.ok()?
+    }
+
+    fn find_region(
+        &self,
+        segments: &[Arc<Segment>],
+        from: Offset,
+        max_bytes: usize,
+        up_to: Offset,
+        min_bytes: usize,
+    ) -> Option<(FileRegion, Offset)> {
         let at = segments.partition_point(|segment| segment.base_offset <= from).checked_sub(1)?;
         let segment = &segments[at];
         let end = segment.size();

@@ -6,6 +6,7 @@ mod append;
 mod leader_epochs;
 mod maintenance;
 mod removals;
+mod shorten;
 
 pub use self::append::LogAppendInfo;
 pub use self::maintenance::{DeletedFiles, DeletedSegments};
@@ -21,6 +22,7 @@ use crate::partition_files::{write_aborted_index, write_indexes};
 use crate::partition_metadata;
 use crate::planted::Planted;
 use crate::producers::{ProducerDescription, ProducerStateManager, UnstableTransactions};
+use crate::read_guard::ReadGuard;
 use crate::reader::{LogReader, SharedState};
 use crate::recovery::LogLoader;
 use crate::recovery_report::{LogRecoveryReport, RecoveryProgress};
@@ -128,6 +130,7 @@ pub struct Log {
 
 impl Drop for Log {
     fn drop(&mut self) {
+        self.shared.guard.close();
         // Open files would keep the space of a deleted log.
         for segment in &self.segments {
             segment.mark_deleted(&self.cache);
@@ -210,6 +213,7 @@ impl Log {
             start: AtomicI64::new(report.log_start_offset),
             end: AtomicI64::new(end),
             removal_offset: AtomicI64::new(removals.stored.unwrap_or(0).min(end)),
+            guard: ReadGuard::default(),
         });
         let log = Self {
             disk,
@@ -247,7 +251,7 @@ impl Log {
 
     /// A reader. Cheap to create and to clone.
     pub fn reader(&self) -> LogReader {
-        LogReader { shared: self.shared.clone() }
+        LogReader::new(&self.shared)
     }
 
     /// Replaces the settings. They apply to the next append and the next retention run.

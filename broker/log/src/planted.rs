@@ -23,6 +23,8 @@ pub enum PlantedBug {
     RepeatedMarkersRefused,
     /// A truncation drops the index of aborted transactions of its segment.
     AbortedIndexTruncated,
+    /// A truncation shortens and fills a file that responses still read.
+    TruncatedFileReused,
 }
 
 /// The planted bug, if any.

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reads a log concurrently with its writer, from a snapshot of the segment list. Rolls and retention replace the
-//! list, and never change a file that a reader has open. Must not depend on the high watermark: callers pass an
-//! end offset.
+//! list, and never change a file that a reader has open. A read that overlaps with a truncation fails. Must not depend on
+//! the high watermark: callers pass an end offset.
 
 use crate::aborted::AbortedTransaction;
 use crate::cache::SegmentCache;
 use crate::error::ReadError;
+use crate::read_guard::ReadGuard;
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::Segment;
 use crate::volume_reserve::VolumeReserve;
@@ -16,7 +17,7 @@ use odradek_records::{Batch, BatchError, BatchHeader, HEADER_BYTES};
 use std::cmp::Reverse;
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 /// Size of the log's tail that is assumed to be in the page cache. The kernel evicts the newest pages last; 8 MiB
 /// for each of a few busy partitions fit into the smallest supported broker (256 MiB).
@@ -33,6 +34,7 @@ pub(crate) struct SharedState {
     pub(crate) end: AtomicI64,
     /// See [`LogReader::removal_offset`].
     pub(crate) removal_offset: AtomicI64,
+    pub(crate) guard: ReadGuard,
 }
 
 impl SharedState {
@@ -55,6 +57,11 @@ impl SharedState {
             return Err(ReadError::OffsetOutOfRange { offset, start, end });
         }
         Ok(())
+    }
+
+    /// Checks only the log start, which rises before files are deleted.
+    fn check_start(&self, offset: Offset) -> Result<(), ReadError> {
+        self.check(offset.min(self.end.load(Ordering::Acquire)))
     }
 }
 
@@ -81,10 +88,21 @@ pub struct TimestampAndOffset {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// Reads a log. Clones share all state. Safe concurrently with appends, rolls and retention.
+/// Reads a log, concurrently with all changes of it. Each call reads one state of the log, or fails with
+/// [`ReadError::Outdated`]. Several calls read the same state only on a [`snapshot`](Self::snapshot).
 #[derive(Debug, Clone)]
 pub struct LogReader {
     pub(crate) shared: Arc<SharedState>,
+    /// Of a snapshot: the generation of the log, and its segments at the first read. Most fetches read nothing.
+    snapshot: Option<(u64, OnceLock<SegmentList>)>,
+}
+
+/// The segments of a log at one moment. Those that compaction replaces keep their files for as long as this exists.
+#[derive(Debug, Clone)]
+pub(crate) struct SegmentList {
+    pub(crate) segments: Arc<[Arc<Segment>]>,
+    /// The log start then. Files below it may be missing.
+    start: Offset,
 }
 
 /// The aborted transactions of a segment that overlap with a read.
@@ -95,6 +113,68 @@ struct FoundAborted {
 }
 
 impl LogReader {
+    pub(crate) fn new(shared: &Arc<SharedState>) -> Self {
+        Self { shared: Arc::clone(shared), snapshot: None }
+    }
+
+    /// A number that changes with each truncation. An offset stands for the same record only within one generation.
+    pub fn generation(&self) -> u64 {
+        self.shared.guard.generation()
+    }
+
+    /// A reader whose calls all read the same segments, and fail unless the log still has this
+    /// [`generation`](Self::generation). It may lack records that are appended later.
+    #[must_use]
+    pub fn snapshot(&self, generation: u64) -> Self {
+        Self { shared: Arc::clone(&self.shared), snapshot: Some((generation, OnceLock::new())) }
+    }
+
+    /// Makes current and later reads of all readers fail. Readers open files by name, so this has to precede the
+    /// deletion of the log's directory. File regions stay valid.
+    pub fn close(&self) {
+        self.shared.guard.close();
+    }
+
+    /// Runs a read on one list of segments. Its result, also an error, counts only if no truncation has overlapped.
+    pub(crate) fn with_segments<T>(
+        &self,
+        read: impl FnOnce(&SegmentList) -> Result<T, ReadError>,
+    ) -> Result<T, ReadError> {
+        let generation = self.snapshot.as_ref().map_or_else(|| self.generation(), |(generation, _)| *generation);
+        self.shared.guard.check(generation)?;
+        // The log start rises before segments leave the list.
+        let list = || SegmentList { segments: self.shared.segments(), start: self.log_start_offset() };
+        let result = match &self.snapshot {
+            Some((_, kept)) => read(kept.get_or_init(list)),
+            None => read(&list()),
+        };
+        self.shared.guard.check(generation)?;
+        result
+    }
+
+    /// Runs a search of the segments between the log start and `up_to`. Retries it if retention has deleted a segment
+    /// meanwhile: the log start is higher each time.
+    pub(crate) fn search<T>(
+        &self,
+        up_to: Offset,
+        search: impl Fn(&[Arc<Segment>], Offset) -> Result<Option<T>, ReadError>,
+    ) -> Result<Option<T>, ReadError> {
+        let up_to = up_to.min(self.log_end_offset());
+        self.with_segments(|SegmentList { segments, .. }| {
+            loop {
+                let start = self.log_start_offset();
+                if start >= up_to {
+                    return Ok(None);
+                }
+                let first = segments.partition_point(|segment| segment.base_offset <= start).saturating_sub(1);
+                match search(&segments[first..], start) {
+                    Err(ReadError::Disk(error)) if error.is_not_found() && self.log_start_offset() > start => {}
+                    found => return found,
+                }
+            }
+        })
+    }
+
     /// Log start offset.
     pub fn log_start_offset(&self) -> Offset {
         self.shared.start.load(Ordering::Acquire)
@@ -124,22 +204,45 @@ impl LogReader {
     /// The aborted transactions with records in `from..to`, in the order of their markers. May block on the disk.
     ///
     /// # Errors
-    /// An index cannot be read. Without it aborted records would look committed.
+    /// An index cannot be read, or `OffsetOutOfRange` if it may have been deleted. Without it aborted records would look
+    /// committed.
     pub fn aborted_transactions(&self, from: Offset, to: Offset) -> Result<Vec<AbortedTransaction>, ReadError> {
+        self.with_segments(|list| {
+            let from = from.max(list.start);
+            let aborted = self.aborted_in(&list.segments, from, to);
+            self.shared.check_start(from).and(aborted)
+        })
+    }
+
+    /// The aborted transactions in these segments. Some are missing if the log is deleted or truncated meanwhile.
+    pub(crate) fn aborted_in(
+        &self,
+        segments: &[Arc<Segment>],
+        from: Offset,
+        to: Offset,
+    ) -> Result<Vec<AbortedTransaction>, ReadError> {
         let SharedState { disk, cache, .. } = &*self.shared;
-        let found = self
-            .find_aborted(from, to, |segment, find| segment.with_aborted_transactions(&**disk, cache, find).map(Some));
+        let found = Self::find_aborted(segments, from, to, |segment, find| {
+            segment.with_aborted_transactions(&**disk, cache, find).map(Some)
+        });
         found.map(|found| found.expect("each segment returned its transactions"))
     }
 
     /// As [`Self::aborted_transactions`], but never waits for the disk: `None` if an index is not loaded.
     pub fn loaded_aborted_transactions(&self, from: Offset, to: Offset) -> Option<Vec<AbortedTransaction>> {
         let cache = &self.shared.cache;
-        self.find_aborted(from, to, |segment, find| Ok(segment.with_loaded_aborted_transactions(cache, find))).ok()?
+        let found = self.with_segments(|list| {
+            let from = from.max(list.start);
+            let aborted = Self::find_aborted(&list.segments, from, to, |segment, find| {
+                Ok(segment.with_loaded_aborted_transactions(cache, find))
+            });
+            self.shared.check_start(from).and(aborted)
+        });
+        found.ok()?
     }
 
     fn find_aborted(
-        &self,
+        segments: &[Arc<Segment>],
         from: Offset,
         to: Offset,
         look_up: impl Fn(
@@ -147,7 +250,6 @@ impl LogReader {
             &dyn Fn(&[AbortedTransaction]) -> FoundAborted,
         ) -> Result<Option<FoundAborted>, ReadError>,
     ) -> Result<Option<Vec<AbortedTransaction>>, ReadError> {
-        let segments = self.shared.segments();
         let first = segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
         let find = |aborted: &[AbortedTransaction]| {
             let overlaps = |entry: &&AbortedTransaction| entry.last_offset >= from && entry.first_offset < to;
@@ -181,13 +283,24 @@ impl LogReader {
         up_to: Offset,
         min_one_batch: bool,
     ) -> Result<LogSlice, ReadError> {
+        // Before the segments are listed, so that they have all records below it.
+        let up_to = up_to.min(self.log_end_offset());
+        self.with_segments(|list| self.read_from(&list.segments, from, max_bytes, up_to, min_one_batch))
+    }
+
+    fn read_from(
+        &self,
+        segments: &[Arc<Segment>],
+        from: Offset,
+        max_bytes: usize,
+        up_to: Offset,
+        min_one_batch: bool,
+    ) -> Result<LogSlice, ReadError> {
         self.shared.check(from)?;
         let empty = LogSlice { bytes: Bytes::new(), base_offset: from, next_offset: from };
-        let up_to = up_to.min(self.log_end_offset());
         if from >= up_to || (max_bytes < HEADER_BYTES && !min_one_batch) {
             return Ok(empty);
         }
-        let segments = self.shared.segments();
         let first = segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
         for segment in &segments[first..] {
             if segment.base_offset >= up_to {
@@ -279,38 +392,34 @@ impl LogReader {
         timestamp: Timestamp,
         up_to: Offset,
     ) -> Result<Option<TimestampAndOffset>, ReadError> {
+        self.search(up_to, |segments, start| self.offset_for_time_from(segments, start, timestamp, up_to))
+    }
+
+    fn offset_for_time_from(
+        &self,
+        segments: &[Arc<Segment>],
+        start: Offset,
+        timestamp: Timestamp,
+        up_to: Offset,
+    ) -> Result<Option<TimestampAndOffset>, ReadError> {
         let (disk, cache) = (&*self.shared.disk, &*self.shared.cache);
-        let start = self.log_start_offset();
-        for segment in self.shared.segments().iter() {
-            if segment.base_offset >= up_to {
-                break;
+        for segment in segments.iter().take_while(|segment| segment.base_offset < up_to) {
+            if segment.max_timestamp(disk, cache)? < timestamp {
+                continue;
             }
-            let found = (|| {
-                if segment.max_timestamp(disk, cache)? < timestamp {
-                    return Ok(None);
+            let (file, mut position) =
+                segment.look_up(disk, cache, |indexes| indexes.position_of_timestamp(timestamp))?;
+            let end = segment.size();
+            let wanted = |header: &BatchHeader| header.max_timestamp >= timestamp && header.last_offset() >= start;
+            while let Some((at, header)) = segment.find_batch(&*file, position, end, wanted)? {
+                if header.base_offset >= up_to {
+                    break;
                 }
-                let (file, mut position) =
-                    segment.look_up(disk, cache, |indexes| indexes.position_of_timestamp(timestamp))?;
-                let end = segment.size();
-                let wanted = |header: &BatchHeader| header.max_timestamp >= timestamp && header.last_offset() >= start;
-                while let Some((at, header)) = segment.find_batch(&*file, position, end, wanted)? {
-                    if header.base_offset >= up_to {
-                        break;
-                    }
-                    let found = first_record(&*file, segment, at, &header, timestamp, start.max(segment.base_offset))?;
-                    if let Some(found) = found {
-                        return Ok(Some(found));
-                    }
-                    position = at + header.size_bytes() as u64;
+                let found = first_record(&*file, segment, at, &header, timestamp, start.max(segment.base_offset))?;
+                if let Some(found) = found {
+                    return Ok((found.offset < up_to).then_some(found));
                 }
-                Ok(None)
-            })();
-            match found {
-                Ok(Some(found)) => return Ok((found.offset < up_to).then_some(found)),
-                Ok(None) => {}
-                // Retention has deleted the segment; continue with the next one.
-                Err(ReadError::Disk(error)) if error.kind == DiskErrorKind::NotFound => {}
-                Err(error) => return Err(error),
+                position = at + header.size_bytes() as u64;
             }
         }
         Ok(None)
@@ -319,26 +428,19 @@ impl LogReader {
     /// The record with the largest timestamp below `up_to`, the first one if there are several. Unlike in Kafka, never a
     /// deleted one.
     pub fn max_timestamp(&self, up_to: Offset) -> Result<Option<TimestampAndOffset>, ReadError> {
-        loop {
-            let start = self.log_start_offset();
-            match self.max_timestamp_from(start, up_to) {
-                // Retention has deleted a segment. Retry with the new log start, which is higher each time.
-                Err(ReadError::Disk(error))
-                    if error.kind == DiskErrorKind::NotFound && self.log_start_offset() > start => {}
-                found => return found,
-            }
-        }
+        self.search(up_to, |segments, start| self.max_timestamp_from(segments, start, up_to))
     }
 
-    fn max_timestamp_from(&self, start: Offset, up_to: Offset) -> Result<Option<TimestampAndOffset>, ReadError> {
+    fn max_timestamp_from(
+        &self,
+        all: &[Arc<Segment>],
+        start: Offset,
+        up_to: Offset,
+    ) -> Result<Option<TimestampAndOffset>, ReadError> {
         let (disk, cache) = (&*self.shared.disk, &*self.shared.cache);
-        let all = self.shared.segments();
         let mut segments = Vec::new();
-        for (at, segment) in all.iter().enumerate() {
-            let is_below_start = all.get(at + 1).is_some_and(|next| next.base_offset <= start);
-            if !is_below_start && segment.base_offset < up_to {
-                segments.push((segment.max_timestamp(disk, cache)?, segment));
-            }
+        for segment in all.iter().take_while(|segment| segment.base_offset < up_to) {
+            segments.push((segment.max_timestamp(disk, cache)?, segment));
         }
         // Usually the first segment has the record. The others are searched only if it was deleted there.
         segments.sort_by_key(|(largest, _)| Reverse(*largest));

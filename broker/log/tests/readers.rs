@@ -3,11 +3,11 @@
 
 mod harness;
 
-use harness::{DIR, NOW_MS, batch, new_disk, options, small_settings};
-use odradek_disk::{Disk, DiskCall, OpenMode, SimulatedDisk};
-use odradek_log::{Log, LogOptions, LogSettings, SegmentCache};
+use harness::{DIR, NOW_MS, batch, new_disk, options, read_all, small_settings};
+use odradek_disk::{Disk, DiskCall, OpenMode, Outage, SimulatedDisk};
+use odradek_log::{FileRegion, Log, LogOptions, LogSettings, ReadError, SegmentCache};
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
-use odradek_records::{BatchBuilder, TransactionMarker};
+use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -115,4 +115,121 @@ fn the_first_timestamp_is_found_in_any_segment_and_is_never_that_of_a_marker() {
     assert_eq!([first(9, 11), first(9, 10), first(11, 11), first(4, 4)], [Some(700), None, None, None]);
     log.advance_log_start(5).expect("advanced");
     assert_eq!(first(0, 11), Some(50));
+}
+
+/// The rest of a region; shorter if it is revoked.
+fn rest(mut region: FileRegion) -> Vec<u8> {
+    region.read(usize::MAX).expect("read")
+}
+
+/// A log with three batches in its active segment.
+fn three_batches(disk: &SimulatedDisk) -> Log {
+    let mut log = open(disk, &Arc::default(), options(small_settings(), false, 0, 0));
+    fill(&mut log, b'a', 3);
+    log
+}
+
+fn fill(log: &mut Log, letter: u8, batches: usize) {
+    for _ in 0..batches {
+        log.append(batch(NOW_MS, &[letter; 300]), 0, NOW_MS).expect("appended");
+    }
+}
+
+#[test]
+fn a_truncation_never_changes_the_file_that_a_consumer_reads() {
+    let truncations: [fn(&mut Log); 3] = [
+        |log| log.truncate_fully(130, NOW_MS).expect("truncated"),
+        |log| assert_eq!(log.truncate_to(0, NOW_MS).expect("truncated"), 0),
+        |log| assert_eq!(log.truncate_to(1, NOW_MS).expect("truncated"), 1),
+    ];
+    for truncate in truncations {
+        let disk = new_disk(1);
+        let mut log = three_batches(&disk);
+        let before = log.reader().read(0, 2_000, 3, true).expect("read").bytes;
+        // It stands for pages in the buffer of a socket, which no revocation reaches.
+        let file = disk.open(&Path::new(DIR).join("00000000000000000000.log"), OpenMode::Read).expect("opened");
+        let (region, _) = log.reader().locate(0, 2_000, 3, 1).expect("located");
+        truncate(&mut log);
+        fill(&mut log, b'b', 3);
+        assert_eq!(rest(region), before);
+        assert_eq!(rest(FileRegion::new(file, 0, before.len())), before);
+        let expected = read_all(&log.reader());
+        disk.restart(Outage::ProcessDeath);
+        assert_eq!(read_all(&open(&disk, &Arc::default(), options(small_settings(), false, 0, 0)).reader()), expected);
+    }
+}
+
+#[test]
+fn a_truncation_copies_only_what_a_consumer_has_got_and_revokes_the_regions_of_followers() {
+    let disk = new_disk(1);
+    let mut log = three_batches(&disk);
+    let (committed, _) = log.reader().locate(0, 2_000, 1, 1).expect("located");
+    let (uncommitted, _) = log.reader().locate_for_follower(0, 2_000, 3, 1).expect("located");
+    let writes = disk.counts().writes;
+    log.truncate_to(1, NOW_MS).expect("truncated");
+    assert_eq!(disk.counts().writes, writes);
+    fill(&mut log, b'b', 2);
+    assert_eq!(rest(committed), log.reader().read(0, 2_000, 1, true).expect("read").bytes);
+    assert_eq!(rest(uncommitted), []);
+}
+
+#[test]
+fn a_truncation_without_space_for_a_copy_revokes_the_regions_of_consumers() {
+    let disk = new_disk(1);
+    let mut log = three_batches(&disk);
+    let (region, _) = log.reader().locate(0, 2_000, 3, 1).expect("located");
+    disk.set_capacity(Some(0));
+    log.truncate_to(1, NOW_MS).expect("truncated");
+    disk.set_capacity(None);
+    fill(&mut log, b'b', 2);
+    assert_eq!((rest(region), read_all(&log.reader()).len()), (Vec::new(), 3));
+}
+
+/// A log with an aborted transaction in its active segment.
+fn with_aborted_transaction(disk: &SimulatedDisk) -> Log {
+    let mut log = open(disk, &Arc::default(), options(small_settings(), false, 0, 0));
+    let options =
+        BatchOptions { producer_id: 1, producer_epoch: 0, base_sequence: 0, transactional: true, ..Default::default() };
+    let mut records = BatchBuilder::new(options);
+    records.append(NOW_MS, None, Some(&[b'x'; 600]), &[]);
+    log.append(records.build_validated(), 0, NOW_MS).expect("appended");
+    let producer = ProducerIdAndEpoch { id: 1, epoch: 0 };
+    let marker =
+        TransactionMarker { producer, coordinator_epoch: 0, is_commit: false, version: TransactionVersion::V1 };
+    log.append(BatchBuilder::marker(marker, NOW_MS), 0, NOW_MS).expect("appended");
+    log
+}
+
+#[test]
+fn records_of_a_deleted_segment_do_not_lose_their_aborted_transactions() {
+    let mut log = with_aborted_transaction(&new_disk(1));
+    let snapshot = log.reader().snapshot(log.reader().generation());
+    assert_eq!(snapshot.read(0, 2_000, 2, true).expect("read").next_offset, 2);
+    assert_eq!(snapshot.aborted_transactions(0, 2).expect("read").len(), 1);
+    log.advance_log_start(2).expect("deleted");
+    assert!(matches!(snapshot.aborted_transactions(0, 2), Err(ReadError::OffsetOutOfRange { start: 2, .. })));
+    assert_eq!(snapshot.loaded_aborted_transactions(0, 2), None);
+}
+
+#[test]
+fn deleting_all_records_frees_the_active_segment_also_on_a_full_disk() {
+    let disk = new_disk(1);
+    let mut log = with_aborted_transaction(&disk);
+    disk.set_capacity(Some(1 << 20));
+    let used = (1 << 20) - disk.free_bytes(Path::new(DIR)).expect("measured");
+    disk.set_capacity(Some(used));
+    assert_eq!(log.advance_log_start(2).expect("deleted").count, 1);
+    assert!(disk.free_bytes(Path::new(DIR)).expect("measured") > 600);
+    disk.restart(Outage::ProcessDeath);
+    let log = open(&disk, &Arc::default(), options(small_settings(), false, 0, 0));
+    assert_eq!((log.log_start_offset(), log.log_end_offset(), log.producer_count()), (2, 2, 1));
+}
+
+#[test]
+fn a_cold_read_does_not_return_the_records_of_a_new_topic_with_the_same_name() {
+    let (disk, cache) = (new_disk(1), Arc::<SegmentCache>::default());
+    let reader = four_segments(&disk, &cache, 1).reader();
+    disk.rename(Path::new(DIR), Path::new("/data/deleted")).expect("renamed");
+    let _new = four_segments(&disk, &cache, 2);
+    assert!(matches!(reader.read(0, 2_000, 9, true), Err(ReadError::Outdated)));
 }

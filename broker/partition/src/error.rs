@@ -92,7 +92,7 @@ pub enum TransactionRefusal {
 pub enum ReadError {
     #[error(transparent)]
     Leadership(#[from] LeadershipError),
-    /// OFFSET_OUT_OF_RANGE 1 or KAFKA_STORAGE_ERROR 56.
+    /// OFFSET_OUT_OF_RANGE 1, NOT_LEADER_OR_FOLLOWER 6 or KAFKA_STORAGE_ERROR 56.
     #[error(transparent)]
     Log(#[from] odradek_log::ReadError),
 }
@@ -114,6 +114,7 @@ pub enum ListOffsetsError {
 impl From<odradek_log::ReadError> for ListOffsetsError {
     fn from(error: odradek_log::ReadError) -> Self {
         match error {
+            odradek_log::ReadError::Outdated => LeadershipError::NotLeader.into(),
             // Retention deleted a segment during the lookup. The client retries.
             odradek_log::ReadError::OffsetOutOfRange { .. } => Self::NotAvailable,
             error @ (odradek_log::ReadError::CorruptBatch { .. }

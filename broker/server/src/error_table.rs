@@ -293,6 +293,8 @@ pub(crate) fn read_code(error: &ReadError) -> ErrorCode {
     match error {
         ReadError::Leadership(error) => leadership_code(error),
         ReadError::Log(odradek_log::ReadError::OffsetOutOfRange { .. }) => ErrorCode::OffsetOutOfRange,
+        // Not OFFSET_OUT_OF_RANGE, with which a consumer would reset its position.
+        ReadError::Log(odradek_log::ReadError::Outdated) => ErrorCode::NotLeaderOrFollower,
         ReadError::Log(
             odradek_log::ReadError::CorruptBatch { .. }
             | odradek_log::ReadError::CorruptAbortedIndex { .. }

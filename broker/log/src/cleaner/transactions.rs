@@ -46,7 +46,8 @@ impl CleanedTransactions {
 
     /// Reads which transactions with records in a segment were aborted.
     pub(crate) fn start_segment(&mut self, reader: &LogReader, start: Offset, end: Offset) -> Result<(), ReadError> {
-        let aborted = reader.aborted_transactions(start, end)?.into_iter();
+        // The commit notices if the segment was deleted or truncated meanwhile.
+        let aborted = reader.aborted_in(&reader.shared.segments(), start, end)?.into_iter();
         self.aborted = aborted.map(|entry| ((entry.producer_id, entry.last_offset), entry)).collect();
         Ok(())
     }

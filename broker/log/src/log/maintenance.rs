@@ -64,7 +64,7 @@ impl Log {
             if segment_end > high_watermark || (next.is_none() && size == 0) {
                 break;
             }
-            let below_start = next.is_some() && segment_end <= self.log_start_offset();
+            let below_start = segment_end <= self.log_start_offset();
             let too_much = self.settings.retention_bytes.is_some() && excess >= size && size > 0;
             if !(below_start || too_much || self.is_expired(segment, now_ms)) {
                 break;
@@ -80,16 +80,36 @@ impl Log {
         let mut deleted = self.delete_oldest_segments(count - usize::from(active_too))?;
         deleted.is_incomplete = count == DELETED_SEGMENTS_MAX;
         if active_too {
-            // The roll and the snapshot may need their space, and nothing is appended to such an old segment.
-            drop(self.take_deleted_files());
-            self.roll(self.end, now_ms)?;
-            deleted.add(self.delete_oldest_segments(1)?);
-            drop(self.take_deleted_files());
-            // The snapshot is now the only source of producer state. The one from the roll may have failed on a
-            // full disk.
-            self.try_write_snapshot();
+            deleted.add(self.delete_active_segment(now_ms)?);
         }
         Ok(deleted)
+    }
+
+    /// Rolls and deletes the active segment, which is the only one. Works on a full disk.
+    fn delete_active_segment(&mut self, now_ms: Timestamp) -> Result<DeletedSegments, LogError> {
+        // The roll and the snapshot may need their space.
+        drop(self.take_deleted_files());
+        match self.roll(self.end, now_ms) {
+            Err(error) if error.is_no_space() && !self.has_failed() => self.roll_without_aborted_index(now_ms)?,
+            rolled => rolled?,
+        }
+        let deleted = self.delete_oldest_segments(1)?;
+        drop(self.take_deleted_files());
+        // The snapshot is now the only source of producer state. The one from the roll may have failed on a full disk.
+        self.try_write_snapshot();
+        Ok(deleted)
+    }
+
+    /// The index of aborted transactions is the only file of a roll that needs space, and no reader needs it below the log
+    /// start. After a crash, recovery rebuilds it, since the segment was not flushed after the roll.
+    fn roll_without_aborted_index(&mut self, now_ms: Timestamp) -> Result<(), LogError> {
+        self.shared.start.fetch_max(self.end, Ordering::AcqRel);
+        self.epochs.truncate_from_start(self.end);
+        let active = Arc::clone(self.active());
+        let aborted = active.with_active(|parts| std::mem::take(&mut parts.builder.indexes.aborted));
+        self.roll(self.end, now_ms).inspect_err(|_| {
+            active.with_active(|parts| parts.builder.indexes.aborted = aborted.unwrap_or_default());
+        })
     }
 
     /// Whether the newest record of the segment is older than `retention.ms`. A segment that cannot be read is kept for
@@ -109,8 +129,8 @@ impl Log {
         now_ms.saturating_sub(newest) > retention_ms
     }
 
-    /// Raises the log start offset (DeleteRecords) and deletes segments below it. Does nothing if `offset` is not
-    /// above the current log start. Until the caller has checkpointed the new log start, a restart may bring back
+    /// Raises the log start offset (DeleteRecords) and deletes segments below it, also the active one. Does nothing if
+    /// `offset` is not above the current log start. Until the caller has checkpointed the new log start, a restart may bring back
     /// records of the first segment.
     ///
     /// # Errors
@@ -127,7 +147,15 @@ impl Log {
         self.shared.start.store(offset, Ordering::Release);
         self.epochs.truncate_from_start(offset);
         let count = self.segments[1..].iter().take_while(|segment| segment.base_offset <= offset).count();
-        self.delete_oldest_segments(count)
+        let mut deleted = self.delete_oldest_segments(count)?;
+        if offset == self.end && self.active().size() > 0 {
+            match self.delete_active_segment(self.active().last_append_ms()) {
+                Ok(active) => deleted.add(active),
+                Err(error) if self.has_failed() => return Err(error),
+                Err(error) => tracing::warn!(%error, "cannot delete the active segment; retention retries it"),
+            }
+        }
+        Ok(deleted)
     }
 
     /// The files of the segments that were deleted since the last call.
@@ -197,6 +225,7 @@ impl Log {
             return Ok(self.end);
         }
         self.truncations += 1;
+        self.shared.guard.begin_truncation();
         if offset <= self.segments[0].base_offset {
             self.replace_all_segments(offset.max(0), now_ms)?;
         } else {
@@ -232,6 +261,9 @@ impl Log {
                 tracing::error!(%error, dir = %self.dir.display(), "cannot mark the failed truncation for the next start");
             }
         }
+        if outcome.is_ok() {
+            self.shared.guard.end_truncation(self.end);
+        }
         outcome
     }
 
@@ -249,6 +281,7 @@ impl Log {
 
     fn truncate_all(&mut self, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
         self.truncations += 1;
+        self.shared.guard.begin_truncation();
         // Delete snapshots first: after a crash, recovery would use them for the empty log.
         for snapshot in std::mem::take(&mut self.snapshots) {
             remove_if_exists(&*self.disk, &FileKind::ProducerSnapshot.path(&self.dir, snapshot))?;
@@ -275,7 +308,7 @@ impl Log {
             }
         }
         let [first_path, path] = [first, offset].map(|base| FileKind::Log.path(&self.dir, base));
-        self.disk.open(&first_path, OpenMode::ReadWrite)?.truncate(0)?;
+        self.shorten_file(&first_path, 0, first)?;
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::AbortedIndex] {
             remove_if_exists(&*self.disk, &kind.path(&self.dir, first))?;
         }
@@ -332,9 +365,7 @@ impl Log {
             }
         }
         let size = scanner.position();
-        // Fsync, or a power loss could bring back truncated records after new ones.
-        file.truncate(size)?;
-        file.sync()?;
+        let file = self.shorten_file(&last.path, size, end)?;
         self.disk.sync_dir(&self.dir)?;
         builder.indexes.aborted = aborted;
         let max = builder.max.timestamp;
