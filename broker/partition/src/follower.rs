@@ -36,7 +36,7 @@ pub struct FetchPlan {
     pub fetch_offset: Offset,
     /// Latest leader epoch in the follower's log; `None` (-1) if there is none.
     pub last_fetched_epoch: Option<LeaderEpoch>,
-    /// Log start offset of the follower.
+    /// Log start offset of the follower, as far as it is stored.
     pub log_start_offset: Offset,
 }
 
@@ -58,8 +58,8 @@ pub enum FollowerStep {
     Fetch(FetchPlan),
     /// Send this ListOffsets request.
     ListOffsets(OffsetsPlan),
-    /// The log was or will be truncated. Write the checkpoints and call [`crate::Partition::complete_checkpoint`]
-    /// first.
+    /// The log was or will be truncated, or the leader waits for its new start. Write the checkpoints and call
+    /// [`crate::Partition::finish_checkpoint`] first.
     AwaitCheckpoint,
     /// `flush.messages=1`: the log must be flushed before the next fetch. Ask for the next step after
     /// [`crate::Partition::complete_flush`].

@@ -18,7 +18,7 @@
 //!    [`Partition::start_fetch_response`] or [`Partition::start_offsets_response`], and run the job. After an error or
 //!    without a response, back off before the next step. The log is truncated and filled by these jobs alone.
 //! 4. **Any role.** Carry out [`PartitionEffect::Flush`] and [`PartitionEffect::Checkpoint`] without the lock, then
-//!    call [`Partition::complete_flush`] and [`Partition::complete_checkpoint`].
+//!    call [`Partition::complete_flush`] and [`Partition::finish_checkpoint`].
 //!
 //! # Differences from Kafka, all for safety
 //! - A leader resets its followers' progress with each leader epoch, also if it stays leader: the metadata may have
@@ -66,9 +66,10 @@ pub use follower::{
 pub use isolation::Isolation;
 pub use leader::{IsrChange, IsrChangeOutcome, IsrMember, Leadership};
 pub use partition::{
-    Acks, AppendOutcome, CheckVerdict, CompletedCheck, CompletedResponse, CompletedWrite, DeleteOutcome, FollowerFetch,
-    FollowerFetchOutcome, FollowerJob, HeldProducer, MaintenanceJob, Partition, PartitionEffect, PartitionSettings,
-    ProduceOutcome, ProduceWait, ReadQuorum, RoleChange, TransactionCheck, WriteJob,
+    Acks, AppendOutcome, CheckVerdict, CheckpointTicket, CompletedCheck, CompletedResponse, CompletedWrite,
+    DeleteOutcome, FollowerFetch, FollowerFetchOutcome, FollowerJob, HeldProducer, MaintenanceJob, Partition,
+    PartitionEffect, PartitionSettings, ProduceOutcome, ProduceWait, ReadQuorum, RoleChange, TransactionCheck,
+    WriteJob,
 };
 #[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;

@@ -4,6 +4,7 @@
 //! `partition/` that for each role.
 
 mod appends;
+mod checkpoints;
 mod deletion;
 mod fetches;
 mod follower_job;
@@ -23,6 +24,8 @@ use odradek_model::{
 
 use self::appends::QueuedBatch;
 pub use self::appends::{AppendOutcome, CompletedWrite, WriteJob};
+pub use self::checkpoints::CheckpointTicket;
+use self::checkpoints::StoredLogStart;
 pub use self::deletion::DeleteOutcome;
 pub use self::fetches::{FollowerFetch, FollowerFetchOutcome};
 pub use self::follower_job::{CompletedResponse, FollowerJob};
@@ -114,9 +117,9 @@ pub enum PartitionEffect {
     /// Call [`Partition::start_flush`], run the flush without the partition's lock, then call
     /// [`Partition::complete_flush`].
     Flush,
-    /// The log was or will be truncated, or records below its new start must not return after a restart. Write the
-    /// checkpoints of recovery point, high watermark and log start, then call [`Partition::complete_checkpoint`]. The
-    /// replica appends nothing before.
+    /// The log was or will be truncated, or a follower's log start has risen. Call [`Partition::start_checkpoint`], write
+    /// the checkpoints of recovery point, high watermark and log start, then call [`Partition::finish_checkpoint`]. After a
+    /// truncation the replica appends nothing before.
     Checkpoint,
     /// Send this change to the controller and pass the response to [`Partition::handle_isr_outcome`]. Attempts
     /// after the first back off for 50 ms.
@@ -149,6 +152,8 @@ pub struct Partition {
     /// Size of the log after the running [`WriteJob`].
     size_after_write: Option<u64>,
     reader: LogReader,
+    /// The generation of the log to which the watermarks belong. A running truncation has changed that of the log.
+    generation: u64,
     role: Role,
     /// Epochs of the last applied role change. Older ones are ignored.
     epochs: (LeaderEpoch, PartitionEpoch),
@@ -158,8 +163,11 @@ pub struct Partition {
     flush_running: bool,
     /// No higher offset may be checkpointed while the running job truncates the log.
     checkpointed_max: Option<Offset>,
-    /// Whether [`PartitionEffect::Checkpoint`] was returned and is not complete.
+    /// Whether [`PartitionEffect::Checkpoint`] was returned for a truncation and is not complete.
     checkpoint_due: bool,
+    /// Number of such requests.
+    truncation_checkpoints: u64,
+    stored_start: StoredLogStart,
     /// Number of the next request to the leader.
     next_request_number: u64,
     /// Set by a failed flush or by [`Partition::close`]. A closed replica appends nothing.
@@ -189,6 +197,7 @@ impl Partition {
             id,
             local,
             settings,
+            generation: reader.generation(),
             reader,
             role: Role::Idle,
             epochs: (-1, -1),
@@ -197,6 +206,8 @@ impl Partition {
             flush_running: false,
             checkpointed_max: None,
             checkpoint_due: false,
+            truncation_checkpoints: 0,
+            stored_start: StoredLogStart::new(log.log_start_offset()),
             next_request_number: 0,
             closed: None,
             waits,
@@ -413,15 +424,19 @@ impl Partition {
     }
 
     fn view_from(&self, epoch_start_offset: Offset) -> PartitionView {
+        let log_start_offset = self.log.log_start_offset();
         PartitionView {
-            reader: self.reader.clone(),
+            reader: self.reader.snapshot(self.generation),
             leader_epoch: self.epochs.0,
             epoch_start_offset,
-            log_start_epoch: self.log.epoch_at(self.log.log_start_offset()),
+            log_start_offset,
+            log_start_epoch: self.log.epoch_at(log_start_offset),
             high_watermark: self.high_watermark,
             last_stable_offset: self.last_stable_offset(),
             log_end_offset: self.log.log_end_offset(),
             removal_offset: self.reader.removal_offset(),
+            awaits_log_start: false,
+            planted: self.planted,
         }
     }
 

@@ -44,6 +44,16 @@ pub enum PlantedBug {
     UncommittedMarkersStable,
     /// One confirmation is a read quorum, whatever `min.insync.replicas` is.
     ReadQuorumOfOne,
+    /// The aborted transactions of a read come from a later state of the log than its records.
+    AbortedFromLaterState,
+    /// A view reads with its old watermarks after the log was truncated.
+    ViewOutlivesTruncation,
+    /// A view reads after its replica was closed, also from the files of another topic.
+    ViewOutlivesReplica,
+    /// A follower reports a log start that it has not stored.
+    LogStartNotStored,
+    /// A follower may join the ISR with records that the leader has deleted.
+    JoinBelowLogStart,
 }
 
 /// The planted bug, if any.

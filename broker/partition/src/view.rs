@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A snapshot of a replica's watermarks with a reader of its log. It is taken under the partition's lock and used
-//! without it. Must not depend on waiting requests or on writes.
+//! without it. All its reads come from one state of the log. They fail once the log was truncated or closed, since the
+//! watermarks no longer apply then. Must not depend on waiting requests or on writes.
 
 use bytes::Bytes;
 use odradek_log::{AbortedTransaction, FileRegion, TimestampAndOffset};
@@ -9,6 +10,7 @@ use odradek_model::{LeaderEpoch, Offset, Timestamp};
 use crate::LogReader;
 use crate::error::{LeadershipError, ListOffsetsError, ReadError};
 use crate::isolation::Isolation;
+use crate::planted::{Planted, PlantedBug};
 
 /// Requested offset of ListOffsets (client-contract.md, "ListOffsets").
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,7 +61,7 @@ pub struct Fetched {
     pub high_watermark: Offset,
     /// As of the snapshot.
     pub last_stable_offset: Offset,
-    /// As of the read.
+    /// As of the snapshot.
     pub log_start_offset: Offset,
     /// For [`Isolation::ReadCommitted`], the aborted transactions with records among these.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
@@ -82,12 +84,15 @@ pub struct PartitionView {
     pub(crate) reader: LogReader,
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) epoch_start_offset: Offset,
+    pub(crate) log_start_offset: Offset,
     pub(crate) log_start_epoch: Option<LeaderEpoch>,
     pub(crate) high_watermark: Offset,
     pub(crate) last_stable_offset: Offset,
     pub(crate) log_end_offset: Offset,
     /// The log's removal offset, against which a follower's fetch was validated.
     pub(crate) removal_offset: Offset,
+    pub(crate) awaits_log_start: bool,
+    pub(crate) planted: Planted,
 }
 
 impl PartitionView {
@@ -111,9 +116,15 @@ impl PartitionView {
         self.log_end_offset
     }
 
-    /// The first readable offset, as of now.
+    /// The first offset. A read fails if its records have been deleted since.
     pub fn log_start_offset(&self) -> Offset {
-        self.reader.log_start_offset()
+        self.log_start_offset
+    }
+
+    /// Whether the follower that this view is for has to get the log start at once, also without records: a DeleteRecords
+    /// request, or its return to the ISR, waits until it reports that offset.
+    pub fn awaits_log_start(&self) -> bool {
+        self.awaits_log_start
     }
 
     /// The end offset for consumers.
@@ -155,7 +166,14 @@ impl PartitionView {
         }
         let mut fetched = self.read_up_to(self.visible_end(isolation), offset, max_bytes, first_batch_always)?;
         if isolation == Isolation::ReadCommitted {
-            fetched.aborted_transactions = Some(self.reader.aborted_transactions(offset, fetched.next_offset)?);
+            let aborted = if fetched.records.is_empty() {
+                Vec::new()
+            } else if self.planted.has(PlantedBug::AbortedFromLaterState) {
+                self.reader.snapshot(self.reader.generation()).aborted_transactions(offset, fetched.next_offset)?
+            } else {
+                self.reader.aborted_transactions(offset, fetched.next_offset)?
+            };
+            fetched.aborted_transactions = Some(aborted);
         }
         Ok(fetched)
     }
@@ -201,10 +219,12 @@ impl PartitionView {
         max_bytes: usize,
         first_batch_always: bool,
     ) -> Result<Fetched, ReadError> {
-        // Taken before the read: retention may move it meanwhile, and it must not pass the records returned.
-        let log_start_offset = self.log_start_offset();
         let (records, next_offset) = if offset < up_to && (max_bytes > 0 || first_batch_always) {
-            let slice = self.reader.read(offset, max_bytes, up_to, first_batch_always)?;
+            let slice = if self.planted.has(PlantedBug::ViewOutlivesTruncation) {
+                self.reader.snapshot(self.reader.generation()).read(offset, max_bytes, up_to, first_batch_always)?
+            } else {
+                self.reader.read(offset, max_bytes, up_to, first_batch_always)?
+            };
             (slice.bytes, slice.next_offset)
         } else {
             (Bytes::new(), offset)
@@ -214,16 +234,18 @@ impl PartitionView {
             next_offset,
             high_watermark: self.high_watermark,
             last_stable_offset: self.last_stable_offset,
-            log_start_offset,
+            log_start_offset: self.log_start_offset,
             aborted_transactions: None,
         })
     }
 
-    /// As [`Self::locate`], for [`Self::read_for_follower`]. Uncommitted records may be truncated and overwritten
-    /// while they are sent. The follower detects this by the checksums, and because it refuses batches of a later
-    /// epoch than its leader's and of an earlier epoch than the batch before.
+    /// As [`Self::locate`], for [`Self::read_for_follower`]. A truncation revokes the region, but may change
+    /// bytes that are in the buffer of the socket. The follower detects this by the checksums, and because it refuses
+    /// batches of a later epoch than its leader's and of an earlier epoch than the batch before.
     pub fn locate_for_follower(&self, offset: Offset, max_bytes: usize, least: usize) -> Option<(FileRegion, Offset)> {
-        self.reader.locate(offset, max_bytes, self.log_end_offset, least).filter(|_| !self.has_new_removals(offset))
+        self.reader
+            .locate_for_follower(offset, max_bytes, self.log_end_offset, least)
+            .filter(|_| !self.has_new_removals(offset))
     }
 
     /// Looks up an offset. May block on the disk for timestamps.

@@ -240,14 +240,110 @@ fn a_diverging_tail_below_the_leaders_log_start_does_not_return_after_a_restart(
     assert_eq!(round.follower_effects, [PartitionEffect::Checkpoint], "{round:?}");
     assert_eq!(replicas.on(1).next_step(), FollowerStep::AwaitCheckpoint);
     replicas.catch_up(1);
-    // From now on the logs agree, and the log start can be checkpointed later.
+    // From now on the logs agree, and replication does not wait for the checkpoint of the log start.
     replicas.append(0, 3);
     replicas.catch_up(1);
     replicas.delete_records(0, 16);
     replicas.append(0, 1);
-    let round = replicas.round(1);
-    assert!(!round.follower_effects.contains(&PartitionEffect::Checkpoint), "{round:?}");
-    assert_eq!(replicas.on(1).log_start_offset(), 16);
+    replicas.round(1).result.expect("applied");
+    assert_eq!((replicas.on(1).log_start_offset(), replicas.plan(1).fetch_offset), (16, 18));
+}
+
+/// Replica 0 leads, and replica 1 is in sync. Both have ten batches in two segments.
+fn with_ten_batches() -> Replicas {
+    let mut replicas = Replicas::new(2, plain(1));
+    replicas.elect(0, 1, 1, &[0, 1]);
+    for _ in 0..10 {
+        replicas.append(0, 1);
+    }
+    replicas.catch_up(1);
+    replicas
+}
+
+#[test]
+fn a_follower_reports_a_log_start_only_once_it_is_stored() {
+    let mut replicas = with_ten_batches();
+    let delete = |replicas: &mut Replicas, offset| {
+        replicas.delete_records(0, offset);
+        replicas.append(0, 1);
+        replicas.round(1).follower_effects.contains(&PartitionEffect::Checkpoint)
+    };
+    assert!(delete(&mut replicas, 2));
+    assert_eq!((replicas.on(1).log_start_offset(), replicas.plan(1).log_start_offset), (2, 0));
+    let ticket = replicas.on(1).start_checkpoint();
+    assert!(!delete(&mut replicas, 5), "one request at a time");
+    assert_eq!(replicas.on(1).finish_checkpoint(ticket), Some(PartitionEffect::Checkpoint));
+    assert_eq!(replicas.plan(1).log_start_offset, 2);
+    // Without records the follower waits, unless the checkpoint fails.
+    replicas.round(1).result.expect("applied");
+    assert_eq!(replicas.on(1).next_step(), FollowerStep::AwaitCheckpoint);
+    replicas.on(1).postpone_checkpoint();
+    assert_eq!(replicas.plan(1).log_start_offset, 2);
+    replicas.on(1).complete_checkpoint();
+    assert_eq!(replicas.plan(1).log_start_offset, 5);
+}
+
+#[test]
+fn the_checkpoint_of_a_log_start_does_not_count_for_a_later_truncation() {
+    let mut replicas = with_ten_batches();
+    replicas.delete_records(0, 2);
+    replicas.append(0, 1);
+    replicas.round(1).result.expect("applied");
+    let ticket = replicas.on(1).start_checkpoint();
+    let plan = replicas.plan(1);
+    let diverging = LeaderFetchResponse::Diverging { epoch: 1, end_offset: 4 };
+    assert!(replicas.on(1).handle_fetch_response(&plan, diverging, NOW).0.contains(&PartitionEffect::Checkpoint));
+    assert_eq!(replicas.on(1).finish_checkpoint(ticket), None);
+    assert_eq!(replicas.on(1).next_step(), FollowerStep::AwaitCheckpoint);
+}
+
+#[test]
+fn a_full_follower_frees_what_the_leader_has_deleted() {
+    // Up to a sealed segment, up to the follower's end, and beyond it.
+    for (offset, start) in [(9, 9), (10, 10), (11, 10)] {
+        let mut replicas = with_ten_batches();
+        replicas.become_leader(0, 1, 2, &[0]);
+        replicas.registered.change(1, |status| status.fenced = true);
+        replicas.append(0, 1);
+        replicas.append(0, 1);
+        replicas.pass(2 * harness::LAG);
+        let now = replicas.now;
+        replicas.on(0).tick(now);
+        replicas.each[1].disk.set_capacity(Some(0));
+        let before = replicas.on(1).size_bytes();
+        replicas.delete_records(0, offset);
+        while replicas.on(1).log_start_offset() == 0 {
+            let round = replicas.round(1);
+            assert!(round.result.is_ok() || replicas.on(1).log_start_offset() > 0, "{round:?}");
+        }
+        assert_eq!(replicas.on(1).log_start_offset(), start);
+        let left = replicas.on(1).size_bytes();
+        assert!(left < before / 2 && (left == 0) == (start == 10), "{left} of {before} bytes");
+        replicas.each[1].disk.set_capacity(None);
+        replicas.catch_up(1);
+    }
+}
+
+#[test]
+fn a_follower_with_uncommitted_records_below_the_leaders_log_start_joins_only_without_them() {
+    let mut replicas = Replicas::new(2, plain(1));
+    replicas.elect(1, 1, 1, &[1, 0]);
+    replicas.append(1, 4);
+    replicas.catch_up(0);
+    replicas.on(1).append(sequenced(0), Acks::Leader, None, NOW).expect("appended");
+    // The next leader has another record at that offset, and deletes it. Both logs end at 5.
+    replicas.become_leader(0, 2, 2, &[0]);
+    replicas.append(0, 1);
+    replicas.delete_records(0, 5);
+    replicas.become_follower(1, 0, 2, 2);
+    let joins = (0..10).any(|_| {
+        let has_old_records = replicas.on(1).producer_count() > 0 || replicas.on(1).log_start_offset() < 5;
+        replicas.round(1).result.expect("applied");
+        let joins = replicas.on(0).pending_isr_change().is_some();
+        assert!(!(joins && has_old_records), "it may be elected before it applies the response");
+        joins
+    });
+    assert!(joins);
 }
 
 #[test]

@@ -354,12 +354,15 @@ fn records_are_deleted_when_all_live_replicas_have_deleted_them() {
     let effects = replicas.on(0).wait_deletion(WaitToken(1), 3).expect("leads");
     assert_eq!(effects, [PartitionEffect::WakeFetch(WaitToken(9))]);
     assert_eq!(replicas.on(0).low_watermark(), 0);
-    // A follower adopts the log start with one fetch and reports it with the next.
+    // A follower adopts the log start with one fetch, stores it, and reports it with the next.
     replicas.catch_up(1);
     assert_eq!(replicas.on(1).log_start_offset(), 3);
+    replicas.on(1).complete_checkpoint();
     replicas.round(1);
     // Broker 2 is fenced: only live replicas count.
     replicas.registered.change(2, |status| status.fenced = true);
+    assert_eq!(replicas.on(0).low_watermark(), 0, "it may be elected while it is in the ISR");
+    replicas.become_leader(0, 1, 2, &[0, 1]);
     let outcome = DeleteOutcome::Deleted { low_watermark: 3 };
     let now = replicas.now;
     assert_eq!(replicas.on(0).tick(now), [PartitionEffect::WakeDeletion { token: WaitToken(1), outcome }]);
@@ -372,6 +375,18 @@ fn records_are_deleted_when_all_live_replicas_have_deleted_them() {
     assert_eq!(replicas.on(0).close(), [PartitionEffect::WakeDeletion { token: WaitToken(2), outcome }]);
     assert!(matches!(replicas.on(0).deletion_offset(None), Err(DeleteRecordsError::Leadership(_))));
     assert!(matches!(replicas.on(0).wait_deletion(WaitToken(4), 4), Err(DeleteRecordsError::Leadership(_))));
+}
+
+#[test]
+fn a_deletion_waits_for_fenced_replicas_while_they_may_be_eligible() {
+    let mut replicas = Replicas::new(2, plain(2));
+    replicas.elect(0, 1, 1, &[0, 1]);
+    replicas.append(0, 4);
+    replicas.catch_up(1);
+    replicas.registered.change(1, |status| status.fenced = true);
+    replicas.become_leader(0, 1, 2, &[0]);
+    replicas.delete_records(0, 3);
+    assert_eq!(replicas.on(0).low_watermark(), 0);
 }
 
 #[test]

@@ -76,7 +76,7 @@ impl fmt::Debug for Waiter {
 
 /// What replicas request of the tasks that replicate them.
 pub trait Replicator: Send + Sync + fmt::Debug {
-    /// Writes the checkpoints after a replica's log was truncated, and then calls [`Replica::complete_checkpoint`].
+    /// Writes the checkpoints that a replica has requested, and then calls [`Replica::finish_checkpoint`].
     fn schedule_checkpoint(&self, replica: Arc<Replica>);
 
     /// Sends an ISR change to the controller.

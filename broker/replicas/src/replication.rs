@@ -51,8 +51,8 @@ pub struct Replication {
     alter_partitions: Mutex<AlterPartitionManager>,
     isr_change_submitted: Notify,
     read_barrier: ReadBarrier,
-    /// Replicas whose log was truncated and whose checkpoints are not written yet, each at most once: a truncated
-    /// replica neither appends nor truncates again before its checkpoints are written.
+    /// Replicas whose checkpoints are not written yet. Each has at most one request for its log start and one for a
+    /// truncation, which it repeats with an election: it neither appends nor truncates again before they are written.
     truncated_replicas: Mutex<Vec<Arc<Replica>>>,
     truncated: Notify,
     context: OnceLock<TaskContext>,

@@ -261,13 +261,14 @@ impl Fetcher {
         }
     }
 
-    /// Resumes a partition that waited for its own write, flush or checkpoint. A back-off continues.
+    /// Resumes a partition that waited for its own write, flush or checkpoint. A back-off continues. If the session covers
+    /// the partition, the next request checks whether its position has changed: a checkpoint raises the log start in it.
     pub fn resume(&mut self, key: TopicIdPartition) {
-        if let Some(partition) = self.partitions.get_mut(&key)
-            && partition.state == State::Blocked
-        {
+        let Some(partition) = self.partitions.get_mut(&key) else { return };
+        if partition.state == State::Blocked {
             partition.state = State::Due;
         }
+        self.dirty.insert(partition.position);
     }
 
     /// Pauses or resumes the fetcher. A request in flight continues.

@@ -6,7 +6,9 @@
 //! ISR** counts: a joining replica counts at once, a leaving one until its removal is committed. So the high
 //! watermark waits for every replica that may be elected, whatever the controller decides.
 
-use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch};
+use std::ops::Range;
+
+use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch};
 
 use crate::brokers::{BrokerStatus, Brokers};
 use crate::leader::Leader;
@@ -92,11 +94,14 @@ impl Leader {
 
     /// Proposes that a follower joins, if it is eligible and its log end has reached the high watermark **and** the
     /// start of this leader epoch. Otherwise it could be elected without records that are committed between this
-    /// leader's high watermark and its log end. `None` while another change is in flight.
+    /// leader's high watermark and its log end. Its log start must have reached the leader's too: it could be elected with
+    /// deleted records, and with uncommitted ones that the leader can no longer compare with its own.
+    ///
+    /// `committed` are the offsets from the log start to the high watermark. `None` while another change is in flight.
     pub(crate) fn propose_expand(
         &mut self,
         broker: BrokerId,
-        high_watermark: i64,
+        committed: &Range<Offset>,
         brokers: &dyn Brokers,
         planted: Planted,
     ) -> Option<IsrChange> {
@@ -105,9 +110,10 @@ impl Leader {
         }
         let progress = self.followers.get(&broker)?;
         let has_all = progress.log_end.is_some_and(|end| {
-            end >= high_watermark && (end >= self.epoch_start_offset || planted.has(PlantedBug::JoinBelowEpochStart))
+            end >= committed.end && (end >= self.epoch_start_offset || planted.has(PlantedBug::JoinBelowEpochStart))
         });
-        if !has_all || !is_eligible(progress, brokers.status(broker), planted) {
+        let has_no_deleted = progress.log_start >= Some(committed.start) || planted.has(PlantedBug::JoinBelowLogStart);
+        if !has_all || !has_no_deleted || !is_eligible(progress, brokers.status(broker), planted) {
             return None;
         }
         let in_sync = self.leadership.in_sync.iter().copied().chain([broker]).collect();

@@ -23,7 +23,8 @@ pub enum DeleteOutcome {
 
 impl Partition {
     /// The log start that a DeleteRecords request asks for; `None` (-1 on the wire) stands for the high watermark.
-    /// Raise the log start to it ([`super::MaintenanceJob::advance_log_start`]), then call [`Self::wait_deletion`].
+    /// Raise the log start to it ([`super::MaintenanceJob::advance_log_start`]), then call [`Self::wait_deletion`]. The
+    /// deletion is complete once its outcome has arrived and this replica's log start is in the checkpoint.
     pub fn deletion_offset(&self, requested: Option<Offset>) -> Result<Offset, DeleteRecordsError> {
         self.leader(None)?;
         let high_watermark = self.high_watermark;
@@ -51,13 +52,15 @@ impl Partition {
     }
 
     /// Smallest log start offset of this and all live replicas; -1 if a live one has not fetched in this leader
-    /// epoch.
+    /// epoch. A fenced replica counts if it may be elected: while the ISR is below its minimum, any one may be in the ELR.
     pub fn low_watermark(&self) -> Offset {
         let own = self.log.log_start_offset();
         let Role::Leader(leader) = &self.role else { return own };
         let is_live = |broker| self.local.brokers.status(broker).is_some_and(|status| !status.fenced);
-        let live = leader.followers.iter().filter(|(broker, _)| is_live(**broker));
-        live.map(|(_, progress)| progress.log_start.unwrap_or(-1)).fold(own, Offset::min)
+        let has_elr = !leader.has_enough_in_sync(self.settings.min_insync_replicas);
+        let counts = |broker| has_elr || is_live(broker) || leader.is_in_maximal_isr(broker, self.planted);
+        let awaited = leader.followers.iter().filter(|(broker, _)| counts(**broker));
+        awaited.map(|(_, progress)| progress.log_start.unwrap_or(-1)).fold(own, Offset::min)
     }
 
     pub(super) fn wake_deletions(&mut self, effects: &mut Vec<PartitionEffect>) {

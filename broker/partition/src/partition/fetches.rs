@@ -57,7 +57,8 @@ impl Partition {
         let fetched = self.follower_view(fetch)?;
         let mut effects = Vec::new();
         if let FollowerFetchOutcome::Read(view) = &fetched {
-            let (now, high_watermark, log_end) = (self.now, self.high_watermark, view.log_end_offset());
+            let (now, log_end) = (self.now, view.log_end_offset());
+            let committed = view.log_start_offset()..self.high_watermark;
             let Role::Leader(leader) = &mut self.role else {
                 unreachable!("follower_view fails unless this replica leads");
             };
@@ -66,16 +67,20 @@ impl Partition {
             if fetch.last_fetched_epoch.is_none() && fetch.fetch_offset < view.removal_offset {
                 progress.record_empty_log(fetch.broker_epoch);
             }
-            let proposed = leader.propose_expand(fetch.replica, high_watermark, &*self.local.brokers, self.planted);
+            let proposed = leader.propose_expand(fetch.replica, &committed, &*self.local.brokers, self.planted);
             effects.extend(proposed.map(PartitionEffect::ProposeIsr));
             effects.extend(self.advance_high_watermark());
             self.wake_deletions(&mut effects);
         }
         // The response contains a high watermark that rose with this fetch.
         let fetched = match fetched {
-            FollowerFetchOutcome::Read(PartitionView { epoch_start_offset, removal_offset, .. }) => {
-                FollowerFetchOutcome::Read(PartitionView { removal_offset, ..self.view_from(epoch_start_offset) })
-            }
+            FollowerFetchOutcome::Read(PartitionView {
+                epoch_start_offset, removal_offset, awaits_log_start, ..
+            }) => FollowerFetchOutcome::Read(PartitionView {
+                removal_offset,
+                awaits_log_start,
+                ..self.view_from(epoch_start_offset)
+            }),
             diverging @ FollowerFetchOutcome::Diverging { .. } => diverging,
         };
         Ok((fetched, effects))
@@ -120,7 +125,10 @@ impl Partition {
             );
             return Ok(FollowerFetchOutcome::Diverging { epoch, end_offset: 0 });
         }
-        Ok(FollowerFetchOutcome::Read(view))
+        // After retention an in-sync follower gets the log start with its next records.
+        let awaits_log_start = fetch.log_start_offset < start
+            && (self.waits.has_deletions() || !leader.leadership.in_sync.contains(&replica));
+        Ok(FollowerFetchOutcome::Read(PartitionView { awaits_log_start, ..view }))
     }
 
     /// Compares a reader's position with this log: `last_epoch` is the leader epoch of the last record before

@@ -83,13 +83,14 @@ impl FollowerJob {
                     return CompletedResponse { log, changes, result: restarted };
                 }
                 let appended = append_records(&mut log, &records, prefix, committed, now_ms, &mut changes);
-                if let Err(FollowError::Storage(_)) = appended {
+                // A full volume needs the leader's log start most of all.
+                if log.has_failed() || matches!(&appended, Err(FollowError::Storage(error)) if !error.is_no_space()) {
                     appended
                 } else {
                     changes.committed = committed.min(log.log_end_offset());
                     let own = changes.truncated.map_or(high_watermark, |(start, end)| high_watermark.clamp(start, end));
                     let start = log_start_offset.min(changes.committed.max(own));
-                    advance_log_start(&mut log, start, &mut changes).and(appended)
+                    advance_log_start(&mut log, start).and(appended)
                 }
             }
             FollowerWork::Truncate { to, diverging_epoch } => {
@@ -102,7 +103,11 @@ impl FollowerJob {
                     truncate(&mut log, to, diverging_epoch, now_ms, &mut changes)
                 }
             }
-            FollowerWork::TruncateFully { to } => truncate_fully(&mut log, to, checkpointed, now_ms, &mut changes),
+            FollowerWork::TruncateFully { to } => {
+                // On a full volume the checkpoints need the space of these records.
+                let freed = if checkpointed > 0 { advance_log_start(&mut log, high_watermark.min(to)) } else { Ok(()) };
+                freed.and_then(|()| truncate_fully(&mut log, to, checkpointed, now_ms, &mut changes))
+            }
         };
         CompletedResponse { log, changes, result }
     }
@@ -176,19 +181,11 @@ fn append_records(
 }
 
 /// Adopts the leader's log start.
-fn advance_log_start(log: &mut Log, start: Offset, changes: &mut LogChanges) -> Result<(), FollowError> {
-    if start <= log.log_start_offset() {
-        return Ok(());
+fn advance_log_start(log: &mut Log, start: Offset) -> Result<(), FollowError> {
+    if start > log.log_start_offset() {
+        log.advance_log_start(start)?;
+        drop(log.take_deleted_files());
     }
-    // With the same leader epoch on both sides the log has the leader's history. If the leader no longer has the epoch
-    // of a follower's tail, it answers with its log start as the point of divergence, and the remaining records below
-    // that offset may never have been committed.
-    let is_common = start < log.log_end_offset() && log.epoch_at(start - 1) == log.epoch_at(start);
-    log.advance_log_start(start)?;
-    drop(log.take_deleted_files());
-    // Otherwise these records must not return after a restart. Until the checkpoint is written the replica does not
-    // fetch, so it cannot join the ISR.
-    changes.needs_checkpoint |= !is_common;
     Ok(())
 }
 

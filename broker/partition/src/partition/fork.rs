@@ -21,6 +21,7 @@ impl Partition {
             id: self.id.clone(),
             local,
             reader: log.reader(),
+            generation: self.generation,
             log: self.log.fork(log),
             awaits_log: false,
             queue: self.queue.clone(),
@@ -36,6 +37,8 @@ impl Partition {
             flush_running: self.flush_running,
             checkpointed_max: self.checkpointed_max,
             checkpoint_due: self.checkpoint_due,
+            truncation_checkpoints: self.truncation_checkpoints,
+            stored_start: self.stored_start,
             next_request_number: self.next_request_number,
             planted: self.planted,
         }

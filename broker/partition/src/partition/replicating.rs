@@ -22,6 +22,7 @@ impl Partition {
     pub fn next_step(&mut self) -> FollowerStep {
         let last_fetched_epoch = self.log.epoch_at(self.log.log_end_offset());
         let has_unflushed = self.flushes_every_record() && self.log.log_end_offset() > self.log.recovery_point();
+        let log_start_offset = self.reported_log_start();
         let Role::Follower(follower) = &mut self.role else {
             return FollowerStep::Nothing;
         };
@@ -34,7 +35,7 @@ impl Partition {
             self.awaits_log = true;
             return FollowerStep::AwaitWrite;
         }
-        if self.checkpoint_due {
+        if self.checkpoint_due || self.stored_start.is_awaited {
             return FollowerStep::AwaitCheckpoint;
         }
         if has_unflushed {
@@ -51,7 +52,7 @@ impl Partition {
                 leader_epoch,
                 fetch_offset: self.log.log_end_offset(),
                 last_fetched_epoch,
-                log_start_offset: self.log.log_start_offset(),
+                log_start_offset,
             }),
         };
         follower.pending = Some(step);
@@ -219,6 +220,7 @@ impl Partition {
         let CompletedResponse { log, changes, result } = completed;
         self.log.put_back(log);
         self.checkpointed_max = None;
+        self.generation = self.reader.generation();
         let mut effects = Vec::new();
         if let Role::Follower(follower) = &mut self.role {
             follower.planned_end = changes.planned_end;
@@ -227,10 +229,8 @@ impl Partition {
             self.high_watermark = self.high_watermark.clamp(start, end);
             self.waits.truncate(end);
         }
-        if changes.needs_checkpoint {
-            self.checkpoint_due = true;
-            effects.push(PartitionEffect::Checkpoint);
-        }
+        let is_idle = changes.appended.is_empty() && result.is_ok();
+        effects.extend(self.request_checkpoint(changes.needs_checkpoint, is_idle));
         for (next_offset, size) in changes.appended {
             self.waits.record_append(next_offset, size);
         }

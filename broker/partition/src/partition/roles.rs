@@ -158,6 +158,7 @@ impl Partition {
         }
         if self.planted.has(PlantedBug::TruncateToHighWatermark) && !self.log.is_taken() {
             let truncated = self.log.get().truncate_to(self.high_watermark, 0);
+            self.generation = self.reader.generation();
             tracing::debug!(?truncated, "planted bug");
         }
         let mut effects = self.wake_all(ProduceOutcome::NotLeader);
@@ -199,6 +200,9 @@ impl Partition {
     pub(super) fn close_with(&mut self, outcome: ProduceOutcome) -> Vec<PartitionEffect> {
         self.role = Role::Idle;
         self.closed = Some(outcome);
+        if !self.planted.has(PlantedBug::ViewOutlivesReplica) {
+            self.reader.close();
+        }
         self.wake_all(outcome)
     }
 
@@ -228,13 +232,13 @@ impl Partition {
     pub fn handle_broker_changes(&mut self, now: MonotonicTime) -> Vec<PartitionEffect> {
         let mut effects = self.tick(now);
         let (now, planted, lag) = (self.now, self.planted, self.local.replica_lag_time_max_ms);
-        let (high_watermark, log_end) = (self.high_watermark, self.log.log_end_offset());
+        let (committed, log_end) = (self.log.log_start_offset()..self.high_watermark, self.log.log_end_offset());
         let Role::Leader(leader) = &mut self.role else {
             return effects;
         };
         let caught_up = leader.followers.iter().filter(|(_, progress)| progress.is_caught_up(log_end, now, lag));
         let caught_up: Vec<_> = caught_up.map(|(broker, _)| *broker).collect();
-        let mut join = |broker| leader.propose_expand(broker, high_watermark, &*self.local.brokers, planted);
+        let mut join = |broker| leader.propose_expand(broker, &committed, &*self.local.brokers, planted);
         if let Some(change) = caught_up.into_iter().find_map(&mut join) {
             effects.push(PartitionEffect::ProposeIsr(change));
             effects.extend(self.advance_high_watermark());
@@ -257,11 +261,6 @@ impl Partition {
     /// The ISR change without a known outcome, if any.
     pub fn pending_isr_change(&self) -> Option<&IsrChange> {
         self.leader_state().and_then(Leader::pending_change)
-    }
-
-    /// Reports that the checkpoints of [`PartitionEffect::Checkpoint`] are durable.
-    pub fn complete_checkpoint(&mut self) {
-        self.checkpoint_due = false;
     }
 
     /// Switches a bug of the log on.

@@ -288,6 +288,16 @@ impl MemoryLog {
 // === as `odradek_log::LogReader` ===
 
 impl MemoryLog {
+    pub fn generation(&self) -> u64 {
+        0
+    }
+
+    pub fn snapshot(&self, _generation: u64) -> Self {
+        self.clone()
+    }
+
+    pub fn close(&self) {}
+
     pub fn is_hot(&self, _from: Offset) -> bool {
         true
     }
@@ -308,6 +318,16 @@ impl MemoryLog {
     }
 
     pub fn locate(
+        &self,
+        _from: Offset,
+        _max_bytes: usize,
+        _up_to: Offset,
+        _least: usize,
+    ) -> Option<(FileRegion, Offset)> {
+        None
+    }
+
+    pub fn locate_for_follower(
         &self,
         _from: Offset,
         _max_bytes: usize,

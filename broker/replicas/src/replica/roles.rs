@@ -6,9 +6,9 @@ use std::sync::{Arc, PoisonError};
 use odradek_log::LogError;
 use odradek_model::{BrokerId, LeaderEpoch, Offset, TopicSettings};
 use odradek_partition::{
-    DeleteOutcome, DeleteRecordsError, FetchPlan, FollowError, FollowerFetch, FollowerFetchError, FollowerFetchOutcome,
-    FollowerJob, FollowerStep, Followership, IsrChange, IsrChangeOutcome, LeaderFetchResponse, LeaderOffsets,
-    LeadershipError, OffsetsPlan, PartitionView, ReadError, ReadQuorum, RoleChange, WaitError, Waiting,
+    CheckpointTicket, DeleteOutcome, DeleteRecordsError, FetchPlan, FollowError, FollowerFetch, FollowerFetchError,
+    FollowerFetchOutcome, FollowerJob, FollowerStep, Followership, IsrChange, IsrChangeOutcome, LeaderFetchResponse,
+    LeaderOffsets, LeadershipError, OffsetsPlan, PartitionView, ReadError, ReadQuorum, RoleChange, WaitError, Waiting,
 };
 use odradek_replication::LeadershipCheck;
 use tokio::sync::oneshot;
@@ -221,9 +221,20 @@ impl Replica {
         !self.lock().is_log_taken()
     }
 
-    /// Reports that the checkpoints after a truncation are durable.
-    pub fn complete_checkpoint(&self) {
-        self.lock().complete_checkpoint();
+    /// To be called before the offsets are read for the checkpoints that the replica has requested.
+    pub fn start_checkpoint(&self) -> CheckpointTicket {
+        self.lock().start_checkpoint()
+    }
+
+    /// Reports that these checkpoints are durable.
+    pub fn finish_checkpoint(self: &Arc<Self>, ticket: CheckpointTicket) {
+        let effect = self.lock().finish_checkpoint(ticket);
+        self.execute(effect.into_iter().collect());
+    }
+
+    /// Reports that they could not be written, and will be retried.
+    pub fn postpone_checkpoint(&self) {
+        self.lock().postpone_checkpoint();
     }
 
     // === as a leader ===

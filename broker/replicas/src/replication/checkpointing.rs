@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes the checkpoints after logs were truncated. An election truncates many logs at a time, which share one
-//! write.
+//! Writes the checkpoints after logs were truncated, and after the log start of followers has risen. Elections and
+//! retention change many logs at a time, which share one write.
+use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -13,30 +14,36 @@ use crate::replica::Replicator as _;
 const BACK_OFF: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(replication: Arc<Replication>, context: TaskContext) {
+    let mut waiting = BTreeMap::new();
     loop {
         tokio::select! {
-            () = replication.truncated.notified() => {}
+            () = replication.truncated.notified(), if waiting.is_empty() => {}
+            () = tokio::time::sleep(BACK_OFF), if !waiting.is_empty() => {}
             () = context.stopping.cancelled() => return,
         }
-        let replicas =
-            std::mem::take(&mut *replication.truncated_replicas.lock().unwrap_or_else(PoisonError::into_inner));
-        if replicas.is_empty() {
+        let added = std::mem::take(&mut *replication.truncated_replicas.lock().unwrap_or_else(PoisonError::into_inner));
+        waiting.extend(added.into_iter().map(|replica| (replica.key(), replica)));
+        let Some(all) = context.replicas.upgrade() else { return };
+        // A deleted replica would keep the space of its files.
+        waiting.retain(|key, replica| all.replica(*key).is_some_and(|current| Arc::ptr_eq(&current, replica)));
+        if waiting.is_empty() {
             continue;
         }
-        loop {
-            let Some(all) = context.replicas.upgrade() else { return };
-            match on_blocking_thread(move || all.write_checkpoints()).await {
-                Ok(()) => break,
-                Err(error) => tracing::warn!(%error, "cannot write checkpoints after truncation; backing off"),
+        let tickets: Vec<_> = waiting.values().map(|replica| replica.start_checkpoint()).collect();
+        match on_blocking_thread(move || all.write_checkpoints()).await {
+            Ok(()) => {
+                for ((key, replica), ticket) in std::mem::take(&mut waiting).into_iter().zip(tickets) {
+                    replica.finish_checkpoint(ticket);
+                    replication.resume_fetch(key);
+                }
             }
-            tokio::select! {
-                () = tokio::time::sleep(BACK_OFF) => {}
-                () = context.stopping.cancelled() => return,
+            Err(error) => {
+                tracing::warn!(%error, "cannot write the checkpoints of followers; backing off");
+                for (key, replica) in &waiting {
+                    replica.postpone_checkpoint();
+                    replication.resume_fetch(*key);
+                }
             }
-        }
-        for replica in replicas {
-            replica.complete_checkpoint();
-            replication.resume_fetch(replica.key());
         }
     }
 }

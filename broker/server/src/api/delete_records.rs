@@ -98,7 +98,12 @@ fn delete(broker: &Broker, request: &DeleteRecordsRequest) -> Vec<TopicDeletion>
     }
     // Otherwise the last segments' records could return after the process was killed.
     if has_deleted && let Err(error) = broker.replicas.folder.checkpoint_logs(&*broker.replicas) {
-        tracing::warn!(%error, "cannot write the log start checkpoint after deleting records; retrying later");
+        tracing::warn!(%error, "cannot write the log start checkpoint; failing the DeleteRecords request");
+        for (_, deletion) in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            if deletion.is_ok() {
+                *deletion = Err(ErrorCode::KafkaStorageError);
+            }
+        }
     }
     topics
 }

@@ -165,6 +165,8 @@ impl Session {
             || has_error
             || cached.high_watermark != data.high_watermark
             || cached.log_start_offset != data.log_start_offset
+            // A follower reports the log start only after a response, and once it has stored it. Consumers send -1.
+            || (0..data.log_start_offset).contains(&at.position.log_start_offset)
             || data.preferred_read_replica >= 0
             || data.diverging_epoch.epoch >= 0
             || data.diverging_epoch.end_offset >= 0;

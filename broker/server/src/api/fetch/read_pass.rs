@@ -30,7 +30,7 @@ pub(super) struct ReadResult {
     pub(super) visible_ends: Vec<Offset>,
     pub(super) bytes: usize,
     /// Whether a partition requires an immediate response: an error, a diverging epoch, a preferred read replica, or a
-    /// log start that a follower does not have yet, since DeleteRecords requests wait for that.
+    /// log start for which a follower is awaited.
     must_respond: bool,
     /// Whether a consumer could read more, but not in this response.
     has_more: bool,
@@ -209,11 +209,11 @@ pub(super) fn try_read(
         left = left.saturating_sub(bytes);
         total += bytes;
         throttled_bytes += if partition.is_throttled { bytes } else { 0 };
-        let has_old_log_start = matches!(fetch.client, FetchClient::Follower { .. })
-            && partition.requested.position.log_start_offset < data.log_start_offset;
+        let awaits_log_start =
+            matches!(source, Ok(ReadSource::Local(view) | ReadSource::Throttled(view, _)) if view.awaits_log_start());
         has_more |= matches!(fetch.client, FetchClient::Consumer { .. }) && next_offset < *visible_end;
         must_respond |= data.error_code != 0
-            || has_old_log_start
+            || awaits_log_start
             || !matches!(source, Ok(ReadSource::Local(_) | ReadSource::Throttled(..)));
         partitions.push(data);
     }
