@@ -57,6 +57,8 @@ pub struct ReplicaFolder {
     previous: Mutex<Checkpoints>,
     /// The checkpoints on disk, so that an idle broker does not write them again.
     written: Mutex<Checkpoints>,
+    /// Held while the folder of a partition is created.
+    creating: Mutex<()>,
 }
 
 /// The offset checkpoints, by topic name and partition.
@@ -188,6 +190,7 @@ impl ReplicaFolder {
             unstored_boot_id,
             previous,
             written,
+            creating: Mutex::default(),
         })
     }
 
@@ -235,6 +238,9 @@ impl ReplicaFolder {
         // The checkpoints identify partitions by name. If the topic was deleted and created again while this broker
         // was down, the old log start offset would hide new records, and the old high watermark would commit them.
         let is_new = spec.is_new || read_topic_id(self.disk.as_ref(), &dir)? != Some(spec.topic_id);
+        if is_new {
+            self.create_partition_dir(spec)?;
+        }
         let (existed, first_dirty, (high_watermark, recovery_point, log_start_offset)) = {
             let mut previous = self.previous.lock().unwrap_or_else(PoisonError::into_inner);
             let existed = previous.contains(&at);
@@ -299,9 +305,23 @@ impl ReplicaFolder {
         self.disk.list(&dir).map_or(0, |entries| entries.iter().map(|entry| entry.len).sum())
     }
 
-    /// Whether the partition has a folder.
+    /// Whether the partition has a folder with exactly its name. On a file system that ignores case, the path of `Orders`
+    /// also leads to the folder of `orders`.
     pub fn has_partition(&self, topic: &TopicName, index: i32) -> Result<bool, DiskError> {
-        self.disk.exists(&self.dir(topic, index))
+        let dir = self.dir(topic, index);
+        Ok(self.disk.exists(&dir)? && self.disk.list(&self.path)?.iter().any(|entry| dir.ends_with(&entry.name)))
+    }
+
+    /// Creates the folder of a partition, unless it has one. Fails if its path leads to the folder of another topic, which
+    /// may not have its topic id yet.
+    fn create_partition_dir(&self, spec: &ReplicaSpec<'_>) -> Result<(), LogError> {
+        let dir = self.dir(spec.topic, spec.index);
+        let _creating = self.creating.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.disk.exists(&dir)? && !self.has_partition(spec.topic, spec.index)? {
+            let found = "of a topic whose name differs only in case, which this file system ignores".to_owned();
+            return Err(LogError::TopicIdMismatch { dir, found, expected: spec.topic_id.to_string() });
+        }
+        Ok(self.disk.create_dir_all(&dir)?)
     }
 
     /// Renames the folder of a deleted partition. Returns the new path, which is to be removed later.

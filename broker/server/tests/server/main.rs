@@ -16,6 +16,7 @@ mod encrypted_peers;
 mod every_request;
 mod groups_on_replicas;
 mod handlers;
+mod ignored_case;
 mod journal;
 mod large_responses;
 mod lost_leaders;

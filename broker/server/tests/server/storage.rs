@@ -33,6 +33,7 @@ use odradek_server::metrics::Metrics;
 use odradek_wire::messages::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use tokio::runtime::{Builder, Runtime};
 
+use crate::ignored_case::IgnoredCase;
 use crate::support::later;
 
 const DATA: &str = "/data";
@@ -129,6 +130,7 @@ impl Random for SequentialRandom {
 
 struct Rig {
     disk: SimulatedDisk,
+    ignores_case: bool,
     gate: Arc<Gate>,
     runtime: Runtime,
 }
@@ -153,7 +155,7 @@ impl Rig {
         });
         disk.create_dir_all(Path::new(DATA)).unwrap();
         disk.sync_dir(Path::new("/")).unwrap();
-        Self { disk, gate, runtime }
+        Self { disk, ignores_case: false, gate, runtime }
     }
 
     /// Starts a broker on the present content of the disk.
@@ -167,7 +169,9 @@ impl Rig {
     }
 
     fn try_start_on(&self, boot_id: &str, image: &Image) -> Result<(Started, Vec<TopicIdPartition>), DiskError> {
-        let mut folder = ReplicaFolder::open(Arc::new(self.disk.clone()), PathBuf::from(DATA))?;
+        let disk = self.disk.clone();
+        let disk: Arc<dyn Disk> = if self.ignores_case { Arc::new(IgnoredCase(disk)) } else { Arc::new(disk) };
+        let mut folder = ReplicaFolder::open(disk, PathBuf::from(DATA))?;
         folder.set_boot_id(boot_id)?;
         let failure = Arc::new(FatalFailure::default());
         let broker = Broker::new(BrokerParts {
@@ -683,6 +687,23 @@ fn a_topic_recreated_while_the_broker_was_down_inherits_no_checkpoints() {
 }
 
 #[test]
+fn a_topic_whose_name_differs_only_in_case_does_not_take_the_folder_of_another() {
+    let mut rig = Rig::new();
+    rig.ignores_case = true;
+    let image = with_topic(&Image::empty(), 1, "orders", None);
+    let first = rig.start(&Image::empty());
+    first.broker.publish(Arc::new(image.clone()));
+    append(&first.replica("orders"), 0);
+    // The other two are opened at the same time.
+    let image = with_topic(&with_topic(&with_topic(&image, 2, "Orders", None), 3, "bills", None), 4, "Bills", None);
+    first.broker.publish(Arc::new(image.clone()));
+    assert_eq!(first.broker.replicas.offline(), 2);
+    rig.kill();
+    let second = rig.start(&image);
+    assert_eq!((second.replica("orders").log_end(), second.broker.replicas.offline()), (1, 2));
+}
+
+#[test]
 fn deleted_records_do_not_return_after_a_kill() {
     let rig = Rig::new();
     let image = with_topic(&Image::empty(), 1, "orders", None);
@@ -699,6 +720,27 @@ fn deleted_records_do_not_return_after_a_kill() {
     rig.kill();
     let second = rig.start(&image);
     assert_eq!(second.replica("orders").checkpointed_offsets().log_start, 3, "the last segment has all records");
+}
+
+#[test]
+fn a_deletion_fails_if_its_log_start_cannot_be_stored() {
+    let rig = Rig::new();
+    let started = rig.start(&Image::empty());
+    started.broker.publish(Arc::new(with_topic(&Image::empty(), 1, "orders", None)));
+    for sequence in 0..5 {
+        append(&started.replica("orders"), sequence);
+    }
+    let delete = || {
+        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 3 }];
+        let topics = vec![DeleteRecordsTopic { name: "orders".into(), partitions }];
+        let deleted =
+            rig.runtime.block_on(later(&started.broker, &DeleteRecordsRequest { topics, timeout_ms: 10_000 }, 2));
+        (deleted.topics[0].partitions[0].error_code, rig.checkpoint(LOG_START_CHECKPOINT).get(&at("orders")).copied())
+    };
+    rig.disk.set_capacity(Some(0));
+    assert_eq!(delete(), (56, None));
+    rig.disk.set_capacity(None);
+    assert_eq!(delete(), (0, Some(3)));
 }
 
 #[test]
