@@ -10,8 +10,8 @@
 //! deleted, restored from a backup, and overwritten by other software. Clocks step. Brokers join, and are removed.
 //! Topics are created and deleted, partitions are added and reassigned, leaders are moved back and forth, and retention
 //! deletes segments. All the while there are producers with acks=all, 1 and 0, consumers that fetch from their rack,
-//! groups that commit offsets, and an administrator. Each broker compacts its logs of some topics, among them the
-//! journals of the groups.
+//! groups that commit offsets, a client that deletes records, and an administrator. Each broker compacts its logs of some
+//! topics, among them the journals of the groups.
 //!
 //! # The budget
 //!
@@ -19,7 +19,7 @@
 //! replicas. That holds after any number of killed, paused and stopped processes, and after one machine has lost
 //! power, its folder or a part of one log, if each partition had another replica in sync and nothing else breaks
 //! until the machine is back. Meanwhile every replica that may be elected has all records that a client knows to be
-//! committed.
+//! committed, and none whose deletion was acknowledged.
 //!
 //! More losses of power, also of all machines at once, may cost records that no replica has fsynced, except for
 //! topics with `flush.messages=1`. Every partition gets a leader again, which has all committed records that any

@@ -123,6 +123,8 @@ happenings! {
         ReadFromFollower,
         /// Retention deleted the beginning of a log.
         LogStartRaised,
+        /// DeleteRecords was acknowledged.
+        RecordsDeleted,
         /// A broker has compacted one of its logs.
         LogCompacted,
         /// A log was truncated or closed while it was compacted.

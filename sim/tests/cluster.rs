@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Random histories of clusters. `ODRADEK_CLUSTER_SEEDS=from..to` runs others, and `ODRADEK_EMPHASIS` gives all
-//! seeds one emphasis, by its name. With `ODRADEK_TRANSACTIONS` all have transactions. `histories` has more variables.
+//! seeds one emphasis, by its name. With `ODRADEK_TRANSACTIONS` all have transactions, with
+//! `ODRADEK_DELETIONS` a client that deletes records. `histories` has more variables.
 
 #![expect(clippy::print_stdout, reason = "figures of the runs")]
 
@@ -23,6 +24,8 @@ fn profile_of(seed: u64) -> Profile {
         }
         Err(_) => Profile::of_seed(seed),
     };
+    let profile =
+        Profile { deletes_records: profile.deletes_records || std::env::var("ODRADEK_DELETIONS").is_ok(), ..profile };
     Profile { transactions: profile.transactions || std::env::var("ODRADEK_TRANSACTIONS").is_ok(), ..profile }
 }
 
@@ -76,6 +79,17 @@ fn every_mistake_of_partitions_is_found() {
         (PartitionBug::UnknownOutcomeReverted, Emphasis::Network),
     ];
     find_mistakes(all.into_iter().map(|(bug, emphasis)| (Planted::Partition(bug), emphasis)));
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_about_deleted_records_is_found() {
+    let profile_of = |seed, bug, is_planted: bool| Profile {
+        planted: is_planted.then_some(Planted::Partition(bug)),
+        deletes_records: true,
+        ..Profile::with(seed, Emphasis::Restarts)
+    };
+    histories::find_mistakes([PartitionBug::LogStartNotStored], profile_of, run);
 }
 
 #[test]

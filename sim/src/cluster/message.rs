@@ -96,6 +96,10 @@ pub(super) enum Request {
         leader_epoch: LeaderEpoch,
         isolation: Isolation,
     },
+    DeleteRecords {
+        key: TopicIdPartition,
+        offset: Offset,
+    },
 }
 
 impl Request {
@@ -167,6 +171,7 @@ pub(super) enum Response {
     Produce(Result<ProducedBatch, ClientError>),
     ConsumerFetch(Result<FetchedRecords, ClientError>),
     LatestOffset(Result<Offset, ClientError>),
+    DeleteRecords(Result<(), ClientError>),
     /// The leader epochs of the broker's replicas.
     ConfirmLeadership(BTreeMap<TopicIdPartition, LeaderEpoch>),
     Group(Result<GroupResponse, GroupError>),

@@ -8,6 +8,7 @@
 //! - `replicas`: metadata images and the partitions of this broker.
 //! - `fetching`: the fetchers of its followers.
 //! - `coordinators`: the coordinators of the journals that it leads; `groups` and `transactions` for each kind.
+//! - `deleting`: DeleteRecords.
 //! - `log_jobs`: the jobs that change logs.
 //! - `markers`: the ends of transactions.
 //! - `read_barrier`: the read barrier of the coordinators.
@@ -16,6 +17,7 @@
 mod cleaning;
 mod control;
 mod coordinators;
+mod deleting;
 mod fetching;
 mod groups;
 mod log_jobs;
@@ -101,6 +103,7 @@ pub(super) enum Input {
     MarkersExpired(u64),
     /// The response to this request with questions waits no longer.
     QuestionsExpired(u64),
+    DeletionExpired(TopicIdPartition, WaitToken),
     Stop,
     /// The Lease was not released in time.
     HandoverTimedOut,
@@ -311,10 +314,12 @@ pub(super) struct Process {
     damaged: Vec<TopicIdPartition>,
     /// Whether the registration in flight reports damage.
     reports_damage: bool,
-    /// Partitions whose truncation is not in the checkpoints yet.
+    /// Partitions whose truncation or log start is not in the checkpoints yet.
     truncated: Vec<TopicIdPartition>,
     operations: BTreeMap<u64, DelayedOperation>,
     tokens: BTreeMap<WaitToken, u64>,
+    /// DeleteRecords requests that wait for followers.
+    deletions: BTreeMap<WaitToken, (Endpoint, CallId)>,
     /// Operations whose condition may hold now.
     woken: VecDeque<u64>,
     requesters: BTreeMap<CorrelationId, Requester>,
@@ -417,6 +422,7 @@ impl Process {
             truncated: Vec::new(),
             operations: BTreeMap::new(),
             tokens: BTreeMap::new(),
+            deletions: BTreeMap::new(),
             woken: VecDeque::new(),
             requesters: BTreeMap::new(),
             calls: BTreeMap::new(),
@@ -462,6 +468,7 @@ impl Process {
             Input::OperationExpired(operation) => self.expire_operation(operation),
             Input::MarkersExpired(request) => self.expire_markers(request),
             Input::QuestionsExpired(request) => self.expire_questions(request),
+            Input::DeletionExpired(key, token) => self.expire_deletion(key, token),
             Input::Stop => self.handle_lifecycle_input(LifecycleInput::Stop),
             Input::HandoverTimedOut => self.end(),
             Input::ClockStepped(offset_ms) => self.clock_offset_ms = offset_ms,

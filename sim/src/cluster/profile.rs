@@ -106,6 +106,8 @@ pub struct Profile {
     pub flushes: bool,
     /// Whether the second topic has retention by bytes.
     pub retention: bool,
+    /// Whether a client deletes records.
+    pub deletes_records: bool,
     /// How many of the topics are compacted, the last ones first.
     pub compacted: usize,
     /// `delete.retention.ms`.
@@ -176,6 +178,7 @@ impl Profile {
             min_in_sync: if replicas == 3 { random.pick(&[2, 2, 2, 1]) } else { 1 },
             flushes: random.per_mille(250),
             retention: random.per_mille(300),
+            deletes_records: Random::new(seed ^ 0xde1e).per_mille(350),
             compacted: random.pick(&[0, 1, 1, 2]),
             delete_retention_ms: random.pick(&[1_500, 6_000, 86_400_000]),
             sole: brokers > 1 && random.per_mille(200),

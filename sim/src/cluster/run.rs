@@ -13,8 +13,8 @@ use super::oracle::{Entry, entries, entries_on_disk};
 use super::process::Process;
 use super::profile::{DELETE_RETENTION, Profile, RETENTION, RETENTION_BYTES};
 use super::workload::{
-    Administrator, Client, Committer, Consumer, OffsetReader, Plan, Producer, ProducerKind, SOLE, TRANSACTIONAL,
-    TransactionalProducer,
+    Administrator, Client, Committer, Consumer, Deleter, OffsetReader, Plan, Producer, ProducerKind, SOLE,
+    TRANSACTIONAL, TransactionalProducer,
 };
 use super::world::World;
 use crate::Happening;
@@ -51,6 +51,9 @@ impl World {
             self.start(id);
         }
         let plan = self.plan();
+        let only_compacted = ("cleanup.policy".to_owned(), Some("compact".to_owned()));
+        let deletable = plan.topics.iter().filter(|(.., settings)| !settings.contains(&only_compacted));
+        let deletable = deletable.map(|(name, ..)| name.clone()).collect();
         self.add_client(|id, seed| Client::Administrator(Box::new(Administrator::new(id, plan, seed))));
         while self.sim.violation.is_none() && !self.administrator().has_created_topics() {
             self.run_until(self.sim.now + 50);
@@ -92,6 +95,9 @@ impl World {
         }
         for is_member in [false, true] {
             self.add_client(|id, seed| Client::Committer(Box::new(Committer::new(id, is_member, seed))));
+        }
+        if self.profile.deletes_records {
+            self.add_client(|id, seed| Client::Deleter(Box::new(Deleter::new(id, deletable, seed))));
         }
     }
 
@@ -153,6 +159,7 @@ impl World {
                     Client::Consumer(consumer) => consumer.is_active = false,
                     Client::Transactional(producer) => producer.is_active = false,
                     Client::OffsetReader(reader) => reader.is_active = false,
+                    Client::Deleter(deleter) => deleter.is_active = false,
                     Client::Administrator(_) => {}
                 }
             }
@@ -265,14 +272,16 @@ impl World {
                 Client::Transactional(_) | Client::OffsetReader(_) if may_be_open => None,
                 Client::Transactional(producer) => producer.unfinished().filter(|key| ends.contains_key(key)),
                 Client::OffsetReader(reader) => reader.unread().filter(|key| ends.contains_key(key)),
-                Client::Administrator(_) => None,
+                Client::Deleter(_) | Client::Administrator(_) => None,
             };
             if let Some(key) = waits_for {
                 let what = match client {
                     Client::Producer(_) => "an acknowledgement".to_owned(),
                     Client::Consumer(consumer) => format!("records from {} on", consumer.position(key)),
                     Client::OffsetReader(_) => "an offset".to_owned(),
-                    Client::Committer(_) | Client::Transactional(_) | Client::Administrator(_) => "a commit".to_owned(),
+                    Client::Committer(_) | Client::Transactional(_) | Client::Deleter(_) | Client::Administrator(_) => {
+                        "a commit".to_owned()
+                    }
                 };
                 return Err(format!("client {id} waits for {what} of {key:?}, which ends at {:?}", ends.get(&key)));
             }

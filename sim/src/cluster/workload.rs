@@ -5,6 +5,7 @@
 mod administrator;
 mod committer;
 mod consumer;
+mod deleter;
 mod membership;
 mod offset_reader;
 mod producer;
@@ -22,6 +23,7 @@ use odradek_model::{BrokerId, LeaderEpoch, MANAGED_TOPICS, Offset, TopicId, Topi
 pub(super) use self::administrator::{AdminCommand, Administrator, Drain, Plan, SOLE};
 pub(super) use self::committer::Committer;
 pub(super) use self::consumer::Consumer;
+pub(super) use self::deleter::Deleter;
 pub(super) use self::offset_reader::OffsetReader;
 pub(super) use self::producer::{Producer, ProducerKind};
 pub(super) use self::transactions::{TRANSACTIONAL, TransactionalProducer};
@@ -124,6 +126,16 @@ pub(super) enum Observation {
         key: TopicIdPartition,
         offset: Offset,
     },
+    /// The records below the offset may be deleted from now on.
+    DeleteRecordsSent {
+        key: TopicIdPartition,
+        offset: Offset,
+    },
+    /// DeleteRecords is acknowledged.
+    RecordsDeleted {
+        key: TopicIdPartition,
+        offset: Offset,
+    },
     /// An administrative command has succeeded.
     AdminCommand(AdminCommand),
     /// The topic may be deleted from now on.
@@ -139,6 +151,8 @@ impl Observation {
             self,
             Self::OutOfOrder { .. }
                 | Self::OutOfRange { .. }
+                | Self::DeleteRecordsSent { .. }
+                | Self::RecordsDeleted { .. }
                 | Self::SentInTransaction { .. }
                 | Self::OffsetInTransaction { .. }
                 | Self::CommitSent(_)
@@ -157,6 +171,8 @@ impl Observation {
             Self::Read { high_watermark, records, .. } => *high_watermark as u64 ^ (records.len() as u64) << 32,
             Self::EndOffset { offset, .. }
             | Self::OutOfRange { offset, .. }
+            | Self::DeleteRecordsSent { offset, .. }
+            | Self::RecordsDeleted { offset, .. }
             | Self::OffsetCommitSent { offset, .. }
             | Self::OffsetCommitted { offset, .. }
             | Self::OffsetFetched { offset, .. }
@@ -284,6 +300,7 @@ pub(super) enum Client {
     Producer(Box<Producer>),
     Consumer(Box<Consumer>),
     Committer(Box<Committer>),
+    Deleter(Box<Deleter>),
     Transactional(Box<TransactionalProducer>),
     OffsetReader(Box<OffsetReader>),
     Administrator(Box<Administrator>),
@@ -295,6 +312,7 @@ impl Client {
             Self::Producer(producer) => producer.wake(now, brokers),
             Self::Consumer(consumer) => consumer.wake(now, brokers),
             Self::Committer(committer) => committer.wake(now, brokers),
+            Self::Deleter(deleter) => deleter.wake(now, brokers),
             Self::Transactional(producer) => producer.wake(now, brokers),
             Self::OffsetReader(reader) => reader.wake(now, brokers),
             Self::Administrator(administrator) => administrator.wake(now, brokers),
@@ -312,6 +330,7 @@ impl Client {
             Self::Producer(producer) => producer.handle_response(now, call, response),
             Self::Consumer(consumer) => consumer.handle_response(now, from, call, response),
             Self::Committer(committer) => committer.handle_response(now, call, response),
+            Self::Deleter(deleter) => deleter.handle_response(from, call, response),
             Self::Transactional(producer) => producer.handle_response(now, call, response),
             Self::OffsetReader(reader) => reader.handle_response(call, response),
             Self::Administrator(administrator) => administrator.handle_response(call, response),
@@ -323,6 +342,7 @@ impl Client {
             Self::Producer(producer) => producer.handle_failure(now, call),
             Self::Consumer(consumer) => consumer.handle_failure(now, call),
             Self::Committer(committer) => committer.handle_failure(now, call),
+            Self::Deleter(deleter) => deleter.handle_failure(call),
             Self::Transactional(producer) => producer.handle_failure(now, call),
             Self::OffsetReader(reader) => {
                 reader.handle_failure(call);

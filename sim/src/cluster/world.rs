@@ -5,6 +5,7 @@
 mod calls;
 mod compaction;
 mod damage;
+mod deleted_records;
 mod eligible;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use odradek_partition::Acks;
 
 use self::calls::Calling;
 use self::damage::Damage;
+use self::deleted_records::DeletedRecords;
 use self::eligible::changed_partitions;
 use super::faults::Fault;
 use super::folder::{DATA, METADATA};
@@ -83,6 +85,7 @@ pub(super) struct World {
     /// Brokers that wait for their next start.
     pub(super) restarting: BTreeSet<usize>,
     damage: Damage,
+    deleted_records: DeletedRecords,
     calls: BTreeMap<CallId, Calling>,
 }
 
@@ -104,6 +107,7 @@ impl World {
             quiet_until: 0,
             restarting: BTreeSet::new(),
             damage: Damage::default(),
+            deleted_records: DeletedRecords::default(),
             calls: BTreeMap::new(),
         };
         for id in 0..world.sim.brokers() {
@@ -301,7 +305,10 @@ impl World {
                 self.trace_changes(&before);
                 self.note_topics();
             }
-            ProcessObservation::Recovered { opened, damaged } => self.check_recovery(id, opened, damaged),
+            ProcessObservation::Recovered { opened, damaged } => {
+                self.check_recovery(id, opened, damaged);
+                self.check_recovered_log_starts(id, opened);
+            }
             other => self.check_compaction(id, other),
         }
         self.note_on_disk(id, observation);
@@ -406,6 +413,7 @@ impl World {
             self.sim.trace(|| format!("client {client}: {observation:x?}"));
         }
         self.sim.check(self.oracle.observe_client(client, observation));
+        self.observe_deletion(observation);
         let happening = match observation {
             Observation::OffsetCommitted { .. } => Some(Happening::OffsetCommitted),
             Observation::CommitAcknowledged(_) => Some(Happening::TransactionCommitted),

@@ -239,6 +239,7 @@ impl Records {
                 }
                 Ok(())
             }
+            Observation::DeleteRecordsSent { key, offset } => self.log_start_raised(*key, *offset, (None, None)),
             Observation::DeletionSent(topic) => {
                 self.deleted.insert(*topic);
                 Ok(())
@@ -251,6 +252,7 @@ impl Records {
             | Observation::CommitAcknowledged(_)
             | Observation::CommitRefused(_)
             | Observation::ReadCommitted { .. }
+            | Observation::RecordsDeleted { .. }
             | Observation::AdminCommand(_)
             | Observation::SecurityChangeSent(_)
             | Observation::OffsetCommitSent { .. }
@@ -306,7 +308,7 @@ impl Records {
         }
     }
 
-    /// Retention has raised the log start offset of a replica. `left` is the size of the remaining log, if it is known,
+    /// Retention or a client has raised the log start offset of a replica. `left` is the size of the remaining log, if it is known,
     /// and `kept` the topic's setting. Other replicas may begin there too from now on, as followers take over their
     /// leader's log start.
     pub(in crate::cluster) fn log_start_raised(

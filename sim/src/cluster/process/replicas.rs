@@ -340,7 +340,7 @@ impl Process {
                         self.complete_append(operation, Ok(outcome));
                     }
                 }
-                PartitionEffect::WakeDeletion { .. } => unreachable!("no client deletes records"),
+                PartitionEffect::WakeDeletion { token, outcome } => self.complete_deletion(token, outcome),
                 PartitionEffect::Flush => {
                     let after = if self.random.per_mille(50) { self.random.between(20, 600) } else { 1 };
                     if let Some(replica) = self.replicas.get_mut(&key)
@@ -390,6 +390,12 @@ impl Process {
     pub(super) fn checkpoint_truncations(&mut self) {
         if !self.write_checkpoints() {
             self.next_checkpoint = self.now + CHECKPOINT_RETRY_MS;
+            for key in self.truncated.clone() {
+                if let Some(replica) = self.replicas.get_mut(&key) {
+                    replica.partition.postpone_checkpoint();
+                    self.resume_fetching(key);
+                }
+            }
             return;
         }
         for key in std::mem::take(&mut self.truncated) {

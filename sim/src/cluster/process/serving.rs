@@ -113,6 +113,7 @@ impl Process {
             Request::Questions(requests) => self.handle_questions(from, call, &requests),
             Request::WriteMarkers(markers) => self.write_markers(from, call, markers),
             Request::ConfirmLeadership(partitions) => self.report_leader_epochs(from, call, &partitions),
+            Request::DeleteRecords { key, offset } => self.delete_records(from, call, key, offset),
             Request::LatestOffset { key, leader_epoch, isolation } => {
                 let view = self.replicas.get(&key).map(|replica| replica.partition.view(Some(leader_epoch)));
                 let listed = view.and_then(Result::ok).filter(|_| self.is_serving);
@@ -260,7 +261,7 @@ impl Process {
                     match view.read_for_follower(plan.fetch_offset, bytes, is_empty || left == fetch.request_bytes) {
                         Ok(fetched) => {
                             left = left.saturating_sub(fetched.records.len());
-                            read.is_complete |= !fetched.records.is_empty();
+                            read.is_complete |= !fetched.records.is_empty() || view.awaits_log_start();
                             Some(LeaderFetchResponse::Records {
                                 records: fetched.records,
                                 high_watermark: fetched.high_watermark,

@@ -69,6 +69,10 @@ impl World {
         hidden.any(|((_, key), _)| self.newest_image.topic_by_id(key.topic).is_some_and(|topic| topic.always_flushed))
     }
 
+    pub(super) fn was_ever_damaged(&self, id: usize, key: TopicIdPartition) -> bool {
+        self.damage.all.contains(&(id, key))
+    }
+
     /// Whether the log is damaged and the controller does not know.
     pub(super) fn has_unreported_damage(&self, id: usize, key: TopicIdPartition) -> bool {
         self.damage.unreported.contains_key(&(id, key))

@@ -41,6 +41,7 @@ impl World {
         let image = Arc::clone(&self.newest_image);
         for (key, earlier, partition) in changed_partitions(before, &image) {
             self.check_eligible(key, partition);
+            self.forget_removed_replicas(key, &partition.replicas);
             // The folder was lost, and the controller does not know yet. To it, the new log will be a lost one.
             let lost_folder = |leader: BrokerId| {
                 let registered = self.registered(leader);
@@ -56,6 +57,7 @@ impl World {
         for broker in partition.isr.iter().chain(&partition.elr) {
             if let Some(end) = self.known_end(key, *broker) {
                 self.sim.check(self.oracle.records.check_eligible(key, *broker, end, partition));
+                self.check_log_start(key, *broker);
             }
         }
     }
@@ -97,7 +99,7 @@ impl World {
 
     /// Whether the machine has kept everything since its broker registered. The controller still has to learn of
     /// other machines that they have lost records.
-    fn is_as_registered(&self, broker: BrokerId) -> bool {
+    pub(super) fn is_as_registered(&self, broker: BrokerId) -> bool {
         self.registered(broker).is_some_and(|(registered, machine)| {
             registered.boot_id == machine.boot_id && registered.directory_id == machine.voter.directory_id
         })

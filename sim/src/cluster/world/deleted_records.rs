@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Once DeleteRecords is acknowledged, its records never return: no replica that may be elected has them, and no restart
+//! lowers the log start of a replica that was in sync. Partitions that may lose records, beyond the budget, may also lose
+//! their log start.
+
+use std::collections::BTreeMap;
+
+use odradek_model::{BrokerId, Offset, TopicIdPartition, Voter};
+
+use super::World;
+use crate::Happening;
+use crate::cluster::workload::{Client, Observation};
+
+/// The offsets below which records are deleted.
+#[derive(Debug, Default)]
+pub(super) struct DeletedRecords {
+    acknowledged: BTreeMap<TopicIdPartition, Offset>,
+    /// By partition and broker, with its data folder: the last deletion that was acknowledged while it was in sync.
+    in_sync: BTreeMap<(TopicIdPartition, usize), (Voter, Offset)>,
+}
+
+impl World {
+    pub(super) fn observe_deletion(&mut self, observation: &Observation) {
+        match *observation {
+            Observation::ReadCommitted { key, to, .. } => {
+                for client in &mut self.clients {
+                    if let Client::Deleter(deleter) = client {
+                        deleter.note_read_committed(key, to);
+                    }
+                }
+            }
+            Observation::RecordsDeleted { key, offset } => {
+                self.sim.tally.note(Happening::RecordsDeleted);
+                let acknowledged = self.deleted_records.acknowledged.entry(key).or_default();
+                *acknowledged = offset.max(*acknowledged);
+                let in_sync = self.newest_image.partition(key).into_iter().flat_map(|partition| &partition.isr);
+                let in_sync: Vec<_> = in_sync.copied().filter(|broker| self.is_as_registered(*broker)).collect();
+                for id in in_sync.into_iter().map(|broker| broker.0 as usize) {
+                    self.deleted_records.in_sync.insert((key, id), (self.machines[id].voter, offset));
+                }
+                self.check_partition(key);
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks a replica that may be elected.
+    pub(super) fn check_log_start(&mut self, key: TopicIdPartition, broker: BrokerId) {
+        if let Some(deleted) = self.deleted_records.acknowledged.get(&key) {
+            self.check_deleted(key, broker.0 as usize, *deleted, "may be elected");
+        }
+    }
+
+    /// Forgets the replicas that a change of the partition has removed. If they return, their logs are new.
+    pub(super) fn forget_removed_replicas(&mut self, key: TopicIdPartition, replicas: &[BrokerId]) {
+        self.deleted_records.in_sync.retain(|(other, id), _| *other != key || replicas.contains(&BrokerId(*id as i32)));
+    }
+
+    /// Checks the logs that a new process has opened.
+    pub(super) fn check_recovered_log_starts(&mut self, id: usize, opened: &[TopicIdPartition]) {
+        for key in opened {
+            if let Some((voter, deleted)) = self.deleted_records.in_sync.get(&(*key, id)).copied()
+                && voter == self.machines[id].voter
+                && !self.was_ever_damaged(id, *key)
+                // A follower that has missed a tombstone empties its log, and starts again at offset 0.
+                && !self.oracle.records.is_compacted(*key)
+            {
+                self.check_deleted(*key, id, deleted, "was in sync and has restarted");
+            }
+        }
+    }
+
+    fn check_deleted(&mut self, key: TopicIdPartition, id: usize, deleted: Offset, role: &str) {
+        let is_beyond_budget = self.may_lose_records.contains(&key) || self.may_stay_leaderless.contains(&key);
+        let start = self.machines[id].process.as_ref().and_then(|process| process.log_start(key));
+        if let Some(start) = start.filter(|start| *start < deleted && !is_beyond_budget) {
+            self.sim.violate(format!(
+                "{key:?}: deleted below {deleted}, but the log of {id}, which {role}, starts at {start}"
+            ));
+        }
+    }
+}
