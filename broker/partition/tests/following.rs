@@ -326,7 +326,17 @@ fn a_full_follower_frees_what_the_leader_has_deleted() {
 
 #[test]
 fn a_follower_with_uncommitted_records_below_the_leaders_log_start_joins_only_without_them() {
-    let mut replicas = Replicas::new(2, plain(1));
+    assert!(!joins_with_old_records(Replicas::new(2, plain(1))), "it may be elected before it applies the response");
+    #[cfg(feature = "planted-bugs")]
+    {
+        let mut replicas = Replicas::new(2, plain(1));
+        replicas.on(0).plant(odradek_partition::PlantedBug::JoinBelowLogStart);
+        assert!(joins_with_old_records(replicas));
+    }
+}
+
+/// Whether the follower still has records or producer state below the leader's log start when it is proposed for the ISR.
+fn joins_with_old_records(mut replicas: Replicas) -> bool {
     replicas.elect(1, 1, 1, &[1, 0]);
     replicas.append(1, 4);
     replicas.catch_up(0);
@@ -336,14 +346,12 @@ fn a_follower_with_uncommitted_records_below_the_leaders_log_start_joins_only_wi
     replicas.append(0, 1);
     replicas.delete_records(0, 5);
     replicas.become_follower(1, 0, 2, 2);
-    let joins = (0..10).any(|_| {
+    let joined = (0..10).find_map(|_| {
         let has_old_records = replicas.on(1).producer_count() > 0 || replicas.on(1).log_start_offset() < 5;
         replicas.round(1).result.expect("applied");
-        let joins = replicas.on(0).pending_isr_change().is_some();
-        assert!(!(joins && has_old_records), "it may be elected before it applies the response");
-        joins
+        replicas.on(0).pending_isr_change().map(|_| has_old_records)
     });
-    assert!(joins);
+    joined.expect("it joins")
 }
 
 #[test]
