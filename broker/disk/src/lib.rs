@@ -28,7 +28,7 @@ pub use file_store::{
 pub use gated::{Gate, GateClosed, GateGuard, GateState, GatedDisk};
 pub use real::RealDisk;
 pub use region::FileRegion;
-pub use simulated::{DiskCall, Fault, OperationCounts, Outage, SimulatedDisk};
+pub use simulated::{DiskCall, Fault, OperationCounts, Outage, Resource, Shortage, SimulatedDisk};
 
 use std::fmt::Debug;
 use std::io;

@@ -9,10 +9,14 @@
 //! - The disk can fill up ([`SimulatedDisk::set_capacity`]), report errors ([`SimulatedDisk::inject`]) and corrupt
 //!   data ([`SimulatedDisk::corrupt`]). As on Linux, data whose sync failed is lost at the next power loss, even
 //!   if a later sync succeeds.
+//! - Any call can fail for lack of space or of open files ([`SimulatedDisk::set_shortage`]).
 //!
 //! There is no time. To simulate a slow disk, block in [`SimulatedDisk::before_calls`].
 
+mod shortage;
 mod state;
+
+pub use shortage::{Resource, Shortage};
 
 use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, OpenMode};
 use state::{Hook, Node, State};
@@ -65,6 +69,8 @@ pub struct OperationCounts {
     pub opens: u64,
     /// Calls that change the disk, as counted by [`SimulatedDisk::crash_at`].
     pub mutations: u64,
+    /// Calls that have failed because of a [`Shortage`].
+    pub shortages: u64,
 }
 
 /// See the module. Clones share the same disk.
@@ -149,6 +155,11 @@ impl SimulatedDisk {
     /// Makes later calls fail.
     pub fn inject(&self, fault: Fault) {
         lock(&self.state).faults.push(fault);
+    }
+
+    /// Makes later calls fail for lack of a resource; `None` ends that.
+    pub fn set_shortage(&self, shortage: Option<Shortage>) {
+        lock(&self.state).shortage = shortage;
     }
 
     /// Removes all injected errors.

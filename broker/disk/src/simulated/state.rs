@@ -4,7 +4,7 @@
 //! A file has its current content, and the last synced content of each sector that has changed since. Names are
 //! the current tree, the synced tree, and the ordered changes between them.
 
-use super::{DiskCall, Fault, OperationCounts, Outage};
+use super::{DiskCall, Fault, OperationCounts, Outage, Resource, Shortage};
 use crate::{DirEntry, DiskError, DiskOperation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -105,6 +105,7 @@ pub(super) struct State {
     pub(super) capacity: Option<u64>,
     pub(super) now_ms: i64,
     pub(super) faults: Vec<Fault>,
+    pub(super) shortage: Option<Shortage>,
     pub(super) counts: OperationCounts,
     pub(super) locks: BTreeSet<PathBuf>,
 }
@@ -128,6 +129,7 @@ impl State {
             capacity: None,
             now_ms: 0,
             faults: Vec::new(),
+            shortage: None,
             counts: OperationCounts::default(),
             locks: BTreeSet::new(),
         }
@@ -151,7 +153,19 @@ impl State {
         if self.crashed {
             return Err(Self::crashed_error(operation, path));
         }
+        if matches!(operation, DiskOperation::Open | DiskOperation::List | DiskOperation::SyncDir) {
+            self.take(Resource::OpenFiles, operation, path)?;
+        }
         self.injected(operation, path)
+    }
+
+    /// Fails if there is a shortage of the resource.
+    fn take(&mut self, resource: Resource, operation: DiskOperation, path: &Path) -> Result<(), DiskError> {
+        if self.shortage.as_mut().is_some_and(|shortage| shortage.refuses(resource, operation)) {
+            self.counts.shortages += 1;
+            return Err(DiskError::new(operation, path, resource.error()));
+        }
+        Ok(())
     }
 
     /// Counts a mutating call and decides its result.
@@ -164,13 +178,16 @@ impl State {
             let apply = self.random_below(2) == 1;
             return Ok(Mutation { apply, outcome: Err(Self::crashed_error(operation, path)) });
         }
-        Ok(Mutation { apply: true, outcome: Ok(()) })
+        match self.take(Resource::Space, operation, path) {
+            // A part of the bytes may fit.
+            outcome @ Err(_) if operation == DiskOperation::Write => Ok(Mutation { apply: true, outcome }),
+            outcome => outcome.map(|()| Mutation { apply: true, outcome: Ok(()) }),
+        }
     }
 
     fn injected(&mut self, operation: DiskOperation, path: &Path) -> Result<(), DiskError> {
-        let text = path.to_string_lossy();
         for fault in &mut self.faults {
-            if fault.operation != operation || !text.ends_with(&fault.path_suffix) {
+            if fault.operation != operation || !path.to_string_lossy().ends_with(&fault.path_suffix) {
                 continue;
             }
             if fault.after > 0 {
@@ -362,6 +379,8 @@ impl State {
         let Some(inode) = self.inodes.get_mut(&inode) else { return };
         inode.previous.clear();
         inode.synced_len = inode.bytes.len() as u64;
+        // Sectors beyond the end are no part of the file.
+        inode.falsely_clean.retain(|sector, _| sector * SECTOR_BYTES < inode.synced_len);
         if inode.falsely_clean.is_empty() {
             inode.falsely_clean_len = None;
         }
@@ -394,10 +413,16 @@ impl State {
             }
         }
         // Delete files without a name; all handles are invalid now.
+        let unsynced = self.unsynced_names.iter().filter_map(|change| match change {
+            // A later power loss may keep the creation of a file and lose its deletion.
+            NameChange::Set(_, node) => Some(node),
+            NameChange::Remove(_) | NameChange::Rename(..) => None,
+        });
         let named: BTreeSet<u64> = self
             .names
             .values()
             .chain(self.synced_names.values())
+            .chain(unsynced)
             .filter_map(|node| match node {
                 Node::File(inode) => Some(*inode),
                 Node::Dir => None,
