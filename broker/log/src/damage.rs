@@ -4,7 +4,9 @@
 //! After recovery has truncated a damaged log, the next start would find it intact. So recovery writes the marker,
 //! an empty file, before it changes anything. The marker stays until [`remove_damage_marker`].
 
+use crate::planted::{Planted, PlantedBug};
 use crate::recovery_report::LogRecoveryReport;
+use crc_fast::{CrcAlgorithm, Digest};
 use odradek_disk::{Disk, DiskError, DiskFile, OpenMode};
 use odradek_model::Offset;
 use odradek_records::{Batch, BatchHeader, HEADER_BYTES};
@@ -15,8 +17,8 @@ const MARKER: &str = "damaged";
 
 /// Read size of the search for a later batch.
 const SEARCH_BYTES: usize = 1 << 20;
-/// Limit of byte sequences that only look like a batch header; each one costs a read of the claimed batch.
-const FALSE_MATCHES_MAX: usize = 16;
+/// Where the part of a batch begins that its checksum covers. The length field lies before it.
+const CHECKED_FROM: usize = 21;
 
 /// What a log must contain if an earlier process wrote it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,46 +77,56 @@ pub fn remove_damage_marker(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError
     }
 }
 
-/// Whether a valid batch with later offsets follows in `from..to`, where `from` is the start of an incomplete
-/// batch. If so, that batch was not torn by a crash: its length field is corrupt. `expected` is the next offset.
-/// Buffers one chunk, or one batch if that is larger.
-pub(crate) fn contains_later_batch(
-    file: &dyn DiskFile,
-    from: u64,
-    to: u64,
-    expected: Offset,
-) -> Result<bool, DiskError> {
-    let is_later =
-        |header: &BatchHeader| (expected..expected.saturating_add(i64::from(i32::MAX))).contains(&header.base_offset);
-    let (mut chunk, mut failed) = (Vec::new(), 0);
-    // `from` is the start of the incomplete batch itself.
-    let mut position = from + 1;
-    while position + HEADER_BYTES as u64 <= to {
-        let wanted = SEARCH_BYTES.min(usize::try_from(to - position).unwrap_or(SEARCH_BYTES));
+/// Whether the batch at `from`, whose length field points beyond the end of the file at `to`, is complete nevertheless. Then
+/// no crash has torn it: the field is corrupt.
+///
+/// A later batch does not prove that, since a value may contain batches. The batch's own checksum does: it is compared at
+/// each place that looks like the header of a later batch, and at the end of the file. Buffers one chunk, or the batch.
+pub(crate) fn has_corrupt_length(file: &dyn DiskFile, from: u64, to: u64, planted: Planted) -> Result<bool, DiskError> {
+    let mut chunk = Vec::new();
+    file.read_append(&mut chunk, HEADER_BYTES, from)?;
+    let Ok(header) = BatchHeader::parse(&chunk) else { return Ok(false) };
+    let mut checksum = Digest::new(CrcAlgorithm::Crc32Iscsi);
+    checksum.update(&chunk[CHECKED_FROM..]);
+    let mut position = from + HEADER_BYTES as u64;
+    loop {
+        let left = usize::try_from(to.saturating_sub(position)).unwrap_or(usize::MAX);
         chunk.clear();
-        file.read_append(&mut chunk, wanted, position)?;
-        if chunk.len() < HEADER_BYTES {
-            break;
-        }
-        for (at, bytes) in chunk.windows(HEADER_BYTES).enumerate() {
-            let Ok(header) = BatchHeader::parse(bytes) else { continue };
-            let place = position + at as u64;
-            if !is_later(&header) || header.size_bytes() as u64 > to - place {
+        file.read_append(&mut chunk, SEARCH_BYTES.min(left), position)?;
+        let is_last = left <= SEARCH_BYTES || chunk.len() < SEARCH_BYTES;
+        // The next chunk repeats the bytes of an incomplete header.
+        let places = if is_last { chunk.len() + 1 } else { chunk.len() - HEADER_BYTES };
+        let mut summed = 0;
+        for at in 0..places {
+            let rest = &chunk[at..];
+            let is_later = || BatchHeader::parse(rest).is_ok_and(|later| later.base_offset >= header.next_offset());
+            if rest.len() >= HEADER_BYTES && !is_later() {
                 continue;
             }
-            let mut whole = Vec::new();
-            file.read_append(&mut whole, header.size_bytes(), place)?;
-            if Batch::parse(&whole).is_ok_and(|batch| batch.verify().is_ok()) {
+            if planted.has(PlantedBug::InnerBatchTakenForLater) && Batch::parse(rest).is_ok() {
                 return Ok(true);
             }
-            failed += 1;
-            if failed == FALSE_MATCHES_MAX {
-                return Ok(false);
+            checksum.update(&chunk[summed..at]);
+            summed = at;
+            if checksum.finalize() as u32 == header.crc {
+                return has_all_records(file, header, from, position + at as u64);
             }
         }
-        position += (chunk.len() - HEADER_BYTES + 1) as u64;
+        if is_last {
+            return Ok(false);
+        }
+        checksum.update(&chunk[summed..places]);
+        position += places as u64;
     }
-    Ok(false)
+}
+
+/// Whether the batch in `from..to` ends with its last record. A producer can choose a value that gives a part of the batch the
+/// checksum of the whole.
+fn has_all_records(file: &dyn DiskFile, header: BatchHeader, from: u64, to: u64) -> Result<bool, DiskError> {
+    let mut bytes = Vec::new();
+    file.read_append(&mut bytes, (to - from) as usize, from)?;
+    let records = Batch { header, bytes: &bytes }.records();
+    Ok(records.is_ok_and(|records| records.iter().all(|record| record.is_ok())))
 }
 
 #[cfg(test)]
@@ -129,7 +141,6 @@ mod tests {
         let whole = LogRecoveryReport { log_end_offset: 5, ..LogRecoveryReport::default() };
         let torn = LogRecoveryReport { truncation: Some("torn".to_owned()), is_torn: true, ..whole.clone() };
         let broken = LogRecoveryReport { is_torn: false, ..torn.clone() };
-        let amid = LogRecoveryReport { has_later_batch: true, ..broken.clone() };
         let short = LogRecoveryReport { log_end_offset: 4, ..whole.clone() };
         for (expected, clean, report, is_damaged) in [
             (kept, false, &whole, false),
@@ -138,10 +149,8 @@ mod tests {
             (kept, false, &broken, true),
             (kept, false, &short, true),
             (lost_power, false, &broken, false),
-            (lost_power, false, &amid, false),
             (lost_power, false, &short, false),
             (forced, false, &broken, false),
-            (forced, false, &amid, false),
             (forced, false, &short, true),
         ] {
             assert_eq!(expected.damage(clean, report).is_some(), is_damaged, "{expected:?}, {clean}, {report:?}");

@@ -8,7 +8,7 @@
 //!
 //! Both fields of each index increase strictly. The index of aborted transactions is in `aborted`.
 
-use crate::aborted::{ABORTED_ENTRY_BYTES, AbortedTransaction};
+use crate::aborted::{self, ABORTED_ENTRY_BYTES, AbortedTransaction};
 use crc_fast::CrcAlgorithm;
 use odradek_model::{Offset, Timestamp};
 use odradek_records::BatchHeader;
@@ -136,10 +136,11 @@ impl SegmentIndexes {
         bytes
     }
 
-    /// Checksum of both index files of a segment of `log_bytes` bytes. Index files of an earlier, shorter segment have
+    /// Checksum of all index files of a segment of `log_bytes` bytes. Index files of an earlier, shorter segment have
     /// another one.
     pub(crate) fn checksum(&self, log_bytes: u64) -> [u8; 4] {
-        let parts = [&log_bytes.to_be_bytes()[..], &self.encode_offsets(), &self.encode_times()];
+        let aborted = aborted::encode(&self.aborted);
+        let parts = [&log_bytes.to_be_bytes()[..], &self.encode_offsets(), &self.encode_times(), &aborted];
         (crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, &parts.concat()) as u32).to_be_bytes()
     }
 

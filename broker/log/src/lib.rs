@@ -30,6 +30,7 @@ mod flush;
 mod index;
 mod locate;
 mod log;
+mod open_transactions;
 mod partition_files;
 mod partition_metadata;
 mod planted;
@@ -43,6 +44,7 @@ mod segment;
 mod segment_check;
 mod segment_replacement;
 mod settings;
+mod truncation_marker;
 mod volume_reserve;
 
 pub use aborted::AbortedTransaction;

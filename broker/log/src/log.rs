@@ -155,6 +155,29 @@ impl Log {
         now_ms: Timestamp,
         progress: &mut dyn FnMut(RecoveryProgress),
     ) -> Result<(Self, LogRecoveryReport), LogError> {
+        Self::recover(disk, cache, options, now_ms, progress, Planted::default())
+    }
+
+    /// Like [`Self::open`], with a bug that recovery has too. For tests of checks.
+    #[cfg(any(test, feature = "planted-bugs"))]
+    pub fn open_with_bug(
+        disk: Arc<dyn Disk>,
+        cache: Arc<SegmentCache>,
+        options: LogOptions,
+        now_ms: Timestamp,
+        bug: crate::PlantedBug,
+    ) -> Result<(Self, LogRecoveryReport), LogError> {
+        Self::recover(disk, cache, options, now_ms, &mut |_| {}, Planted { bug: Some(bug) })
+    }
+
+    fn recover(
+        disk: Arc<dyn Disk>,
+        cache: Arc<SegmentCache>,
+        options: LogOptions,
+        now_ms: Timestamp,
+        progress: &mut dyn FnMut(RecoveryProgress),
+        planted: Planted,
+    ) -> Result<(Self, LogRecoveryReport), LogError> {
         let LogOptions {
             dir,
             topic_id,
@@ -180,8 +203,9 @@ impl Log {
             log_start: log_start_offset.max(0),
             index_interval: settings.index_interval_bytes,
             now_ms,
+            planted,
         }
-        .load(progress)?;
+        .recover(progress)?;
         if !has_topic_id {
             // Last: if the id exists, later starts assume that the names of the directory and of the first segment are
             // durable. Otherwise a log that a loss of power removed would count as damaged.
@@ -238,7 +262,7 @@ impl Log {
             truncations: 0,
             deleted_files: DeletedFiles::default(),
             failed: Arc::new(AtomicBool::new(false)),
-            planted: Planted::default(),
+            planted,
         };
         Ok((log, report))
     }
@@ -430,7 +454,7 @@ impl Log {
         self.write_snapshot()?;
         let indexes = active.with_active(|parts| parts.builder.clone().seal()).expect("the last segment is active");
         if let Some(aborted) = write_aborted_index(&*self.disk, &self.dir, active.base_offset, &indexes)? {
-            // Unlike the others it cannot be rebuilt from this segment.
+            // Earlier versions do not notice a missing file.
             aborted.sync()?;
             self.disk.sync_dir(&self.dir)?;
         }

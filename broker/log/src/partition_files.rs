@@ -6,8 +6,9 @@ use crate::error::{LogError, ReadError};
 use crate::file_names::FileKind;
 use crate::index::SegmentIndexes;
 use crate::producers::ProducerStateManager;
-use odradek_disk::{Disk, DiskError, DiskErrorKind, DiskFile, OpenMode, read_small_file};
+use odradek_disk::{Disk, DiskError, DiskErrorKind, DiskFile, DiskOperation, OpenMode, read_small_file};
 use odradek_model::Offset;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -45,10 +46,11 @@ pub(crate) fn write_indexes(
     Ok([write(FileKind::OffsetIndex, &indexes.encode_offsets())?, write(FileKind::TimeIndex, &indexes.encode_times())?])
 }
 
+/// Overwrites in place, so that recovery needs no free space for a file that is complete.
 fn write_index(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<Arc<dyn DiskFile>, DiskError> {
     let file = disk.open(path, OpenMode::Create)?;
-    file.truncate(0)?;
     file.write_at(bytes, 0)?;
+    file.truncate(bytes.len() as u64)?;
     Ok(file)
 }
 
@@ -67,33 +69,54 @@ pub(crate) fn write_aborted_index(
     write_index(disk, &path, &aborted::encode(&indexes.aborted)).map(Some)
 }
 
-/// Reads the index of aborted transactions; empty if there is no file.
+/// Reads the index of aborted transactions. A missing file is an error: aborted records would look committed.
 pub(crate) fn read_aborted_index(
     disk: &dyn Disk,
     dir: &Path,
     base: Offset,
 ) -> Result<Vec<AbortedTransaction>, ReadError> {
     let path = FileKind::AbortedIndex.path(dir, base);
-    let Some(bytes) = read_small_file(disk, &path, INDEX_FILE_BYTES_MAX)? else { return Ok(Vec::new()) };
+    let Some(bytes) = read_small_file(disk, &path, INDEX_FILE_BYTES_MAX)? else {
+        return Err(DiskError::new(DiskOperation::Open, &path, io::ErrorKind::NotFound.into()).into());
+    };
     aborted::decode(base, &bytes).ok_or(ReadError::CorruptAbortedIndex { path })
 }
 
 /// Deletes partly written index files, since they may look complete, and a wrong largest timestamp would make
 /// retention delete the segment too early. Readers rebuild the indexes.
-pub(crate) fn remove_indexes(disk: &dyn Disk, dir: &Path, base: Offset) {
-    for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
-        if let Err(error) = remove_if_exists(disk, &kind.path(dir, base)) {
-            tracing::warn!(%error, "failed to delete a partly written index");
-        }
-    }
+pub(crate) fn remove_indexes(disk: &dyn Disk, dir: &Path, base: Offset) -> Result<(), DiskError> {
+    [FileKind::OffsetIndex, FileKind::TimeIndex]
+        .iter()
+        .try_for_each(|kind| remove_if_exists(disk, &kind.path(dir, base)))
 }
 
-/// Deletes the files of a segment, the batches last: a crash must not leave orphaned indexes.
+/// Deletes the files of a segment, the batches first: a crash must not leave them without their aborted transactions.
+/// Recovery deletes orphaned indexes. After an error the segment is complete.
 pub(crate) fn remove_segment_files(disk: &dyn Disk, dir: &Path, base: Offset) -> Result<(), DiskError> {
-    for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::AbortedIndex, FileKind::Log] {
-        remove_if_exists(disk, &kind.path(dir, base))?;
+    remove_if_exists(disk, &FileKind::Log.path(dir, base))?;
+    for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::AbortedIndex] {
+        if let Err(error) = remove_if_exists(disk, &kind.path(dir, base)) {
+            tracing::warn!(%error, "cannot delete the index of a deleted segment; the next start deletes it");
+        }
     }
     Ok(())
+}
+
+/// Writes the producer snapshot at `offset`, without fsync: it has a checksum.
+pub(crate) fn write_producer_snapshot(
+    disk: &dyn Disk,
+    dir: &Path,
+    offset: Offset,
+    producers: &ProducerStateManager,
+) -> Result<Arc<dyn DiskFile>, DiskError> {
+    let path = FileKind::ProducerSnapshot.path(dir, offset);
+    let file = disk.open(&path, OpenMode::Create)?;
+    if let Err(error) = file.truncate(0).and_then(|()| file.write_at(&producers.encode_snapshot(), 0)) {
+        // A partial snapshot is useless and takes space on a full disk.
+        remove_if_exists(disk, &path)?;
+        return Err(error);
+    }
+    Ok(file)
 }
 
 /// Reads the producer snapshot at `offset`; `None` if it is missing or corrupt.

@@ -25,6 +25,18 @@ pub enum PlantedBug {
     AbortedIndexTruncated,
     /// A truncation shortens and fills a file that responses still read.
     TruncatedFileReused,
+    /// A roll creates the new segment first, and keeps the file after an error. Recovery takes it for a segment.
+    FailedRollLeavesSegment,
+    /// Without a snapshot, recovery replays only the batches that begin at the log start or later.
+    BatchAtLogStartSkipped,
+    /// A segment without index files counts as one without aborted transactions.
+    MissingAbortedIndexIsEmpty,
+    /// A transaction that is open in a snapshot stays open if compaction has removed its marker.
+    OldSnapshotTrusted,
+    /// A batch in the value of a torn batch counts as a later batch of the log.
+    InnerBatchTakenForLater,
+    /// If a restart lowers the log start, the oldest stored epoch gets the batches of earlier ones.
+    OldestEpochMovedBack,
 }
 
 /// The planted bug, if any.

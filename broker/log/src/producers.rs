@@ -4,10 +4,12 @@
 //! recovery take over what the log has. Must not do I/O.
 
 mod entry;
+mod replay;
 mod snapshot;
 mod unstable;
 
 pub(crate) use self::entry::{BatchMetadata, ProducerStateEntry};
+pub(crate) use self::replay::ProducerReplay;
 pub use self::unstable::UnstableTransactions;
 
 use crate::aborted::AbortedTransaction;
@@ -155,8 +157,16 @@ impl ProducerStateManager {
         let (coordinator_epoch, is_abort) = match control {
             Some(ControlRecord::Abort { coordinator_epoch }) => (coordinator_epoch, true),
             Some(ControlRecord::Commit { coordinator_epoch }) => (coordinator_epoch, false),
-            // Compaction has emptied the batch, or no version of Kafka writes such a record.
-            Some(ControlRecord::Other { .. }) | None if header.is_control() => return None,
+            // Compaction has emptied a marker, and kept it because its epoch fences the producer.
+            None if header.is_control() => {
+                let state = self.states.entry(header.producer_id);
+                let state = state.or_insert_with(|| ProducerStateEntry::new(header.producer_epoch));
+                state.set_epoch(header.producer_epoch);
+                state.last_timestamp = header.max_timestamp;
+                return None;
+            }
+            // No version of Kafka writes such a record.
+            Some(ControlRecord::Other { .. }) if header.is_control() => return None,
             Some(ControlRecord::Other { .. }) | None => {
                 self.add_data(header);
                 return None;

@@ -6,24 +6,30 @@
 //! Batches below the recovery point were fsynced, so only their headers are read.
 
 mod closed_segment;
+mod listing;
+mod missing_indexes;
+mod oldest_epochs;
 mod replay;
 
+use self::listing::ListedFiles;
 use self::replay::ReplayedState;
 use crate::cache::SegmentCache;
 use crate::damage::{self, ExpectedLog};
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
 use crate::file_names::FileKind;
-use crate::index::IndexBuilder;
+use crate::index::{IndexBuilder, SegmentIndexes};
+use crate::open_transactions::confirm_transactions;
 use crate::partition_files::{
     remove_if_exists, remove_indexes, remove_segment_files, write_aborted_index, write_indexes,
 };
+use crate::planted::{Planted, PlantedBug};
 use crate::producers::ProducerStateManager;
 use crate::recovery_report::{LogRecoveryReport, RecoveryProgress};
 use crate::segment::{ActiveParts, Segment};
 use crate::segment_check::{CheckContext, CheckedSegment, InvalidBatch, check_segment};
-use crate::segment_replacement::finish_replacements;
-use odradek_disk::{Disk, DiskFile, FAILED_SYNC_MARKER, OpenMode, clear_failed_sync, rewrite_durably};
+use crate::truncation_marker::{mark_truncation, unmark_truncation};
+use odradek_disk::{Disk, DiskFile, DiskOperation, OpenMode, clear_failed_sync, mark_failed_sync, rewrite_durably};
 use odradek_model::{Offset, Timestamp};
 use odradek_records::BatchError;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,6 +48,7 @@ pub(crate) struct LogLoader<'a> {
     pub(crate) log_start: Offset,
     pub(crate) index_interval: u32,
     pub(crate) now_ms: Timestamp,
+    pub(crate) planted: Planted,
 }
 
 /// The recovered log.
@@ -57,20 +64,6 @@ pub(crate) struct RecoveredLog {
     /// Whether all files are as a clean shutdown has left them.
     pub(crate) is_as_closed: bool,
     pub(crate) report: LogRecoveryReport,
-}
-
-/// The files of a log that a loader uses.
-struct ListedFiles {
-    /// Size of each segment, by base offset.
-    sizes: BTreeMap<Offset, u64>,
-    /// When each segment was last written.
-    modified: BTreeMap<Offset, Timestamp>,
-    /// Offsets of the producer snapshots.
-    snapshots: BTreeSet<Offset>,
-    /// Base offsets of the segments with an index of aborted transactions.
-    aborted: BTreeSet<Offset>,
-    /// Whether a sync of an earlier process has failed.
-    had_failed_sync: bool,
 }
 
 /// The valid part of the log.
@@ -110,7 +103,18 @@ impl ProgressReporter<'_> {
 
 impl LogLoader<'_> {
     /// Recovers the log. Calls `on_progress` while it reads segments.
-    pub(crate) fn load(&self, on_progress: &mut dyn FnMut(RecoveryProgress)) -> Result<RecoveredLog, LogError> {
+    pub(crate) fn recover(&self, on_progress: &mut dyn FnMut(RecoveryProgress)) -> Result<RecoveredLog, LogError> {
+        let recovered = self.load(on_progress);
+        if let Err(LogError::Disk(error)) = &recovered
+            && error.operation == DiskOperation::Sync
+            && let Err(error) = mark_failed_sync(self.disk, self.dir)
+        {
+            tracing::error!(%error, dir = %self.dir.display(), "cannot mark the failed fsync for the next start");
+        }
+        recovered
+    }
+
+    fn load(&self, on_progress: &mut dyn FnMut(RecoveryProgress)) -> Result<RecoveredLog, LogError> {
         let mut report = LogRecoveryReport::default();
         let mut files = self.list_files()?;
         self.remove_segments_below_log_start(&mut files.sizes)?;
@@ -123,18 +127,25 @@ impl LogLoader<'_> {
         }
 
         let check_from = self.first_segment_to_check(&bases);
-        let mut state = self.load_state(bases[0], check_from, &mut files.snapshots, &mut report)?;
+        let closed = if self.had_clean_shutdown { self.read_closed_indexes(&files, check_from)? } else { None };
+        // Only a replay finds the aborted transactions of a segment without valid indexes. After an unclean shutdown, later
+        // snapshots may also cover lost batches.
+        let usable = bases[0]..=if closed.is_some() { Offset::MAX } else { check_from };
+        let mut state = self.load_state(usable, &mut files.snapshots, &mut report)?;
         let replay_from = state.first_segment_to_replay(&bases).min(check_from);
-        let total: u64 = files.sizes.range(replay_from..).map(|(_, size)| *size).sum();
+        let unindexed = self.unindexed_segments(&files, check_from);
+        let to_read = files.sizes.range(replay_from..).map(|(base, _)| base).chain(&unindexed);
+        let total: u64 = to_read.map(|base| files.sizes[base]).sum();
         let mut progress = ProgressReporter { progress: RecoveryProgress { done: 0, total }, on_progress };
         progress.set_done(0);
+        self.rebuild_indexes(&unindexed, &mut files, &mut progress, &mut report)?;
         self.replay_fsynced(&files.sizes, replay_from..check_from, &mut state, &mut progress)?;
 
         if files.had_failed_sync {
             // Before the check, which then finds what the page cache has lost already.
             self.rewrite_tail(&files.sizes, check_from)?;
         }
-        let valid = self.check_tail(&files, check_from, &mut state, &mut progress, &mut report)?;
+        let valid = self.check_tail(&mut files, check_from, closed, &mut state, &mut progress, &mut report)?;
         let log_end = valid.active.end_offset;
         report.log_end_offset = log_end.max(self.log_start);
         report.damage = self.expected.and_then(|expected| expected.damage(self.had_clean_shutdown, &report));
@@ -150,7 +161,7 @@ impl LogLoader<'_> {
             );
         }
 
-        if state.replay_from > report.log_end_offset {
+        if state.producers.from > report.log_end_offset {
             // The last producer snapshot knows batches that are lost. An earlier one, and a replay, do not.
             for snapshot in files.snapshots.clone().split_off(&(report.log_end_offset + 1)) {
                 self.remove_snapshot(snapshot, &mut files.snapshots)?;
@@ -162,11 +173,12 @@ impl LogLoader<'_> {
         }
         if log_end < self.log_start {
             // All records above the log start are lost. Start there again: offsets must not be reused.
+            // The new segment comes first: after a crash, the next start must not take the log for missing.
+            let log = self.create_empty_log(&files.snapshots, report)?;
+            self.disk.sync_dir(self.dir)?;
             for (base, _) in files.sizes.range(..=valid.active_base) {
                 self.remove_segment(*base)?;
             }
-            let log = self.create_empty_log(&files.snapshots, report)?;
-            self.disk.sync_dir(self.dir)?;
             return Ok(log);
         }
         self.restore(files, state, valid, report)
@@ -197,8 +209,9 @@ impl LogLoader<'_> {
     /// invalid batch or gap. Truncates nothing, but writes the indexes of complete segments.
     fn check_tail(
         &self,
-        ListedFiles { sizes, aborted, .. }: &ListedFiles,
+        ListedFiles { sizes, aborted, snapshots, .. }: &mut ListedFiles,
         check_from: Offset,
+        mut closed: Option<SegmentIndexes>,
         state: &mut ReplayedState,
         progress: &mut ProgressReporter<'_>,
         report: &mut LogRecoveryReport,
@@ -211,16 +224,24 @@ impl LogLoader<'_> {
         let mut active = None;
         let mut expected_base = check_from;
         for (at, (base, size)) in to_check.iter().copied().enumerate() {
+            if size == 0 && base < expected_base && !self.planted.has(PlantedBug::FailedRollLeavesSegment) {
+                // The last segment, left by a failed roll of an earlier version.
+                self.remove_segment(base)?;
+                sizes.remove(&base);
+                break;
+            }
             if base != expected_base {
                 report.truncation = Some(format!("segment starts at offset {base}, expected {expected_base}"));
                 report.segments_removed = to_check.len() - at;
-                report.has_later_batch = to_check[at..].iter().any(|(_, size)| *size > 0);
                 break;
+            }
+            if at > 0 {
+                self.restore_snapshot(base, &state.producers, snapshots);
             }
             let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::ReadWrite)?;
             let checked = if self.had_clean_shutdown {
                 // Only the last segment is checked then.
-                self.open_closed_segment(&*file, base, size, state, report)?
+                self.open_closed_segment(&*file, (base, size), closed.take(), state, report)?
             } else {
                 let checked = self.check_and_replay(&*file, base, size, state, &mut |bytes| progress.add(bytes))?;
                 report.bytes_checked += checked.valid_bytes;
@@ -232,8 +253,7 @@ impl LogLoader<'_> {
                 && at + 1 == to_check.len()
             {
                 // The batch may be torn. This reads the rest of the file, so do it only if the result matters.
-                report.has_later_batch = damage::contains_later_batch(&*file, position, size, expected_base)?;
-                report.is_torn = !report.has_later_batch;
+                report.is_torn = !damage::has_corrupt_length(&*file, position, size, self.planted)?;
             }
             // This is the last segment unless the next one is valid.
             if let Some((base, file, checked)) = active.replace((base, file, checked)) {
@@ -262,6 +282,9 @@ impl LogLoader<'_> {
     ) -> Result<CheckedSegment, LogError> {
         let context = CheckContext { recovery_point: self.recovery_point, epoch: state.epochs.epoch_at(base) };
         check_segment(file, base, size, context, self.index_interval, count, &mut |header, control| {
+            if header.base_offset >= self.recovery_point {
+                state.remove_stale_epochs(header);
+            }
             state.replay(header, control)
         })
     }
@@ -275,22 +298,25 @@ impl LogLoader<'_> {
     ) -> Result<(), LogError> {
         let valid_bytes = valid.active.valid_bytes;
         let excess = files.sizes[&valid.active_base] - valid_bytes;
+        for base in &files.empty {
+            self.remove_segment(*base)?;
+        }
+        if excess == 0 && report.segments_removed == 0 && !files.was_truncating && !files.had_failed_sync {
+            return Ok(());
+        }
+        mark_truncation(self.disk, self.dir)?;
         if excess > 0 {
-            // Fsync, or a power loss could bring back truncated bytes after new batches.
             valid.active_file.truncate(valid_bytes)?;
-            valid.active_file.sync()?;
             report.bytes_truncated += excess;
         }
         for (base, size) in files.sizes.range(valid.active_base + 1..) {
             self.remove_segment(*base)?;
             report.bytes_truncated += size;
         }
-        if report.segments_removed > 0 {
-            self.disk.sync_dir(self.dir)?;
-        }
-        if files.had_failed_sync {
-            clear_failed_sync(self.disk, self.dir)?;
-        }
+        // Fsync, or a power loss could bring back truncated bytes after new batches.
+        valid.active_file.sync()?;
+        self.disk.sync_dir(self.dir)?;
+        unmark_truncation(self.disk, self.dir);
         Ok(())
     }
 
@@ -302,7 +328,7 @@ impl LogLoader<'_> {
         valid: ValidLog,
         mut report: LogRecoveryReport,
     ) -> Result<RecoveredLog, LogError> {
-        let ListedFiles { modified, mut snapshots, .. } = files;
+        let ListedFiles { modified, mut snapshots, had_failed_sync, .. } = files;
         let ValidLog { sealed, active_base, active_file, active } = valid;
         let log_end = active.end_offset;
         for stale in snapshots.range(log_end + 1..).copied().collect::<Vec<_>>() {
@@ -310,7 +336,6 @@ impl LogLoader<'_> {
         }
         let first_base = sealed.first().map_or(active_base, |segment| segment.base);
         let log_start = self.log_start.max(first_base);
-        let has_stored_epochs = state.store_epochs(self.disk, log_start, log_end)?;
         let mut segments: Vec<Arc<Segment>> = sealed
             .iter()
             .map(|SealedSegment { base, size, has_aborted }| {
@@ -329,6 +354,14 @@ impl LogLoader<'_> {
             max,
             parts,
         )));
+        if had_failed_sync {
+            state.epochs.mark_file_stale();
+        }
+        let has_stored_epochs = self.store_epochs(&mut state, &segments, (log_start, log_end))?;
+        if had_failed_sync {
+            clear_failed_sync(self.disk, self.dir)?;
+        }
+        let producers = confirm_transactions(state.producers, &segments, (self.disk, self.cache), self.planted)?;
         report.log_start_offset = log_start;
         report.log_end_offset = log_end;
         let is_repaired = !report.rebuilt.is_empty() || report.truncation.is_some() || has_stored_epochs;
@@ -340,7 +373,7 @@ impl LogLoader<'_> {
             active_first_timestamp: active.first_timestamp,
             log_end,
             epochs: state.epochs,
-            producers: state.producers,
+            producers,
             snapshots,
             report,
         })
@@ -361,44 +394,6 @@ impl LogLoader<'_> {
             report.damage = Some("an earlier start found it damaged".to_owned());
         }
         Ok(())
-    }
-
-    /// Lists the directory. Completes interrupted replacements by cleaned segments, and deletes temporary files and
-    /// orphaned indexes.
-    fn list_files(&self) -> Result<ListedFiles, LogError> {
-        let mut entries = self.disk.list(self.dir)?;
-        if finish_replacements(self.disk, self.dir, &entries)? {
-            entries = self.disk.list(self.dir)?;
-        }
-        let mut sizes = BTreeMap::new();
-        let mut modified = BTreeMap::new();
-        let (mut snapshots, mut aborted) = (BTreeSet::new(), BTreeSet::new());
-        for entry in entries.iter().filter(|entry| !entry.is_dir) {
-            match FileKind::parse(&entry.name) {
-                Some((FileKind::Log, base)) => {
-                    sizes.insert(base, entry.len);
-                    modified.insert(base, entry.modified_ms);
-                }
-                Some((FileKind::ProducerSnapshot, offset)) => {
-                    snapshots.insert(offset);
-                }
-                Some((FileKind::AbortedIndex, base)) if entry.len > 0 => {
-                    aborted.insert(base);
-                }
-                Some((FileKind::Leftover, _)) => self.disk.remove_file(&self.dir.join(&entry.name))?,
-                _ => {}
-            }
-        }
-        for entry in &entries {
-            if let Some((FileKind::OffsetIndex | FileKind::TimeIndex | FileKind::AbortedIndex, base)) =
-                FileKind::parse(&entry.name)
-                && !sizes.contains_key(&base)
-            {
-                self.disk.remove_file(&self.dir.join(&entry.name))?;
-            }
-        }
-        let had_failed_sync = entries.iter().any(|entry| entry.name == FAILED_SYNC_MARKER);
-        Ok(ListedFiles { sizes, modified, snapshots, aborted, had_failed_sync })
     }
 
     /// Deletes segments below the log start, which a crash left behind or brought back. Corruption in them must
@@ -471,8 +466,7 @@ impl LogLoader<'_> {
         match stored {
             Err(LogError::Disk(error)) if error.is_no_space() => {
                 tracing::warn!(%error, "disk full; failed to write segment indexes, readers will rebuild them");
-                remove_indexes(self.disk, self.dir, base);
-                Ok(())
+                Ok(remove_indexes(self.disk, self.dir, base)?)
             }
             stored => stored,
         }

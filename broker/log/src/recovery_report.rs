@@ -25,8 +25,6 @@ pub struct LogRecoveryReport {
     pub truncation: Option<String>,
     /// The truncation is explained by an interrupted write: an incomplete batch at the very end of the log.
     pub is_torn: bool,
-    /// A valid later batch follows the truncated one. Checked only if the tail may be torn.
-    pub has_later_batch: bool,
     /// How the log differs from [`ExpectedLog`](crate::ExpectedLog), until the damage marker is removed.
     pub damage: Option<String>,
     /// Names of other files that were missing or corrupt and have been rebuilt.

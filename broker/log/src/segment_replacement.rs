@@ -18,6 +18,8 @@ pub(crate) fn finish_replacements(disk: &dyn Disk, dir: &Path, entries: &[DirEnt
     let segments = || entries.iter().filter_map(|entry| FileKind::parse(&entry.name));
     let mut is_changed = false;
     for range in entries.iter().filter_map(|entry| parse_swap(&entry.name)) {
+        // The process may have ended before the replacement was durable.
+        disk.sync_dir(dir)?;
         let bases = segments().filter(|(kind, _)| *kind == FileKind::Log).map(|(_, base)| base);
         complete_replacement(disk, dir, range, bases)?;
         is_changed = true;

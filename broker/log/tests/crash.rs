@@ -252,7 +252,9 @@ fn a_crash_at_any_disk_call_keeps_flushed_records_and_adds_none() {
                 let disk = new_disk(seed * 1000 + at);
                 let mut known = Known::default();
                 disk.crash_at(Some(at));
-                script(&disk, &mut known).expect_err("it crashes");
+                // The last calls delete indexes, and the log ignores their errors.
+                let is_complete = script(&disk, &mut known).is_ok();
+                assert!(disk.is_crashed() && (!is_complete || at + 10 > calls), "call {at}");
                 disk.restart(outage);
                 check_after_crash(&disk, &known, outage, &format!("call {at}, seed {seed}, {outage:?}"));
             }

@@ -6,7 +6,7 @@ mod harness;
 
 use bytes::Bytes;
 use harness::{NOW, Replicas, plain, sequenced};
-use odradek_disk::{DiskOperation, Fault, Outage};
+use odradek_disk::{DiskOperation, Fault, Outage, Resource, Shortage};
 use odradek_partition::{
     Acks, AppendError, FollowError, FollowerStep, Isolation, IsrChangeOutcome, LeaderFetchResponse, LeadershipError,
     PartitionEffect, PartitionSettings, ProduceOutcome, WaitToken, Waiting,
@@ -574,11 +574,12 @@ fn a_failed_truncation_closes_the_replica_even_if_the_disk_is_only_full() {
     replicas.elect(0, 2, 2, &[0]);
     assert_eq!(replicas.round(1).follower_effects, [PartitionEffect::Checkpoint]);
     replicas.on(1).complete_checkpoint();
-    replicas.each[1].disk.set_capacity(Some(0));
+    // A file system that copies on write needs space even to shorten a file.
+    replicas.each[1].disk.set_shortage(Some(Shortage { resource: Resource::Space, after: 0, times: u64::MAX }));
     let round = replicas.round(1);
     assert!(matches!(round.result, Err(FollowError::Storage(_))));
     assert_eq!(replicas.on(1).next_step(), FollowerStep::Nothing, "memory and disk may differ");
-    replicas.each[1].disk.set_capacity(None);
+    replicas.each[1].disk.set_shortage(None);
     replicas.restart(1, 0);
     replicas.become_follower(1, 0, 2, 2);
     replicas.catch_up(1);

@@ -7,7 +7,7 @@ use crate::cleaner::{CleaningPass, Phase};
 use crate::error::LogError;
 use crate::file_names::{FileKind, aborted_swap_path, swap_path};
 use crate::log::Log;
-use crate::partition_files::{remove_if_exists, remove_indexes};
+use crate::partition_files::remove_if_exists;
 use crate::planted::PlantedBug;
 use crate::segment::Segment;
 use crate::segment_replacement::complete_replacement;
@@ -100,7 +100,6 @@ impl Log {
             .try_for_each(|(kind, index)| self.disk.rename(&index.path, &kind.path(&self.dir, base)));
         if let Err(error) = renamed {
             tracing::warn!(%error, "cannot rename the indexes of a cleaned segment; readers will rebuild them");
-            remove_indexes(&*self.disk, &self.dir, base);
         }
         let last_append_ms = sources[sources.len() - 1].0.last_append_ms();
         let segment = Segment::sealed(&self.dir, base, cleaned.size, self.cache.next_id(), last_append_ms);

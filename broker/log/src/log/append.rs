@@ -6,7 +6,8 @@ use crate::error::{AppendError, LogError};
 use crate::file_names::FileKind;
 use crate::index::{IndexBuilder, SegmentIndexes};
 use crate::log::{Log, UnflushedFile};
-use crate::partition_files::{remove_if_exists, remove_indexes, write_aborted_index, write_indexes};
+use crate::partition_files::{remove_indexes, write_aborted_index, write_indexes, write_producer_snapshot};
+use crate::planted::PlantedBug;
 use crate::producers::ReplacedProducer;
 use crate::scan::control_record;
 use crate::segment::{ActiveParts, Segment};
@@ -195,6 +196,15 @@ impl Log {
     /// # Errors
     /// Batches before an invalid one are in the log; see [`log_end_offset`](Self::log_end_offset).
     pub fn append_replicated(&mut self, bytes: &[u8], now_ms: Timestamp) -> Result<Offset, AppendError> {
+        let appended = self.append_verified(bytes, now_ms);
+        // The epoch of a batch after a gap was stored before the write that failed. The next leader may not have it.
+        if appended.is_err() && self.epochs.truncate_from_end(self.end) {
+            self.epochs.mark_file_stale();
+        }
+        appended
+    }
+
+    fn append_verified(&mut self, bytes: &[u8], now_ms: Timestamp) -> Result<Offset, AppendError> {
         self.check_writable().map_err(append_error)?;
         let mut group = WriteGroup::default();
         let mut left = bytes;
@@ -361,10 +371,13 @@ impl Log {
     /// [`has_unflushed_segments`](Self::has_unflushed_segments).
     pub(crate) fn roll(&mut self, base_offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
         self.check_writable()?;
-        // Create the new file first: an error then changes nothing.
-        let file = self.disk.open(&FileKind::Log.path(&self.dir, base_offset), OpenMode::Create)?;
-        file.truncate(0)?;
+        let path = FileKind::Log.path(&self.dir, base_offset);
+        if self.planted.has(PlantedBug::FailedRollLeavesSegment) {
+            self.disk.open(&path, OpenMode::Create)?;
+        }
         self.dir_version += 1;
+        // The files of the last clean shutdown change, also if the roll fails.
+        self.closed_end = None;
         let sealed = self.active().clone();
         // Readers use the in-memory indexes until both files are complete; they would load and cache old or
         // partial files.
@@ -379,9 +392,12 @@ impl Log {
                     %error, dir = %self.dir.display(),
                     "failed to write segment indexes; readers will rebuild them"
                 );
-                remove_indexes(&*self.disk, &self.dir, sealed.base_offset);
+                remove_indexes(&*self.disk, &self.dir, sealed.base_offset)?;
             }
         }
+        // The last step that can fail. After an earlier error, smaller batches go into the active segment, beyond
+        // `base_offset`.
+        let file = self.disk.open(&path, OpenMode::Create)?;
         sealed.seal(!indexes.aborted.is_empty());
         let (base, dir_version) = (sealed.base_offset, self.dir_version);
         self.unflushed_files.extend(files.into_iter().map(|file| UnflushedFile {
@@ -404,14 +420,7 @@ impl Log {
         if self.snapshots.contains(&self.end) {
             return Ok(None);
         }
-        let path = FileKind::ProducerSnapshot.path(&self.dir, self.end);
-        let file = self.disk.open(&path, OpenMode::Create)?;
-        let written = file.truncate(0).and_then(|()| file.write_at(&self.producers.encode_snapshot(), 0));
-        if let Err(error) = written {
-            // A partial snapshot is useless and takes space on a full disk.
-            remove_if_exists(&*self.disk, &path)?;
-            return Err(error.into());
-        }
+        let file = write_producer_snapshot(&*self.disk, &self.dir, self.end, &self.producers)?;
         self.snapshots.insert(self.end);
         self.dir_version += 1;
         Ok(Some(file))

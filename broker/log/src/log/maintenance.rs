@@ -6,10 +6,13 @@ use crate::error::{LogError, ReadError};
 use crate::file_names::FileKind;
 use crate::index::IndexBuilder;
 use crate::log::Log;
+use crate::open_transactions::confirm_transactions;
 use crate::partition_files::{read_producer_snapshot, remove_if_exists, remove_segment_files};
 use crate::planted::PlantedBug;
+use crate::producers::{ProducerReplay, ProducerStateManager};
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::{ActiveParts, Segment};
+use crate::truncation_marker::{mark_truncation, unmark_truncation};
 use odradek_disk::{DiskFile, OpenMode, mark_failed_sync};
 use odradek_model::{Offset, Timestamp};
 use std::sync::Arc;
@@ -193,7 +196,7 @@ impl Log {
         self.segments.drain(..deleted.count);
         self.shared.set_segments(&self.segments);
         let first = self.segments[0].base_offset;
-        self.recovery_point = self.recovery_point.max(first.min(self.end));
+        // The recovery point stays: a power loss can bring the segments back, with the parts that were not fsynced.
         self.unflushed_files.retain(|unflushed| unflushed.base_offset >= first);
         outcome?;
         // Keep the snapshot at the first segment: it covers all deleted batches. Older ones are unusable
@@ -212,10 +215,18 @@ impl Log {
     /// The caller must checkpoint [`recovery_point`](Self::recovery_point) before the next append.
     ///
     /// # Errors
-    /// The log is read-only after an error, since memory and disk may differ.
+    /// Unless it is unchanged, the log is read-only after an error, since memory and disk may differ.
     pub fn truncate_to(&mut self, offset: Offset, now_ms: Timestamp) -> Result<Offset, LogError> {
         self.check_writable()?;
-        let outcome = self.truncate_segments(offset, now_ms);
+        self.run_truncation(|log| log.truncate_segments(offset, now_ms))
+    }
+
+    fn run_truncation<T>(&mut self, truncate: impl FnOnce(&mut Self) -> Result<T, LogError>) -> Result<T, LogError> {
+        mark_truncation(&*self.disk, &self.dir)?;
+        let outcome = truncate(self);
+        if outcome.is_ok() {
+            unmark_truncation(&*self.disk, &self.dir);
+        }
         self.fail_on_error(outcome)
     }
 
@@ -244,7 +255,7 @@ impl Log {
     /// Also removes an epoch that starts at `offset`: it was this replica's own, and has no records.
     fn truncate_epochs_from(&mut self, offset: Offset) -> Result<(), LogError> {
         if self.epochs.truncate_from_end(offset - 1) {
-            self.epochs.store(&*self.disk)?;
+            self.epochs.store_unless_disk_full(&*self.disk)?;
         }
         Ok(())
     }
@@ -275,8 +286,7 @@ impl Log {
     /// As [`truncate_to`](Self::truncate_to).
     pub fn truncate_fully(&mut self, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
         self.check_writable()?;
-        let outcome = self.truncate_all(offset, now_ms);
-        self.fail_on_error(outcome)
+        self.run_truncation(|log| log.truncate_all(offset, now_ms))
     }
 
     fn truncate_all(&mut self, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
@@ -388,34 +398,26 @@ impl Log {
             remove_if_exists(&*self.disk, &FileKind::ProducerSnapshot.path(&self.dir, stale))?;
             self.snapshots.remove(&stale);
         }
-        let mut from = self.log_start_offset();
-        let before = std::mem::take(&mut self.producers);
+        let mut replay = ProducerReplay::new(ProducerStateManager::default(), self.segments[0].base_offset);
         for offset in self.snapshots.range(self.segments[0].base_offset..).rev() {
             if let Some(producers) = read_producer_snapshot(&*self.disk, &self.dir, *offset)? {
-                self.producers = producers;
-                from = *offset;
+                replay = ProducerReplay::new(producers, *offset);
                 break;
             }
         }
+        let from = replay.from;
         let first = self.segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
         for segment in &self.segments[first..] {
             let (file, position) = segment.look_up(&*self.disk, &self.cache, |indexes| indexes.position_of(from))?;
             let mut scanner = BatchScanner::headers(&*file, position, segment.size());
-            loop {
-                match scanner.peek() {
-                    Ok(Some(header)) => {
-                        if header.base_offset >= from {
-                            let control = scanner.control(&header);
-                            let control = control.map_err(|error| segment.damaged(scanner.position(), error))?;
-                            self.producers.update(&header, control);
-                        }
-                        scanner.skip(&header);
-                    }
-                    Ok(None) => break,
-                    Err(error) => return Err(segment.damaged(scanner.position(), error).into()),
-                }
+            while let Some(header) = scanner.peek().map_err(|error| segment.damaged(scanner.position(), error))? {
+                let control = scanner.control(&header).map_err(|error| segment.damaged(scanner.position(), error))?;
+                replay.apply(&header, control);
+                scanner.skip(&header);
             }
         }
+        let producers = confirm_transactions(replay, &self.segments, (&*self.disk, &self.cache), self.planted)?;
+        let before = std::mem::replace(&mut self.producers, producers);
         self.producers.keep_ended(&before, self.end);
         self.producers.expire(now_ms, self.settings.producer_id_expiration_ms);
         Ok(())

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Opens the last segment after a clean shutdown, with the index files that this has written.
 
-use crate::error::LogError;
+use crate::error::{LogError, ReadError};
 use crate::file_names::INDEX_CHECKSUM;
 use crate::index::{IndexBuilder, SegmentIndexes};
 use crate::partition_files::{read_aborted_index, read_indexes};
-use crate::recovery::LogLoader;
 use crate::recovery::replay::ReplayedState;
+use crate::recovery::{ListedFiles, LogLoader};
 use crate::recovery_report::LogRecoveryReport;
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment_check::{CheckedSegment, is_next_batch, misplaced_batch};
@@ -14,34 +14,47 @@ use odradek_disk::{DiskFile, read_small_file};
 use odradek_model::Offset;
 
 impl LogLoader<'_> {
-    /// Reads the indexes that the clean shutdown has written for the active segment; `None` if their checksum is wrong.
-    fn read_closed_indexes(&self, base: Offset, size: u64) -> Result<Option<SegmentIndexes>, LogError> {
+    /// Reads the indexes that the clean shutdown has written for the active segment; `None` if their checksum is wrong. An
+    /// empty segment needs no files, and most logs of an idle broker have only that one.
+    pub(super) fn read_closed_indexes(
+        &self,
+        files: &ListedFiles,
+        base: Offset,
+    ) -> Result<Option<SegmentIndexes>, LogError> {
+        let size = files.sizes[&base];
+        if size == 0 {
+            return Ok(Some(SegmentIndexes::new(base)));
+        }
         let checksum = read_small_file(self.disk, &self.dir.join(INDEX_CHECKSUM), 4).ok().flatten();
-        let indexes = read_indexes(self.disk, self.dir, base, size)?;
-        Ok(indexes.filter(|indexes| checksum.as_deref() == Some(&indexes.checksum(size))))
+        let Some(mut indexes) = read_indexes(self.disk, self.dir, base, size)? else { return Ok(None) };
+        if files.aborted.contains(&base) {
+            indexes.aborted = match read_aborted_index(self.disk, self.dir, base) {
+                Err(ReadError::CorruptAbortedIndex { .. }) => return Ok(None),
+                aborted => aborted?,
+            };
+        }
+        Ok(Some(indexes).filter(|indexes| checksum.as_deref() == Some(&indexes.checksum(size))))
     }
 
-    /// Opens the last segment after a clean shutdown. Uses the index files if their checksum is right, and then reads
-    /// only headers after the last index entry. Truncates a torn tail too.
+    /// Opens the last segment after a clean shutdown. With `stored` indexes it reads only headers after their last entry.
+    /// Without them the replay must start at the segment or before it. Truncates a torn tail too.
     pub(super) fn open_closed_segment(
         &self,
         file: &dyn DiskFile,
-        base: Offset,
-        size: u64,
+        (base, size): (Offset, u64),
+        stored: Option<SegmentIndexes>,
         state: &mut ReplayedState,
         report: &mut LogRecoveryReport,
     ) -> Result<CheckedSegment, LogError> {
-        // An empty segment needs no indexes, and most logs of an idle broker have only that one.
-        let stored = if size > 0 { self.read_closed_indexes(base, size)? } else { None };
-        if stored.is_none() && size > 0 {
+        if stored.is_none() {
             report.rebuilt.push(format!("{base:020}.index"));
         }
-        // Replay needs all batches from `state.replay_from` on, which may lie before the last index entry.
+        // Replay needs all batches from `replay_from` on, which may lie before the last index entry.
+        let replay_from = state.producers.from;
         let mut indexes = stored.unwrap_or_else(|| SegmentIndexes::new(base));
-        // Fsynced by the shutdown. Replay adds the transactions that end after the producer snapshot.
-        indexes.aborted = read_aborted_index(self.disk, self.dir, base)?;
-        indexes.aborted.retain(|aborted| aborted.last_offset < state.replay_from);
-        let start = if state.epochs_missing { 0 } else { indexes.position_of(state.replay_from) };
+        // Replay adds the transactions that end after the producer snapshot.
+        indexes.aborted.retain(|aborted| aborted.last_offset < replay_from);
+        let start = if state.epochs_missing { 0 } else { indexes.position_of(replay_from) };
         let start = start.min(indexes.last_position());
         let mut checked = CheckedSegment {
             valid_bytes: u64::from(start),
@@ -106,7 +119,7 @@ impl LogLoader<'_> {
             let mut checked = self.check_and_replay(file, base, size, state, &mut |_| {})?;
             // Replay finds only those after the producer snapshot.
             let found = &mut checked.indexes.indexes.aborted;
-            aborted.retain(|aborted| aborted.last_offset < state.replay_from.min(checked.end_offset));
+            aborted.retain(|aborted| aborted.last_offset < replay_from.min(checked.end_offset));
             aborted.append(found);
             *found = aborted;
             return Ok(checked);

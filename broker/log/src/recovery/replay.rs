@@ -5,16 +5,19 @@ use crate::aborted::AbortedTransaction;
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
 use crate::file_names::FileKind;
-use crate::partition_files::read_producer_snapshot;
-use crate::producers::ProducerStateManager;
+use crate::partition_files::{read_producer_snapshot, write_producer_snapshot};
+use crate::planted::PlantedBug;
+use crate::producers::{ProducerReplay, ProducerStateManager};
 use crate::recovery::{LogLoader, ProgressReporter};
 use crate::recovery_report::LogRecoveryReport;
 use crate::scan::{BatchScanner, ScanError};
-use odradek_disk::{Disk, DiskError, OpenMode};
+use crate::segment::Segment;
+use odradek_disk::{DiskError, OpenMode};
 use odradek_model::{LeaderEpoch, Offset};
 use odradek_records::{BatchHeader, ControlRecord};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
 
 /// Leader epochs and producer state, up to the last replayed batch.
 pub(super) struct ReplayedState {
@@ -23,17 +26,24 @@ pub(super) struct ReplayedState {
     pub(super) epochs_missing: bool,
     /// The latest epoch in the file.
     latest_stored: Option<LeaderEpoch>,
-    pub(super) producers: ProducerStateManager,
-    /// Offset of the producer snapshot, or the log start. Only batches from there on change producer state.
-    pub(super) replay_from: Offset,
+    pub(super) producers: ProducerReplay,
 }
 
 impl ReplayedState {
     /// Base offset of the first segment with batches that the files lack.
     pub(super) fn first_segment_to_replay(&self, bases: &[Offset]) -> Offset {
-        let from = if self.epochs_missing { bases[0] } else { self.replay_from };
+        let from = if self.epochs_missing { bases[0] } else { self.producers.from };
         let after = bases.partition_point(|base| *base <= from);
         bases[after.saturating_sub(1)]
+    }
+
+    /// Removes the epochs that contradict a batch: a power loss has brought back the file from before a truncation.
+    pub(super) fn remove_stale_epochs(&mut self, header: &BatchHeader) {
+        let (epoch, stored) = (header.partition_leader_epoch, self.epochs.epoch_at(header.last_offset()));
+        if epoch >= 0 && stored.is_some_and(|stored| stored != epoch) && self.epochs.latest() >= Some(epoch) {
+            self.epochs.truncate_from_end(header.base_offset - 1);
+            self.epochs.mark_file_stale();
+        }
     }
 
     /// Updates leader epochs and producer state from a batch in the log. An epoch starts with its first batch, which
@@ -49,39 +59,15 @@ impl ReplayedState {
         if epoch >= 0 && self.epochs.latest().is_none_or(|last| epoch > last) {
             self.epochs.assign(epoch, header.base_offset);
         }
-        if header.base_offset < self.replay_from {
-            return None;
-        }
-        self.producers.update(header, control)
-    }
-
-    /// Removes the epochs outside of the log, and writes the file if it differs. Returns whether it did.
-    pub(super) fn store_epochs(
-        &mut self,
-        disk: &dyn Disk,
-        log_start: Offset,
-        log_end: Offset,
-    ) -> Result<bool, DiskError> {
-        // Store epochs found in batches before a flush raises the recovery point: later recoveries do not read those
-        // batches.
-        let has_new = self.epochs.latest() != self.latest_stored;
-        let is_truncated = self.epochs.truncate_from_end(log_end);
-        self.epochs.truncate_from_start(log_start);
-        let differs = self.epochs_missing || has_new || is_truncated;
-        if differs {
-            self.epochs.store_unless_disk_full(disk)?;
-        }
-        Ok(differs)
+        self.producers.apply(header, control)
     }
 }
 
 impl LogLoader<'_> {
-    /// Loads the leader epochs and the newest valid producer snapshot. `first` is the base offset of the first segment,
-    /// `check_from` that of the first one to check.
+    /// Loads the leader epochs, and the newest valid producer snapshot with one of the `usable` offsets.
     pub(super) fn load_state(
         &self,
-        first: Offset,
-        check_from: Offset,
+        usable: RangeInclusive<Offset>,
         snapshots: &mut BTreeSet<Offset>,
         report: &mut LogRecoveryReport,
     ) -> Result<ReplayedState, LogError> {
@@ -92,35 +78,67 @@ impl LogLoader<'_> {
         }
         let epochs = stored.unwrap_or_else(|| LeaderEpochCache::empty(self.dir));
         let latest_stored = epochs.latest();
-        let (producers, replay_from) = self.load_producer_snapshot(first, check_from, snapshots, report)?;
-        Ok(ReplayedState { epochs, epochs_missing, latest_stored, producers, replay_from })
+        let producers = self.load_producer_snapshot(usable, snapshots, report)?;
+        Ok(ReplayedState { epochs, epochs_missing, latest_stored, producers })
     }
 
-    /// The newest valid producer snapshot and its offset (without one, the log start). After an unclean shutdown,
-    /// snapshots above the first validated segment may cover lost batches and are deleted. Snapshots below the
-    /// first segment lack deleted batches, so valid sequence numbers would be rejected
+    /// Makes the epochs match the log, and writes the file if it may differ. Returns whether it did.
+    pub(super) fn store_epochs(
+        &self,
+        state: &mut ReplayedState,
+        segments: &[Arc<Segment>],
+        (log_start, log_end): (Offset, Offset),
+    ) -> Result<bool, DiskError> {
+        // Store epochs found in batches before a flush raises the recovery point: later recoveries do not read those
+        // batches.
+        let has_new = state.epochs.latest() != state.latest_stored;
+        let is_truncated = state.epochs.truncate_from_end(log_end);
+        let has_earlier = self.restore_oldest_epochs(&mut state.epochs, segments, (log_start, log_end))?;
+        state.epochs.truncate_from_start(log_start);
+        let differs = state.epochs_missing || has_new || is_truncated || has_earlier || state.epochs.needs_store();
+        if differs {
+            state.epochs.store_unless_disk_full(self.disk)?;
+        }
+        Ok(differs)
+    }
+
+    /// Starts a replay at the newest valid producer snapshot, or at the first segment. Deletes the snapshots that are not
+    /// `usable`. Those below the first segment lack deleted batches, so valid sequence numbers would be rejected
     /// (`ProducerStateManager.truncateAndReload`).
     fn load_producer_snapshot(
         &self,
-        first: Offset,
-        check_from: Offset,
+        usable: RangeInclusive<Offset>,
         snapshots: &mut BTreeSet<Offset>,
         report: &mut LogRecoveryReport,
-    ) -> Result<(ProducerStateManager, Offset), LogError> {
-        let newest = if self.had_clean_shutdown { Offset::MAX } else { check_from };
-        for stale in snapshots.iter().copied().filter(|at| !(first..=newest).contains(at)).collect::<Vec<_>>() {
+    ) -> Result<ProducerReplay, LogError> {
+        for stale in snapshots.iter().copied().filter(|at| !usable.contains(at)).collect::<Vec<_>>() {
             self.remove_snapshot(stale, snapshots)?;
         }
         while let Some(offset) = snapshots.last().copied() {
             if let Some(producers) = read_producer_snapshot(self.disk, self.dir, offset)? {
-                return Ok((producers, offset));
+                return Ok(ProducerReplay::new(producers, offset));
             }
             let path = FileKind::ProducerSnapshot.path(self.dir, offset);
             tracing::warn!(path = %path.display(), "producer state snapshot is corrupt; using an older one");
             report.rebuilt.push(format!("{offset:020}.snapshot"));
             self.remove_snapshot(offset, snapshots)?;
         }
-        Ok((ProducerStateManager::default(), self.log_start))
+        let from = if self.planted.has(PlantedBug::BatchAtLogStartSkipped) { self.log_start } else { *usable.start() };
+        Ok(ProducerReplay::new(ProducerStateManager::default(), from))
+    }
+
+    /// Writes the snapshot before a checked segment again. It is all that remains of the producers once retention has deleted
+    /// the earlier segments.
+    pub(super) fn restore_snapshot(&self, base: Offset, replay: &ProducerReplay, snapshots: &mut BTreeSet<Offset>) {
+        if !replay.unconfirmed_transactions().is_empty() {
+            return;
+        }
+        match write_producer_snapshot(self.disk, self.dir, base, &replay.producers) {
+            Ok(_) => drop(snapshots.insert(base)),
+            Err(error) => {
+                tracing::warn!(%error, "failed to write producer state snapshot; recovery will replay batches")
+            }
+        }
     }
 
     /// Replays the segments with these base offsets, which were fsynced. Reads only headers.

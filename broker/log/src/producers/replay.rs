@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Rebuilds producer state from a snapshot and the batches after it.
+//!
+//! Compaction removes a marker once no batch of its transaction is left. A snapshot from before that marker still has the
+//! transaction as open, and no later batch ends it. So if the replay meets the traces of compaction, the open transactions
+//! of the snapshot count only with a batch in the log.
+
+use super::ProducerStateManager;
+use crate::aborted::AbortedTransaction;
+use odradek_model::{Offset, ProducerId};
+use odradek_records::{BatchHeader, ControlRecord};
+use std::collections::BTreeMap;
+
+/// Producer state up to the last replayed batch.
+#[derive(Debug)]
+pub(crate) struct ProducerReplay {
+    pub(crate) producers: ProducerStateManager,
+    /// Offset of the snapshot; without one, the base offset of the first segment. Batches below the log start count too,
+    /// as they did when they were appended.
+    pub(crate) from: Offset,
+    /// The offset after the last replayed batch.
+    next_offset: Offset,
+    /// Whether a marker may be missing among the replayed batches.
+    may_lack_marker: bool,
+}
+
+impl ProducerReplay {
+    /// Starts with the state before the offset `from`.
+    pub(crate) fn new(producers: ProducerStateManager, from: Offset) -> Self {
+        Self { producers, from, next_offset: from, may_lack_marker: false }
+    }
+
+    /// Replays a batch, unless the snapshot covers it. Returns the transaction that the batch aborts.
+    pub(crate) fn apply(&mut self, header: &BatchHeader, control: Option<ControlRecord>) -> Option<AbortedTransaction> {
+        if header.base_offset < self.from {
+            return None;
+        }
+        self.may_lack_marker |= header.base_offset > self.next_offset || (header.is_control() && control.is_none());
+        self.next_offset = header.next_offset();
+        self.producers.update(header, control)
+    }
+
+    /// The first offsets of open transactions that compaction may have removed with their markers, by producer.
+    pub(crate) fn unconfirmed_transactions(&self) -> BTreeMap<ProducerId, Offset> {
+        let inherited = self.producers.open.range(..self.from).filter(|_| self.may_lack_marker);
+        inherited.map(|(first_offset, producer)| (*producer, *first_offset)).collect()
+    }
+
+    /// Sets the first offset of a producer's open transaction; `None` ends it.
+    pub(crate) fn correct_transaction(&mut self, producer: ProducerId, first_offset: Option<Offset>) {
+        let Some(state) = self.producers.states.get_mut(&producer) else { return };
+        self.producers.open.remove(&state.transaction_first_offset);
+        state.transaction_first_offset = first_offset.unwrap_or(-1);
+        self.producers.open.extend(first_offset.map(|first_offset| (first_offset, producer)));
+        self.producers.update_first_open();
+    }
+}

@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Finds the files of a log, and deletes those that an interrupted operation has left.
+
+use crate::error::LogError;
+use crate::file_names::FileKind;
+use crate::planted::PlantedBug;
+use crate::recovery::LogLoader;
+use crate::segment_replacement::finish_replacements;
+use crate::truncation_marker::TRUNCATION_MARKER;
+use odradek_disk::FAILED_SYNC_MARKER;
+use odradek_model::{Offset, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The files of a log that a loader uses.
+#[derive(Default)]
+pub(super) struct ListedFiles {
+    /// Size of each segment, by base offset.
+    pub(super) sizes: BTreeMap<Offset, u64>,
+    /// When each segment was last written.
+    pub(super) modified: BTreeMap<Offset, Timestamp>,
+    /// Offsets of the producer snapshots.
+    pub(super) snapshots: BTreeSet<Offset>,
+    /// Base offsets of the segments with an index of aborted transactions.
+    pub(super) aborted: BTreeSet<Offset>,
+    /// Base offsets of the segments with an offset index and a time index.
+    pub(super) indexed: BTreeSet<Offset>,
+    /// Base offsets of empty files that are no segments of the log.
+    pub(super) empty: Vec<Offset>,
+    /// Whether a sync of an earlier process has failed.
+    pub(super) had_failed_sync: bool,
+    /// Whether an earlier process has ended during a truncation.
+    pub(super) was_truncating: bool,
+}
+
+impl LogLoader<'_> {
+    /// Lists the directory. Completes interrupted replacements by cleaned segments, and deletes temporary files and
+    /// orphaned indexes.
+    pub(super) fn list_files(&self) -> Result<ListedFiles, LogError> {
+        let mut entries = self.disk.list(self.dir)?;
+        if finish_replacements(self.disk, self.dir, &entries)? {
+            entries = self.disk.list(self.dir)?;
+        }
+        let mut files = ListedFiles::default();
+        let mut time_indexed = BTreeSet::new();
+        for entry in entries.iter().filter(|entry| !entry.is_dir) {
+            match FileKind::parse(&entry.name) {
+                Some((FileKind::Log, base)) => {
+                    files.sizes.insert(base, entry.len);
+                    files.modified.insert(base, entry.modified_ms);
+                }
+                Some((FileKind::ProducerSnapshot, offset)) => drop(files.snapshots.insert(offset)),
+                Some((FileKind::OffsetIndex, base)) => drop(files.indexed.insert(base)),
+                Some((FileKind::TimeIndex, base)) => drop(time_indexed.insert(base)),
+                Some((FileKind::AbortedIndex, base)) if entry.len > 0 => drop(files.aborted.insert(base)),
+                Some((FileKind::Leftover, _)) => self.disk.remove_file(&self.dir.join(&entry.name))?,
+                _ => {}
+            }
+        }
+        files.indexed.retain(|base| time_indexed.contains(base));
+        for entry in &entries {
+            if let Some((FileKind::OffsetIndex | FileKind::TimeIndex | FileKind::AbortedIndex, base)) =
+                FileKind::parse(&entry.name)
+                && !files.sizes.contains_key(&base)
+            {
+                self.disk.remove_file(&self.dir.join(&entry.name))?;
+            }
+        }
+        files.had_failed_sync = entries.iter().any(|entry| entry.name == FAILED_SYNC_MARKER);
+        files.was_truncating = entries.iter().any(|entry| entry.name == TRUNCATION_MARKER);
+        if !self.planted.has(PlantedBug::FailedRollLeavesSegment) {
+            self.set_empty_files_aside(&mut files);
+        }
+        Ok(files)
+    }
+
+    /// A failed roll of an earlier version left an empty file, and the segment before it grew beyond that base offset. Only
+    /// the first segment and a last one with the log end offset can be empty. If records are lost, the gap remains.
+    fn set_empty_files_aside(&self, files: &mut ListedFiles) {
+        let last = files.sizes.keys().next_back().copied();
+        let is_log_end = |base: Offset| Some(base) == last && base >= self.recovery_point;
+        let empty = files.sizes.iter().skip(1).filter(|(base, size)| **size == 0 && !is_log_end(**base));
+        files.empty = empty.map(|(base, _)| *base).collect();
+        files.sizes.retain(|base, _| !files.empty.contains(base));
+    }
+}

@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Rebuilds the indexes of fsynced segments that lack their offset index or time index: after a roll on a full disk, a crash
+//! in compaction, or because an administrator has deleted the files.
+//!
+//! A segment without aborted transactions has no `.txnindex`, so its absence means something only beside the other indexes.
+//! Readers cannot rebuild that index, since a transaction may have begun in an earlier segment.
+
+use crate::aborted;
+use crate::error::LogError;
+use crate::file_names::FileKind;
+use crate::index::{IndexBuilder, SegmentIndexes};
+use crate::partition_files::{read_aborted_index, read_producer_snapshot, remove_if_exists};
+use crate::planted::PlantedBug;
+use crate::producers::{ProducerReplay, ProducerStateManager};
+use crate::recovery::{ListedFiles, LogLoader, ProgressReporter};
+use crate::recovery_report::LogRecoveryReport;
+use crate::scan::{BatchScanner, ScanError};
+use crate::segment_check::is_next_batch;
+use odradek_disk::{DiskError, OpenMode, write_file_durably};
+use odradek_model::Offset;
+
+impl LogLoader<'_> {
+    /// Base offsets of the segments below `check_from` that lack an index.
+    pub(super) fn unindexed_segments(&self, files: &ListedFiles, check_from: Offset) -> Vec<Offset> {
+        if self.planted.has(PlantedBug::MissingAbortedIndexIsEmpty) {
+            return Vec::new();
+        }
+        files.sizes.range(..check_from).map(|(base, _)| *base).filter(|base| !files.indexed.contains(base)).collect()
+    }
+
+    /// Rebuilds all indexes of these segments. Replays each from the last producer snapshot before it.
+    pub(super) fn rebuild_indexes(
+        &self,
+        unindexed: &[Offset],
+        files: &mut ListedFiles,
+        progress: &mut ProgressReporter<'_>,
+        report: &mut LogRecoveryReport,
+    ) -> Result<(), LogError> {
+        let Some(&first) = files.sizes.keys().next() else { return Ok(()) };
+        let mut replay = ProducerReplay::new(ProducerStateManager::default(), first);
+        // Segments below it are replayed, or covered by the snapshot.
+        let mut done = first;
+        for &base in unindexed {
+            for &offset in files.snapshots.range(done..=base).rev() {
+                if let Some(producers) = read_producer_snapshot(self.disk, self.dir, offset)? {
+                    replay = ProducerReplay::new(producers, offset);
+                    done = files.sizes.range(..=offset).next_back().map_or(first, |(base, _)| *base);
+                    break;
+                }
+            }
+            let mut indexes = None;
+            for (&base, &size) in files.sizes.range(done..=base) {
+                indexes = self.index_segment(base, size, &mut replay)?;
+            }
+            done = base + 1;
+            progress.add(files.sizes[&base]);
+            if indexes.as_ref().is_some_and(|indexes| indexes.aborted.is_empty()) {
+                files.aborted.remove(&base);
+            } else {
+                // For a corrupt segment without the file reads fail, instead of returning aborted records.
+                files.aborted.insert(base);
+            }
+            if let Some(indexes) = indexes {
+                self.store_indexes(base, &indexes)?;
+                report.rebuilt.push(format!("{base:020}.index"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Replays a segment and returns its indexes; `None` if it is corrupt.
+    fn index_segment(
+        &self,
+        base: Offset,
+        size: u64,
+        replay: &mut ProducerReplay,
+    ) -> Result<Option<SegmentIndexes>, DiskError> {
+        let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::Read)?;
+        let mut scanner = BatchScanner::headers(&*file, 0, size);
+        let (mut builder, mut expected) = (IndexBuilder::new(base), base);
+        loop {
+            let header = scanner.peek();
+            match header.and_then(|found| found.map(|header| Ok((header, scanner.control(&header)?))).transpose()) {
+                Ok(None) => return Ok(Some(builder.seal())),
+                Ok(Some((header, control))) if is_next_batch(&header, base, expected) => {
+                    builder.add(&header, scanner.position() as u32, self.index_interval);
+                    builder.indexes.aborted.extend(replay.apply(&header, control));
+                    expected = header.next_offset();
+                    scanner.skip(&header);
+                }
+                Err(ScanError::Disk(error)) => return Err(error),
+                Ok(Some(_)) | Err(ScanError::Batch(_)) => {
+                    tracing::error!(
+                        dir = %self.dir.display(), base_offset = base, position = scanner.position(),
+                        "fsynced segment is corrupt; cannot rebuild its indexes"
+                    );
+                    return Ok(None);
+                }
+            }
+        }
+    }
+
+    /// Replaces each file atomically, since no later recovery checks it. The aborted transactions come first.
+    fn store_indexes(&self, base: Offset, indexes: &SegmentIndexes) -> Result<(), DiskError> {
+        let write = |kind: FileKind, bytes: &[u8]| write_file_durably(self.disk, &kind.path(self.dir, base), bytes);
+        if indexes.aborted.is_empty() {
+            remove_if_exists(self.disk, &FileKind::AbortedIndex.path(self.dir, base))?;
+        } else if !read_aborted_index(self.disk, self.dir, base).is_ok_and(|stored| stored == indexes.aborted) {
+            write(FileKind::AbortedIndex, &aborted::encode(&indexes.aborted))?;
+        }
+        let stored = write(FileKind::TimeIndex, &indexes.encode_times())
+            .and_then(|()| write(FileKind::OffsetIndex, &indexes.encode_offsets()));
+        match stored {
+            // The log must open, so that retention can free space.
+            Err(error) if error.is_no_space() => {
+                tracing::warn!(%error, "disk full; failed to write segment indexes, readers will rebuild them");
+                Ok(())
+            }
+            stored => stored,
+        }
+    }
+}

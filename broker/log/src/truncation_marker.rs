@@ -1,0 +1,28 @@
+// SPDX-License-Identifier: Apache-2.0
+//! An empty file that exists while a log is truncated.
+//!
+//! If the process is killed before the fsyncs of a truncation, the next one sees a truncated log and appends to it. A power
+//! loss would then bring the old records back, in place of the new ones. With the marker, recovery completes the fsyncs. The
+//! marker itself needs none: after a power loss, everything that recovery sees is durable.
+
+use crate::partition_files::remove_if_exists;
+use odradek_disk::{Disk, DiskError, OpenMode};
+use std::path::Path;
+
+/// Name of the marker. Kafka ignores it.
+pub(crate) const TRUNCATION_MARKER: &str = "truncating";
+
+/// Creates the marker, unless the disk is full: a truncation frees space.
+pub(crate) fn mark_truncation(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
+    match disk.open(&dir.join(TRUNCATION_MARKER), OpenMode::Create) {
+        Err(error) if !error.is_no_space() => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Removes the marker after the truncation has become durable.
+pub(crate) fn unmark_truncation(disk: &dyn Disk, dir: &Path) {
+    if let Err(error) = remove_if_exists(disk, &dir.join(TRUNCATION_MARKER)) {
+        tracing::warn!(%error, "cannot delete the marker of a truncation; the next start deletes it");
+    }
+}
