@@ -26,6 +26,10 @@ test: setup-test ## All quick tests: unit, property, codec, crash, real clients,
 model: setup-base ## Searches the states of the coordination model, up to ODRADEK_STATES for each of its bounds.
 	cargo test --locked --release -p odradek-sim --test model -- --ignored --nocapture
 
+.PHONY: log-model
+log-model: setup-base ## Compares 100,000 random histories of a log with its model, with a fault at any file operation; finds the planted bugs.
+	ODRADEK_LOG_SEEDS=$(or $(SEEDS),0..100000) cargo test --locked --release -p odradek-log --features planted-bugs --test model -- --nocapture
+
 .PHONY: sim
 sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every planted mistake; 10,000 of whole clusters.
 	ODRADEK_SEEDS=$(or $(SEEDS),0..10000) cargo test --locked --release -p odradek-sim --test quorum -- --include-ignored --nocapture
