@@ -2,6 +2,7 @@
 //! Disk errors, with operation and path. Callers decide by [`DiskErrorKind`], not by error codes of the operating
 //! system.
 
+use rustix::io::Errno;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -51,6 +52,8 @@ pub enum DiskErrorKind {
     AlreadyExists,
     /// The file system or the quota is full.
     NoSpace,
+    /// The process or the system has reached its limit of open files.
+    TooManyOpenFiles,
     /// The file is already locked.
     Locked,
     /// The file exceeds the limit of [`crate::read_small_file`].
@@ -78,6 +81,9 @@ impl DiskError {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => DiskErrorKind::NoSpace,
             io::ErrorKind::WouldBlock => DiskErrorKind::Locked,
             io::ErrorKind::FileTooLarge => DiskErrorKind::TooLarge,
+            _ if matches!(Errno::from_io_error(&source), Some(Errno::MFILE | Errno::NFILE)) => {
+                DiskErrorKind::TooManyOpenFiles
+            }
             _ => DiskErrorKind::Failed,
         };
         Self { operation, path: path.to_path_buf(), kind, source }

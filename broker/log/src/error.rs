@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! One error enum per operation. Must not depend on Kafka's error codes: the server maps them.
 
-use odradek_disk::DiskError;
+use odradek_disk::{DiskError, DiskErrorKind};
 use odradek_model::{Offset, ProducerEpoch, ProducerId};
 use odradek_records::BatchError;
 use std::path::PathBuf;
@@ -158,3 +158,11 @@ pub enum ReadError {
 #[derive(Debug, Error)]
 #[error("fsync failed, unsynced records may be lost: {0}")]
 pub struct FlushError(#[from] pub DiskError);
+
+impl FlushError {
+    /// Whether no fsync has failed: the process could not open another file. The log stays writable, and a later flush may
+    /// succeed.
+    pub fn is_retriable(&self) -> bool {
+        self.0.kind == DiskErrorKind::TooManyOpenFiles
+    }
+}

@@ -43,19 +43,20 @@ impl FlushHandle {
     /// Runs fsync on the files, and on the epoch checkpoint and the directory if they have changed. Blocks.
     ///
     /// # Errors
-    /// The log is read-only after an error. Never retry (see [`FlushError`]).
+    /// The log is read-only after an error. Never retry, unless it [is retriable](FlushError::is_retriable).
     pub fn run(self) -> Result<CompletedFlush, FlushError> {
         let synced = self
             .files
             .iter()
             .try_for_each(|file| file.sync())
             .and_then(|()| if self.sync_dir { self.sync_dir() } else { Ok(()) });
-        match synced {
+        match synced.map_err(FlushError) {
             Ok(()) => {
                 let Self { up_to, truncations, dir_version, .. } = self;
                 Ok(CompletedFlush { up_to, truncations, dir_version })
             }
-            Err(error) => {
+            Err(error) if error.is_retriable() => Err(error),
+            Err(FlushError(error)) => {
                 self.failed.store(true, Ordering::Release);
                 if let Err(error) = mark_failed_sync(&*self.disk, &self.dir) {
                     tracing::error!(%error, dir = %self.dir.display(), "cannot mark the failed fsync for the next start");

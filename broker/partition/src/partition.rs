@@ -463,7 +463,7 @@ impl Partition {
     }
 
     /// Completes the flush of [`Self::start_flush`]. A failed flush closes the replica: unflushed records may be
-    /// lost, and only recovery at the next start can tell.
+    /// lost, and only recovery at the next start can tell. After a retriable error the caller flushes again later.
     pub fn complete_flush(&mut self, result: Result<CompletedFlush, FlushError>) -> Vec<PartitionEffect> {
         self.flush_running = false;
         match result {
@@ -473,6 +473,7 @@ impl Partition {
                 }
                 self.advance_high_watermark()
             }
+            Err(error) if error.is_retriable() => Vec::new(),
             Err(error) => {
                 let TopicPartition { topic, partition } = &self.id.topic_partition;
                 tracing::error!(%topic, partition, %error, "log flush failed; closing the replica");

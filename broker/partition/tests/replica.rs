@@ -5,7 +5,7 @@ mod harness;
 
 use std::path::Path;
 
-use odradek_disk::{DiskOperation, Fault, SimulatedDisk, read_small_file};
+use odradek_disk::{DiskOperation, Fault, Resource, Shortage, SimulatedDisk, read_small_file};
 use odradek_log::LogSettings;
 use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, Timestamp, TopicSettings};
 use odradek_partition::{
@@ -183,6 +183,18 @@ fn closed_segments_are_flushed_in_the_background() {
     assert_eq!(append(&mut partition, 1), [], "one at a time");
     assert_eq!(partition.complete_flush(job.run()), []);
     assert_eq!((partition.high_watermark(), partition.recovery_point()), (3, 2));
+}
+
+#[test]
+fn a_flush_that_cannot_open_a_file_is_retried() {
+    let (mut partition, disk) = leading(PartitionSettings { min_insync_replicas: 1, flush_messages: Some(1) });
+    append(&mut partition, 1);
+    disk.set_shortage(Some(Shortage { resource: Resource::OpenFiles, after: 0, times: 1 }));
+    for high_watermark in [0, 1] {
+        let result = partition.start_flush().expect("unflushed records").run();
+        partition.complete_flush(result);
+        assert_eq!(partition.high_watermark(), high_watermark);
+    }
 }
 
 #[test]

@@ -149,6 +149,8 @@ pub struct Replica {
     reader: LogReader,
     /// Whether an fsync is scheduled but has not started.
     is_flush_scheduled: AtomicBool,
+    /// Whether the last flush could not open a file. [`Self::flush_if_due`] retries it.
+    is_flush_postponed: AtomicBool,
     /// Since when records have not been fsynced, as [`Self::flush_if_due`] has found.
     unflushed_since: Mutex<Option<MonotonicTime>>,
     /// Notified at the end of each fsync, and when a job returns the log while [`Self::awaiting_log`] is not 0.
@@ -178,6 +180,7 @@ impl Replica {
             reader: partition.reader(),
             partition: Mutex::new(partition),
             is_flush_scheduled: AtomicBool::new(false),
+            is_flush_postponed: AtomicBool::new(false),
             unflushed_since: Mutex::default(),
             job_ended: Condvar::new(),
             awaiting_log: AtomicUsize::new(0),

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Steps that flush the log, or remove records from it.
 
+use odradek_disk::DiskErrorKind;
 use odradek_log::{CleanerOptions, CleaningPass, CleaningState, CleaningStep, Log, LogError, LogSettings};
 use odradek_model::Offset;
 
@@ -38,7 +39,10 @@ impl History<'_> {
             }
             started
         };
-        if let Some(flushed) = self.tolerate(handle.run())? {
+        let flushed = handle.run();
+        let lacks_files = flushed.as_ref().is_err_and(|error| error.0.kind == DiskErrorKind::TooManyOpenFiles);
+        ensure!(!lacks_files || !self.log().has_failed(), "a lack of open files has made the log read-only");
+        if let Some(flushed) = self.tolerate(flushed)? {
             self.note(end);
             self.log().record_flush(flushed);
             self.model.durable_end = self.model.durable_end.max(end);

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Instant;
 
-use odradek_log::{CleanableLog, CleanerOptions, CleaningPass, CleaningState, LogAppendInfo, LogError};
+use odradek_log::{CleanableLog, CleanerOptions, CleaningPass, CleaningState, FlushError, LogAppendInfo, LogError};
 use odradek_model::{LeaderEpoch, MonotonicTime, Offset, Timestamp};
 use odradek_partition::{
     Acks, AppendError, AppendOutcome, MaintenanceJob, Partition, ProduceOutcome, ProduceWait, WaitError, WriteJob,
@@ -327,22 +327,31 @@ impl Replica {
         };
         self.context.metrics.fsyncs.observe(started.elapsed());
         let succeeded = result.is_ok();
-        if let Err(error) = &result {
-            self.fail(error);
+        let is_postponed = result.as_ref().is_err_and(FlushError::is_retriable);
+        let was_postponed = self.is_flush_postponed.swap(is_postponed, Ordering::AcqRel);
+        match &result {
+            Err(error) if !is_postponed => self.fail(error),
+            Err(FlushError(error)) if !was_postponed => {
+                tracing::warn!(topic = %self.topic, partition = self.index, %error, "log flush failed; retrying every second");
+            }
+            _ => {}
         }
         let (effects, is_follower) =
             self.with_log(|partition| (partition.complete_flush(result), partition.following().is_some()));
         self.job_ended.notify_all();
         self.execute(effects);
-        if is_follower {
+        if is_follower && !is_postponed {
             self.context.replicator.resume_fetch(self.key());
         }
         succeeded
     }
 
-    /// Fsyncs the log if its topic has `flush.ms` and records have not been fsynced for this time. To be called every
-    /// second. Blocks.
+    /// Fsyncs the log if its topic has `flush.ms` and records have not been fsynced for this time, or if the last flush
+    /// was postponed. To be called every second. Blocks.
     pub fn flush_if_due(self: &Arc<Self>, now: MonotonicTime) {
+        if self.is_flush_postponed.load(Ordering::Acquire) {
+            self.flush();
+        }
         let Some(flush_ms) = self.settings().flush_ms else { return };
         let is_flushed = {
             let partition = self.lock();
