@@ -50,6 +50,12 @@ impl LogError {
     pub fn is_no_space(&self) -> bool {
         matches!(self, Self::Disk(error) if error.is_no_space())
     }
+
+    /// Whether space or open files were lacking. The same call may then succeed later, unless the log
+    /// [has failed](crate::Log::has_failed).
+    pub fn is_retriable(&self) -> bool {
+        matches!(self, Self::Disk(error) if matches!(error.kind, DiskErrorKind::NoSpace | DiskErrorKind::TooManyOpenFiles))
+    }
 }
 
 /// An error of an append. The failed batch is not in the log.

@@ -586,6 +586,17 @@ fn a_failed_truncation_closes_the_replica_even_if_the_disk_is_only_full() {
 }
 
 #[test]
+fn a_follower_continues_after_a_lack_of_open_files() {
+    let mut replicas = Replicas::new(2, plain(1));
+    replicas.elect(0, 1, 1, &[0]);
+    replicas.append(0, 2);
+    replicas.each[1].disk.set_shortage(Some(Shortage { resource: Resource::OpenFiles, after: 0, times: 1 }));
+    assert!(matches!(replicas.round(1).result, Err(FollowError::Storage(_))));
+    replicas.catch_up(1);
+    assert_eq!(replicas.on(1).log_end_offset(), replicas.on(0).log_end_offset());
+}
+
+#[test]
 fn with_flush_messages_1_a_follower_fetches_only_after_its_flush() {
     let mut replicas = Replicas::new(2, PartitionSettings { min_insync_replicas: 2, flush_messages: Some(1) });
     replicas.elect(0, 1, 1, &[0, 1]);

@@ -240,8 +240,8 @@ impl Partition {
             self.raise_high_watermark(changes.committed, &mut effects);
         }
         match result {
-            // A full disk may recover. After any other error the log is in doubt until it is recovered at a restart.
-            Err(FollowError::Storage(error)) if !error.is_no_space() || self.log.has_failed() => {
+            // A lack of space or of open files may end. After any other error the log is in doubt until a restart.
+            Err(FollowError::Storage(error)) if !error.is_retriable() || self.log.has_failed() => {
                 let TopicPartition { topic, partition } = &self.id.topic_partition;
                 tracing::error!(%topic, partition, %error, "follower's log failed; closing the replica");
                 effects.extend(self.close_with(ProduceOutcome::StorageFailed));
