@@ -4,7 +4,6 @@
 use std::collections::{HashMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use bytes::Bytes;
 use odradek_model::{LeaderEpoch, MonotonicTime, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerIdAndEpoch, Timestamp};
 use odradek_records::{BatchBuilder, BatchOptions, ValidatedBatch};
 
@@ -12,9 +11,9 @@ use crate::AppendError;
 use crate::machine::{AppendToken, CoordinatorMachine, Effect, JournalRecord, RequestToken};
 use crate::planted::{Planted, PlantedBug};
 
-/// Maximum size of the records of a batch: room for the metadata of a thousand members with 32 KB each, and far below what
-/// followers can fetch.
-const MAX_BATCH_BYTES: usize = 32 << 20;
+/// Maximum size of the records of a batch, far below what followers can fetch. A guard against bugs: machines refuse more
+/// than half of this before they encode it.
+const MAX_BATCH_BYTES: usize = 16 << 20;
 
 /// The crate's documentation lists the caller's duties. `C` is what the caller needs to respond to a request. If the
 /// coordinator drops it, the request has failed, and its client has to look for the coordinator again.
@@ -28,8 +27,8 @@ pub struct Coordinator<M: CoordinatorMachine, C> {
     next_request: u64,
     /// Effects that the caller has not carried out. Empty between two calls.
     effects: VecDeque<Effect<M::Response, M::Action>>,
-    /// The appends whose outcomes the machine does not know, in their order. Bounded like `requests`, since each request has
-    /// at most one.
+    /// The appends whose outcomes the machine does not know, in their order. Bounded by the machine's
+    /// [`crate::BytesInFlight`].
     appends: VecDeque<(AppendToken, Option<Result<(), AppendError>>)>,
     /// The times of the current call.
     now: (MonotonicTime, Timestamp),
@@ -192,7 +191,7 @@ impl<M: CoordinatorMachine, C> Coordinator<M, C> {
                 }
                 Effect::Append { token, producer, records } => {
                     let (now, wall_ms) = self.now;
-                    if records.iter().map(size).sum::<usize>() <= MAX_BATCH_BYTES {
+                    if records.iter().map(JournalRecord::size).sum::<usize>() <= MAX_BATCH_BYTES {
                         return Some(self.append(token, batch(producer, &records, wall_ms)));
                     }
                     self.appends.push_back((token, None));
@@ -205,10 +204,6 @@ impl<M: CoordinatorMachine, C> Coordinator<M, C> {
             }
         }
     }
-}
-
-fn size(record: &JournalRecord) -> usize {
-    record.key.len() + record.value.as_ref().map_or(0, Bytes::len)
 }
 
 fn batch(producer: Option<ProducerIdAndEpoch>, records: &[JournalRecord], wall_ms: Timestamp) -> ValidatedBatch {

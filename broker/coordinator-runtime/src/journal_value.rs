@@ -38,6 +38,11 @@ impl<T> JournalValue<T> {
         !self.pending.is_empty()
     }
 
+    /// Whether the newest append in flight is a tombstone.
+    pub fn is_being_deleted(&self) -> bool {
+        matches!(self.pending.back(), Some((_, None)))
+    }
+
     /// Sets the committed value without an append of its own: while the journal is loaded, or at the end of a transaction.
     pub fn replay(&mut self, value: Option<T>) {
         self.committed = value;

@@ -65,6 +65,14 @@ pub enum LoadError<E> {
     Panic,
 }
 
+impl<E> LoadError<E> {
+    /// Whether another attempt may succeed: a read has failed, for example for lack of file descriptors. Invalid records
+    /// stay invalid.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Self::Read { .. } | Self::Missing(_))
+    }
+}
+
 /// Replays all committed records of the journal. Blocks on the disk.
 ///
 /// # Errors

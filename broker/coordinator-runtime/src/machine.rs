@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch, Timestamp};
+use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch, Timestamp, TopicId};
 use odradek_records::TransactionMarker;
 
 use crate::AppendError;
@@ -49,6 +49,15 @@ pub trait CoordinatorMachine: Debug + Sized + Send + 'static {
 
     /// Starts to serve, after the last [`Self::replay`].
     fn loaded(&mut self, now: MonotonicTime, wall_ms: Timestamp) -> Vec<Effect<Self::Response, Self::Action>>;
+
+    /// Deletes what belongs to topics that were deleted while the journal had no coordinator. Called right after
+    /// [`Self::loaded`]. `id_of` returns the id of a topic in metadata that is at least as new as the journal's leader epoch.
+    fn forget_missing_topics(
+        &mut self,
+        _id_of: &dyn Fn(&str) -> Option<TopicId>,
+    ) -> Vec<Effect<Self::Response, Self::Action>> {
+        Vec::new()
+    }
 
     /// Whether the journal is loaded and the coordinator is not unloaded.
     fn is_serving(&self) -> bool;
@@ -96,6 +105,13 @@ pub struct JournalRecord {
     pub key: Bytes,
     /// The value; `None` is a tombstone.
     pub value: Option<Bytes>,
+}
+
+impl JournalRecord {
+    /// The bytes of key and value.
+    pub fn size(&self) -> usize {
+        self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+    }
 }
 
 /// What a machine wants to be done. Effects are carried out in the order of the list. `R` is its response, `A` its action.

@@ -35,6 +35,11 @@ impl<T: Clone + Ord + Hash> Timers<T> {
         }
     }
 
+    /// Whether the timer runs.
+    pub fn is_scheduled(&self, timer: &T) -> bool {
+        self.deadlines.contains_key(timer)
+    }
+
     /// The earliest deadline.
     pub fn next(&self) -> Option<MonotonicTime> {
         self.order.first().map(|(at, _)| *at)

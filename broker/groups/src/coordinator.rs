@@ -9,30 +9,37 @@ mod commit;
 mod deletion;
 mod describing;
 mod expiry;
+mod group_record;
 mod join;
 mod journalling;
 mod member;
 mod offset_value;
 mod rebalance;
 mod statistics;
+mod tombstones;
 mod transactions;
+mod waiting;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 
 pub use describing::{GroupDescription, GroupSummary, MemberDescription};
+use expiry::Cleanups;
 use journalling::InFlightAppend;
-use odradek_coordinator_runtime::{AppendError, AppendToken, CoordinatorMachine, JournalValue, RequestToken, Timers};
-use odradek_model::{MonotonicTime, OFFSETS_TOPIC, ProducerId, Timestamp};
+use odradek_coordinator_runtime::{
+    AppendError, AppendToken, BytesInFlight, CoordinatorMachine, JournalValue, RequestToken, RewriteLimit, Timers,
+};
+use odradek_model::{MonotonicTime, OFFSETS_TOPIC, ProducerId, Timestamp, TopicId};
 use offset_value::OffsetValue;
 pub use statistics::{CommittedTopic, GroupSize};
 use tracing::debug;
+use waiting::WaitingRequest;
 
 use crate::group::{Group, GroupState};
 use crate::messages::{
     GroupEffect, GroupRequest, GroupResponse, JoinGroupResponse, LeaveGroupResponse, OffsetCommitResponse,
-    OffsetDeleteResponse, OffsetFetch, OffsetFetchResponse, SyncGroupResponse,
+    OffsetDeleteResponse, OffsetFetchResponse, SyncGroupResponse,
 };
 use crate::planted::Planted;
 use crate::records::RecordKey;
@@ -57,6 +64,14 @@ pub(crate) enum Timer {
     Session(Arc<str>, Arc<str>),
     /// Delete expired offsets.
     Expiry,
+    /// Repeat the deletions of a failed append.
+    CleanupRetry,
+    /// Append the record of the group, which the limit of rewrites has delayed.
+    Rewrite(Arc<str>),
+    /// Fail the requests that wait for the record of the group.
+    Record(Arc<str>),
+    /// End the wait of the oldest request that waits for appends.
+    Waiting,
 }
 
 /// Offsets of a group by topic and partition.
@@ -83,10 +98,15 @@ pub struct GroupCoordinator {
     timers: Timers<Timer>,
     /// Also counts the records of the loaded journal, so that tokens and records have one order.
     next_append: AppendToken,
-    /// Bounded by the caller's concurrent requests, which have at most one append each, and by one timer per group.
+    /// Bounded by `bytes_in_flight`. Beyond it only a group that becomes empty appends, once.
     in_flight: BTreeMap<AppendToken, InFlightAppend>,
-    /// OffsetFetch requests that wait for all appends up to a token (KIP-447).
-    waiting_fetches: Vec<(AppendToken, RequestToken, OffsetFetch)>,
+    bytes_in_flight: BytesInFlight,
+    rewrite_limit: RewriteLimit,
+    /// The groups whose record waits for an append in flight, each once.
+    queued_groups: VecDeque<Arc<str>>,
+    /// In the order of their appends and deadlines. Bounded by the requests that arrive within their timeout.
+    waiting: VecDeque<WaitingRequest>,
+    cleanups: Cleanups,
     effects: Vec<GroupEffect>,
     /// See [`Self::rebalances`].
     rebalances: u64,
@@ -114,7 +134,11 @@ impl CoordinatorMachine for GroupCoordinator {
             timers: Timers::default(),
             next_append: AppendToken(0),
             in_flight: BTreeMap::new(),
-            waiting_fetches: Vec::new(),
+            bytes_in_flight: BytesInFlight::default(),
+            rewrite_limit: RewriteLimit::default(),
+            queued_groups: VecDeque::new(),
+            waiting: VecDeque::new(),
+            cleanups: Cleanups::default(),
             effects: Vec::new(),
             rebalances: 0,
             planted: Planted::default(),
@@ -132,6 +156,11 @@ impl CoordinatorMachine for GroupCoordinator {
     fn loaded(&mut self, now: MonotonicTime, wall_ms: Timestamp) -> Vec<GroupEffect> {
         (self.now, self.wall_ms) = (now, wall_ms);
         self.restore_groups();
+        self.take_effects()
+    }
+
+    fn forget_missing_topics(&mut self, id_of: &dyn Fn(&str) -> Option<TopicId>) -> Vec<GroupEffect> {
+        self.delete_offsets_of_missing_topics(id_of);
         self.take_effects()
     }
 
@@ -162,16 +191,7 @@ impl CoordinatorMachine for GroupCoordinator {
                 self.reply(token, request.error_response(GroupError::RebalanceInProgress));
             }
             (Some(error), request) => self.reply(token, request.error_response(error)),
-            (None, GroupRequest::Join(request)) => self.join(token, request),
-            (None, GroupRequest::Sync(request)) => self.sync(token, request),
-            (None, GroupRequest::Heartbeat(request)) => self.heartbeat(token, &request),
-            (None, GroupRequest::Leave(request)) => self.leave(token, request),
-            (None, GroupRequest::Commit(request)) => self.commit(token, &request),
-            (None, GroupRequest::CommitInTransaction(request)) => self.commit_in_transaction(token, &request),
-            (None, GroupRequest::EndTransaction(marker)) => self.end_transaction(token, marker),
-            (None, GroupRequest::Fetch(request)) => self.fetch(token, request),
-            (None, GroupRequest::DeleteGroup(request)) => self.delete_group(token, &request),
-            (None, GroupRequest::DeleteOffsets(request)) => self.delete_offsets(token, &request),
+            (None, request) => self.serve(token, request),
         }
         self.take_effects()
     }
@@ -201,6 +221,10 @@ impl CoordinatorMachine for GroupCoordinator {
                     Timer::Sync(group) => self.handle_sync_timeout(&group),
                     Timer::Session(group, member) => self.handle_session_timeout(&group, &member),
                     Timer::Expiry => self.expire_offsets(),
+                    Timer::CleanupRetry => self.retry_cleanups(),
+                    Timer::Rewrite(group) => _ = self.with_group(&group, Self::store_group),
+                    Timer::Record(group) => _ = self.with_group(&group, Self::handle_record_timeout),
+                    Timer::Waiting => self.handle_waiting_timeout(),
                 }
             }
         }
@@ -210,12 +234,12 @@ impl CoordinatorMachine for GroupCoordinator {
     fn unload(&mut self) -> Vec<GroupEffect> {
         let error = GroupError::NotCoordinator;
         for (_, in_flight) in std::mem::take(&mut self.in_flight) {
-            if let Some((token, response)) = in_flight.reply() {
-                self.reply(token, with_error(response, error));
+            if let Some((token, response)) = in_flight.into_error_response(error) {
+                self.reply(token, response);
             }
         }
-        for (_, token, _) in std::mem::take(&mut self.waiting_fetches) {
-            self.reply(token, GroupResponse::Fetch(fetch_error(error)));
+        for waiting in std::mem::take(&mut self.waiting) {
+            self.reply(waiting.token, waiting.request.error_response(error));
         }
         for (_, mut group) in std::mem::take(&mut self.groups) {
             for (token, response) in fail_waiting_requests(&mut group, error) {
@@ -227,11 +251,32 @@ impl CoordinatorMachine for GroupCoordinator {
         self.values.clear();
         self.offsets.clear();
         self.transactions.clear();
+        self.queued_groups.clear();
+        self.cleanups = Cleanups::default();
         self.take_effects()
     }
 }
 
 impl GroupCoordinator {
+    fn serve(&mut self, token: RequestToken, request: GroupRequest) {
+        match request {
+            // A join can lead to a record of any group that is or becomes empty.
+            GroupRequest::Join(_) | GroupRequest::EndTransaction(_) if !self.bytes_in_flight.admits(0) => {
+                self.reply(token, request.error_response(GroupError::JournalBusy));
+            }
+            GroupRequest::Join(request) => self.join(token, request),
+            GroupRequest::Sync(request) => self.sync(token, request),
+            GroupRequest::Heartbeat(request) => self.heartbeat(token, &request),
+            GroupRequest::Leave(request) => self.leave(token, request),
+            GroupRequest::Commit(request) => self.commit(token, &request),
+            GroupRequest::CommitInTransaction(request) => self.commit_in_transaction(token, &request),
+            GroupRequest::EndTransaction(marker) => self.end_transaction(token, marker),
+            GroupRequest::Fetch(request) => self.fetch(token, request),
+            GroupRequest::DeleteGroup(request) => self.delete_group(token, &request),
+            GroupRequest::DeleteOffsets(request) => self.delete_offsets(token, &request),
+        }
+    }
+
     fn reply(&mut self, token: RequestToken, response: GroupResponse) {
         self.effects.push(GroupEffect::Reply { token, response });
     }

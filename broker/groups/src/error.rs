@@ -30,8 +30,8 @@ pub enum GroupError {
     /// The group instance id now belongs to another member (`FENCED_INSTANCE_ID`, KIP-345).
     #[error("another member has this group instance id")]
     FencedInstanceId,
-    /// The group is full (`GROUP_MAX_SIZE_REACHED`, KIP-389).
-    #[error("the group has its maximum number of members")]
+    /// The group has its maximum number of members (KIP-389), or of bytes (`GROUP_MAX_SIZE_REACHED`).
+    #[error("the group has its maximum size")]
     GroupMaxSizeReached,
     /// The group id is empty or too long (`INVALID_GROUP_ID`).
     #[error("the group id is invalid")]
@@ -60,6 +60,10 @@ pub enum GroupError {
     /// The coordinator is still reading its journal (`COORDINATOR_LOAD_IN_PROGRESS`).
     #[error("the coordinator is loading the group")]
     CoordinatorLoadInProgress,
+    /// Too many bytes of the journal are not committed (`COORDINATOR_LOAD_IN_PROGRESS`, after which clients retry with the
+    /// same coordinator).
+    #[error("the journal has reached its limit of bytes in flight")]
+    JournalBusy,
     /// The journal cannot be written now (`COORDINATOR_NOT_AVAILABLE`).
     #[error("the coordinator is not available")]
     CoordinatorNotAvailable,

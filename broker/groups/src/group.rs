@@ -7,13 +7,27 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_coordinator_runtime::{RecordReader, RequestToken};
-use odradek_model::Timestamp;
+use odradek_model::{MonotonicTime, Timestamp};
 
 use crate::records::{CommittedOffset, GroupValue, MemberValue};
+use crate::unstored::Unstored;
 use crate::{GroupError, JoinGroupResponse, JoinedMember, Protocol};
 
 /// The protocol type of consumers, whose subscriptions the coordinator parses.
 const CONSUMER: &str = "consumer";
+
+/// What a member has beside its strings: the suffix of its id, its host, timeouts and lengths.
+const BYTES_PER_MEMBER: usize = 100;
+
+/// The size of a member, with all its protocols and without its assignment. Its id repeats its instance or client id, and
+/// its timer the name of the group.
+pub(crate) fn member_bytes(group: &str, instance: Option<&str>, client_id: &str, protocols: &[Protocol]) -> usize {
+    BYTES_PER_MEMBER + group.len() + 2 * (instance.map_or(0, str::len) + client_id.len()) + protocols_bytes(protocols)
+}
+
+fn protocols_bytes(protocols: &[Protocol]) -> usize {
+    protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len()).sum()
+}
 
 /// State of a classic group (`ClassicGroupState`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,6 +75,11 @@ pub(crate) struct Member {
 }
 
 impl Member {
+    /// See [`member_bytes`].
+    pub(crate) fn bytes(&self, group: &str) -> usize {
+        member_bytes(group, self.instance.as_deref(), &self.client_id, &self.protocols)
+    }
+
     pub(crate) fn metadata(&self, protocol: Option<&str>) -> Bytes {
         let found = self.protocols.iter().find(|p| Some(p.name.as_ref()) == protocol);
         found.map(|p| p.metadata.clone()).unwrap_or_default()
@@ -103,6 +122,15 @@ pub(crate) struct Group {
     pub(crate) initial_wait: Option<(i64, i64)>,
     /// The generation of the sync timer.
     pub(crate) sync_generation: i32,
+    /// The sum of [`Member::bytes`].
+    pub(crate) bytes: usize,
+    /// The [`member_bytes`] of the JoinGroup requests since the last generation or record.
+    pub(crate) received_bytes: usize,
+    /// The earliest time for the next generation, or for the next record of a stable group.
+    pub(crate) next_rewrite: MonotonicTime,
+    pub(crate) unstored: Unstored,
+    /// Whether the group is in the coordinator's queue of records.
+    pub(crate) is_queued: bool,
 }
 
 impl Group {
@@ -125,6 +153,11 @@ impl Group {
             new_member_added: false,
             initial_wait: None,
             sync_generation: 0,
+            bytes: 0,
+            received_bytes: 0,
+            next_rewrite: MonotonicTime(i64::MIN),
+            unstored: Unstored::default(),
+            is_queued: false,
         }
     }
 
@@ -191,6 +224,7 @@ impl Group {
         self.previous_state = self.state;
         self.state = state;
         self.state_timestamp = Some(wall_ms);
+        self.unstored = Unstored::default();
     }
 
     pub(crate) fn is_leader(&self, member_id: &str) -> bool {
@@ -206,6 +240,7 @@ impl Group {
             self.leader = Some(Arc::clone(&member.id));
         }
         self.count_protocols(&member.protocols, true);
+        self.bytes += member.bytes(&self.id);
         self.pending_join.remove(&member.id);
         self.members.insert(Arc::clone(&member.id), member);
     }
@@ -215,6 +250,7 @@ impl Group {
         let removed = self.members.remove(member_id);
         if let Some(member) = &removed {
             self.count_protocols(&member.protocols, false);
+            self.bytes -= member.bytes(&self.id);
             if let Some(instance) = &member.instance
                 && self.static_members.get(instance).is_some_and(|id| **id == *member_id)
             {
@@ -243,6 +279,7 @@ impl Group {
         let old = std::mem::replace(&mut member.protocols, protocols.to_vec());
         self.count_protocols(&old, false);
         self.count_protocols(protocols, true);
+        self.bytes = self.bytes - protocols_bytes(&old) + protocols_bytes(protocols);
     }
 
     /// Gives a static member a new id. Returns the JoinGroup and SyncGroup requests that waited under the old id.

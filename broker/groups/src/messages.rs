@@ -350,6 +350,8 @@ pub struct FetchedOffset {
     pub leader_epoch: LeaderEpoch,
     /// Opaque text of the client.
     pub metadata: Arc<str>,
+    /// The id that the topic had at the commit; zero if unknown.
+    pub topic_id: TopicId,
 }
 
 /// Offsets of one topic.

@@ -7,6 +7,14 @@
 pub enum PlantedBug {
     /// Offsets of a transaction count as committed before it ends.
     TransactionalOffsetsVisibleAtOnce,
+    /// OffsetDelete writes a tombstone each time that it names a partition.
+    TombstoneForEachRepetition,
+    /// Each JoinGroup of a returning static member appends the whole group at once.
+    RecordForEachStaticJoin,
+    /// A group has one record in flight, but writes records at any rate.
+    RewritesUnlimited,
+    /// A repeated SyncGroup of the leader appends its assignments too.
+    SecondAssignmentAppended,
 }
 
 /// The planted bug, if any.

@@ -15,7 +15,7 @@ pub struct GroupSettings {
     pub max_size: usize,
     /// `offset.metadata.max.bytes`: maximum length of an offset's metadata, in UTF-16 units as Kafka counts it.
     pub offset_metadata_max_size: usize,
-    /// `offsets.commit.timeout.ms`: how long an offset commit waits for the journal's replicas. It then fails with
+    /// `offsets.commit.timeout.ms`: how long a request waits for the journal's replicas. It then fails with
     /// `COORDINATOR_NOT_AVAILABLE` but may still be committed, as in Kafka.
     pub offsets_commit_timeout_ms: i64,
     /// `offsets.retention.minutes`, in milliseconds: how long offsets are kept after their group became empty, or

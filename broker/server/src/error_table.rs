@@ -37,7 +37,7 @@ pub(crate) fn group_code(error: Option<GroupError>) -> i16 {
         // The code that all clients know.
         Some(GroupError::ProducerFenced) => ErrorCode::InvalidProducerEpoch,
         Some(GroupError::TransactionCoordinatorFenced) => ErrorCode::TransactionCoordinatorFenced,
-        Some(GroupError::CoordinatorLoadInProgress) => ErrorCode::CoordinatorLoadInProgress,
+        Some(GroupError::CoordinatorLoadInProgress | GroupError::JournalBusy) => ErrorCode::CoordinatorLoadInProgress,
         Some(GroupError::CoordinatorNotAvailable) => ErrorCode::CoordinatorNotAvailable,
         Some(GroupError::NotCoordinator) => ErrorCode::NotCoordinator,
         Some(GroupError::UnknownServerError) => ErrorCode::UnknownServerError,

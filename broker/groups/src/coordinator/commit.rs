@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! OffsetCommit and OffsetFetch (`OffsetMetadataManager` in Kafka).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_coordinator_runtime::RequestToken;
@@ -12,7 +13,7 @@ use super::{GroupCoordinator, fetch_error};
 use crate::GroupError;
 use crate::group::{Group, GroupState};
 use crate::messages::{
-    FetchedOffset, GroupResponse, OffsetCommit, OffsetCommitResponse, OffsetFetch, OffsetFetchResponse,
+    FetchedOffset, GroupRequest, GroupResponse, OffsetCommit, OffsetCommitResponse, OffsetFetch, OffsetFetchResponse,
     PartitionCommit, TopicCommit, TopicCommitResult, TopicOffsets,
 };
 use crate::records::{CommittedOffset, MAX_KEY_TEXT};
@@ -20,6 +21,8 @@ use crate::records::{CommittedOffset, MAX_KEY_TEXT};
 /// Maximum size of the records of a commit, which are one batch: 50,000 partitions with short names. Each record repeats
 /// the name of the group, so a small request could become a batch that followers cannot fetch.
 const MAX_COMMIT_BYTES: usize = 8 << 20;
+/// A smaller commit is not searched for repeated partitions, which would cost each commit an allocation.
+const MIN_DEDUPLICATED_BYTES: usize = 64 << 10;
 
 /// Offsets that a checked request commits.
 pub(super) struct NewOffsets<'a> {
@@ -95,8 +98,17 @@ impl GroupCoordinator {
         if changes.is_empty() {
             return self.reply(token, response_of(response));
         }
-        if changes.iter().map(JournalChange::approximate_bytes).sum::<usize>() > MAX_COMMIT_BYTES {
+        let size = |changes: &[JournalChange]| changes.iter().map(JournalChange::approximate_bytes).sum::<usize>();
+        let mut bytes = size(&changes);
+        if bytes >= MIN_DEDUPLICATED_BYTES {
+            keep_last_of_each_partition(&mut changes);
+            bytes = size(&changes);
+        }
+        if bytes > MAX_COMMIT_BYTES {
             return self.reply(token, response_of(error_response(request.topics, GroupError::UnknownServerError)));
+        }
+        if !self.bytes_in_flight.admits(bytes) {
+            return self.reply(token, response_of(error_response(request.topics, GroupError::JournalBusy)));
         }
         if !self.groups.contains_key(request.group_id) {
             // A consumer without group management: its first offset creates the group.
@@ -135,18 +147,18 @@ impl GroupCoordinator {
         if request.group_id.len() > MAX_KEY_TEXT {
             return self.reply(token, GroupResponse::Fetch(fetch_error(GroupError::InvalidGroupId)));
         }
-        match self.in_flight.keys().next_back() {
-            // Wait for the appends in flight.
-            Some(last) if request.require_stable => self.waiting_fetches.push((*last, token, request)),
-            _ => {
-                let response = self.read_committed_offsets(&request);
-                self.reply(token, GroupResponse::Fetch(response));
-            }
+        if request.require_stable && !self.in_flight.is_empty() {
+            return self.wait_for_appends(token, GroupRequest::Fetch(request));
         }
+        let response = self.read_committed_offsets(&request, false);
+        self.reply(token, GroupResponse::Fetch(response));
     }
 
-    /// Reads the requested committed offsets.
-    pub(super) fn read_committed_offsets(&self, request: &OffsetFetch) -> OffsetFetchResponse {
+    /// Reads the requested committed offsets. `has_timed_out`: the request has waited for the appends in flight in vain.
+    pub(super) fn read_committed_offsets(&self, request: &OffsetFetch, has_timed_out: bool) -> OffsetFetchResponse {
+        let is_unstable = |value: &OffsetValue| {
+            request.require_stable && (value.is_unstable() || (has_timed_out && value.is_changing()))
+        };
         let stored = self.offsets.get(&request.group_id);
         let topics = match &request.topics {
             Some(topics) => topics
@@ -155,7 +167,7 @@ impl GroupCoordinator {
                     let partitions = stored.and_then(|stored| stored.get(&topic.topic));
                     let offset = |partition: &i32| {
                         let value = partitions.and_then(|partitions| partitions.get(partition));
-                        fetched_offset(*partition, value, topic.topic_id, request.require_stable)
+                        fetched_offset(*partition, value, topic.topic_id, value.is_some_and(is_unstable))
                     };
                     TopicOffsets {
                         topic: Arc::clone(&topic.topic),
@@ -173,9 +185,7 @@ impl GroupCoordinator {
                     partitions: partitions
                         .iter()
                         .filter(|(_, value)| value.committed().is_some())
-                        .map(|(index, value)| {
-                            fetched_offset(*index, Some(value), TopicId::ZERO, request.require_stable)
-                        })
+                        .map(|(index, value)| fetched_offset(*index, Some(value), TopicId::ZERO, is_unstable(value)))
                         .collect(),
                 })
                 .filter(|topic| !topic.partitions.is_empty())
@@ -185,19 +195,24 @@ impl GroupCoordinator {
     }
 }
 
+/// Removes the offsets that a later one of the same commit replaces.
+fn keep_last_of_each_partition(changes: &mut Vec<JournalChange>) {
+    let mut seen = BTreeSet::new();
+    changes.reverse();
+    changes.retain(|change| match change {
+        JournalChange::Offset { topic, partition, .. } => seen.insert((*partition, Arc::clone(topic))),
+        JournalChange::Group { .. } => true,
+    });
+    changes.reverse();
+}
+
 /// Whether an offset was committed for this topic and not for a deleted one of the same name. Both ids may be
 /// unknown.
 fn same_topic(stored: TopicId, requested: TopicId) -> bool {
     stored.is_zero() || requested.is_zero() || stored == requested
 }
 
-fn fetched_offset(
-    partition: i32,
-    value: Option<&OffsetValue>,
-    topic_id: TopicId,
-    require_stable: bool,
-) -> FetchedOffset {
-    let is_unstable = require_stable && value.is_some_and(OffsetValue::is_unstable);
+fn fetched_offset(partition: i32, value: Option<&OffsetValue>, topic_id: TopicId, is_unstable: bool) -> FetchedOffset {
     let committed = value.and_then(OffsetValue::committed);
     match committed.filter(|offset| !is_unstable && same_topic(offset.topic_id, topic_id)) {
         Some(committed) => FetchedOffset {
@@ -206,6 +221,7 @@ fn fetched_offset(
             offset: committed.offset,
             leader_epoch: committed.leader_epoch,
             metadata: Arc::clone(&committed.metadata),
+            topic_id: committed.topic_id,
         },
         None => FetchedOffset {
             partition,
@@ -213,6 +229,7 @@ fn fetched_offset(
             offset: -1,
             leader_epoch: -1,
             metadata: Arc::from(""),
+            topic_id: TopicId::ZERO,
         },
     }
 }

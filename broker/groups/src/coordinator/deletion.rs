@@ -1,83 +1,146 @@
 // SPDX-License-Identifier: Apache-2.0
 //! DeleteGroups and OffsetDelete (`GroupCoordinatorShard.deleteGroups`, `OffsetMetadataManager.deleteOffsets`).
 //!
-//! A tombstone is also written for a key whose last tombstone is still in flight: that one may fail, but the response
-//! to this request must not.
+//! Each tombstone repeats the name of the group, so the tombstones of a small request can have any size. A request
+//! appends one batch, and is handled again once that is committed, until nothing is left.
+//!
+//! A request that finds a tombstone in flight waits for its outcome: that append may fail, and writing the tombstone again
+//! would let each repetition of the request write the same batch.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::RequestToken;
+use odradek_coordinator_runtime::{JournalValue, RequestToken};
 use tracing::info;
 
-use super::expiry::tombstone;
-use super::journalling::{Completion, JournalChange};
+use super::journalling::Completion;
+use super::offset_value::OffsetValue;
+use super::tombstones::Tombstones;
 use super::{GroupCoordinator, offset_delete_error};
 use crate::GroupError;
-use crate::group::GroupState;
-use crate::messages::{DeleteGroup, GroupResponse, OffsetDelete, OffsetDeleteResponse};
+use crate::group::{Group, GroupState};
+use crate::messages::{DeleteGroup, GroupRequest, GroupResponse, OffsetDelete, OffsetDeleteResponse};
+use crate::planted::PlantedBug;
+
+/// The next step of a deletion.
+enum Step {
+    /// Wait for tombstones in flight.
+    Wait,
+    /// Append these tombstones; others remain.
+    Part(Tombstones),
+    /// Append the last tombstones, if there are any.
+    Last(Tombstones),
+}
+
+impl Step {
+    /// The first step that deletes these offsets, given by topic and partition.
+    fn of<'a>(group: &Arc<str>, offsets: impl Iterator<Item = (&'a Arc<str>, i32, &'a OffsetValue)>) -> Self {
+        let mut batch = Tombstones::default();
+        for (topic, partition, value) in offsets {
+            if value.is_being_deleted() {
+                return Self::Wait;
+            }
+            if batch.is_full() {
+                return Self::Part(batch);
+            }
+            batch.add_offset(group, topic, partition);
+        }
+        Self::Last(batch)
+    }
+}
 
 impl GroupCoordinator {
     pub(super) fn delete_group(&mut self, token: RequestToken, request: &DeleteGroup) {
-        let id = &request.group_id;
-        let state = self.groups.get(id).map(|group| group.state);
-        let mut changes: Vec<_> = self
-            .offsets
-            .get(id)
-            .into_iter()
-            .flatten()
-            .flat_map(|(topic, partitions)| partitions.keys().map(|partition| tombstone(id, topic, *partition)))
-            .collect();
-        if self.values.contains_key(id) {
-            changes.push(JournalChange::Group { group: Arc::clone(id), value: None });
-        }
-        let error = match state {
-            None if changes.is_empty() => Some(GroupError::GroupIdNotFound),
+        let id = Arc::clone(&request.group_id);
+        let (offsets, record) = (self.offsets.get(&id), self.values.get(&id));
+        let error = match self.groups.get(&id).map(|group| group.state) {
+            None if offsets.is_none() && record.is_none() => Some(GroupError::GroupIdNotFound),
             None | Some(GroupState::Empty) => None,
             Some(_) => Some(GroupError::NonEmptyGroup),
         };
-        let response = GroupResponse::DeleteGroup(error);
         if error.is_some() {
-            return self.reply(token, response);
+            return self.reply(token, GroupResponse::DeleteGroup(error));
+        }
+        let offsets = offsets.into_iter().flatten().flat_map(|(topic, partitions)| {
+            partitions.iter().map(move |(partition, value)| (topic, *partition, value))
+        });
+        let has_record = record.is_some();
+        let step = if record.is_some_and(JournalValue::is_being_deleted) { Step::Wait } else { Step::of(&id, offsets) };
+        let Some(mut batch) = self.take_step(token, step, request) else { return };
+        if has_record {
+            batch.add_group(&id);
         }
         info!(group = %id, "deleting the group as requested");
-        self.remove_group(id);
-        if changes.is_empty() {
-            self.reply(token, response);
-        } else {
-            self.append(changes, Completion::Reply(token, response));
-        }
+        self.remove_group(&id);
+        self.append_last(token, batch, GroupResponse::DeleteGroup(None));
     }
 
     pub(super) fn delete_offsets(&mut self, token: RequestToken, request: &OffsetDelete) {
         let id = &request.group_id;
-        let group = match self.groups.get(id) {
+        let group = match self.group_with_deletable_offsets(id) {
+            Ok(group) => group,
+            Err(error) => return self.reply(token, GroupResponse::DeleteOffsets(offset_delete_error(error))),
+        };
+        let mut topics = Vec::with_capacity(request.topics.len());
+        let mut distinct: BTreeMap<&Arc<str>, BTreeSet<i32>> = BTreeMap::new();
+        for (topic, partitions) in &request.topics {
+            let error = group.is_subscribed(topic).then_some(GroupError::GroupSubscribedToTopic);
+            topics.push((Arc::clone(topic), partitions.iter().map(|partition| (*partition, error)).collect()));
+            if error.is_none() {
+                distinct.entry(topic).or_default().extend(partitions);
+            }
+        }
+        let response = GroupResponse::DeleteOffsets(OffsetDeleteResponse { error: None, topics });
+        let stored = self.offsets.get(id);
+        let offsets = distinct.iter().flat_map(|(topic, partitions)| {
+            let stored = stored.and_then(|topics| topics.get(*topic));
+            partitions.iter().filter_map(move |partition| Some((*topic, *partition, stored?.get(partition)?)))
+        });
+        let step = Step::of(id, offsets);
+        let Some(batch) = self.take_step(token, step, request) else { return };
+        if self.planted.has(PlantedBug::TombstoneForEachRepetition) && !batch.is_empty() {
+            let repetitions = request.topics.iter().map(|(_, partitions)| partitions.len()).sum();
+            let changes = batch.into_changes().into_iter().cycle().take(repetitions).collect();
+            self.append(changes, Completion::Reply(token, response));
+            return;
+        }
+        self.append_last(token, batch, response);
+    }
+
+    fn group_with_deletable_offsets(&self, id: &str) -> Result<&Group, GroupError> {
+        match self.groups.get(id) {
             _ if id.is_empty() => Err(GroupError::InvalidGroupId),
             None => Err(GroupError::GroupIdNotFound),
             Some(group) if group.state != GroupState::Empty && !group.is_of_consumers() => {
                 Err(GroupError::NonEmptyGroup)
             }
             Some(group) => Ok(group),
-        };
-        let group = match group {
-            Ok(group) => group,
-            Err(error) => {
-                return self.reply(token, GroupResponse::DeleteOffsets(offset_delete_error(error)));
-            }
-        };
-        let mut changes = Vec::new();
-        let mut topics = Vec::with_capacity(request.topics.len());
-        for (topic, partitions) in &request.topics {
-            let error = group.is_subscribed(topic).then_some(GroupError::GroupSubscribedToTopic);
-            topics.push((Arc::clone(topic), partitions.iter().map(|partition| (*partition, error)).collect()));
-            let stored = self.offsets.get(id).and_then(|topics| topics.get(topic)).filter(|_| error.is_none());
-            let is_stored = |partition: &&i32| stored.is_some_and(|stored| stored.contains_key(partition));
-            changes.extend(partitions.iter().filter(is_stored).map(|partition| tombstone(id, topic, *partition)));
         }
-        let response = GroupResponse::DeleteOffsets(OffsetDeleteResponse { error: None, topics });
-        if changes.is_empty() {
+    }
+
+    /// Returns the last tombstones of a request if the journal has space for them. Carries out any other step.
+    fn take_step<R: Clone + Into<GroupRequest>>(
+        &mut self,
+        token: RequestToken,
+        step: Step,
+        request: &R,
+    ) -> Option<Tombstones> {
+        match step {
+            Step::Part(batch) if self.bytes_in_flight.admits_any() => {
+                let again = Completion::Repeat(token, Box::new(request.clone().into()));
+                self.append(batch.into_changes(), again);
+            }
+            Step::Last(batch) if self.bytes_in_flight.admits(batch.bytes()) => return Some(batch),
+            Step::Wait | Step::Part(_) | Step::Last(_) => self.wait_for_appends(token, request.clone().into()),
+        }
+        None
+    }
+
+    fn append_last(&mut self, token: RequestToken, batch: Tombstones, response: GroupResponse) {
+        if batch.is_empty() {
             self.reply(token, response);
         } else {
-            self.append(changes, Completion::Reply(token, response));
+            self.append(batch.into_changes(), Completion::Reply(token, response));
         }
     }
 }

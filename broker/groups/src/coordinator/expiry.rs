@@ -1,65 +1,171 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Deletes expired offsets, offsets of deleted topics, and groups without members and offsets
 //! (`OffsetExpirationConditionImpl` and `cleanupExpiredOffsets` in Kafka).
+//!
+//! The tombstones can have any size, so one batch of them is in flight at a time. The queue has only the groups to look at:
+//! what is deleted is decided when a batch is appended, since clients may use a group meanwhile.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use odradek_model::TopicId;
 use tracing::info;
 
-use super::journalling::{Completion, JournalChange, MAX_APPEND_BYTES};
+use super::journalling::Completion;
+use super::offset_value::OffsetValue;
+use super::tombstones::Tombstones;
 use super::{GroupCoordinator, GroupEffect, Phase, Timer};
 use crate::group::{Group, GroupState};
 use crate::records::CommittedOffset;
 
+/// Pause after a failed append. Its cause, such as a missing replica, lasts for seconds, and each failure is logged.
+const RETRY_BACKOFF_MS: i64 = 10_000;
+
+/// What has to be deleted in a group.
+#[derive(Clone, Debug)]
+pub(super) enum Cleanup {
+    /// Its expired offsets, and the group if nothing else is left.
+    Expired { group: Arc<str> },
+    /// Its offsets of a deleted topic.
+    DeletedTopic { group: Arc<str>, topic: Arc<str>, id: TopicId },
+}
+
+/// The cleanups that are not complete.
+#[derive(Debug, Default)]
+pub(super) struct Cleanups {
+    /// At most one for each group, and one for each deleted topic with offsets in a group.
+    queue: VecDeque<Cleanup>,
+    /// Whether a batch is in flight, or waits for its retry.
+    is_busy: bool,
+}
+
 impl GroupCoordinator {
-    /// Deletes the committed offsets of deleted topics, given by name and id. Offsets without a topic id match any
-    /// id, and a zero id matches all offsets.
+    /// Deletes the committed offsets of deleted topics, given by name and id. Offsets without a topic id match any id.
     pub fn topics_deleted(&mut self, topics: &[(&str, TopicId)]) -> Vec<GroupEffect> {
         if self.phase == Phase::Active {
-            let mut changes = Vec::new();
             for (group, stored) in &self.offsets {
                 for (name, id) in topics {
-                    let Some((topic, partitions)) = stored.get_key_value(*name) else { continue };
-                    for (partition, value) in partitions {
-                        let is_deleted = |offset: &CommittedOffset| {
-                            offset.topic_id.is_zero() || id.is_zero() || offset.topic_id == *id
-                        };
-                        if value.latest().into_iter().chain(value.transactional()).any(is_deleted) {
-                            changes.push(tombstone(group, topic, *partition));
-                        }
-                    }
+                    let Some((topic, _)) = stored.get_key_value(*name) else { continue };
+                    let (group, topic) = (Arc::clone(group), Arc::clone(topic));
+                    self.cleanups.queue.push_back(Cleanup::DeletedTopic { group, topic, id: *id });
                 }
             }
-            self.append_in_batches(changes);
+            self.continue_cleanups();
         }
         self.take_effects()
     }
 
+    /// Deletes the offsets of topics that do not exist, or exist with another id.
+    pub(super) fn delete_offsets_of_missing_topics(&mut self, id_of: &dyn Fn(&str) -> Option<TopicId>) {
+        for (group, stored) in &self.offsets {
+            for (topic, partitions) in stored {
+                let current = id_of(topic);
+                let ids = partitions.values().flat_map(OffsetValue::offsets).map(|offset| offset.topic_id);
+                let is_deleted = |id: &TopicId| current.is_none_or(|current| !id.is_zero() && *id != current);
+                for id in ids.filter(is_deleted).collect::<BTreeSet<_>>() {
+                    let (group, topic) = (Arc::clone(group), Arc::clone(topic));
+                    self.cleanups.queue.push_back(Cleanup::DeletedTopic { group, topic, id });
+                }
+            }
+        }
+        self.continue_cleanups();
+    }
+
     pub(super) fn expire_offsets(&mut self) {
-        let mut changes = Vec::new();
-        let mut unused = Vec::new();
-        for group in self.groups.values() {
-            if self.collect_expired_offsets(group, &mut changes) && group.state == GroupState::Empty {
-                unused.push(Arc::clone(&group.id));
-            }
+        if self.cleanups.queue.is_empty() {
+            self.cleanups.queue.extend(self.groups.keys().map(|id| Cleanup::Expired { group: Arc::clone(id) }));
+            self.continue_cleanups();
         }
-        for id in unused {
-            info!(group = %id, "deleting group without members and offsets");
-            self.remove_group(&id);
-            if self.values.get(&id).is_some_and(|value| value.latest().is_some()) {
-                changes.push(JournalChange::Group { group: id, value: None });
-            }
-        }
-        self.append_in_batches(changes);
         self.schedule(Timer::Expiry, self.settings.offsets_retention_check_interval_ms);
     }
 
-    /// Adds tombstones of the group's expired offsets to `changes`. Returns whether all its offsets have expired.
-    fn collect_expired_offsets(&self, group: &Group, changes: &mut Vec<JournalChange>) -> bool {
+    /// Appends the next batch of tombstones, unless one is in flight.
+    pub(super) fn continue_cleanups(&mut self) {
+        if self.cleanups.is_busy || !self.bytes_in_flight.admits_any() {
+            return;
+        }
+        let mut batch = Tombstones::default();
+        let (mut contained, mut postponed) = (Vec::new(), Vec::new());
+        while !batch.is_full()
+            && let Some(cleanup) = self.cleanups.queue.pop_front()
+        {
+            let before = batch.bytes();
+            match &cleanup {
+                Cleanup::Expired { group } => self.collect_expired(group, &mut batch),
+                // The tombstone of a request may fail. Its outcome continues the cleanups.
+                Cleanup::DeletedTopic { group, topic, .. }
+                    if self.partitions(group, topic).any(|(_, value)| value.is_being_deleted()) =>
+                {
+                    postponed.push(cleanup);
+                    continue;
+                }
+                Cleanup::DeletedTopic { group, topic, id } => self.collect_of_topic(group, topic, *id, &mut batch),
+            }
+            if batch.is_full() {
+                // It may have more tombstones.
+                self.cleanups.queue.push_front(cleanup);
+            } else if batch.bytes() > before {
+                contained.push(cleanup);
+            }
+        }
+        self.cleanups.queue.extend(postponed);
+        if !batch.is_empty() {
+            self.cleanups.is_busy = true;
+            self.append(batch.into_changes(), Completion::Cleanups(contained));
+        }
+    }
+
+    /// Handles the outcome of a batch.
+    pub(super) fn complete_cleanups(&mut self, cleanups: Vec<Cleanup>, is_committed: bool) {
+        if is_committed {
+            self.cleanups.is_busy = false;
+        } else {
+            self.cleanups.queue.extend(cleanups);
+            self.schedule(Timer::CleanupRetry, RETRY_BACKOFF_MS);
+        }
+    }
+
+    pub(super) fn retry_cleanups(&mut self) {
+        self.cleanups.is_busy = false;
+        self.continue_cleanups();
+    }
+
+    fn partitions(&self, group: &str, topic: &str) -> impl Iterator<Item = (&i32, &OffsetValue)> + use<'_> {
+        self.offsets.get(group).and_then(|topics| topics.get(topic)).into_iter().flatten()
+    }
+
+    /// A tombstone deletes all offsets of a partition, so a partition stays if it also has one of a newer topic.
+    fn collect_of_topic(&self, group: &Arc<str>, topic: &Arc<str>, id: TopicId, batch: &mut Tombstones) {
+        let is_deleted = |offset: &CommittedOffset| offset.topic_id.is_zero() || offset.topic_id == id;
+        for (partition, value) in self.partitions(group, topic) {
+            if batch.is_full() {
+                return;
+            }
+            if value.offsets().next().is_some() && value.offsets().all(is_deleted) {
+                batch.add_offset(group, topic, *partition);
+            }
+        }
+    }
+
+    fn collect_expired(&mut self, id: &Arc<str>, batch: &mut Tombstones) {
+        let Some(group) = self.groups.get(id) else { return };
+        if self.collect_expired_offsets(group, batch) && group.state == GroupState::Empty {
+            info!(group = %id, "deleting group without members and offsets");
+            self.remove_group(id);
+            if self.values.get(id).is_some_and(|value| value.latest().is_some()) {
+                batch.add_group(id);
+            }
+        }
+    }
+
+    /// Adds tombstones of the group's expired offsets. Returns whether no offset remains after the batch.
+    fn collect_expired_offsets(&self, group: &Group, batch: &mut Tombstones) -> bool {
         let mut have_all_expired = true;
         for (topic, partitions) in self.offsets.get(&group.id).into_iter().flatten() {
             for (partition, value) in partitions {
+                if batch.is_full() {
+                    return false;
+                }
                 if value.transactional().next().is_some() {
                     // Neither the offset nor the group may be deleted while a transaction is open (KAFKA-19163).
                     have_all_expired = false;
@@ -67,7 +173,7 @@ impl GroupCoordinator {
                 }
                 let Some(offset) = value.latest() else { continue };
                 if !group.is_subscribed(topic) && self.is_expired(group, offset) {
-                    changes.push(tombstone(&group.id, topic, *partition));
+                    batch.add_offset(&group.id, topic, *partition);
                 } else {
                     have_all_expired = false;
                 }
@@ -84,23 +190,6 @@ impl GroupCoordinator {
         }
     }
 
-    /// Appends independent changes in several appends, each small enough for one batch.
-    fn append_in_batches(&mut self, changes: Vec<JournalChange>) {
-        let mut batch = Vec::new();
-        let mut bytes = 0;
-        for change in changes {
-            bytes += change.approximate_bytes();
-            batch.push(change);
-            if bytes >= MAX_APPEND_BYTES {
-                self.append(std::mem::take(&mut batch), Completion::Nothing);
-                bytes = 0;
-            }
-        }
-        if !batch.is_empty() {
-            self.append(batch, Completion::Nothing);
-        }
-    }
-
     /// Number of offsets, including commits in flight.
     pub fn offset_count(&self) -> usize {
         self.offsets
@@ -110,8 +199,4 @@ impl GroupCoordinator {
             .filter(|value| value.latest().is_some())
             .count()
     }
-}
-
-pub(super) fn tombstone(group: &Arc<str>, topic: &Arc<str>, partition: i32) -> JournalChange {
-    JournalChange::Offset { group: Arc::clone(group), topic: Arc::clone(topic), partition, value: None }
 }

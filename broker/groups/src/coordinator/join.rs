@@ -5,17 +5,24 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_coordinator_runtime::RequestToken;
+use tracing::warn;
 
-use super::journalling::{Completion, JournalChange, StaticMemberReplacement};
+use super::journalling::{Completion, JournalChange};
 use super::{GroupCoordinator, join_error};
 use crate::GroupError;
-use crate::group::{Group, GroupState, Member};
+use crate::group::{Group, GroupState, Member, member_bytes};
 use crate::messages::{GroupEffect, GroupResponse, JoinGroup};
 use crate::records::{MAX_KEY_TEXT, encode_group_value};
+use crate::unstored::StaticMemberReplacement;
 
 /// Maximum length of a string in a JoinGroup request: the group's record has int16 lengths, and a new member id is 37
 /// bytes longer than the client id.
 const MAX_TEXT: usize = MAX_KEY_TEXT - 128;
+/// Maximum number of a member's protocols, which each generation searches. Clients have up to four.
+const MAX_PROTOCOLS: usize = 64;
+/// Maximum size of a group's members: twice the size of its record, since a Java consumer sends its subscription for two
+/// protocols.
+const MAX_MEMBERS_BYTES: usize = 16 << 20;
 
 impl GroupCoordinator {
     pub(super) fn join(&mut self, token: RequestToken, mut request: JoinGroup) {
@@ -31,6 +38,9 @@ impl GroupCoordinator {
         }
         let mut names = BTreeSet::new();
         request.protocols.retain(|protocol| names.insert(Arc::clone(&protocol.name)));
+        if request.protocols.len() > MAX_PROTOCOLS {
+            return self.refuse_join(token, GroupError::InconsistentGroupProtocol, &request.member_id);
+        }
         let id = Arc::clone(&request.group_id);
         let is_new_group = !self.groups.contains_key(&id);
         if is_new_group {
@@ -83,6 +93,16 @@ impl GroupCoordinator {
         if !group.supports_protocols(&request.protocol_type, &request.protocols) {
             return self.refuse_join(token, GroupError::InconsistentGroupProtocol, &request.member_id);
         }
+        let bytes =
+            member_bytes(&group.id, request.group_instance_id.as_deref(), &request.client_id, &request.protocols);
+        let present = group.members.get(known_id.as_ref().unwrap_or(&request.member_id));
+        let growth = bytes.saturating_sub(present.map_or(0, |member| member.bytes(&group.id)));
+        if growth > 0 && group.bytes + growth > MAX_MEMBERS_BYTES {
+            let limit_bytes = MAX_MEMBERS_BYTES;
+            warn!(group = %group.id, limit_bytes, "metadata of the members exceeds the limit; refusing the join");
+            return self.refuse_join(token, GroupError::GroupMaxSizeReached, &Arc::from(""));
+        }
+        group.received_bytes = group.received_bytes.saturating_add(bytes);
         if !request.member_id.is_empty() {
             return self.join_existing(token, request, group);
         }
@@ -213,9 +233,7 @@ impl GroupCoordinator {
         self.renew_session(group, new_id);
         match group.state {
             GroupState::Stable if group.select_protocol() == group.protocol => {
-                let value = encode_group_value(&group.to_value(|member| member.assignment.clone()));
                 let change = StaticMemberReplacement {
-                    group: Arc::clone(&group.id),
                     instance,
                     old_id: Arc::clone(old_id),
                     new_id: Arc::clone(new_id),
@@ -226,8 +244,8 @@ impl GroupCoordinator {
                     old_leader,
                     supports_skipping_assignment,
                 };
-                let record = JournalChange::Group { group: Arc::clone(&group.id), value: Some(value) };
-                self.append(vec![record], Completion::StaticMember(Box::new(change)));
+                group.unstored.add_replacement(change);
+                self.store_group(group);
             }
             GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(group),
             GroupState::PreparingRebalance => self.maybe_complete_join(group),

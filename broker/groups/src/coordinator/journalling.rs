@@ -5,24 +5,22 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_coordinator_runtime::{AppendError, AppendToken, JournalRecord, JournalValue, RequestToken};
-use odradek_model::{ProducerId, ProducerIdAndEpoch};
+use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch};
 use odradek_records::TransactionMarker;
 use tracing::{debug, info, warn};
 
+use super::expiry::Cleanup;
 use super::offset_value::OffsetValue;
-use super::{GroupCoordinator, GroupEffect, GroupError, Phase, Timer, fail_waiting_requests, join_error, with_error};
+use super::{GroupCoordinator, GroupEffect, GroupError, Phase, Timer, fail_waiting_requests, with_error};
 use crate::RecordError;
 use crate::group::Group;
 #[cfg(test)]
 use crate::group::GroupState;
-use crate::messages::{GroupResponse, Protocol};
+use crate::messages::{GroupRequest, GroupResponse};
 use crate::records::{
     CommittedOffset, RecordKey, decode_group_value, decode_offset_value, encode_offset_value, group_key, offset_key,
 };
-
-/// An append is complete at this size: half of the default `max.message.bytes`, so that one more large record still
-/// fits.
-pub(super) const MAX_APPEND_BYTES: usize = 512 << 10;
+use crate::unstored::{Assignments, StaticMemberReplacement};
 
 /// What follows the outcome of an append.
 #[derive(Debug)]
@@ -31,29 +29,16 @@ pub(super) enum Completion {
     Nothing,
     /// The response to a request.
     Reply(RequestToken, GroupResponse),
+    /// The request has more to append, and is handled again.
+    Repeat(RequestToken, Box<GroupRequest>),
     /// The first record of a new group. If it fails, the group is removed.
     NewGroup(Arc<str>),
     /// The leader's assignments for a generation.
-    Assignment { group: Arc<str>, generation: i32, assignments: Vec<(Arc<str>, Bytes)> },
-    /// A static member's new id in a stable group.
-    StaticMember(Box<StaticMemberReplacement>),
-}
-
-/// A static member that returned under a new id (KIP-345): the data for its response, and for reverting the change.
-#[derive(Debug)]
-pub(super) struct StaticMemberReplacement {
-    pub(super) group: Arc<str>,
-    pub(super) instance: Arc<str>,
-    pub(super) old_id: Arc<str>,
-    pub(super) new_id: Arc<str>,
-    pub(super) token: RequestToken,
-    pub(super) old_protocols: Vec<Protocol>,
-    pub(super) old_rebalance_timeout_ms: i32,
-    pub(super) old_session_timeout_ms: i32,
-    /// The previous leader. Clients that cannot skip the assignment get it in their response, so that they do not
-    /// compute one.
-    pub(super) old_leader: Option<Arc<str>>,
-    pub(super) supports_skipping_assignment: bool,
+    Assignment { group: Arc<str>, assignments: Assignments },
+    /// The new ids of static members in a stable group.
+    StaticMembers { group: Arc<str>, replacements: Vec<StaticMemberReplacement> },
+    /// A batch of tombstones that completes these cleanups.
+    Cleanups(Vec<Cleanup>),
 }
 
 /// What an append adds to the journal.
@@ -70,19 +55,25 @@ enum Appended {
 pub(super) struct InFlightAppend {
     appended: Appended,
     completions: Vec<Completion>,
+    /// The approximate size of its records.
+    bytes: usize,
+    /// From this time on the append is overdue.
+    pub(super) deadline: MonotonicTime,
 }
 
 impl InFlightAppend {
-    /// The prepared response to a request, if there is one.
-    pub(super) fn reply(self) -> Option<(RequestToken, GroupResponse)> {
+    /// The response with this error to the request of the append, if there is one.
+    pub(super) fn into_error_response(self, error: GroupError) -> Option<(RequestToken, GroupResponse)> {
         self.completions.into_iter().find_map(|completion| match completion {
-            Completion::Reply(token, response) => Some((token, response)),
+            Completion::Reply(token, response) => Some((token, with_error(response, error))),
+            Completion::Repeat(token, request) => Some((token, request.error_response(error))),
             _ => None,
         })
     }
 }
 
 /// A new value for one key of the journal.
+#[derive(Clone)]
 pub(super) enum JournalChange {
     Offset { group: Arc<str>, topic: Arc<str>, partition: i32, value: Option<CommittedOffset> },
     Group { group: Arc<str>, value: Option<Bytes> },
@@ -210,6 +201,7 @@ impl GroupCoordinator {
         completion: Completion,
     ) -> AppendToken {
         let records = changes.iter().map(JournalChange::record).collect();
+        let bytes = changes.iter().map(JournalChange::approximate_bytes).sum();
         let token = self.take_append_token();
         self.effects.push(GroupEffect::Append { token, producer, records });
         let transaction = self.transaction_of(producer.map(|producer| producer.id));
@@ -228,8 +220,7 @@ impl GroupCoordinator {
                 }
             });
         }
-        let appended = Appended::Records { transaction, keys };
-        self.in_flight.insert(token, InFlightAppend { appended, completions: vec![completion] });
+        self.add_in_flight(token, Appended::Records { transaction, keys }, bytes, completion);
         token
     }
 
@@ -238,7 +229,13 @@ impl GroupCoordinator {
         let token = self.take_append_token();
         self.effects.push(GroupEffect::AppendMarker { token, marker });
         let appended = Appended::Marker { producer: marker.producer.id, is_commit: marker.is_commit };
-        self.in_flight.insert(token, InFlightAppend { appended, completions: vec![completion] });
+        self.add_in_flight(token, appended, 0, completion);
+    }
+
+    fn add_in_flight(&mut self, token: AppendToken, appended: Appended, bytes: usize, completion: Completion) {
+        self.bytes_in_flight.add(bytes);
+        let deadline = self.journal_deadline();
+        self.in_flight.insert(token, InFlightAppend { appended, completions: vec![completion], bytes, deadline });
     }
 
     fn take_append_token(&mut self) -> AppendToken {
@@ -257,10 +254,11 @@ impl GroupCoordinator {
 
     /// Handles the outcome of an append: committed or failed.
     pub(super) fn complete_append(&mut self, token: AppendToken, outcome: Result<(), AppendError>) {
-        let Some(InFlightAppend { appended, completions }) = self.in_flight.remove(&token) else {
+        let Some(InFlightAppend { appended, completions, bytes, .. }) = self.in_flight.remove(&token) else {
             // The coordinator was unloaded.
             return;
         };
+        self.bytes_in_flight.remove(bytes);
         let keys = match appended {
             Appended::Records { transaction, keys } => {
                 for key in &keys {
@@ -289,7 +287,9 @@ impl GroupCoordinator {
             }
             self.remove_group_if_unused(group);
         }
-        self.complete_waiting_fetches();
+        self.store_queued_groups();
+        self.continue_waiting_requests();
+        self.continue_cleanups();
     }
 
     /// Commits or reverts the value of one appended record.
@@ -332,6 +332,10 @@ impl GroupCoordinator {
                 };
                 self.reply(request, response);
             }
+            Completion::Repeat(token, request) => match error {
+                Some(error) => self.reply(token, request.error_response(error)),
+                None => self.serve(token, *request),
+            },
             Completion::NewGroup(id) => {
                 if let Some(error) = error
                     && !self.values.contains_key(&id)
@@ -339,13 +343,21 @@ impl GroupCoordinator {
                     self.drop_new_group(&id, error);
                 }
             }
-            Completion::Assignment { group, generation, assignments } => {
-                self.with_group(&group, |this, group| this.complete_assignment(group, generation, &assignments, error));
+            Completion::Assignment { group, assignments } => {
+                self.timers.cancel(&Timer::Record(Arc::clone(&group)));
+                self.with_group(&group, |this, group| {
+                    this.complete_assignment(group, &assignments, error);
+                    this.store_group(group);
+                });
             }
-            Completion::StaticMember(change) => {
-                let id = Arc::clone(&change.group);
-                self.with_group(&id, |this, group| this.complete_static_member_replacement(group, *change, error));
+            Completion::StaticMembers { group, replacements } => {
+                self.timers.cancel(&Timer::Record(Arc::clone(&group)));
+                self.with_group(&group, |this, group| {
+                    this.complete_replacements(group, replacements, error);
+                    this.store_group(group);
+                });
             }
+            Completion::Cleanups(cleanups) => self.complete_cleanups(cleanups, error.is_none()),
         }
     }
 
@@ -363,54 +375,6 @@ impl GroupCoordinator {
         if self.offsets.contains_key(id) {
             self.restore_group(id);
         }
-    }
-
-    fn complete_static_member_replacement(
-        &mut self,
-        group: &mut Group,
-        change: StaticMemberReplacement,
-        error: Option<GroupError>,
-    ) {
-        let new_id = Arc::clone(&change.new_id);
-        let is_waiting =
-            |group: &Group| group.members.get(&new_id).is_some_and(|member| member.awaiting_join == Some(change.token));
-        if let Some(error) = error {
-            if group.members.contains_key(&new_id) {
-                let was_waiting = is_waiting(group);
-                let protocols = &change.old_protocols;
-                group.update_member(&new_id, protocols, change.old_rebalance_timeout_ms, change.old_session_timeout_ms);
-                let (join, sync) = group.replace_static(&change.instance, &new_id, &change.old_id);
-                self.cancel_session_timeout(group, &new_id);
-                self.renew_session(group, &change.old_id);
-                if let Some(token) = sync {
-                    self.reply(token, GroupResponse::Sync(super::sync_error(error)));
-                }
-                if let Some(token) = join.filter(|token| !was_waiting || *token != change.token) {
-                    self.reply(token, GroupResponse::Join(join_error(error, &Arc::from(""))));
-                }
-                if was_waiting {
-                    self.reply(change.token, GroupResponse::Join(join_error(error, &Arc::from(""))));
-                }
-            }
-            return;
-        }
-        if !is_waiting(group) {
-            // A rebalance has started since, and sends the response.
-            return;
-        }
-        let mut response = group.join_response(&new_id);
-        if change.supports_skipping_assignment {
-            response.skip_assignment = group.is_leader(&new_id);
-        } else {
-            response.members = Vec::new();
-            response.leader = change.old_leader.unwrap_or_else(|| Arc::from(""));
-        }
-        if let Some(member) = group.members.get_mut(&new_id) {
-            member.awaiting_join = None;
-        }
-        // Its session may have ended during the append, which counts only now.
-        self.renew_session(group, &new_id);
-        self.reply(change.token, GroupResponse::Join(response));
     }
 
     /// Removes a key that has neither a committed value nor an append in flight.
@@ -434,18 +398,6 @@ impl GroupCoordinator {
                     self.values.remove(group);
                 }
             }
-        }
-    }
-
-    fn complete_waiting_fetches(&mut self) {
-        let first_in_flight = self.in_flight.keys().next().copied();
-        let is_ready = |last: AppendToken| first_in_flight.is_none_or(|first| first > last);
-        let (ready, waiting): (Vec<_>, _) =
-            std::mem::take(&mut self.waiting_fetches).into_iter().partition(|(last, ..)| is_ready(*last));
-        self.waiting_fetches = waiting;
-        for (_, token, request) in ready {
-            let response = self.read_committed_offsets(&request);
-            self.reply(token, GroupResponse::Fetch(response));
         }
     }
 
@@ -498,6 +450,7 @@ impl GroupCoordinator {
                 }
                 GroupState::PreparingRebalance => {}
             }
+            assert_eq!(group.bytes, group.members.values().map(|member| member.bytes(&group.id)).sum::<usize>());
             for id in group.static_members.values() {
                 assert!(group.members.contains_key(id), "{group:?}");
             }

@@ -45,6 +45,21 @@ impl OffsetValue {
         self.transactional.values().filter_map(|value| value.latest()).map(|appended| &appended.offset)
     }
 
+    /// The newest offsets, in open transactions or not.
+    pub(super) fn offsets(&self) -> impl Iterator<Item = &CommittedOffset> {
+        self.latest().into_iter().chain(self.transactional())
+    }
+
+    /// Whether a record is in flight.
+    pub(super) fn is_changing(&self) -> bool {
+        self.value.is_changing() || self.transactional.values().any(|value| value.is_changing())
+    }
+
+    /// Whether a tombstone is in flight.
+    pub(super) fn is_being_deleted(&self) -> bool {
+        self.value.is_being_deleted()
+    }
+
     /// Whether an open transaction may change the offset (`UNSTABLE_OFFSET_COMMIT`). Ignores records in flight.
     pub(super) fn is_unstable(&self) -> bool {
         self.transactional.values().any(|value| value.committed().is_some())

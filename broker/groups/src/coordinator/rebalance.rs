@@ -2,19 +2,21 @@
 //! Rebalances: the join phase and the assignment (`prepareRebalance`, `completeClassicGroupJoin`, `classicGroupSync`
 //! in Kafka's `GroupMetadataManager`).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_coordinator_runtime::RequestToken;
 use tracing::{debug, info};
 
+use super::group_record::has_allowed_size;
 use super::journalling::{Completion, JournalChange};
 use super::{GroupCoordinator, Timer, join_error, sync_error};
 use crate::GroupError;
 use crate::group::{Group, GroupState, Member};
 use crate::messages::{GroupResponse, SyncGroup, SyncGroupResponse};
+use crate::planted::PlantedBug;
 use crate::records::encode_group_value;
+use crate::unstored::{Assignments, Proposal};
 
 impl GroupCoordinator {
     pub(super) fn rebalance_or_complete(&mut self, group: &mut Group) {
@@ -85,6 +87,10 @@ impl GroupCoordinator {
     pub(super) fn complete_join(&mut self, group: &mut Group) {
         self.timers.cancel(&Timer::Join(Arc::clone(&group.id)));
         group.initial_wait = None;
+        // One small request can begin a generation, whose leader gets all members and whose record has them.
+        if let Some(next) = self.rewrite_delay(group).filter(|_| !group.members.is_empty()) {
+            return self.timers.schedule(Timer::Join(Arc::clone(&group.id)), next);
+        }
         let late: Vec<Arc<str>> = group
             .members
             .values()
@@ -102,6 +108,7 @@ impl GroupCoordinator {
             return self.wait_for_joins(group);
         }
         group.begin_next_generation(self.wall_ms);
+        self.charge_rewrite(group, group.bytes);
         if group.state == GroupState::Empty {
             info!(group = %group.id, generation = group.generation, "group is empty");
             let value = encode_group_value(&group.to_value(|_| Bytes::new()));
@@ -179,15 +186,26 @@ impl GroupCoordinator {
             self.reply(old, GroupResponse::Sync(sync_error(GroupError::RebalanceInProgress)));
         }
         if group.is_leader(&id) {
-            let given: BTreeMap<&Arc<str>, &Bytes> = request.assignments.iter().map(|(id, a)| (id, a)).collect();
-            let value = group.to_value(|member| given.get(&member.id).copied().cloned().unwrap_or_default());
-            let record = JournalChange::Group { group: Arc::clone(&group.id), value: Some(encode_group_value(&value)) };
-            let completion = Completion::Assignment {
-                group: Arc::clone(&group.id),
-                generation: group.generation,
-                assignments: request.assignments,
-            };
-            self.append(vec![record], completion);
+            self.propose_assignments(group, request.assignments);
+        }
+    }
+
+    /// Stores the first assignments of a generation. A repeated request waits for those: with a second record, members
+    /// would get other assignments than the next coordinator reads.
+    fn propose_assignments(&mut self, group: &mut Group, given: Vec<(Arc<str>, Bytes)>) {
+        let is_first = matches!(group.unstored.proposal, Proposal::Missing);
+        if !is_first && !self.planted.has(PlantedBug::SecondAssignmentAppended) {
+            return;
+        }
+        let assignments: Assignments = given.into_iter().filter(|(id, _)| group.members.contains_key(id)).collect();
+        let value = group.to_value(|member| assignments.get(&member.id).cloned().unwrap_or_default());
+        if !has_allowed_size(group, &value) {
+            self.fail_assignment(group, GroupError::UnknownServerError);
+        } else if is_first {
+            group.unstored.proposal = Proposal::Queued(assignments);
+            self.store_group(group);
+        } else {
+            self.append_group(group, &value, Completion::Assignment { group: Arc::clone(&group.id), assignments });
         }
     }
 
@@ -195,27 +213,27 @@ impl GroupCoordinator {
     pub(super) fn complete_assignment(
         &mut self,
         group: &mut Group,
-        generation: i32,
-        assignments: &[(Arc<str>, Bytes)],
+        assignments: &Assignments,
         error: Option<GroupError>,
     ) {
-        if group.state != GroupState::CompletingRebalance || group.generation != generation {
+        // A group has one record in flight. So if its generation has ended, no later proposal is appended.
+        if !matches!(group.unstored.proposal, Proposal::Appended) {
             return;
         }
         if let Some(error) = error {
-            self.reset_assignments(group, error);
-            return self.prepare_rebalance(group);
+            return self.fail_assignment(group, error);
         }
         for member in group.members.values_mut() {
-            member.assignment = Bytes::new();
-        }
-        for (id, assignment) in assignments {
-            if let Some(member) = group.members.get_mut(id) {
-                member.assignment = assignment.clone();
-            }
+            member.assignment = assignments.get(&member.id).cloned().unwrap_or_default();
         }
         self.complete_syncs(group, None);
         group.transition(GroupState::Stable, self.wall_ms);
+    }
+
+    /// Ends a generation whose assignments were not stored.
+    pub(super) fn fail_assignment(&mut self, group: &mut Group, error: GroupError) {
+        self.reset_assignments(group, error);
+        self.prepare_rebalance(group);
     }
 
     fn reset_assignments(&mut self, group: &mut Group, error: GroupError) {

@@ -5,7 +5,10 @@
 //! A scenario has commands (`> …`), each followed by its output. `REWRITE=1 cargo test -p odradek-groups` updates the
 //! files: review the difference.
 
+mod checker;
 mod journal;
+mod large_state;
+mod limits;
 mod property;
 mod script;
 mod unknown_records;
@@ -54,6 +57,8 @@ scenarios! {
     clock_steps
     transactions
     open_transactions
+    one_record_at_a_time
+    stalled_journal
 }
 
 #[test]

@@ -42,6 +42,22 @@ pub(crate) struct GroupValue {
     pub(crate) members: Vec<MemberValue>,
 }
 
+impl GroupValue {
+    /// The length of [`encode_group_value`].
+    pub(crate) fn encoded_len(&self) -> usize {
+        let text = |text: Option<&str>| 2 + text.map_or(0, str::len);
+        let member = |member: &MemberValue| {
+            let texts = [&member.member_id, &member.client_id, &member.client_host].map(|value| text(Some(value)));
+            let bytes = member.subscription.len() + member.assignment.len();
+            // Two timeouts and two lengths.
+            texts.iter().sum::<usize>() + text(member.group_instance_id.as_deref()) + bytes + 4 * 4
+        };
+        let texts = text(Some(&self.protocol_type)) + text(self.protocol.as_deref()) + text(self.leader.as_deref());
+        // Version, generation, timestamp and the number of members.
+        2 + 4 + 8 + 4 + texts + self.members.iter().map(member).sum::<usize>()
+    }
+}
+
 pub(crate) fn group_key(group: &str) -> Bytes {
     let mut writer = RecordWriter::default();
     writer.i16(TYPE);
@@ -68,7 +84,9 @@ pub(crate) fn encode_group_value(value: &GroupValue) -> Bytes {
         writer.plain_bytes(&member.subscription);
         writer.plain_bytes(&member.assignment);
     }
-    writer.finish()
+    let encoded = writer.finish();
+    debug_assert_eq!(encoded.len(), value.encoded_len());
+    encoded
 }
 
 pub(crate) fn decode_group_value(bytes: &[u8]) -> Result<GroupValue, RecordError> {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Random event sequences: no panics, the invariants hold after each event, each request gets one response, and the
-//! journal restores the state.
+//! Random event sequences: no panics, the invariants hold after each event, each request gets one response, the
+//! journal restores the state, and the [`Checker`] finds nothing.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,14 +11,18 @@ use odradek_model::{MonotonicTime, ProducerIdAndEpoch, TopicId, TransactionVersi
 use odradek_records::TransactionMarker;
 use proptest::prelude::*;
 
+use super::checker::Checker;
 use super::journal::{self, Entry};
-use crate::GroupSettings;
 use crate::coordinator::GroupCoordinator;
 use crate::messages::*;
+use crate::{GroupSettings, PlantedBug};
+
+/// The last one has a long name.
+pub(super) const GROUPS: u8 = 3;
 
 /// Few groups, members and topics, so that events affect each other.
 #[derive(Clone, Debug)]
-enum Event {
+pub(super) enum Event {
     Join {
         group: u8,
         member: u8,
@@ -81,9 +85,37 @@ enum Event {
     DeleteTopic {
         topic: u8,
     },
+    /// Two static members join, the second one with this much metadata, and the join phase ends.
+    Form {
+        group: u8,
+        kilobytes: usize,
+    },
+    JoinOfLeader {
+        group: u8,
+    },
+    /// With this much for each member.
+    SyncOfLeader {
+        group: u8,
+        kilobytes: usize,
+    },
+    CommitMany {
+        group: u8,
+        topic: u8,
+        first: i32,
+        partitions: i32,
+        repetitions: usize,
+    },
+    DeleteMany {
+        group: u8,
+        topic: u8,
+        partitions: i32,
+        repetitions: usize,
+    },
+    /// Commits all appends, and those that follow from them.
+    AnswerAll,
 }
 
-fn event() -> impl Strategy<Value = Event> {
+pub(super) fn event() -> impl Strategy<Value = Event> {
     let group = 0..2u8;
     prop_oneof![
         6 => (group.clone(), 0..6u8, 0..4u8, 0..4u8, any::<bool>()).prop_map(
@@ -109,6 +141,8 @@ fn event() -> impl Strategy<Value = Event> {
         1 => any::<u32>().prop_map(|ahead_ms| Event::StepClock { ahead_ms }),
         8 => prop::bool::weighted(0.8).prop_map(|ok| Event::Answer { ok }),
         1 => (0..2u8).prop_map(|topic| Event::DeleteTopic { topic }),
+        1 => (0..2u8).prop_map(|group| Event::Form { group, kilobytes: 0 }),
+        3 => (0..2u8).prop_map(|group| Event::SyncOfLeader { group, kilobytes: 0 }),
     ]
 }
 
@@ -123,13 +157,17 @@ struct World {
     journal: Vec<Entry>,
     /// All assigned member ids, and the newest generation of each group.
     members: Vec<Arc<str>>,
-    generations: [i32; 2],
+    generations: [i32; GROUPS as usize],
+    checker: Checker,
 }
 
 impl World {
-    fn new() -> Self {
+    fn new(bug: Option<PlantedBug>) -> Self {
         let settings = GroupSettings { max_size: 4, ..GroupSettings::default() };
         let mut coordinator = GroupCoordinator::new(settings);
+        if let Some(bug) = bug {
+            coordinator.plant(bug);
+        }
         coordinator.loaded(MonotonicTime(0), 0);
         Self {
             coordinator,
@@ -140,7 +178,8 @@ impl World {
             waiting: VecDeque::new(),
             journal: Vec::new(),
             members: vec![Arc::from("")],
-            generations: [0; 2],
+            generations: [0; GROUPS as usize],
+            checker: Checker::default(),
         }
     }
 
@@ -151,6 +190,7 @@ impl World {
     fn send(&mut self, request: GroupRequest) {
         self.tokens += 1;
         self.answers.insert(self.tokens, 0);
+        self.checker.request(RequestToken(self.tokens), &request);
         let (now, wall_ms) = self.time();
         let effects = self.coordinator.handle(RequestToken(self.tokens), request, now, wall_ms);
         self.take(effects);
@@ -164,10 +204,15 @@ impl World {
     }
 
     fn take(&mut self, effects: Vec<GroupEffect>) {
+        self.take_effects(effects, false);
+    }
+
+    fn take_effects(&mut self, effects: Vec<GroupEffect>, follow_commit: bool) {
         for effect in effects {
             match effect {
                 GroupEffect::Reply { token, response } => {
                     *self.answers.get_mut(&token.0).expect("the request was sent") += 1;
+                    self.checker.response(token, &response, follow_commit);
                     if let GroupResponse::Join(response) = response
                         && !self.members.contains(&response.member_id)
                     {
@@ -177,6 +222,7 @@ impl World {
                 append => {
                     let (token, entries) = journal::appended(&append).expect("all other effects are appends");
                     assert!(!entries.is_empty());
+                    self.checker.append(&entries);
                     self.waiting.push_back((token, entries));
                 }
             }
@@ -186,12 +232,128 @@ impl World {
     fn answer(&mut self, ok: bool) {
         let Some((token, entries)) = self.waiting.pop_front() else { return };
         let outcome = if ok { Ok(()) } else { Err(AppendError::TimedOut) };
+        self.checker.outcome(&entries, ok);
         if ok {
             self.journal.extend(entries);
         }
         let (now, wall_ms) = self.time();
         let effects = self.coordinator.appended(token, outcome, now, wall_ms);
+        self.take_effects(effects, true);
+    }
+
+    fn answer_all(&mut self) {
+        while !self.waiting.is_empty() {
+            self.answer(true);
+        }
+    }
+
+    fn unload(&mut self) {
+        let effects = self.coordinator.unload();
         self.take(effects);
+        assert!(self.answers.values().all(|count| *count == 1), "{:?}", self.answers);
+    }
+
+    fn pass(&mut self, ms: u32) {
+        self.now += i64::from(ms);
+        self.checker.pass(ms as usize);
+        let (now, wall_ms) = self.time();
+        let effects = self.coordinator.tick(now, wall_ms);
+        self.take(effects);
+        assert!(self.coordinator.next_deadline().is_some_and(|next| next > now));
+    }
+
+    fn join_request(
+        &self,
+        group: u8,
+        member_id: Arc<str>,
+        instance: u8,
+        protocols: &[&str],
+        kilobytes: usize,
+    ) -> JoinGroup {
+        let metadata = Bytes::from(vec![0; 2 + kilobytes * 1_000]);
+        let protocols = protocols.iter().map(|name| Protocol { name: Arc::from(*name), metadata: metadata.clone() });
+        JoinGroup {
+            group_id: name(group),
+            member_id,
+            group_instance_id: instance_id(instance),
+            session_timeout_ms: 10_000,
+            rebalance_timeout_ms: 20_000,
+            protocol_type: Arc::from("consumer"),
+            protocols: protocols.collect(),
+            client_id: Arc::from("c"),
+            client_host: Arc::from("/h"),
+            requires_known_member_id: true,
+            supports_skipping_assignment: true,
+            new_member_suffix: Arc::from(self.tokens.to_string()),
+        }
+    }
+
+    /// Sends assignments that differ from all others. Only present members get a large one.
+    fn sync(&mut self, group: u8, member_id: Arc<str>, generation_id: i32, kilobytes: usize) {
+        let members = self.coordinator.groups.get(&name(group)).into_iter().flat_map(|group| group.members.keys());
+        let assignment = |id: &Arc<str>| {
+            let mut assignment = format!("{id} {}", self.tokens).into_bytes();
+            assignment.resize(assignment.len() + kilobytes * 1_000, 0);
+            (Arc::clone(id), Bytes::from(assignment))
+        };
+        let request = SyncGroup {
+            group_id: name(group),
+            generation_id,
+            member_id,
+            group_instance_id: None,
+            protocol_type: None,
+            protocol_name: None,
+            assignments: members.chain(self.members.first()).map(assignment).collect(),
+        };
+        self.request(group, GroupRequest::Sync(request));
+    }
+
+    /// The group's leader and generation.
+    fn leader(&self, group: u8) -> (Arc<str>, i32) {
+        let group = self.coordinator.groups.get(&name(group));
+        (group.and_then(|group| group.leader.clone()).unwrap_or_default(), group.map_or(0, |group| group.generation))
+    }
+
+    fn step_of_large_state(&mut self, event: &Event) {
+        let topic_name = |topic: u8| Arc::<str>::from(format!("t{topic}"));
+        match *event {
+            Event::Form { group, kilobytes } => {
+                for (instance, kilobytes) in [(2, 0), (3, kilobytes)] {
+                    let request = self.join_request(group, Arc::from(""), instance, &["range"], kilobytes);
+                    self.request(group, GroupRequest::Join(JoinGroup { rebalance_timeout_ms: 1, ..request }));
+                }
+                self.pass(3_000);
+            }
+            Event::JoinOfLeader { group } => {
+                let request = self.join_request(group, self.leader(group).0, 0, &["range"], 0);
+                self.request(group, GroupRequest::Join(JoinGroup { rebalance_timeout_ms: 1, ..request }));
+            }
+            Event::SyncOfLeader { group, kilobytes } => {
+                let (leader, generation) = self.leader(group);
+                self.sync(group, leader, generation, kilobytes);
+            }
+            Event::CommitMany { group, topic, first, partitions, repetitions } => {
+                let offset = |partition| PartitionCommit { partition, offset: 1, leader_epoch: 1, metadata: None };
+                let partitions = (first..first + partitions).collect::<Vec<_>>().repeat(repetitions);
+                let partitions = partitions.into_iter().map(offset).collect();
+                let (leader, generation) = self.leader(group);
+                let request = OffsetCommit {
+                    group_id: name(group),
+                    generation_id: if leader.is_empty() { -1 } else { generation },
+                    member_id: leader,
+                    group_instance_id: None,
+                    retention_time_ms: -1,
+                    knows_group_id_not_found: true,
+                    topics: vec![TopicCommit { topic: topic_name(topic), topic_id: TopicId::ZERO, partitions }],
+                };
+                self.request(group, GroupRequest::Commit(request));
+            }
+            Event::DeleteMany { group, topic, partitions, repetitions } => {
+                let topics = vec![(topic_name(topic), (0..partitions).collect::<Vec<_>>().repeat(repetitions))];
+                self.request(group, GroupRequest::DeleteOffsets(OffsetDelete { group_id: name(group), topics }));
+            }
+            _ => self.answer_all(),
+        }
     }
 
     fn end_transaction(&mut self, producer: i64, is_commit: bool) {
@@ -221,40 +383,19 @@ impl World {
     }
 
     fn step(&mut self, event: &Event) {
-        let instance = |i: u8| (i > 1).then(|| Arc::from(format!("i{i}")));
         match event.clone() {
             Event::Join { group, member, instance: i, protocols, old_client } => {
                 let names: &[&str] = [&["range"][..], &["sticky", "range"], &["sticky"], &[]][protocols as usize];
-                let protocols =
-                    names.iter().map(|name| Protocol { name: Arc::from(*name), metadata: Bytes::from_static(&[0, 0]) });
                 let request = JoinGroup {
-                    group_id: name(group),
-                    member_id: self.member(member),
-                    group_instance_id: instance(i),
-                    session_timeout_ms: 10_000,
-                    rebalance_timeout_ms: 20_000,
-                    protocol_type: Arc::from("consumer"),
-                    protocols: protocols.collect(),
-                    client_id: Arc::from("c"),
-                    client_host: Arc::from("/h"),
                     requires_known_member_id: !old_client,
                     supports_skipping_assignment: !old_client,
-                    new_member_suffix: Arc::from(self.tokens.to_string()),
+                    ..self.join_request(group, self.member(member), i, names, 0)
                 };
                 self.request(group, GroupRequest::Join(request));
             }
             Event::Sync { group, member, generation } => {
-                let assignments = self.members.iter().map(|id| (Arc::clone(id), Bytes::from(id.to_string()))).collect();
-                let request = SyncGroup {
-                    group_id: name(group),
-                    generation_id: self.generations[group as usize] + i32::from(generation.min(0)),
-                    member_id: self.member(member),
-                    group_instance_id: None,
-                    protocol_type: None,
-                    protocol_name: None,
-                    assignments,
-                };
-                self.request(group, GroupRequest::Sync(request));
+                let generation = self.generations[group as usize] + i32::from(generation.min(0));
+                self.sync(group, self.member(member), generation, 0);
             }
             Event::Heartbeat { group, member, generation } => {
                 let request = Heartbeat {
@@ -266,7 +407,7 @@ impl World {
                 self.request(group, GroupRequest::Heartbeat(request));
             }
             Event::Leave { group, member, instance: i } => {
-                let member = MemberIdentity { member_id: self.member(member), group_instance_id: instance(i) };
+                let member = MemberIdentity { member_id: self.member(member), group_instance_id: instance_id(i) };
                 self.request(group, GroupRequest::Leave(LeaveGroup { group_id: name(group), members: vec![member] }));
             }
             Event::Commit { group, member, generation, topic, retention } => {
@@ -310,13 +451,7 @@ impl World {
                 let topics = vec![(Arc::from(format!("t{topic}")), vec![0])];
                 self.request(group, GroupRequest::DeleteOffsets(OffsetDelete { group_id: name(group), topics }));
             }
-            Event::Pass { ms } => {
-                self.now += i64::from(ms);
-                let (now, wall_ms) = self.time();
-                let effects = self.coordinator.tick(now, wall_ms);
-                self.take(effects);
-                assert!(self.coordinator.next_deadline().is_some_and(|next| next > now));
-            }
+            Event::Pass { ms } => self.pass(ms),
             Event::StepClock { ahead_ms } => self.clock_offset = i64::from(ahead_ms),
             Event::Answer { ok } => self.answer(ok),
             Event::DeleteTopic { topic } => {
@@ -324,13 +459,52 @@ impl World {
                 let effects = self.coordinator.topics_deleted(&[(&topic, TopicId::ZERO)]);
                 self.take(effects);
             }
+            _ => self.step_of_large_state(event),
         }
         self.coordinator.check();
+        // Not for the bug of a second assignment, which the comparison with the journal has to find by itself.
+        if !self.coordinator.planted.has(PlantedBug::SecondAssignmentAppended) {
+            self.checker.check_records_in_flight();
+        }
     }
 }
 
 fn name(group: u8) -> Arc<str> {
-    Arc::from(format!("g{group}"))
+    Arc::from(if group == GROUPS - 1 { "g".repeat(32_000) } else { format!("g{group}") })
+}
+
+fn instance_id(number: u8) -> Option<Arc<str>> {
+    (number > 1).then(|| Arc::from(format!("i{number}")))
+}
+
+/// Runs a history, and panics if a check fails.
+pub(super) fn run(events: &[Event], bug: Option<PlantedBug>) {
+    let mut world = World::new(bug);
+    for event in events {
+        world.step(event);
+    }
+    // The journal has exactly the committed records, whatever is still in flight.
+    let is_restored =
+        |again: &GroupCoordinator, world: &World| again.committed_records() == world.coordinator.committed_records();
+    assert!(is_restored(&replayed(&world.journal, world.time()), &world), "the journal has other records");
+    if events.len().is_multiple_of(3) {
+        return world.unload();
+    }
+    // The journal stalls for longer than a rebalance takes.
+    (0..12).for_each(|_| world.pass(10_000));
+    world.checker.check_deadlines();
+    // The offsets of open transactions become visible.
+    world.answer_all();
+    (0..2).for_each(|producer| world.end_transaction(producer, true));
+    world.answer_all();
+    world.coordinator.check();
+    for journal in [&world.journal, &journal::compacted(&world.journal)] {
+        let again = replayed(journal, world.time());
+        again.check();
+        assert!(is_restored(&again, &world), "the journal has other records");
+        assert_eq!(again.offset_count(), world.coordinator.offset_count());
+    }
+    world.unload();
 }
 
 fn replayed(journal: &[Entry], (now, wall_ms): (MonotonicTime, i64)) -> GroupCoordinator {
@@ -344,27 +518,7 @@ proptest! {
 
     #[test]
     fn journal_restores_the_state_after_any_events(events in prop::collection::vec(event(), 1..80)) {
-        let mut world = World::new();
-        for event in &events {
-            world.step(event);
-        }
-        // The journal has exactly the committed records, whatever is still in flight.
-        prop_assert_eq!(replayed(&world.journal, world.time()).committed_records(), world.coordinator.committed_records());
-        // The offsets of open transactions become visible.
-        (0..2).for_each(|producer| world.end_transaction(producer, true));
-        while !world.waiting.is_empty() {
-            world.answer(true);
-        }
-        world.coordinator.check();
-        for journal in [&world.journal, &journal::compacted(&world.journal)] {
-            let again = replayed(journal, world.time());
-            again.check();
-            prop_assert_eq!(again.committed_records(), world.coordinator.committed_records());
-            prop_assert_eq!(again.offset_count(), world.coordinator.offset_count());
-        }
-        let effects = world.coordinator.unload();
-        world.take(effects);
-        prop_assert!(world.answers.values().all(|count| *count == 1), "{:?}", world.answers);
+        run(&events, None);
     }
 
     #[test]

@@ -3,7 +3,8 @@
 //!
 //! `at T` lets time pass until T and handles the timers until then. `clock MS` steps the system's clock forward or
 //! back. After `auto off`, `ok` or `fail ERROR` sets the outcome of the oldest append. `restart` loads a new
-//! coordinator from the journal; `new` creates one that is still loading.
+//! coordinator from the journal; `new` creates one that is still loading. `topics NAME=ID …` lists the topics that exist
+//! after a load.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write;
@@ -122,6 +123,11 @@ impl Script {
             "delete-topic" => {
                 let id = args.get("id").map_or(TopicId::ZERO, |id| topic_id(id));
                 let effects = self.coordinator.topics_deleted(&[(first, id)]);
+                self.take(effects);
+            }
+            "topics" => {
+                let id_of = |name: &str| args.get(name).map(|id| topic_id(id));
+                let effects = self.coordinator.forget_missing_topics(&id_of);
                 self.take(effects);
             }
             "groups" => {

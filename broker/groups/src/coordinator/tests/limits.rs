@@ -1,0 +1,224 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The limits of what small requests make the coordinator hold and write, with large state.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use odradek_coordinator_runtime::{AppendToken, CoordinatorMachine, RequestToken};
+use odradek_model::{MonotonicTime, TopicId};
+
+use crate::coordinator::GroupCoordinator;
+use crate::messages::*;
+use crate::{GroupError, GroupSettings};
+
+const MIB: usize = 1 << 20;
+
+struct Rig {
+    coordinator: GroupCoordinator,
+    group: Arc<str>,
+    now: i64,
+    requests: u64,
+    /// The appends in flight, with the number and the size of their records.
+    in_flight: VecDeque<(AppendToken, usize, usize)>,
+    responses: Vec<GroupResponse>,
+}
+
+impl Rig {
+    fn new(group: &str) -> Self {
+        let mut coordinator = GroupCoordinator::new(GroupSettings::default());
+        coordinator.loaded(MonotonicTime(0), 0);
+        Self {
+            coordinator,
+            group: group.into(),
+            now: 0,
+            requests: 0,
+            in_flight: VecDeque::new(),
+            responses: Vec::new(),
+        }
+    }
+
+    /// A group with a name of 32,000 bytes, and offsets of 12.8 MB.
+    fn with_many_offsets() -> Self {
+        let mut rig = Self::new(&"g".repeat(32_000));
+        for partitions in [0..200, 200..400] {
+            rig.commit(partitions);
+            rig.commit_appends();
+        }
+        rig.responses.clear();
+        rig
+    }
+
+    /// A group in which the static member `i` has sent its assignment.
+    fn with_assignment(bytes: usize) -> Self {
+        let mut rig = Self::new("g");
+        rig.join("i", 0);
+        rig.commit_appends();
+        rig.pass(3_000);
+        rig.responses.clear();
+        rig.send(SyncGroup {
+            group_id: "g".into(),
+            generation_id: 1,
+            member_id: "i-0".into(),
+            group_instance_id: None,
+            protocol_type: None,
+            protocol_name: None,
+            assignments: vec![("i-0".into(), vec![0; bytes].into())],
+        });
+        rig
+    }
+
+    fn take(&mut self, effects: Vec<GroupEffect>) {
+        for effect in effects {
+            match effect {
+                GroupEffect::Reply { response, .. } => self.responses.push(response),
+                GroupEffect::Append { token, records, .. } => {
+                    let sizes =
+                        records.iter().map(|record| record.key.len() + record.value.as_ref().map_or(0, Bytes::len));
+                    self.in_flight.push_back((token, records.len(), sizes.sum()));
+                }
+                other => panic!("unexpected {other:?}"),
+            }
+        }
+    }
+
+    fn send(&mut self, request: impl Into<GroupRequest>) {
+        self.requests += 1;
+        let effects =
+            self.coordinator.handle(RequestToken(self.requests), request.into(), MonotonicTime(self.now), self.now);
+        self.take(effects);
+    }
+
+    fn pass(&mut self, ms: i64) {
+        self.now += ms;
+        let effects = self.coordinator.tick(MonotonicTime(self.now), self.now);
+        self.take(effects);
+    }
+
+    /// Commits appends until none is left. Returns the number and the size of the records of each.
+    fn commit_appends(&mut self) -> Vec<(usize, usize)> {
+        let mut appends = Vec::new();
+        while let Some((token, records, bytes)) = self.in_flight.pop_front() {
+            assert!(self.in_flight.is_empty(), "one append at a time");
+            appends.push((records, bytes));
+            let effects = self.coordinator.appended(token, Ok(()), MonotonicTime(self.now), self.now);
+            self.take(effects);
+        }
+        appends
+    }
+
+    fn commit(&mut self, partitions: impl Iterator<Item = i32>) {
+        let offset = |(offset, partition)| PartitionCommit { partition, offset, leader_epoch: -1, metadata: None };
+        let partitions = (0..).zip(partitions).map(offset).collect();
+        self.send(OffsetCommit {
+            group_id: Arc::clone(&self.group),
+            generation_id: -1,
+            member_id: "".into(),
+            group_instance_id: None,
+            retention_time_ms: -1,
+            knows_group_id_not_found: true,
+            topics: vec![TopicCommit { topic: "t".into(), topic_id: TopicId::ZERO, partitions }],
+        });
+    }
+
+    fn join(&mut self, instance: &str, metadata_bytes: usize) {
+        self.send(JoinGroup {
+            group_id: Arc::clone(&self.group),
+            member_id: "".into(),
+            group_instance_id: Some(instance.into()),
+            session_timeout_ms: 60_000,
+            rebalance_timeout_ms: 60_000,
+            protocol_type: "test".into(),
+            protocols: vec![Protocol { name: "p".into(), metadata: vec![0; metadata_bytes].into() }],
+            client_id: "c".into(),
+            client_host: "/h".into(),
+            requires_known_member_id: true,
+            supports_skipping_assignment: true,
+            new_member_suffix: self.requests.to_string().into(),
+        });
+    }
+
+    /// The errors of the responses since the last call.
+    fn errors(&mut self) -> Vec<Option<GroupError>> {
+        let error = |response| match response {
+            GroupResponse::Join(response) => response.error,
+            GroupResponse::Sync(response) => response.error,
+            GroupResponse::Commit(response) => response.topics[0].partitions[0].1,
+            GroupResponse::DeleteGroup(error) => error,
+            GroupResponse::DeleteOffsets(response) => response.error,
+            other => panic!("unexpected {other:?}"),
+        };
+        self.responses.drain(..).map(error).collect()
+    }
+}
+
+#[test]
+fn a_repeated_partition_is_written_once() {
+    let mut rig = Rig::new(&"g".repeat(32_000));
+    rig.commit(std::iter::repeat_n(0, 200));
+    assert_eq!(rig.commit_appends()[0].0, 1);
+    let fetch = OffsetFetch { group_id: Arc::clone(&rig.group), topics: None, require_stable: false };
+    assert_eq!(rig.coordinator.read_committed_offsets(&fetch, false).topics[0].partitions[0].offset, 199);
+    rig.send(OffsetDelete { group_id: Arc::clone(&rig.group), topics: vec![("t".into(), vec![0; 25_000]); 2] });
+    assert_eq!(rig.commit_appends(), [(1, 32_011)]);
+    assert_eq!(rig.errors(), [None, None]);
+}
+
+#[test]
+fn each_large_deletion_has_one_small_batch_in_flight() {
+    let deletions: [fn(&mut Rig); 4] = [
+        |rig| {
+            rig.send(OffsetDelete { group_id: Arc::clone(&rig.group), topics: vec![("t".into(), (0..400).collect())] })
+        },
+        |rig| rig.send(DeleteGroup { group_id: Arc::clone(&rig.group) }),
+        |rig| rig.pass(GroupSettings::default().offsets_retention_ms),
+        |rig| {
+            let effects = rig.coordinator.topics_deleted(&[("t", TopicId::ZERO)]);
+            rig.take(effects);
+        },
+    ];
+    for delete in deletions {
+        let mut rig = Rig::with_many_offsets();
+        (0..3).for_each(|_| delete(&mut rig));
+        let appends = rig.commit_appends();
+        assert_eq!(appends.iter().map(|(records, _)| records).sum::<usize>(), 400);
+        assert!(appends.iter().all(|(_, bytes)| *bytes < MIB + 33_000), "{appends:?}");
+        assert_eq!((rig.coordinator.offset_count(), rig.coordinator.groups().count()), (0, 0));
+        let (errors, not_found) = (rig.errors(), Some(GroupError::GroupIdNotFound));
+        assert!(errors.is_empty() || errors == [None, not_found, not_found], "{errors:?}");
+    }
+}
+
+#[test]
+fn a_stalled_journal_refuses_large_commits_and_then_small_ones() {
+    let mut rig = Rig::new(&"g".repeat(32_000));
+    rig.commit(0..200);
+    rig.commit(0..200);
+    assert_eq!(rig.errors(), [Some(GroupError::JournalBusy)]);
+    (0..400).for_each(|_| rig.commit(0..1));
+    let bytes: usize = rig.in_flight.iter().map(|(.., bytes)| bytes).sum();
+    assert!((15 * MIB..=16 * MIB).contains(&bytes), "{bytes}");
+    assert_eq!(rig.errors().pop(), Some(Some(GroupError::JournalBusy)));
+}
+
+#[test]
+fn restarts_of_a_static_member_write_a_large_group_at_a_limited_rate() {
+    let mut rig = Rig::with_assignment(4 * MIB);
+    assert_eq!((rig.commit_appends().len(), rig.errors()), (1, vec![None]));
+    (0..60).for_each(|_| rig.join("i", 0));
+    assert_eq!(rig.commit_appends().len(), 1);
+    assert_eq!(rig.errors(), [Some(GroupError::FencedInstanceId); 59]);
+    rig.pass(3_000);
+    assert!(rig.in_flight.is_empty());
+    rig.pass(100);
+    assert_eq!((rig.commit_appends().len(), rig.errors()), (1, vec![None]));
+}
+
+#[test]
+fn a_group_has_a_maximum_size_in_bytes() {
+    let mut rig = Rig::with_assignment(8 * MIB);
+    assert_eq!((rig.in_flight.len(), rig.errors()), (0, vec![Some(GroupError::UnknownServerError)]));
+    rig.join("j", 9 * MIB);
+    rig.join("k", 9 * MIB);
+    assert_eq!(rig.errors(), [Some(GroupError::GroupMaxSizeReached)]);
+}
