@@ -14,6 +14,7 @@ mod ending;
 mod expiry;
 mod init;
 mod journalling;
+mod limits;
 mod markers;
 mod partitions;
 
@@ -22,6 +23,7 @@ use std::sync::Arc;
 
 pub use describing::{IdPattern, InvalidIdPattern, TransactionDescription, TransactionFilter, TransactionSummary};
 use journalling::{Completion, InFlightAppend};
+use limits::Limits;
 use odradek_coordinator_runtime::{AppendError, AppendToken, CoordinatorMachine, JournalValue, RequestToken, Timers};
 use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch, TRANSACTIONS_TOPIC, Timestamp};
 
@@ -106,6 +108,7 @@ pub struct TransactionCoordinator {
     next_append: AppendToken,
     /// At most one for each transactional id.
     in_flight: BTreeMap<AppendToken, InFlightAppend>,
+    limits: Limits,
     effects: Vec<TransactionEffect>,
 }
 
@@ -131,6 +134,7 @@ impl CoordinatorMachine for TransactionCoordinator {
             timers: Timers::default(),
             next_append: AppendToken(0),
             in_flight: BTreeMap::new(),
+            limits: Limits::default(),
             effects: Vec::new(),
         }
     }
@@ -254,6 +258,8 @@ impl TransactionCoordinator {
 
     fn handle_request(&mut self, waiting: WaitingRequest) {
         let decision = match &waiting.request {
+            // Clients repeat the request with the same coordinator.
+            request if self.exceeds_limits(request) => Err(TransactionError::CoordinatorLoadInProgress),
             TransactionRequest::InitProducerId(request) => self.init_producer_id(request),
             TransactionRequest::AddPartitions(request) => self.add_partitions(request),
             TransactionRequest::VerifyPartitions(request) => self.verify_partitions(request),
@@ -264,6 +270,7 @@ impl TransactionCoordinator {
         match decision {
             Ok(Decision::Reply(response)) => self.reply_from_memory(*token, response),
             Ok(Decision::Change(metadata, response)) => {
+                self.charge_rewrite(request, &metadata);
                 let is_end = matches!(request, TransactionRequest::EndTransaction(_));
                 if is_end && self.settings.has_bug(PlantedBug::EndAnsweredBeforeCommit) {
                     self.reply(*token, response);

@@ -36,7 +36,7 @@ pub enum TransactionError {
     /// No such transactional id (`TRANSACTIONAL_ID_NOT_FOUND`).
     #[error("the transactional id does not exist")]
     TransactionalIdNotFound,
-    /// The coordinator is still reading its journal (`COORDINATOR_LOAD_IN_PROGRESS`).
+    /// The coordinator is still reading its journal, or the journal has reached a limit (`COORDINATOR_LOAD_IN_PROGRESS`).
     #[error("the coordinator is loading the transaction")]
     CoordinatorLoadInProgress,
     /// The journal cannot be written now (`COORDINATOR_NOT_AVAILABLE`).

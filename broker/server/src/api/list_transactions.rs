@@ -39,7 +39,7 @@ pub(crate) fn handle(
     };
     let states = request.state_filters.iter().filter_map(|name| TransactionState::from_name(name)).collect();
     let filter = TransactionFilter {
-        producer_ids: request.producer_id_filters,
+        producer_ids: request.producer_id_filters.into_iter().collect(),
         states: (!request.state_filters.is_empty()).then_some(states),
         min_duration_ms: Some(request.duration_filter).filter(|duration| *duration >= 0),
         id_pattern,

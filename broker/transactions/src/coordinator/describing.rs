@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! ListTransactions and DescribeTransactions (`listTransactionStates` and `handleDescribeTransactions` in Kafka).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_coordinator_runtime::JournalValue;
@@ -19,9 +20,9 @@ const MAX_PATTERN_BYTES: usize = 1 << 20;
 #[derive(Clone, Default, Debug)]
 pub struct TransactionFilter {
     /// Ids with one of these producer ids; empty for all.
-    pub producer_ids: Vec<ProducerId>,
+    pub producer_ids: BTreeSet<ProducerId>,
     /// Ids in one of these states; `None` for all.
-    pub states: Option<Vec<TransactionState>>,
+    pub states: Option<BTreeSet<TransactionState>>,
     /// Ids whose last transaction began more than this number of milliseconds ago. As in Kafka, ids that have not had a
     /// transaction match, too.
     pub min_duration_ms: Option<i64>,

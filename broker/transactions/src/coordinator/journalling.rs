@@ -37,6 +37,8 @@ pub(super) enum Completion {
 #[derive(Debug)]
 pub(super) struct InFlightAppend {
     ids: Vec<Arc<str>>,
+    /// The size of its records.
+    bytes: usize,
     pub(super) completion: Completion,
 }
 
@@ -98,16 +100,19 @@ impl TransactionCoordinator {
             value.write(token, metadata);
             ids.push(id);
         }
-        self.in_flight.insert(token, InFlightAppend { ids, completion });
+        let bytes = records.iter().map(JournalRecord::size).sum();
+        self.limits.bytes_in_flight.add(bytes);
+        self.in_flight.insert(token, InFlightAppend { ids, bytes, completion });
         self.effects.push(TransactionEffect::Append { token, producer: None, records });
     }
 
     /// Handles the outcome of an append: committed or failed.
     pub(super) fn complete_append(&mut self, token: AppendToken, outcome: Result<(), AppendError>) {
-        let Some(InFlightAppend { ids, completion }) = self.in_flight.remove(&token) else {
+        let Some(InFlightAppend { ids, bytes, completion }) = self.in_flight.remove(&token) else {
             // The coordinator was unloaded.
             return;
         };
+        self.limits.bytes_in_flight.remove(bytes);
         for id in &ids {
             let value = self.transactions.get_mut(id).expect("an id with a change in flight stays");
             if outcome.is_ok() {

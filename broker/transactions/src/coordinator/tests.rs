@@ -6,6 +6,7 @@
 //! the files: review the difference.
 
 mod driver;
+mod limits;
 mod property;
 mod script;
 

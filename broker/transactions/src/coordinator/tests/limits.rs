@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The limits of what small requests make the coordinator hold and write, with large transactions.
+
+use std::ops::Range;
+
+use odradek_model::ProducerIdAndEpoch;
+
+use super::driver::{Driver, Event};
+use crate::TransactionSettings;
+use crate::messages::{AddPartitions, InitProducerId, TransactionRequest};
+use crate::metadata::TopicPartitions;
+
+/// 400 KB in a record.
+const MANY: Range<i32> = 0..100_000;
+
+/// Transactional ids whose names and producer ids are the numbers below `count`.
+fn with_ids(count: i64) -> Driver {
+    let mut driver = Driver::new(TransactionSettings::default(), Vec::new());
+    for id in 0..count {
+        driver.request(TransactionRequest::InitProducerId(InitProducerId {
+            transactional_id: id.to_string().into(),
+            timeout_ms: 60_000,
+            current: None,
+            spare_producer_id: Some(id),
+        }));
+    }
+    driver
+}
+
+/// Whether the request is appended.
+fn add(driver: &mut Driver, id: i64, partitions: Range<i32>) -> bool {
+    driver.events.clear();
+    driver.request(TransactionRequest::AddPartitions(AddPartitions {
+        transactional_id: id.to_string().into(),
+        producer: ProducerIdAndEpoch { id, epoch: 0 },
+        partitions: TopicPartitions::from([("t".into(), partitions.collect())]),
+    }));
+    driver.events.iter().any(|event| matches!(event, Event::Append(..)))
+}
+
+#[test]
+fn small_requests_rewrite_a_large_transaction_at_a_limited_rate() {
+    let mut driver = with_ids(2);
+    assert!(add(&mut driver, 0, MANY));
+    assert_eq!((0..50).filter(|_| add(&mut driver, 0, 0..1)).count(), 3);
+    assert!((0..50).all(|_| add(&mut driver, 1, 0..1)), "other transactions are not delayed");
+    driver.pass_until(1_000);
+    assert!(add(&mut driver, 0, 0..1));
+}
+
+#[test]
+fn a_stalled_journal_refuses_large_records_before_small_ones() {
+    let mut driver = with_ids(13);
+    driver.commits_at_once = false;
+    assert_eq!((0..12).filter(|id| add(&mut driver, *id, MANY)).count(), 11);
+    assert!(add(&mut driver, 12, 0..1));
+    driver.answer(Ok(()));
+    assert!(add(&mut driver, 11, MANY));
+}
