@@ -12,6 +12,7 @@ use odradek_metadata::BrokerSettings;
 use odradek_model::TopicId;
 use odradek_records::TransactionMarker;
 use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
 
 use super::Coordinators;
 
@@ -45,8 +46,9 @@ pub enum GroupResponseFuture<R> {
         response: oneshot::Receiver<GroupResponse>,
         /// Reads it.
         read: fn(GroupResponse) -> Option<R>,
-        /// The request fails with [`GroupError::CoordinatorNotAvailable`] after this time; `None` is no limit.
-        timeout: Option<Duration>,
+        /// The request fails with [`GroupError::CoordinatorNotAvailable`] at this time; `None` if the coordinator has
+        /// a timer for it. Not a duration, since a handler awaits the responses for several groups one after another.
+        deadline: Option<Instant>,
     },
 }
 
@@ -76,11 +78,11 @@ impl<R> GroupResponseFuture<R> {
     pub async fn wait(self) -> Result<R, GroupError> {
         match self {
             Self::Ready(outcome) => *outcome,
-            Self::Pending { response, read, timeout } => {
-                let response = match timeout {
+            Self::Pending { response, read, deadline } => {
+                let response = match deadline {
                     None => response.await,
-                    Some(timeout) => {
-                        let in_time = tokio::time::timeout(timeout, response).await;
+                    Some(deadline) => {
+                        let in_time = timeout_at(deadline, response).await;
                         in_time.map_err(|_| GroupError::CoordinatorNotAvailable)?
                     }
                 };
@@ -95,14 +97,14 @@ impl GroupCoordinators {
     /// Starts a request of a group.
     pub fn start<T: TypedRequest>(self: &Arc<Self>, group_id: &str, request: T) -> GroupResponseFuture<T::Response> {
         let request = request.into();
-        let timeout = self.request_timeout(&request);
+        let deadline = self.request_deadline(&request);
         // `NOT_COORDINATOR` makes clients send FindCoordinator, which creates the offsets topic if it does not exist.
         let Some(mut response) = self.request(group_id, request) else {
             return GroupResponseFuture::Ready(Box::new(Err(GroupError::NotCoordinator)));
         };
         match response.try_recv() {
             Ok(response) => GroupResponseFuture::Ready(Box::new(Ok(typed(T::response, response)))),
-            Err(_) => GroupResponseFuture::Pending { response, read: T::response, timeout },
+            Err(_) => GroupResponseFuture::Pending { response, read: T::response, deadline },
         }
     }
 
@@ -117,16 +119,16 @@ impl GroupCoordinators {
     ) -> Result<(), GroupError> {
         let hosted = self.coordinator_with(partition).ok_or(GroupError::NotCoordinator)?;
         let request = marker.into();
-        let timeout = self.request_timeout(&request);
+        let deadline = self.request_deadline(&request);
         let response = self.request_to(&hosted, request);
         let ended =
-            GroupResponseFuture::Pending { response, read: TransactionMarker::response, timeout }.wait().await?;
+            GroupResponseFuture::Pending { response, read: TransactionMarker::response, deadline }.wait().await?;
         ended.map_or(Ok(()), Err)
     }
 
     /// `offsets.commit.timeout.ms` for requests that wait only for the journal. As in Kafka, their change may still be
-    /// committed later. The other requests wait for group members, for which the coordinator has timers.
-    fn request_timeout(&self, request: &GroupRequest) -> Option<Duration> {
+    /// committed later. For the other requests the coordinator has timers.
+    fn request_deadline(&self, request: &GroupRequest) -> Option<Instant> {
         let is_write = match request {
             GroupRequest::Commit(_)
             | GroupRequest::CommitInTransaction(_)
@@ -140,7 +142,7 @@ impl GroupCoordinators {
             }
             GroupRequest::Sync(_) | GroupRequest::Heartbeat(_) | GroupRequest::Fetch(_) => false,
         };
-        is_write.then(|| Duration::from_millis(self.settings.offsets_commit_timeout_ms.max(0) as u64))
+        is_write.then(|| Instant::now() + Duration::from_millis(self.settings.offsets_commit_timeout_ms.max(0) as u64))
     }
 
     /// Deletes the committed offsets of deleted topics. If `__consumer_offsets` itself is deleted, all groups are deleted

@@ -4,12 +4,18 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use odradek_coordinator_runtime::{Coordinator, CoordinatorMachine, load};
-use odradek_model::LeaderEpoch;
+use odradek_metadata::Image;
+use odradek_model::{LeaderEpoch, MonotonicTime};
 use odradek_partition::ProduceOutcome;
 use odradek_replicas::Replica;
 use odradek_replicas::folder::ReplicaOffsets;
 
 use super::{Coordinators, HostedCoordinator, State};
+
+/// Pause after the first failed read of a journal. It doubles with each failure.
+const MIN_LOAD_BACKOFF_MS: i64 = 500;
+/// Six times: 32 s, so that a disk that keeps failing causes two reads and log lines a minute.
+const MAX_LOAD_BACKOFF_DOUBLINGS: u32 = 6;
 
 /// When journals are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,11 +28,18 @@ pub enum LoadMode {
 }
 
 impl<M: CoordinatorMachine> Coordinators<M> {
+    /// Sets the metadata with which a loaded journal is compared. Call it before [`Self::apply_leadership`] and before
+    /// deleted topics are reported: a coordinator then learns of each deletion in one of the two ways.
+    pub fn set_image(&self, image: &Arc<Image>) {
+        *self.image.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(image));
+    }
+
     /// Applies a change of leadership. `replicas` are this broker's replicas of the topic by partition. Unloads the
     /// coordinators of old leader epochs and loads those of new ones.
     ///
     /// If a journal cannot be read, it has no coordinator here (`NOT_COORDINATOR`, as in Kafka) and nothing is appended to
-    /// it. So nothing is lost: after a repair, the next start of the broker loads it. Blocks with [`LoadMode::Blocking`].
+    /// it. So nothing is lost. A failed read is retried; a damaged journal is loaded at the next start after its repair.
+    /// Blocks with [`LoadMode::Blocking`].
     pub fn apply_leadership(self: &Arc<Self>, replicas: &[Option<Arc<Replica>>], mode: LoadMode) {
         let epoch_of = |replica: &Option<Arc<Replica>>| Some(replica.as_ref()?.view(None).ok()?.leader_epoch());
         let led: Vec<Option<LeaderEpoch>> = replicas.iter().map(epoch_of).collect();
@@ -53,7 +66,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
                     continue;
                 }
                 ended.extend(before);
-                let new = replica.as_ref().zip(led).map(|(replica, epoch)| self.new_coordinator(replica, epoch));
+                let new = replica.as_ref().zip(led).map(|(replica, epoch)| self.new_coordinator(replica, epoch, 0));
                 started.extend(new.clone());
                 partitions.push(new);
             }
@@ -74,19 +87,24 @@ impl<M: CoordinatorMachine> Coordinators<M> {
         }
     }
 
-    /// Replaces a coordinator after a panic in it, unless it was unloaded meanwhile. The new one reads the journal.
-    pub(super) fn replace(self: &Arc<Self>, panicked: &Arc<HostedCoordinator<M>>) {
-        let hosted = self.new_coordinator(&panicked.replica, panicked.leader_epoch());
+    /// Replaces a coordinator after a panic in it or a failed load, unless it was removed meanwhile. The new one reads the
+    /// journal.
+    pub(super) fn replace(self: &Arc<Self>, failed: &Arc<HostedCoordinator<M>>) {
+        let has_panicked = failed.lock().coordinator.has_panicked();
+        let failed_loads = if has_panicked { 0 } else { failed.failed_loads.saturating_add(1) };
+        let hosted = self.new_coordinator(&failed.replica, failed.leader_epoch(), failed_loads);
         {
             let mut partitions = self.partitions.write().unwrap_or_else(PoisonError::into_inner);
             let mut all = partitions.iter_mut().flatten();
-            let Some(current) = all.find(|current| Arc::ptr_eq(current, panicked)) else { return };
+            let Some(current) = all.find(|current| Arc::ptr_eq(current, failed)) else { return };
             *current = Arc::clone(&hosted);
         }
-        let (topic, partition) = (M::TOPIC, panicked.replica.index);
-        tracing::error!(topic, partition, "panic in a coordinator; reading its journal again");
-        // What was queued belongs to the journal.
-        panicked.replica.write_queued();
+        if has_panicked {
+            let (topic, partition) = (M::TOPIC, failed.replica.index);
+            tracing::error!(topic, partition, "panic in a coordinator; reading its journal again");
+            // What was queued belongs to the journal.
+            failed.replica.write_queued();
+        }
         self.start_loading(hosted);
     }
 
@@ -96,14 +114,20 @@ impl<M: CoordinatorMachine> Coordinators<M> {
         failure.spawn(&self.runtime, "loading a journal", load);
     }
 
-    fn new_coordinator(&self, replica: &Arc<Replica>, leader_epoch: LeaderEpoch) -> Arc<HostedCoordinator<M>> {
+    fn new_coordinator(
+        &self,
+        replica: &Arc<Replica>,
+        leader_epoch: LeaderEpoch,
+        failed_loads: u32,
+    ) -> Arc<HostedCoordinator<M>> {
         let state = State {
             coordinator: Coordinator::new(self.settings.clone(), leader_epoch),
             must_write: false,
             uncommitted: VecDeque::new(),
             awaits_commits: false,
+            retry_load_at: None,
         };
-        Arc::new(HostedCoordinator { replica: Arc::clone(replica), state: Mutex::new(state) })
+        Arc::new(HostedCoordinator { replica: Arc::clone(replica), failed_loads, state: Mutex::new(state) })
     }
 
     /// Waits until the whole log is committed before it is read: the previous leader may have acknowledged records
@@ -118,10 +142,8 @@ impl<M: CoordinatorMachine> Coordinators<M> {
         };
         match outcome {
             Some(ProduceOutcome::Committed | ProduceOutcome::NotEnoughReplicasAfterAppend) => {}
-            Some(ProduceOutcome::NotLeader | ProduceOutcome::StorageFailed) | None => {
-                self.remove_one(&hosted);
-                return;
-            }
+            Some(ProduceOutcome::NotLeader) => return self.remove_one(&hosted),
+            Some(ProduceOutcome::StorageFailed) | None => return self.retry_load_later(&hosted),
         }
         let this = Arc::clone(&self);
         let loaded = self.runtime.spawn_blocking(move || this.load_one(&hosted));
@@ -144,6 +166,10 @@ impl<M: CoordinatorMachine> Coordinators<M> {
         };
         let machine: M = match load(&view, self.settings.clone()) {
             Ok(machine) => machine,
+            Err(error) if error.is_transient() => {
+                tracing::error!(topic, partition, %error, "cannot read the journal; retrying later");
+                return self.retry_load_later(hosted);
+            }
             Err(error) => {
                 tracing::error!(topic, partition, %error, "cannot read the journal; it has no coordinator");
                 self.remove_one(hosted);
@@ -157,9 +183,24 @@ impl<M: CoordinatorMachine> Coordinators<M> {
             return;
         }
         let mut state = self.lock(hosted);
-        state.coordinator.start(machine, self.clock.monotonic(), self.clock.now_ms());
+        let (now, wall_ms) = (self.clock.monotonic(), self.clock.now_ms());
+        state.coordinator.start(machine, now, wall_ms);
         drop(partitions);
+        // Read under the lock: a later deletion is reported to the coordinator that serves.
+        let image = self.image.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some(image) = image {
+            let id_of = |name: &str| image.topic(name).map(|topic| topic.id);
+            state.coordinator.change(now, wall_ms, |machine| machine.forget_missing_topics(&id_of));
+        }
         self.carry_out(hosted, &mut state);
+    }
+
+    /// Unloads a coordinator that has not loaded its journal. [`Self::run_timers`] replaces it after a pause.
+    fn retry_load_later(self: &Arc<Self>, hosted: &Arc<HostedCoordinator<M>>) {
+        self.unload_one(hosted);
+        let backoff_ms = MIN_LOAD_BACKOFF_MS << hosted.failed_loads.min(MAX_LOAD_BACKOFF_DOUBLINGS);
+        hosted.lock().retry_load_at = Some(MonotonicTime(self.clock.monotonic().0.saturating_add(backoff_ms)));
+        self.wakeup_changed.notify_one();
     }
 
     /// Removes and unloads a coordinator that cannot serve.

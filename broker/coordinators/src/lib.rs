@@ -52,8 +52,10 @@ pub struct Coordinators<M: CoordinatorMachine> {
     clock: Arc<dyn Clock>,
     runtime: Handle,
     /// By partition of the topic; empty if the topic does not exist. `None` if another broker leads the partition or its
-    /// journal cannot be read.
+    /// journal is damaged.
     partitions: RwLock<Vec<Option<Arc<HostedCoordinator<M>>>>>,
+    /// See [`Self::set_image`].
+    image: Mutex<Option<Arc<Image>>>,
     /// The next wake-up of the timer task, a [`MonotonicTime`].
     next_wakeup: AtomicI64,
     wakeup_changed: Notify,
@@ -64,6 +66,8 @@ pub struct Coordinators<M: CoordinatorMachine> {
 #[derive(Debug)]
 struct HostedCoordinator<M: CoordinatorMachine> {
     replica: Arc<Replica>,
+    /// How many coordinators before this one have failed to read the journal in this leader epoch.
+    failed_loads: u32,
     state: Mutex<State<M>>,
 }
 
@@ -76,6 +80,8 @@ struct State<M: CoordinatorMachine> {
     uncommitted: VecDeque<(AppendToken, PendingAppend)>,
     /// Whether a task waits for them.
     awaits_commits: bool,
+    /// When a new coordinator reads the journal, after this one has failed to.
+    retry_load_at: Option<MonotonicTime>,
 }
 
 /// The coordinator of a key, according to an image.
@@ -99,6 +105,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
             clock,
             runtime,
             partitions: RwLock::default(),
+            image: Mutex::default(),
             next_wakeup: AtomicI64::new(i64::MAX),
             wakeup_changed: Notify::new(),
             load_times: LoadTimes::default(),
@@ -166,7 +173,8 @@ impl<M: CoordinatorMachine> Coordinators<M> {
         self.carry_out(hosted, &mut state);
     }
 
-    /// Runs the coordinators' timers until `stopping`, and replaces those that have panicked. Sleeps until the next deadline.
+    /// Runs the coordinators' timers until `stopping`, and replaces those that have panicked or failed to load. Sleeps until
+    /// the next deadline.
     pub async fn run_timers(self: &Arc<Self>, stopping: CancellationToken) {
         loop {
             let (now, wall_ms) = (self.clock.monotonic(), self.clock.now_ms());
@@ -178,12 +186,12 @@ impl<M: CoordinatorMachine> Coordinators<M> {
                     state.coordinator.tick(now, wall_ms);
                     self.carry_out(&hosted, &mut state);
                 }
-                if state.coordinator.has_panicked() {
+                if state.coordinator.has_panicked() || state.retry_load_at.is_some_and(|at| at <= now) {
                     drop(state);
                     self.replace(&hosted);
                     continue;
                 }
-                next = next.min(state.coordinator.next_deadline().unwrap_or(next));
+                next = next.min(state.coordinator.next_deadline().or(state.retry_load_at).unwrap_or(next));
             }
             self.next_wakeup.fetch_min(next.0, Ordering::SeqCst);
             let sleep = Duration::from_millis(next.millis_since(now).max(1) as u64).min(LONGEST_SLEEP);

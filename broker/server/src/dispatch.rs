@@ -149,12 +149,6 @@ impl Dispatcher {
                     this.respond(future.await, reply, &connection, false).outcome().await
                 }))
             }
-            HandlerOutcome::PendingOrClose(future) => {
-                let metrics = Arc::clone(metrics);
-                StartedRequest::Pending(Box::pin(async move {
-                    future.await.map_or_else(RequestOutcome::Close, |response| reply.encode(response, &metrics))
-                }))
-            }
             HandlerOutcome::NoResponse => {
                 reply.observe_time(Duration::ZERO, metrics);
                 StartedRequest::Complete(RequestOutcome::NoResponse)
@@ -247,6 +241,11 @@ pub(crate) struct ParsedRequest {
 impl Service for Dispatcher {
     fn effect(&self, frame: &[u8]) -> RequestEffect {
         let key = frame.first_chunk().and_then(|key| ApiKey::try_from(i16::from_be_bytes(*key)).ok());
+        if key == Some(ApiKey::OffsetFetch) {
+            // Later requests wait for it. Otherwise a connection could have dozens of them behind one read barrier, whose
+            // responses of many megabytes would all be in memory at the same time.
+            return RequestEffect::Modifies;
+        }
         // Brokers send their private requests one at a time, or do not depend on the order.
         key.map_or(RequestEffect::Reads, ApiKey::effect)
     }

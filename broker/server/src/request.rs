@@ -11,6 +11,9 @@ use odradek_wire::RequestHeader;
 
 use crate::authorization::{Access, Refusals};
 
+/// What each connection may have in memory anyway (docs/operating.md, "Memory").
+const MAX_SMALL_RESPONSE_BYTES: usize = 64 << 10;
+
 /// What a handler knows about a request besides its body (`RequestContext` in Kafka).
 #[derive(Debug)]
 pub struct RequestContext<'a> {
@@ -64,8 +67,6 @@ pub enum HandlerOutcome<T> {
     Expensive(Box<dyn FnOnce() -> Self + Send>),
     /// As `Pending`, but the rest is known only then. It is usually expensive.
     PendingOutcome(Pin<Box<dyn Future<Output = Self> + Send>>),
-    /// As `Pending`, but the connection may be closed instead.
-    PendingOrClose(Pin<Box<dyn Future<Output = Result<PreparedResponse<T>, CloseReason>> + Send>>),
     /// No response is sent (`acks=0`).
     NoResponse,
     /// As `NoResponse`, but the request has not finished, and may close the connection.
@@ -78,6 +79,15 @@ impl<T> HandlerOutcome<T> {
     /// A response without records.
     pub fn ready(response: T) -> Self {
         Self::Ready(PreparedResponse::from(response))
+    }
+
+    /// A response of about `bytes`, which depend on the broker's state and not on the request. A large one is built when
+    /// it is the client's turn, and only if the client reads its responses.
+    pub(crate) fn sized(bytes: usize, build: impl FnOnce() -> T + Send + 'static) -> Self {
+        if bytes <= MAX_SMALL_RESPONSE_BYTES {
+            return Self::ready(build());
+        }
+        Self::Expensive(Box::new(move || Self::ready(build())))
     }
 
     /// Adds the refused parts of the request to the response.
@@ -95,9 +105,6 @@ impl<T> HandlerOutcome<T> {
             Self::Expensive(work) => Self::Expensive(Box::new(move || work().with_refusals(refusals))),
             Self::PendingOutcome(future) => {
                 Self::PendingOutcome(Box::pin(async move { future.await.with_refusals(refusals) }))
-            }
-            Self::PendingOrClose(future) => {
-                Self::PendingOrClose(Box::pin(async move { future.await.map(|response| add(refusals, response)) }))
             }
             // Closing the connection is the only way to report the error.
             Self::NoResponse | Self::PendingWithoutResponse(_) => Self::Close(CloseReason::FailedWithoutAcks),

@@ -52,7 +52,12 @@ impl ResponseSpace {
 
     /// Takes the space of an item.
     pub(crate) fn take<T: Field>(&mut self, item: &T) {
-        self.left = self.left.saturating_sub(size_of::<T>() + item.heap_bytes());
+        self.take_bytes(size_of::<T>() + item.heap_bytes());
+    }
+
+    /// Takes the space of an item that is not built yet.
+    pub(crate) fn take_bytes(&mut self, bytes: usize) {
+        self.left = self.left.saturating_sub(bytes);
     }
 }
 

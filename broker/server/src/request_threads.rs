@@ -52,10 +52,17 @@ impl RequestThreads {
     /// Does the work of a client's request when it is this client's turn.
     pub(crate) async fn run<T: Send + 'static>(&self, flow: &Flow, work: impl FnOnce() -> T + Send + 'static) -> T {
         // Its unread responses are written, or its connections closed, within a limited time.
-        while self.responses.unread_of(flow) > self.responses.total() / 2 {
-            sleep(UNREAD_CHECK).await;
-        }
-        let permit = self.turns.acquire(flow).await;
+        let has_unread = || self.responses.unread_of(flow) > self.responses.total() / 2;
+        let permit = loop {
+            while has_unread() {
+                sleep(UNREAD_CHECK).await;
+            }
+            let permit = self.turns.acquire(flow).await;
+            // Requests that arrive together all pass the first check, before any of them has a response.
+            if !has_unread() {
+                break permit;
+            }
+        };
         // Handlers start timers and tasks of the threads that serve the connection.
         let connection = Handle::current();
         finished(self.threads.run(move || {

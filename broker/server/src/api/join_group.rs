@@ -8,7 +8,7 @@ use odradek_security::acl::Operation;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember};
 
-use super::handle_group_request;
+use super::handle_sized_group_request;
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::error_table::group_code;
@@ -55,7 +55,7 @@ pub(crate) fn handle(
         new_member_suffix: broker.random.uuid().to_string().into(),
     };
     let group_id = Arc::clone(&join.group_id);
-    handle_group_request(broker, &group_id, join, move |outcome| {
+    handle_sized_group_request(broker, &group_id, join, response_bytes, move |outcome| {
         let joined = match outcome {
             Ok(joined) => joined,
             Err(error) => {
@@ -91,4 +91,12 @@ pub(crate) fn handle(
             ..JoinGroupResponse::default()
         }
     })
+}
+
+/// The leader's response has all members.
+fn response_bytes(joined: &groups::JoinGroupResponse) -> usize {
+    let member = |member: &groups::JoinedMember| {
+        member.member_id.len() + member.group_instance_id.as_deref().map_or(0, str::len) + member.metadata.len()
+    };
+    joined.members.iter().map(member).sum()
 }

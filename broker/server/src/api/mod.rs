@@ -71,7 +71,7 @@ use odradek_wire::messages::{LeaderIdAndEpoch, NodeEndpoint};
 
 use crate::broker::Broker;
 use crate::error_table::controller_code;
-use crate::request::{HandlerOutcome, PreparedResponse};
+use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 
 /// The name of the feature level for Kafka's tools. Kafka's `metadata.version` has other levels.
 const FEATURE_LEVEL: &str = "odradek.level";
@@ -191,4 +191,41 @@ where
             HandlerOutcome::pending(async move { PreparedResponse::from(respond(pending.wait().await)) })
         }
     }
+}
+
+/// Like [`handle_group_request`], if the response can be much larger than the request. `bytes` estimates its size.
+fn handle_sized_group_request<R: TypedRequest, T: Send + 'static>(
+    broker: &Broker,
+    group_id: &str,
+    request: R,
+    bytes: fn(&R::Response) -> usize,
+    respond: impl FnOnce(Result<R::Response, GroupError>) -> T + Send + 'static,
+) -> HandlerOutcome<T>
+where
+    R::Response: Send + 'static,
+{
+    let finish = move |outcome: Result<R::Response, GroupError>| {
+        HandlerOutcome::sized(outcome.as_ref().map_or(0, bytes), move || respond(outcome))
+    };
+    match broker.coordinators.start(group_id, request) {
+        GroupResponseFuture::Ready(outcome) => finish(*outcome),
+        pending @ GroupResponseFuture::Pending { .. } => {
+            HandlerOutcome::PendingOutcome(Box::pin(async move { finish(pending.wait().await) }))
+        }
+    }
+}
+
+/// Counts a long name of a group towards the client's `producer_byte_rate`, once for each partition of a commit: each
+/// record repeats the name, so 40 KB of a request can become 8 MB. Returns the throttle time.
+fn charge_repeated_group_name(broker: &Broker, context: &RequestContext<'_>, group_id: &str, partitions: usize) -> i32 {
+    /// As long as the longest name of a topic. Commits of such groups never count, as in Kafka.
+    const FREE_NAME_BYTES: usize = 249;
+    let bytes = group_id.len().saturating_sub(FREE_NAME_BYTES) * partitions;
+    if bytes == 0 {
+        return 0;
+    }
+    if let Some(quota) = broker.client_quotas.producer(context.connection, context.client_id()) {
+        broker.client_quotas.record_produced(&quota, bytes as u64);
+    }
+    context.connection.throttle.time_ms()
 }

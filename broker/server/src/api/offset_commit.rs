@@ -15,7 +15,7 @@ use odradek_wire::messages::{
 };
 use uuid::Uuid;
 
-use super::handle_group_request;
+use super::{charge_repeated_group_name, handle_group_request};
 use crate::authorization::{Access, Authorization, Authorize, refuse};
 use crate::broker::Broker;
 use crate::error_table::group_code;
@@ -87,6 +87,8 @@ pub(crate) fn handle(
         .iter()
         .map(|t| (Arc::clone(&t.topic), t.topic_id, t.partitions.iter().map(|p| p.partition).collect()))
         .collect();
+    let partitions = topics.iter().map(|topic| topic.partitions.len()).sum();
+    let throttle_time_ms = charge_repeated_group_name(broker, context, &request.group_id, partitions);
     let commit = groups::OffsetCommit {
         group_id: (*request.group_id).into(),
         generation_id: request.generation_id_or_member_epoch,
@@ -128,7 +130,7 @@ pub(crate) fn handle(
                 }
             }
         }
-        OffsetCommitResponse { topics, ..OffsetCommitResponse::default() }
+        OffsetCommitResponse { throttle_time_ms, topics }
     })
 }
 

@@ -25,7 +25,8 @@ use uuid::Uuid;
 use crate::authorization::{Access, Authorization, Authorize, RefusedItems, refuse};
 use crate::broker::Broker;
 use crate::error_table::group_code;
-use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
+use crate::request::{HandlerOutcome, RequestContext};
+use crate::request_memory::ResponseSpace;
 
 /// The request for one group.
 struct GroupFetch {
@@ -36,6 +37,48 @@ struct GroupFetch {
 }
 
 type Outcome = Result<groups::OffsetFetchResponse, groups::GroupError>;
+
+/// The groups of a response before it is built. Until then the metadata of their offsets is shared with the coordinators.
+struct FetchedGroups {
+    /// With their unknown topics.
+    groups: Vec<(Arc<str>, Vec<OffsetFetchResponseTopics>, Outcome)>,
+    space: ResponseSpace,
+    bytes: usize,
+}
+
+impl FetchedGroups {
+    fn add(&mut self, group_id: Arc<str>, unknown: Vec<OffsetFetchResponseTopics>, outcome: Outcome) {
+        let bytes = size_of::<OffsetFetchResponseGroup>() + 2 * group_id.len() + response_bytes(&outcome);
+        self.space.take_bytes(bytes);
+        self.bytes += bytes;
+        self.groups.push((group_id, unknown, outcome));
+    }
+
+    /// Adds a group for which the response has no space. Clients request it again, without those that were answered.
+    fn postpone(&mut self, group_id: Arc<str>) {
+        self.add(group_id, Vec::new(), Err(groups::GroupError::CoordinatorLoadInProgress));
+    }
+
+    fn respond(self, version: i16, image: Arc<Image>) -> HandlerOutcome<OffsetFetchResponse> {
+        HandlerOutcome::sized(self.bytes, move || {
+            let groups = self.groups.into_iter();
+            let groups = groups.map(|(id, unknown, outcome)| group_response(version, &image, &id, unknown, outcome));
+            OffsetFetchResponse { groups: groups.collect(), ..OffsetFetchResponse::default() }
+        })
+    }
+}
+
+/// The memory of the offsets in a response. Strings count twice: they are encoded too.
+fn response_bytes(outcome: &Outcome) -> usize {
+    let partition =
+        |offset: &groups::FetchedOffset| size_of::<OffsetFetchResponsePartitions>() + 2 * offset.metadata.len();
+    let topic = |topic: &groups::TopicOffsets| {
+        size_of::<OffsetFetchResponseTopics>()
+            + 2 * topic.topic.len()
+            + topic.partitions.iter().map(partition).sum::<usize>()
+    };
+    outcome.iter().flat_map(|fetched| &fetched.topics).map(topic).sum()
+}
 
 impl Authorize for OffsetFetchRequest {
     fn authorize(&mut self, access: &Access, version: i16) -> Authorization<OffsetFetchResponse> {
@@ -78,7 +121,7 @@ fn fetch_group(
     // Version 1 has no error of the whole request, so each partition has it.
     let named = if version < 2 { topics.iter().flatten().map(failed_topic).collect() } else { Vec::new() };
     let GroupFetch { read, .. } = start_fetch(broker, &request.group_id, topics, request.require_stable, Vec::new());
-    let respond = move |outcome: Outcome| match offsets(outcome) {
+    let build = move |outcome: Outcome| match offsets(&image, outcome) {
         Ok(topics) => {
             let topics = topics.into_iter().map(topic_response).collect();
             OffsetFetchResponse { topics, ..OffsetFetchResponse::default() }
@@ -90,12 +133,12 @@ fn fetch_group(
             OffsetFetchResponse { topics, error_code: group_code(Some(error)), ..OffsetFetchResponse::default() }
         }
     };
+    let respond = move |outcome: Outcome| HandlerOutcome::sized(response_bytes(&outcome), move || build(outcome));
     if read.is_ready() {
-        return HandlerOutcome::ready(respond(read.take_ready()));
+        return respond(read.take_ready());
     }
-    HandlerOutcome::PendingOrClose(Box::pin(async move {
-        let outcome = read.wait().await.map_err(|_| CloseReason::Unconfirmed)?;
-        Ok(PreparedResponse::from(respond(outcome)))
+    HandlerOutcome::PendingOutcome(Box::pin(async move {
+        read.wait().await.map_or(HandlerOutcome::Close(CloseReason::Unconfirmed), respond)
     }))
 }
 
@@ -106,51 +149,36 @@ fn fetch_groups(
     request: &OffsetFetchRequest,
 ) -> HandlerOutcome<OffsetFetchResponse> {
     let image = broker.image();
-    let mut space = broker.request_memory.response();
-    let mut groups = Vec::new();
+    let mut fetched = FetchedGroups { groups: Vec::new(), space: broker.request_memory.response(), bytes: 0 };
     let mut pending = Vec::new();
     let mut distinct = HashSet::new();
     for group in request.groups.iter().filter(|group| distinct.insert(&*group.group_id)) {
-        if space.is_full() {
-            groups.push(postponed(&group.group_id));
+        if fetched.space.is_full() {
+            fetched.postpone((*group.group_id).into());
             continue;
         }
         let (topics, unknown) = resolve(&image, group, version);
         let fetch = start_fetch(broker, &group.group_id, topics, request.require_stable, unknown);
         if fetch.read.is_ready() {
-            let GroupFetch { group_id, unknown, read } = fetch;
-            let response = group_response(version, &image, &group_id, unknown, read.take_ready());
-            space.take(&response);
-            groups.push(response);
+            fetched.add(fetch.group_id, fetch.unknown, fetch.read.take_ready());
         } else {
             pending.push(fetch);
         }
     }
     if pending.is_empty() {
-        return HandlerOutcome::ready(OffsetFetchResponse { groups, ..OffsetFetchResponse::default() });
+        return fetched.respond(version, image);
     }
-    HandlerOutcome::PendingOrClose(Box::pin(async move {
+    HandlerOutcome::PendingOutcome(Box::pin(async move {
         for GroupFetch { group_id, unknown, read } in pending {
-            if space.is_full() {
-                groups.push(postponed(&group_id));
+            if fetched.space.is_full() {
+                fetched.postpone(group_id);
                 continue;
             }
-            let outcome = read.wait().await.map_err(|_| CloseReason::Unconfirmed)?;
-            let response = group_response(version, &image, &group_id, unknown, outcome);
-            space.take(&response);
-            groups.push(response);
+            let Ok(outcome) = read.wait().await else { return HandlerOutcome::Close(CloseReason::Unconfirmed) };
+            fetched.add(group_id, unknown, outcome);
         }
-        Ok(PreparedResponse::from(OffsetFetchResponse { groups, ..OffsetFetchResponse::default() }))
+        fetched.respond(version, image)
     }))
-}
-
-/// A group for which the response has no space. Clients request it again, without those that were answered.
-fn postponed(group_id: &str) -> OffsetFetchResponseGroup {
-    OffsetFetchResponseGroup {
-        group_id: group_id.into(),
-        error_code: ErrorCode::CoordinatorLoadInProgress.code(),
-        ..OffsetFetchResponseGroup::default()
-    }
 }
 
 /// If a group has no list of topics, the response shows those that the client may describe.
@@ -291,9 +319,15 @@ fn start_fetch(
     GroupFetch { group_id, unknown, read: broker.coordinators.read(fetch) }
 }
 
-/// The committed offsets of a group.
-fn offsets(outcome: Outcome) -> Result<Vec<groups::TopicOffsets>, groups::GroupError> {
-    let fetched = outcome?;
+/// The committed offsets of a group. A list of all its offsets omits those of a deleted topic whose name belongs to a new
+/// one: their tombstones may not be committed yet.
+fn offsets(image: &Image, outcome: Outcome) -> Result<Vec<groups::TopicOffsets>, groups::GroupError> {
+    let mut fetched = outcome?;
+    fetched.topics.retain_mut(|topic| {
+        let Some(current) = image.topic(&topic.topic).filter(|_| topic.topic_id.is_zero()) else { return true };
+        topic.partitions.retain(|offset| offset.topic_id.is_zero() || offset.topic_id == current.id);
+        !topic.partitions.is_empty()
+    });
     fetched.error.map_or(Ok(fetched.topics), Err)
 }
 
@@ -333,7 +367,7 @@ fn group_response(
     unknown: Vec<OffsetFetchResponseTopics>,
     outcome: Outcome,
 ) -> OffsetFetchResponseGroup {
-    let topics = match offsets(outcome) {
+    let topics = match offsets(image, outcome) {
         Ok(topics) => topics,
         Err(error) => {
             let (group_id, error_code) = (group_id.into(), group_code(Some(error)));

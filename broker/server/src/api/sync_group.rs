@@ -8,7 +8,7 @@ use odradek_security::acl::Operation;
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{SyncGroupRequest, SyncGroupResponse};
 
-use super::handle_group_request;
+use super::handle_sized_group_request;
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::error_table::group_code;
@@ -47,7 +47,8 @@ pub(crate) fn handle(
             .collect(),
     };
     let group_id = Arc::clone(&sync.group_id);
-    handle_group_request(broker, &group_id, sync, |outcome| match outcome {
+    let bytes = |sync: &groups::SyncGroupResponse| sync.assignment.len();
+    handle_sized_group_request(broker, &group_id, sync, bytes, |outcome| match outcome {
         Ok(sync) => SyncGroupResponse {
             error_code: group_code(sync.error),
             protocol_type: sync.protocol_type.as_deref().map(Into::into),

@@ -1,17 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 //! TxnOffsetCommit (28): adds offsets of a group to a producer's transaction. They are committed or dropped with it.
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use odradek_coordinator_runtime::journal_partition;
 use odradek_groups as groups;
 use odradek_model::{OFFSETS_TOPIC, ProducerIdAndEpoch, TopicId, TransactionVersion};
 use odradek_security::acl::{Operation, ResourceType};
-use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
     TxnOffsetCommitResponseTopic,
 };
+use odradek_wire::{ErrorCode, Text};
 
+use super::charge_repeated_group_name;
 use crate::authorization::{Access, Authorization, Authorize, refuse};
 use crate::broker::Broker;
 use crate::error_table::{append_code, group_code, older_transaction_code};
@@ -51,46 +53,54 @@ pub(crate) fn handle(
     context: &RequestContext<'_>,
     request: TxnOffsetCommitRequest,
 ) -> HandlerOutcome<TxnOffsetCommitResponse> {
+    let partitions = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let throttle_time_ms = charge_repeated_group_name(broker, context, &request.group_id, partitions);
     let (broker, version) = (Arc::clone(broker), context.version);
     HandlerOutcome::pending(async move {
         let resolved = resolve(&broker, version, &request.topics);
-        let committed = commit(&broker, version, &request, resolved.topics).await;
-        respond(&request.topics, |topic, partition| {
-            let id = resolved.ids.iter().find(|(name, id, _)| *name == *topic.name && *id == topic.topic_id);
-            match id {
-                None if version >= BY_ID => ErrorCode::UnknownTopicId,
-                None => ErrorCode::UnknownTopicOrPartition,
-                Some((_, _, found)) => match &committed {
-                    Err(code) => *code,
-                    Ok(response) => {
-                        let topics = response.topics.iter().filter(|committed| committed.topic_id == *found);
-                        let mut partitions = topics.flat_map(|topic| &topic.partitions);
-                        let outcome = partitions.find(|(committed, _)| *committed == partition);
-                        outcome.map_or(ErrorCode::UnknownTopicOrPartition, |(_, error)| error_code(*error))
-                    }
-                },
+        let outcomes = commit(&broker, version, &request, resolved.topics).await.map(outcomes);
+        let response = respond(&request.topics, |topic, partition| {
+            match (resolved.ids.get(&(topic.name.clone(), topic.topic_id)), &outcomes) {
+                (None, _) if version >= BY_ID => ErrorCode::UnknownTopicId,
+                (None, _) => ErrorCode::UnknownTopicOrPartition,
+                (Some(_), Err(code)) => *code,
+                (Some(id), Ok(outcomes)) => outcomes
+                    .get(&(*id, partition))
+                    .map_or(ErrorCode::UnknownTopicOrPartition, |error| error_code(*error)),
             }
-        })
-        .into()
+        });
+        TxnOffsetCommitResponse { throttle_time_ms, ..response }.into()
     })
+}
+
+/// The outcome of each partition. If the request repeats one, an error of any repetition counts.
+fn outcomes(response: groups::OffsetCommitResponse) -> HashMap<(TopicId, i32), Option<groups::GroupError>> {
+    let mut outcomes = HashMap::new();
+    for topic in response.topics {
+        for (partition, error) in topic.partitions {
+            let outcome = outcomes.entry((topic.topic_id, partition)).or_insert(error);
+            *outcome = outcome.or(error);
+        }
+    }
+    outcomes
 }
 
 /// The topics of a request that exist.
 struct Resolved {
-    /// Name and id in the request, and the id.
-    ids: Vec<(String, uuid::Uuid, TopicId)>,
+    /// Their ids, by name and id in the request.
+    ids: HashMap<(Text, uuid::Uuid), TopicId>,
     /// With their partitions that exist.
     topics: Vec<groups::TopicCommit>,
 }
 
 fn resolve(broker: &Broker, version: i16, requested: &[TxnOffsetCommitRequestTopic]) -> Resolved {
     let image = broker.image();
-    let mut resolved = Resolved { ids: Vec::new(), topics: Vec::new() };
+    let mut resolved = Resolved { ids: HashMap::new(), topics: Vec::new() };
     for topic in requested {
         let found =
             if version >= BY_ID { image.topic_by_id(TopicId(topic.topic_id)) } else { image.topic(&topic.name) };
         let Some(found) = found else { continue };
-        resolved.ids.push((topic.name.to_string(), topic.topic_id, found.id));
+        resolved.ids.insert((topic.name.clone(), topic.topic_id), found.id);
         let exists = |partition: i32| usize::try_from(partition).is_ok_and(|p| p < found.partitions.len());
         let partitions = topic.partitions.iter().filter(|partition| exists(partition.partition_index));
         let partitions = partitions.map(|partition| groups::PartitionCommit {

@@ -44,6 +44,7 @@ impl Broker {
         let update_coordinators = || {
             self.update_throttles(image);
             self.client_quotas.set_quotas(image.client_quotas());
+            self.coordinators.set_image(image);
             let is_journal = |name: &str| matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC);
             if delta.changes.iter().any(|change| is_journal(&change.topic.name)) {
                 // During a start this broker may lead only after further images, and no clients are connected before all

@@ -225,3 +225,20 @@ async fn a_commit_that_times_out_may_be_committed_later() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stable_read_ends_while_the_journal_lacks_a_replica() {
+    let cluster = Cluster::with(&[0, 1, 2], &[("offsets.commit.timeout.ms", "200")], &[]);
+    cluster.create(OFFSETS_TOPIC, TopicId(Uuid::from_u128(78)), &[0, 1, 2], &[]);
+    let leader = cluster.broker(0);
+    let begin = Instant::now();
+    while commit_on(&leader, 5).await.is_some() {
+        assert!(begin.elapsed() < TEST_TIMEOUT, "the first offset is committed");
+    }
+    cluster.isolate(2);
+    let _in_flight = leader.coordinators.start("g", commit(6));
+    let read = leader.coordinators.read(groups::OffsetFetch { require_stable: true, ..committed_offset() });
+    let fetched = timeout(TEST_TIMEOUT, read.wait()).await.expect("the wait ends").unwrap().unwrap();
+    assert_eq!(fetched.topics[0].partitions[0].error, Some(groups::GroupError::UnstableOffsetCommit));
+    cluster.stop().await;
+}

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! After a panic in a group coordinator its journal is read again. A compacted journal is read completely.
+//! After a panic in a group coordinator, or a failed read, its journal is read again. A compacted journal is read completely.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use odradek_coordinators::{GroupCoordinators, LoadMode};
-use odradek_disk::{Disk, OpenMode, Outage, read_small_file};
+use odradek_disk::{Disk, DiskOperation, Fault, OpenMode, Outage, read_small_file};
 use odradek_groups::{
     GroupError, GroupRequest, GroupResponse, GroupSettings, OffsetCommit, OffsetFetch, PartitionCommit, TopicCommit,
 };
@@ -110,6 +110,34 @@ async fn a_coordinator_reads_its_journal_again_after_a_panic() {
     };
     timeout(SOON, committed_again).await.expect("the groups are served again");
     assert_eq!(world.committed().await, 7);
+    stop.cancel();
+    timers.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_journal_is_read_again_after_a_failed_read() {
+    let (folder, clock) = (Folder::new(), ManualClock::new());
+    let journals = [Some(folder.replica(OFFSETS_TOPIC, &[]))];
+    let (coordinators, _) =
+        GroupCoordinators::new(GroupSettings::default(), Arc::clone(&clock) as _, Handle::current());
+    let world = World { folder, clock, coordinators };
+    world.coordinators.apply_leadership(&journals, LoadMode::Blocking);
+    assert!(outcomes(world.coordinators.start("g", commit(5)).wait().await).iter().all(Option::is_none));
+    world.coordinators.unload();
+
+    world.folder.disk.inject(Fault { operation: DiskOperation::Read, path_suffix: ".log".into(), after: 0, times: 1 });
+    world.coordinators.apply_leadership(&journals, LoadMode::Blocking);
+    assert_eq!(world.coordinators.describe("g"), Err(GroupError::NotCoordinator), "the read has failed");
+    let (coordinators, stop) = (Arc::clone(&world.coordinators), CancellationToken::new());
+    let stopping = stop.clone();
+    let timers = tokio::spawn(async move { coordinators.run_timers(stopping).await });
+    let loaded = async {
+        while world.coordinators.describe("g").is_err() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(SOON, loaded).await.expect("the groups are served again");
+    assert_eq!(world.committed().await, 5);
     stop.cancel();
     timers.await.unwrap();
 }

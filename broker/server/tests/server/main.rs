@@ -14,6 +14,7 @@ mod encrypted_connections;
 mod encrypted_operator;
 mod encrypted_peers;
 mod every_request;
+mod group_offsets;
 mod groups_on_replicas;
 mod handlers;
 mod ignored_case;

@@ -324,7 +324,7 @@ fn with_flush_messages_1_surviving_records_are_committed_at_the_start() {
 #[test]
 fn with_flush_messages_1_surviving_offset_commits_are_loaded() {
     let rig = Rig::new();
-    let image = with_topic(&Image::empty(), 1, "__consumer_offsets", Some("1"));
+    let image = with_topic(&with_topic(&Image::empty(), 1, "__consumer_offsets", Some("1")), 2, "orders", None);
     let ask = |started: &Started, request| {
         rig.runtime.block_on(started.broker.coordinators.start("group", request).wait()).unwrap()
     };
