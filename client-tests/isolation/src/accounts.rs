@@ -24,7 +24,11 @@ pub(crate) enum Account {
     Outsider,
     /// May write to [`PUBLIC_TOPIC`].
     Writer,
-    /// The client that must not notice an attack. May write to [`VICTIM_TOPIC`].
+    /// May do everything with topics, groups and transactional ids whose names begin with [`OWN_PREFIX`], and read
+    /// [`PUBLIC_TOPIC`].
+    Member,
+    /// The client that must not notice an attack. May write to [`VICTIM_TOPIC`], and commit its offsets in
+    /// [`VICTIM_GROUP`].
     Victim,
 }
 
@@ -32,6 +36,10 @@ pub(crate) enum Account {
 pub(crate) const PUBLIC_TOPIC: &str = "public";
 /// The victim's topic.
 pub(crate) const VICTIM_TOPIC: &str = "victim";
+/// The victim's consumer group.
+pub(crate) const VICTIM_GROUP: &str = "victim";
+/// See [`Account::Member`].
+pub(crate) const OWN_PREFIX: &str = "own-";
 /// The password of all accounts. The cluster exists for one test, and only on the loopback address.
 pub(crate) const PASSWORD: &str = "isolation-test-1";
 /// Hash iterations of the passwords: the minimum, which clients get from Kafka's tools too.
@@ -39,12 +47,13 @@ pub(crate) const ITERATIONS: u32 = 4096;
 const MECHANISM: &str = "SCRAM-SHA-512";
 
 impl Account {
-    pub(crate) const ALL: [Self; 3] = [Self::Outsider, Self::Writer, Self::Victim];
+    pub(crate) const ALL: [Self; 4] = [Self::Outsider, Self::Writer, Self::Member, Self::Victim];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Outsider => "outsider",
             Self::Writer => "writer",
+            Self::Member => "member",
             Self::Victim => "victim",
         }
     }
@@ -52,7 +61,7 @@ impl Account {
     /// The topic to which the account may write.
     pub(crate) fn topic(self) -> Option<&'static str> {
         match self {
-            Self::Outsider => None,
+            Self::Outsider | Self::Member => None,
             Self::Writer => Some(PUBLIC_TOPIC),
             Self::Victim => Some(VICTIM_TOPIC),
         }

@@ -7,6 +7,7 @@
 //! itself after its time, and with its caller.
 
 mod held_connections;
+mod large_state;
 mod logged_in;
 mod wrong_passwords;
 
@@ -14,6 +15,7 @@ use crate::accounts::{Account, Endpoints};
 use crate::cluster::ending_with_this_process;
 use crate::requests::encoded_requests;
 use anyhow::{Context, Result, ensure};
+pub(crate) use large_state::LargeState;
 use odradek_wire::ApiKey;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
@@ -46,6 +48,8 @@ pub(crate) enum Attack {
     StalledRequests { account: Account },
     /// Sends requests and does not read the responses.
     UnreadResponses { account: Account },
+    /// Builds large state in a coordinator, and repeats small requests about it.
+    LargeState(LargeState),
     /// Opens more connections than the broker accepts.
     IdleConnections,
     /// Begins TLS handshakes and does not continue them.
@@ -153,6 +157,7 @@ fn prepare(order: &Order) -> Result<Start> {
             requests.extend(encoded_requests(ApiKey::ApiVersions, None)?);
             logged_in::leave_responses_unread(sources, account, requests)
         }
+        Attack::LargeState(state) => large_state::build_and_repeat(sources, state),
         Attack::WrongPasswords => wrong_passwords::send(sources),
         attack => held_connections::hold(sources, attack),
     })

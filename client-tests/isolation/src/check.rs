@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Runs a case: starts a cluster and the attacker, measures the victims, and compares with the limits.
 
-use crate::attack::{AttackSummary, Attacker, Order};
+use crate::attack::{Attack, AttackSummary, Attacker, Order};
 use crate::cases::Case;
 use crate::cluster::Cluster;
 use crate::victim::{Measured, Victim};
@@ -57,6 +57,13 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64) -> 
     let (memory_mib, limit_mib) = (memory >> 20, cluster.memory_limit >> 20);
     if memory_mib > limit_mib {
         failures.push(format!("memory: {memory_mib} MiB, at most {limit_mib}"));
+    }
+    if let Some(Attack::LargeState(state)) = case.attack
+        && let Some(limit) = state.max_journal_bytes(seconds)
+        && let written = cluster.journal_bytes()
+        && written > limit
+    {
+        failures.push(format!("internal topics: {} MiB, at most {}", written >> 20, limit >> 20));
     }
     failures.extend(cluster.faults());
     Ok(Outcome { name: case.name.clone(), victims, memory_mib, attack, failures })

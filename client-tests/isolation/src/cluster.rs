@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The broker under attack: a process with a memory limit, ACLs, and a listener for each way to log in.
 
-use crate::accounts::{Account, Endpoints, ITERATIONS, PASSWORD, PUBLIC_TOPIC, VICTIM_TOPIC, salted_password};
+use crate::accounts::{
+    Account, Endpoints, ITERATIONS, OWN_PREFIX, PASSWORD, PUBLIC_TOPIC, VICTIM_GROUP, VICTIM_TOPIC, salted_password,
+};
 use crate::connection::{Connection, TlsFiles, connect};
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::{Process, ProcessUsage, http, ports, program};
@@ -38,7 +40,7 @@ pub(crate) struct Cluster {
     pub(crate) endpoints: Endpoints,
     /// The memory that the process may use.
     pub(crate) memory_limit: u64,
-    pub(crate) _folder: tempfile::TempDir,
+    pub(crate) folder: tempfile::TempDir,
 }
 
 /// A command that ends with this process, also when this one is killed.
@@ -87,7 +89,7 @@ impl Cluster {
         let process = Process::start("odradek-broker", command, &folder.path().join("broker.log"))?;
         let files = |identity| TlsFiles { authority: signed.authority.clone(), identity: Some(identity) };
         let endpoints = Endpoints { scram, plain, certificates, http, files: files(signed.victim) };
-        let mut cluster = Self { process, endpoints, memory_limit: MEMORY_LIMIT, _folder: folder };
+        let mut cluster = Self { process, endpoints, memory_limit: MEMORY_LIMIT, folder };
         cluster.wait_until_ready()?;
         let tls = files(signed.administrator).load()?;
         let stream = connect(Ipv4Addr::LOCALHOST, certificates, SETUP_LIMIT)?;
@@ -112,6 +114,11 @@ impl Cluster {
     /// The process has ended.
     pub(crate) fn usage(&self) -> Result<ProcessUsage> {
         self.process.usage()
+    }
+
+    /// The size of the internal topics.
+    pub(crate) fn journal_bytes(&self) -> u64 {
+        journal_bytes(self.folder.path(), false)
     }
 
     /// Kills the process, as the kernel does in a pod that exceeds its memory limit.
@@ -212,9 +219,49 @@ fn set_up(administrator: &mut Connection) -> Result<()> {
             ..AclCreation::default()
         })
     });
-    let request = CreateAclsRequest { creations: creations.collect() };
+    let request = CreateAclsRequest { creations: creations.chain(rights_for_coordinators()).collect() };
     let response = administrator.call(&request, CreateAclsRequest::MAX_VERSION)?;
     succeeded(response.results.iter().map(|result| result.error_code))
+}
+
+/// The rights of [`Account::Member`], and those of the victim as a consumer.
+fn rights_for_coordinators() -> [AclCreation; 6] {
+    // `ResourceType`, `PatternType` and `AclOperation`.
+    let (topic, group, transactional_id) = (2, 3, 5);
+    let (literal, prefixed) = (3, 4);
+    let (all, read) = (2, 3);
+    [
+        (Account::Member, topic, OWN_PREFIX, prefixed, all),
+        (Account::Member, group, OWN_PREFIX, prefixed, all),
+        (Account::Member, transactional_id, OWN_PREFIX, prefixed, all),
+        (Account::Member, topic, PUBLIC_TOPIC, literal, read),
+        (Account::Victim, topic, VICTIM_TOPIC, literal, read),
+        (Account::Victim, group, VICTIM_GROUP, literal, read),
+    ]
+    .map(|(account, resource_type, name, resource_pattern_type, operation)| AclCreation {
+        resource_type,
+        resource_name: name.into(),
+        resource_pattern_type,
+        principal: format!("User:{}", account.name()).into(),
+        host: "*".into(),
+        operation,
+        permission_type: 3,
+    })
+}
+
+/// The size of the segments of coordinators below a folder. Files that the broker deletes meanwhile are left out.
+fn journal_bytes(path: &Path, is_journal: bool) -> u64 {
+    let of_entry = |entry: std::fs::DirEntry| {
+        let path = entry.path();
+        if path.is_dir() {
+            journal_bytes(&path, entry.file_name().to_string_lossy().starts_with("__"))
+        } else if is_journal && path.extension().is_some_and(|extension| extension == "log") {
+            entry.metadata().map_or(0, |metadata| metadata.len())
+        } else {
+            0
+        }
+    };
+    std::fs::read_dir(path).into_iter().flatten().flatten().map(of_entry).sum()
 }
 
 fn succeeded(codes: impl Iterator<Item = i16>) -> Result<()> {

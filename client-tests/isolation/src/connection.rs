@@ -4,6 +4,7 @@
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use odradek_wire::messages::FindCoordinatorRequest;
 use odradek_wire::{Message, Request, RequestHeader, Text, frame};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use rustls::client::Resumption;
@@ -15,10 +16,12 @@ use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// Far more than the largest response to the requests that are read here.
-const MAX_RESPONSE_BYTES: usize = 16 << 20;
+/// More than the largest response to the requests that are read here: an assignment of 30 MiB.
+const MAX_RESPONSE_BYTES: usize = 32 << 20;
+/// Time limit for the creation of an internal topic, and the load of its coordinators.
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The files that a client needs for TLS, in PEM format.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -108,8 +111,7 @@ impl Connection {
     /// # Errors
     /// As for [`Self::call`].
     pub(crate) fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<()> {
-        let header = header::<R>(version);
-        let bytes = frame::encode_request(&header, request)?.concat();
+        let bytes = encode(request, version)?;
         match &mut self.stream {
             Stream::Plain(stream) => stream.write_all(&bytes)?,
             Stream::Tls(stream) => {
@@ -118,6 +120,27 @@ impl Connection {
             }
         }
         Ok(())
+    }
+
+    /// Makes the broker create the coordinator of a group or a transactional id, and repeats `call` until it succeeds.
+    ///
+    /// # Errors
+    /// The last error of `call`, if the coordinator does not serve in time.
+    pub(crate) fn with_coordinator<T>(
+        &mut self,
+        key: &str,
+        is_transactional_id: bool,
+        call: impl Fn(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let (key, key_type) = (key.into(), is_transactional_id.into());
+        self.call(&FindCoordinatorRequest { key, key_type, ..FindCoordinatorRequest::default() }, 3)?;
+        let deadline = Instant::now() + COORDINATOR_TIMEOUT;
+        loop {
+            match call(self) {
+                Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(20)),
+                outcome => return outcome,
+            }
+        }
     }
 
     fn receive<R: Request>(&mut self, version: i16) -> Result<R::Response> {
@@ -151,6 +174,14 @@ impl Connection {
 
 /// There is one request at a time.
 const CORRELATION_ID: i32 = 1;
+
+/// The frame of a request.
+///
+/// # Errors
+/// The version lacks one of its fields.
+pub(crate) fn encode<R: Request>(request: &R, version: i16) -> Result<Vec<u8>> {
+    Ok(frame::encode_request(&header::<R>(version), request)?.concat())
+}
 
 fn header<R: Request>(version: i16) -> RequestHeader {
     debug_assert!(<R as Message>::has_version(version), "{} has no version {version}", R::NAME);

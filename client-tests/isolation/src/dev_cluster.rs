@@ -62,6 +62,6 @@ impl Cluster {
             http,
             files,
         };
-        Ok(Self { process, endpoints, memory_limit: MEMORY_LIMIT, _folder: folder })
+        Ok(Self { process, endpoints, memory_limit: MEMORY_LIMIT, folder })
     }
 }

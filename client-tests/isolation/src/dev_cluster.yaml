@@ -48,7 +48,25 @@ metadata: {name: victim}
 spec:
   clusterRef: {name: isolation}
   authentication: {type: scram-sha-512, password: {secretKeyRef: {name: passwords, key: all}}}
-  authorization: {type: simple, acls: [{resource: {type: topic, name: victim}, operations: [Write]}]}
+  authorization:
+    type: simple
+    acls:
+    - {resource: {type: topic, name: victim}, operations: [Read, Write]}
+    - {resource: {type: group, name: victim}, operations: [Read]}
+---
+apiVersion: odradek.dev/v1alpha1
+kind: User
+metadata: {name: member}
+spec:
+  clusterRef: {name: isolation}
+  authentication: {type: scram-sha-512, password: {secretKeyRef: {name: passwords, key: all}}}
+  authorization:
+    type: simple
+    acls:
+    - {resource: {type: topic, name: own-, patternType: prefix}, operations: [All]}
+    - {resource: {type: group, name: own-, patternType: prefix}, operations: [All]}
+    - {resource: {type: transactionalId, name: own-, patternType: prefix}, operations: [All]}
+    - {resource: {type: topic, name: public}, operations: [Read]}
 ---
 apiVersion: odradek.dev/v1alpha1
 kind: User

@@ -4,14 +4,17 @@
 //! Each operation starts at fixed times, and its latency counts from the planned start. So an operation that blocks for
 //! a second delays all that were planned for this second, as it would delay as many independent clients.
 
-use crate::accounts::{Account, Endpoints, PASSWORD, VICTIM_TOPIC};
+use crate::accounts::{Account, Endpoints, PASSWORD, VICTIM_GROUP, VICTIM_TOPIC};
 use crate::connection::{Connection, connect};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use odradek_client_tests::http;
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::Message as _;
-use odradek_wire::messages::{ApiVersionsRequest, PartitionProduceData, ProduceRequest, TopicProduceData};
+use odradek_wire::messages::{
+    ApiVersionsRequest, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+    PartitionProduceData, ProduceRequest, TopicProduceData,
+};
 use serde::Serialize;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -42,6 +45,8 @@ pub(crate) enum Operation {
     ApiVersions,
     /// Writes 20 KB on an open connection.
     Produce,
+    /// Commits an offset on an open connection.
+    OffsetCommit,
     /// Logs in with SCRAM.
     ScramLogin,
     /// Logs in with PLAIN over TLS, with a password that the broker has verified before.
@@ -63,6 +68,8 @@ pub(crate) struct Limit {
 impl Operation {
     /// Those of a client that has logged in.
     pub(crate) const WITH_ACCOUNT: &[Self] = &[Self::ApiVersions, Self::Produce];
+    /// Those of a client that also uses a group coordinator.
+    pub(crate) const WITH_GROUP: &[Self] = &[Self::ApiVersions, Self::Produce, Self::OffsetCommit];
     /// Those that a client without an account could prevent.
     pub(crate) const WITHOUT_ACCOUNT: &[Self] =
         &[Self::Produce, Self::ScramLogin, Self::PlainLogin, Self::CertificateLogin, Self::Livez];
@@ -71,6 +78,7 @@ impl Operation {
         match self {
             Self::ApiVersions => "ApiVersions",
             Self::Produce => "Produce",
+            Self::OffsetCommit => "OffsetCommit",
             Self::ScramLogin => "SCRAM login",
             Self::PlainLogin => "PLAIN login",
             Self::CertificateLogin => "TLS login",
@@ -80,7 +88,9 @@ impl Operation {
 
     pub(crate) fn limit(self) -> Limit {
         match self {
-            Self::ApiVersions | Self::Produce => Limit { percentile: 99, latency: Duration::from_millis(250) },
+            Self::ApiVersions | Self::Produce | Self::OffsetCommit => {
+                Limit { percentile: 99, latency: Duration::from_millis(250) }
+            }
             Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => {
                 Limit { percentile: 99, latency: Duration::from_millis(500) }
             }
@@ -90,7 +100,7 @@ impl Operation {
 
     fn interval(self, duration: Duration) -> Duration {
         match self {
-            Self::ApiVersions | Self::Produce => REQUEST_INTERVAL,
+            Self::ApiVersions | Self::Produce | Self::OffsetCommit => REQUEST_INTERVAL,
             Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => LOGIN_INTERVAL,
             Self::Livez => duration / PROBES,
         }
@@ -105,6 +115,10 @@ impl Operation {
             Self::Produce => {
                 let records = batch(&vec![b'x'; RECORD_BYTES]);
                 on_open_connection(scram, move |connection| produce(connection, &records))
+            }
+            Self::OffsetCommit => {
+                scram()?.with_coordinator(VICTIM_GROUP, false, commit_offset)?;
+                on_open_connection(scram, commit_offset)
             }
             Self::ScramLogin => Box::new(move || request_versions(&mut scram()?)),
             Self::PlainLogin => {
@@ -179,6 +193,25 @@ fn produce(connection: &mut Connection, records: &Bytes) -> Result<()> {
     let errors = response.responses.iter().flat_map(|topic| &topic.partition_responses).map(|answer| answer.error_code);
     let errors: Vec<i16> = errors.collect();
     ensure!(errors == [0], "Produce: errors {errors:?}");
+    Ok(())
+}
+
+fn commit_offset(connection: &mut Connection) -> Result<()> {
+    let topic = OffsetCommitRequestTopic {
+        name: VICTIM_TOPIC.into(),
+        partitions: vec![OffsetCommitRequestPartition::default()],
+        ..OffsetCommitRequestTopic::default()
+    };
+    let request = OffsetCommitRequest {
+        group_id: VICTIM_GROUP.into(),
+        generation_id_or_member_epoch: -1,
+        topics: vec![topic],
+        ..OffsetCommitRequest::default()
+    };
+    let response = connection.call(&request, 8)?;
+    let errors = response.topics.iter().flat_map(|topic| &topic.partitions).map(|answer| answer.error_code);
+    let errors: Vec<i16> = errors.collect();
+    ensure!(errors == [0], "OffsetCommit: errors {errors:?}");
     Ok(())
 }
 
