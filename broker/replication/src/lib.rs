@@ -33,6 +33,7 @@ mod fetcher_tests;
 mod lane;
 mod leadership_confirmations;
 mod metadata_delta;
+mod planted;
 mod session;
 mod throttle;
 

@@ -6,9 +6,10 @@
 use std::sync::Arc;
 
 use odradek_metadata::{Image, PartitionImage, TopicImage, effective_min_isr};
-use odradek_model::{BrokerId, TopicDefaults, TopicIdPartition, TopicSettings};
+use odradek_model::{BrokerId, ThrottledReplicas, TopicDefaults, TopicIdPartition, TopicSettings};
 use odradek_partition::{Followership, Leadership, RoleChange};
 
+use crate::planted::{self, PlantedBug};
 use crate::{FetcherId, fetcher_of};
 
 /// The difference of two images for one broker. [`Self::apply`] applies it, one image at a time.
@@ -32,7 +33,8 @@ pub struct PartitionDelta<'a> {
     /// Its state in the new image.
     pub partition: &'a Arc<PartitionImage>,
     /// The topic's settings. `min.insync.replicas` is the controller's effective value for this partition, since
-    /// the controller keeps eligible leader replicas by it.
+    /// the controller keeps eligible leader replicas by it. The throttled replicas are all or none, depending on whether
+    /// the topic lists the replica on this broker.
     pub settings: TopicSettings,
     /// Whether the partition itself has changed, and not only its topic's settings.
     pub is_changed: bool,
@@ -45,7 +47,7 @@ pub struct PartitionDelta<'a> {
 pub enum LocalReplica<'a> {
     /// No replica.
     Absent,
-    /// A replica whose log could not be opened. Only a restart tries again.
+    /// A replica whose log could not be opened. No image causes another attempt.
     Offline,
     /// A replica, with the settings that it applies.
     Open(&'a TopicSettings),
@@ -86,28 +88,75 @@ impl<'a> MetadataDelta<'a> {
                 continue;
             }
             let has_new_settings = has_new_defaults || known.is_none_or(|known| known.overrides != topic.overrides);
-            let settings = TopicSettings::resolve(&topic.overrides, defaults).unwrap_or_else(|error| {
-                tracing::error!(topic = %topic.name, %error, "stored topic settings are invalid; using defaults");
-                TopicSettings::default()
-            });
+            let settings = LocalSettings::new(local, topic, defaults);
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let previous = known.and_then(|known| known.partitions.get(index));
                 let is_changed = !previous.is_some_and(|previous| Arc::ptr_eq(previous, partition));
-                if !is_changed && !has_new_settings {
-                    continue;
+                if is_changed || has_new_settings {
+                    changes.push(settings.delta(index as i32, partition, is_changed));
                 }
-                let min_insync_replicas = effective_min_isr(topic, partition, defaults);
-                changes.push(PartitionDelta {
-                    key: TopicIdPartition { topic: topic.id, partition: index as i32 },
-                    topic,
-                    partition,
-                    settings: TopicSettings { min_insync_replicas: min_insync_replicas as i32, ..settings.clone() },
-                    is_changed,
-                    local,
-                });
             }
         }
         Self { deleted_topics, changes, brokers_changed: broker_statuses(before).ne(broker_statuses(after)) }
+    }
+
+    /// Some partitions of an image that broker `local` has applied, as if they had changed: for another attempt to open
+    /// their replicas. `keys` are sorted.
+    pub fn repeat(local: BrokerId, image: &'a Image, keys: &[TopicIdPartition], configured: &TopicDefaults) -> Self {
+        let defaults = image.topic_defaults(configured, Some(local));
+        let mut changes = Vec::new();
+        for keys in keys.chunk_by(|one, other| one.topic == other.topic) {
+            let Some(topic) = image.topic_by_id(keys[0].topic) else { continue };
+            let settings = LocalSettings::new(local, topic, &defaults);
+            changes.extend(
+                keys.iter().filter_map(|key| Some(settings.delta(key.partition, image.partition(*key)?, true))),
+            );
+        }
+        Self { deleted_topics: Vec::new(), changes, brokers_changed: false }
+    }
+}
+
+/// The settings of a topic on one broker, resolved once for all partitions.
+///
+/// A list of throttled replicas has up to 64 KB in memory, so no replica gets a copy: it learns only whether it is in the
+/// list. The settings of a replica then own no memory, and a Fetch searches no list.
+struct LocalSettings<'a, 'b> {
+    local: BrokerId,
+    topic: &'a Arc<TopicImage>,
+    defaults: &'b TopicDefaults,
+    /// The lists of throttled replicas are sorted.
+    settings: TopicSettings,
+}
+
+impl<'a, 'b> LocalSettings<'a, 'b> {
+    fn new(local: BrokerId, topic: &'a Arc<TopicImage>, defaults: &'b TopicDefaults) -> Self {
+        let mut settings = TopicSettings::resolve(&topic.overrides, defaults).unwrap_or_else(|error| {
+            tracing::error!(topic = %topic.name, %error, "stored topic settings are invalid; using defaults");
+            TopicSettings::default()
+        });
+        for throttled in [&mut settings.leader_throttled, &mut settings.follower_throttled] {
+            if let ThrottledReplicas::These(replicas) = throttled {
+                replicas.sort_unstable();
+            }
+        }
+        Self { local, topic, defaults, settings }
+    }
+
+    fn delta(&self, index: i32, partition: &'a Arc<PartitionImage>, is_changed: bool) -> PartitionDelta<'a> {
+        let Self { local, topic, .. } = *self;
+        let of_replica = |throttled: &ThrottledReplicas| match throttled {
+            _ if planted::has(PlantedBug::ListsCopiedForEachPartition) => throttled.clone(),
+            ThrottledReplicas::These(all) if all.binary_search(&(index, local)).is_err() => ThrottledReplicas::NONE,
+            ThrottledReplicas::These(_) | ThrottledReplicas::All => ThrottledReplicas::All,
+        };
+        let settings = TopicSettings {
+            min_insync_replicas: effective_min_isr(topic, partition, self.defaults) as i32,
+            leader_throttled: of_replica(&self.settings.leader_throttled),
+            follower_throttled: of_replica(&self.settings.follower_throttled),
+            ..self.settings
+        };
+        let key = TopicIdPartition { topic: topic.id, partition: index };
+        PartitionDelta { key, topic, partition, settings, is_changed, local }
     }
 }
 

@@ -160,3 +160,18 @@ fn added_and_throttled_replicas_use_the_reassignment_lane_until_in_sync() {
     );
     assert_eq!(lane(&changed(&image, [behind.into(), throttled])), Some((2, Lane::Reassignment)));
 }
+
+#[test]
+fn no_partition_gets_a_copy_of_the_throttled_replicas() {
+    let long = format!("1:1,{}0:1", "7:7,".repeat(8000));
+    let lists = [("leader", &*long), ("follower", "1:1,0:2")];
+    let lists = lists.map(|(role, list)| setting(7, &format!("{role}.replication.throttled.replicas"), list));
+    let (before, after) = (Image::empty(), changed(&orders(), lists));
+    let delta = MetadataDelta::new(LOCAL, &before, &after, &defaults());
+    let throttled = |at: usize| {
+        let settings = delta.changes[at].settings.clone();
+        (settings.leader_throttled, settings.follower_throttled)
+    };
+    assert_eq!(throttled(0), (ThrottledReplicas::All, ThrottledReplicas::NONE));
+    assert_eq!(throttled(1), (ThrottledReplicas::All, ThrottledReplicas::All));
+}
