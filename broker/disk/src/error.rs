@@ -96,4 +96,10 @@ impl DiskError {
     pub fn is_no_space(&self) -> bool {
         self.kind == DiskErrorKind::NoSpace
     }
+
+    /// Whether space, open files or memory were lacking. That says nothing about the file, and the call may succeed later.
+    pub fn is_lack_of_resources(&self) -> bool {
+        matches!(self.kind, DiskErrorKind::NoSpace | DiskErrorKind::TooManyOpenFiles)
+            || self.source.kind() == io::ErrorKind::OutOfMemory
+    }
 }

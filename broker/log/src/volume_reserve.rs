@@ -40,7 +40,7 @@ impl VolumeReserve {
     ///
     /// # Errors
     /// [`DiskErrorKind::NoSpace`](odradek_disk::DiskErrorKind::NoSpace), as if the volume was full.
-    pub(crate) fn check(&self, disk: &dyn Disk, file: &Path, bytes: u64) -> Result<(), DiskError> {
+    pub fn check(&self, disk: &dyn Disk, file: &Path, bytes: u64) -> Result<(), DiskError> {
         let take = |left: u64| left.checked_sub(bytes);
         if self.unmeasured_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
             return Ok(());

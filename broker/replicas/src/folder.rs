@@ -33,6 +33,8 @@ const MAX_BOOT_ID_BYTES: usize = 256;
 const CLEAN_SHUTDOWN_PREFIX: &str = "{\"version\":0,\"brokerEpoch\":";
 /// Suffix of folders that are to be removed.
 const DELETED_SUFFIX: &str = "-delete";
+/// Space of a log without records: a block of 4 KiB each for its folder, its topic id and its leader epochs.
+const EMPTY_LOG_BYTES: u64 = 12 << 10;
 /// Maximum length of a file name in bytes.
 const MAX_FILE_NAME_BYTES: usize = 255;
 
@@ -244,10 +246,11 @@ impl ReplicaFolder {
         let (existed, first_dirty, (high_watermark, recovery_point, log_start_offset)) = {
             let mut previous = self.previous.lock().unwrap_or_else(PoisonError::into_inner);
             let existed = previous.contains(&at);
-            if is_new {
+            if spec.is_new {
                 previous.remove(&at);
             }
-            (existed, previous.first_dirty.get(&at).copied().unwrap_or(0), previous.offsets(&at))
+            let known = if is_new { &Checkpoints::default() } else { &*previous };
+            (existed, known.first_dirty.get(&at).copied().unwrap_or(0), known.offsets(&at))
         };
         let expected = ExpectedLog {
             existed,
@@ -277,6 +280,10 @@ impl ReplicaFolder {
         let mut progress = |progress: RecoveryProgress| recovery.advance(progress.done);
         let (mut log, report) =
             Log::open(Arc::clone(&self.disk), Arc::clone(&self.cache), options, now_ms, &mut progress)?;
+        if is_new {
+            // Not before the log is open: only this entry tells another attempt that a missing log has existed.
+            self.previous.lock().unwrap_or_else(PoisonError::into_inner).remove(&at);
+        }
         log.set_first_dirty_offset(first_dirty);
         // A process that was killed between a truncation and its checkpoint leaves a recovery point above the log
         // end, a loss of power also a high watermark. The next start would take the log for damaged.
@@ -286,6 +293,22 @@ impl ReplicaFolder {
         let (local, settings) = (spec.local.clone(), PartitionSettings::new(spec.settings));
         let partition = Partition::new(id, local, settings, log, high_watermark);
         Ok(OpenedLog { partition, report, has_stale_checkpoint })
+    }
+
+    /// Checks that the volume has space for the folder of a partition, unless that exists. Empty logs may use as much of
+    /// the reserve as committed offsets, so a volume that records have filled still takes a new topic.
+    pub fn check_space_for_log(&self, spec: &ReplicaSpec<'_>) -> Result<(), DiskError> {
+        if spec.is_new {
+            // If the check fails, the offline replica must not keep the offsets of an earlier one with its name.
+            let at = TopicPartition { topic: spec.topic.clone(), partition: spec.index };
+            self.previous.lock().unwrap_or_else(PoisonError::into_inner).remove(&at);
+        }
+        let dir = self.dir(spec.topic, spec.index);
+        if self.disk.exists(&dir)? {
+            Ok(())
+        } else {
+            self.offsets_reserve.check(self.disk.as_ref(), &dir, EMPTY_LOG_BYTES)
+        }
     }
 
     /// The path of the folder.

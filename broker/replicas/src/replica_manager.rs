@@ -3,6 +3,7 @@
 //! periodic tasks.
 mod metadata_applier;
 mod parallel;
+mod shortages;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -25,6 +26,7 @@ use tokio_util::task::TaskTracker;
 
 use self::metadata_applier::Applier;
 use self::parallel::in_parallel;
+use self::shortages::Shortages;
 use crate::folder::ReplicaFolder;
 use crate::log_cleaner::LogCleaner;
 use crate::metadata_cache::MetadataCache;
@@ -56,6 +58,8 @@ pub struct ReplicaManager {
     failed_role_changes: Mutex<BTreeSet<TopicIdPartition>>,
     /// Replicas whose logs recovery found damaged or missing.
     damaged: Mutex<Vec<TopicIdPartition>>,
+    /// Replicas that could not be opened for lack of resources.
+    shortages: Mutex<Shortages>,
 }
 
 /// The parts of a [`ReplicaManager`].
@@ -109,6 +113,7 @@ impl ReplicaManager {
             cleaner_bytes: parts.cleaner_bytes,
             failed_role_changes: Mutex::default(),
             damaged: Mutex::default(),
+            shortages: Mutex::default(),
         }
     }
 
@@ -132,9 +137,10 @@ impl ReplicaManager {
     }
 
     /// Ends the recovery. Returns the replicas whose logs are damaged or missing, which the controller must know before
-    /// it elects this broker. Blocks on the disk.
+    /// it elects this broker. Fails if the process lacks open files or memory for its logs. Blocks on the disk.
     pub fn complete_recovery(&self) -> Result<Vec<TopicIdPartition>, DiskError> {
-        self.replicas.folder.store_boot_id()?;
+        self.check_start()?;
+        self.store_boot_id_if_recovered()?;
         Ok(std::mem::take(&mut self.damaged.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 
@@ -162,7 +168,8 @@ impl ReplicaManager {
     }
 
     /// The replicas that are offline although the broker runs, and that others can replace: they were closed after a
-    /// panic, or could not be opened, and the metadata has them in an ISR with other members.
+    /// panic, or could not be opened, and the metadata has them in an ISR with other members. Without those that only
+    /// lack resources for a log from before the start: its records are not lost.
     pub fn replaceable_offline_replicas(&self) -> Vec<TopicIdPartition> {
         let image = self.replicas.image();
         let mut offline = Vec::new();
@@ -171,6 +178,7 @@ impl ReplicaManager {
             let indexes = topic.offline.iter().copied().chain(closed.map(|replica| replica.index));
             offline.extend(indexes.map(|partition| TopicIdPartition { topic: topic.id, partition }));
         }
+        offline.retain(|key| !self.awaits_recovery(*key));
         let id = self.replicas.id;
         offline.retain(|key| image.partition(*key).is_some_and(|p| p.isr.contains(&id) && p.isr.len() > 1));
         offline

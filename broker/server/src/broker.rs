@@ -277,7 +277,7 @@ impl Broker {
         // Twice per `replica.lag.time.max.ms` (`ReplicaManager.startup`).
         let (broker, pause) = (Arc::clone(self), self.settings.time("replica.lag.time.max.ms") / 2);
         let check_replicas = run_periodically(pause, stopping.clone(), move || {
-            broker.retry_role_changes();
+            broker.retry_failed_changes();
             broker.replica_manager.tick_leaders();
         });
         self.failure.spawn(&self.runtime, "periodic maintenance", tasks.track_future(check_replicas));

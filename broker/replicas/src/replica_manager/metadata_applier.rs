@@ -5,6 +5,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use odradek_disk::DiskError;
+use odradek_log::LogError;
 use odradek_metadata::{Image, PartitionImage, TopicImage};
 use odradek_model::{TopicIdPartition, TopicPartition, TopicSettings};
 use odradek_process::health::VitalThread;
@@ -12,6 +13,7 @@ use odradek_replication::{
     CheckpointReason, LocalReplica, MetadataApplier, PartitionDelta, ReplicaAction, role_change,
 };
 
+use super::shortages::is_shortage;
 use super::{ReplicaManager, in_parallel};
 use crate::folder::{OpenedLog, ReplicaSpec};
 use crate::replica::{Replica, ReplicaParts};
@@ -23,6 +25,8 @@ pub(super) struct Applier<'a, F> {
     image: &'a Arc<Image>,
     /// Whether opened replicas are new on this broker.
     is_new: bool,
+    /// Whether offline replicas are opened.
+    is_retry: bool,
     update_coordinators: F,
 }
 
@@ -42,7 +46,12 @@ impl<'a, F> Applier<'a, F> {
         is_new: bool,
         update_coordinators: F,
     ) -> Self {
-        Self { manager, image, is_new, update_coordinators }
+        Self { manager, image, is_new, is_retry: false, update_coordinators }
+    }
+
+    /// For another attempt to open offline replicas.
+    pub(super) fn for_retry(self) -> Self {
+        Self { is_retry: true, ..self }
     }
 }
 
@@ -55,6 +64,7 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
         let settings = replica.map(|replica| replica.settings());
         change.action(match &settings {
             Some(settings) => LocalReplica::Open(settings),
+            None if self.is_retry => LocalReplica::Absent,
             None if topic.is_some_and(|topic| topic.offline.contains(&change.key.partition)) => LocalReplica::Offline,
             None => LocalReplica::Absent,
         })
@@ -118,8 +128,9 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
     }
 
     fn update_replicas(&mut self, changes: &[(&PartitionDelta<'_>, ReplicaAction)]) -> bool {
-        let (manager, is_new) = (self.manager, self.is_new);
-        let update = |(change, action): &(&PartitionDelta<'_>, ReplicaAction)| manager.update(change, *action, is_new);
+        let (manager, is_new, is_retry) = (self.manager, self.is_new, self.is_retry);
+        let update =
+            |(change, action): &(&PartitionDelta<'_>, ReplicaAction)| manager.update(change, *action, is_new, is_retry);
         let updates = changes.iter().filter(|(_, action)| *action != ReplicaAction::Keep).count();
         let updated = if updates > 1 { in_parallel(changes, update) } else { changes.iter().map(update).collect() };
         let any_stale_checkpoint = updated.iter().any(|updated| updated.has_stale_checkpoint);
@@ -152,10 +163,16 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
 
 impl ReplicaManager {
     /// Applies a change to this broker's replica. Blocks on the disk.
-    fn update(&self, change: &PartitionDelta<'_>, action: ReplicaAction, is_new: bool) -> UpdatedReplica {
+    fn update(
+        &self,
+        change: &PartitionDelta<'_>,
+        action: ReplicaAction,
+        is_new: bool,
+        is_retry: bool,
+    ) -> UpdatedReplica {
         self.health.begin_step(VitalThread::MetadataPublisher);
         if action == ReplicaAction::Open {
-            let (replica, has_stale_checkpoint) = self.open_replica(change, is_new);
+            let (replica, has_stale_checkpoint) = self.open_replica(change, is_new, is_retry);
             return UpdatedReplica { is_offline: replica.is_none(), has_stale_checkpoint, replica };
         }
         let topic = self.replicas.topic_by_id(change.key.topic);
@@ -192,7 +209,10 @@ impl ReplicaManager {
 
     /// Changes a replica's role. A failed change is retried later.
     fn change_role(&self, replica: &Arc<Replica>, partition: &PartitionImage, settings: &TopicSettings) {
-        let outcome = replica.change_role(role_change(self.replicas.id, partition), settings);
+        self.note_role_change(replica, replica.change_role(role_change(self.replicas.id, partition), settings));
+    }
+
+    fn note_role_change(&self, replica: &Replica, outcome: Result<(), LogError>) {
         let mut failed_role_changes = self.failed_role_changes.lock().unwrap_or_else(PoisonError::into_inner);
         match outcome {
             Ok(()) => {
@@ -225,7 +245,7 @@ impl ReplicaManager {
 
     /// Opens a replica. Returns it, and whether the checkpoints on disk have wrong offsets for it. `None` if it
     /// cannot be opened: it is offline then, without effect on other replicas.
-    fn open_replica(&self, change: &PartitionDelta<'_>, is_new: bool) -> (Option<Arc<Replica>>, bool) {
+    fn open_replica(&self, change: &PartitionDelta<'_>, is_new: bool, is_retry: bool) -> (Option<Arc<Replica>>, bool) {
         let (topic, index, settings) = (change.topic, change.key.partition, &change.settings);
         let at = TopicPartition { topic: topic.name.clone(), partition: index };
         let spec = ReplicaSpec {
@@ -243,20 +263,17 @@ impl ReplicaManager {
         }
         let bytes = if is_new { 0 } else { self.replicas.folder.partition_size(&topic.name, index) };
         let mut recovery = self.health.recovery(bytes);
-        let opened = self.replicas.folder.open_partition(&spec, self.replicas.clock.now_ms(), &mut recovery);
+        let folder = &self.replicas.folder;
+        let has_space = folder.check_space_for_log(&spec).map_err(LogError::from);
+        let opened = has_space.and_then(|()| folder.open_partition(&spec, self.replicas.clock.now_ms(), &mut recovery));
         let OpenedLog { partition, report, has_stale_checkpoint } = match opened {
             Ok(opened) => opened,
             Err(error) => {
-                tracing::error!(
-                    topic = %topic.name, partition = index, %error,
-                    "cannot open the replica; it is offline"
-                );
-                if !is_new {
-                    self.record_damage(change, "cannot open the log");
-                }
-                return (None, is_new && self.replicas.folder.is_checkpointed(&at));
+                self.fail_open(change, error, is_new, is_retry);
+                return (None, is_new && folder.is_checkpointed(&at));
             }
         };
+        self.note_attempt(change.key, is_new, None);
         if let Some(truncation) = &report.truncation {
             tracing::warn!(
                 topic = %topic.name, partition = index, truncation, bytes = report.bytes_truncated,
@@ -265,6 +282,10 @@ impl ReplicaManager {
         }
         if let Some(damage) = &report.damage {
             self.record_damage(change, damage);
+            if is_retry {
+                // The controller may have elected this replica meanwhile. The next start reports the damage before that.
+                return (None, false);
+            }
         }
         if !is_new {
             recovery.finish();
@@ -278,11 +299,31 @@ impl ReplicaManager {
             partition,
         };
         let replica = Replica::new(parts, self.replica_context.clone());
-        if let Err(error) = replica.change_role(change.role_change(), settings) {
-            tracing::error!(topic = %topic.name, partition = index, %error, "cannot open the replica; it is offline");
-            return (None, has_stale_checkpoint);
+        match replica.change_role(change.role_change(), settings) {
+            Ok(()) => {}
+            Err(error) if is_shortage(&error) => self.note_role_change(&replica, Err(error)),
+            Err(error) => {
+                tracing::error!(topic = %topic.name, partition = index, %error, "cannot open the replica; it is offline");
+                return (None, has_stale_checkpoint);
+            }
         }
         (Some(replica), has_stale_checkpoint)
+    }
+
+    /// Handles the error of a log that could not be opened.
+    fn fail_open(&self, change: &PartitionDelta<'_>, error: LogError, is_new: bool, is_retry: bool) {
+        let (topic, partition) = (&change.topic.name, change.key.partition);
+        if is_shortage(&error) {
+            if !is_retry {
+                tracing::error!(%topic, partition, %error, "cannot open the replica; it is offline until a retry succeeds");
+            }
+            return self.note_attempt(change.key, is_new, Some(error));
+        }
+        tracing::error!(%topic, partition, %error, "cannot open the replica; it is offline");
+        self.note_attempt(change.key, is_new, None);
+        if !is_new {
+            self.record_damage(change, "cannot open the log");
+        }
     }
 
     fn record_damage(&self, change: &PartitionDelta<'_>, reason: &str) {

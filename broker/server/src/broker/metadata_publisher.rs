@@ -82,10 +82,12 @@ impl Broker {
         self.replication.set_throttles(rate(FOLLOWER_RATE), rate(LEADER_RATE), self.clock.monotonic());
     }
 
-    /// Retries failed role changes. Blocks on the disk.
-    pub(super) fn retry_role_changes(&self) {
+    /// Retries failed role changes, and opens replicas that have lacked resources. Blocks on the disk.
+    pub fn retry_failed_changes(&self) {
         let _one_at_a_time = self.publishing.lock().unwrap_or_else(PoisonError::into_inner);
-        let retried = self.replica_manager.retry_role_changes();
+        let mut retried = self.replica_manager.retry_role_changes();
+        retried.extend(self.replica_manager.retry_postponed_replicas());
+        self.health.end_steps(VitalThread::MetadataPublisher);
         // A journal may have a leader only now.
         let image = self.image();
         let journals = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].map(|name| image.topic(name).map(|topic| topic.id));

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
-use odradek_disk::{Disk, DiskCall, DiskError, DiskOperation, Fault, Outage, SimulatedDisk};
+use odradek_disk::{Disk, DiskCall, DiskError, DiskOperation, Fault, Outage, Resource, Shortage, SimulatedDisk};
 use odradek_groups::{
     GroupRequest, GroupResponse, Heartbeat, OffsetCommit, OffsetFetch, PartitionCommit, TopicCommit, TopicFetch,
 };
@@ -821,4 +821,66 @@ fn checkpoints_keep_the_offsets_of_offline_replicas() {
     for name in [RECOVERY_POINT_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT] {
         assert_eq!(rig.checkpoint(name).get(&at("orders")), None, "{name}");
     }
+}
+
+#[test]
+fn a_start_without_enough_open_files_fails_and_damages_no_log() {
+    let rig = Rig::new();
+    let image = with_topic(&with_topic(&Image::empty(), 1, "orders", None), 2, "payments", None);
+    let first = rig.start(&image);
+    append(&first.replica("orders"), 0);
+    first.broker.replicas.write_checkpoints().unwrap();
+    for after in 0.. {
+        rig.kill();
+        let before = rig.disk.counts().shortages;
+        rig.disk.set_shortage(Some(Shortage { resource: Resource::OpenFiles, after, times: 1 }));
+        match rig.try_start(&image) {
+            Ok((started, damaged)) => assert_eq!((damaged, started.broker.replicas.offline()), (vec![], 0), "{after}"),
+            Err(error) => assert!(error.is_lack_of_resources(), "{after}: {error}"),
+        }
+        rig.disk.set_shortage(None);
+        rig.kill();
+        let (next, damaged) = rig.try_start(&image).unwrap();
+        assert_eq!((damaged, next.replica("orders").log_end_position().offset), (vec![], 1), "{after}");
+        if rig.disk.counts().shortages == before {
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_replica_without_space_is_no_damage_and_is_opened_later() {
+    let rig = Rig::new();
+    let orders = with_topic(&Image::empty(), 1, "orders", None);
+    // The volume has space for small files, but not for a log.
+    rig.disk.set_capacity(Some(10 << 10));
+    let (started, damaged) = rig.try_start(&orders).unwrap();
+    started.broker.publish(Arc::new(with_topic(&orders, 2, "payments", None)));
+    started.broker.retry_failed_changes();
+    assert_eq!((damaged, started.broker.replicas.offline()), (vec![], 2));
+    rig.disk.set_capacity(None);
+    started.broker.retry_failed_changes();
+    assert_eq!((started.broker.replicas.offline(), started.failure.reason()), (0, None));
+    for topic in ["orders", "payments"] {
+        append(&started.replica(topic), 0);
+    }
+}
+
+#[test]
+fn a_lost_log_is_still_reported_after_a_start_without_space() {
+    let rig = Rig::new();
+    let image = with_topic(&Image::empty(), 1, "orders", None);
+    let first = rig.start(&image);
+    append(&first.replica("orders"), 0);
+    first.broker.replicas.write_checkpoints().unwrap();
+    rig.kill();
+    rig.disk.remove_dir_all(Path::new("/data/orders-0")).unwrap();
+    rig.disk.set_capacity(Some(10 << 10));
+    let second = rig.start(&image);
+    second.broker.replicas.write_checkpoints().unwrap();
+    rig.disk.set_capacity(None);
+    second.broker.retry_failed_changes();
+    assert_eq!(second.broker.replicas.offline_replicas(), [at("orders")], "an empty log must not lead");
+    rig.kill();
+    assert_eq!(rig.try_start(&image).unwrap().1.len(), 1);
 }
