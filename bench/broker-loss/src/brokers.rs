@@ -204,6 +204,7 @@ impl Brokers {
             supported_feature_level: SUPPORTED_FEATURE_LEVEL,
             version: String::new(),
             log_dir: String::new(),
+            capacity: odradek_metadata::BrokerCapacity::default(),
             metadata_at_start: LogPosition::default(),
         };
         let broker_epoch = match self.command(ControllerCommand::RegisterBroker(registration))? {

@@ -167,6 +167,7 @@ fn registration(id: i32, cluster_id: &ClusterId) -> RegisterBroker {
         supported_feature_level: SUPPORTED_FEATURE_LEVEL,
         version: String::new(),
         log_dir: String::new(),
+        capacity: odradek_metadata::BrokerCapacity::default(),
         metadata_at_start: LogPosition::default(),
     }
 }

@@ -18,6 +18,8 @@ mod alter_partition;
 mod alter_scram_credentials;
 mod alter_settings;
 mod broker_state;
+mod capacity;
+mod command_size;
 mod cordoning;
 mod create_partitions;
 mod create_topics;
@@ -57,6 +59,7 @@ pub use alter_partition::{
 pub use alter_scram_credentials::{AlterScramCredentials, AlterScramCredentialsError, ScramCredentialChange};
 pub use alter_settings::{AlterSettings, AlterSettingsError, ResourceChanges, SettingOperation, SettingsResource};
 pub use broker_state::{BrokerState, BrokerStateError, ChangeBrokerState, UnregisterBroker};
+pub use capacity::{CapacityError, MAX_METADATA_BYTES};
 pub use create_partitions::{CreatePartitions, CreatePartitionsError, NewPartitions};
 pub use create_topics::{
     CreateTopicError, CreateTopics, CreatedTopic, MAX_PARTITIONS_PER_REQUEST, NewTopic, default_replication_factor,
@@ -305,18 +308,20 @@ pub fn decide(
             elect_leaders::decide(image, settings, command).map(ControllerReply::ElectLeaders)
         }
         ControllerCommand::CreatePartitions(command) => {
-            create_partitions::decide(image, command).map(ControllerReply::CreatePartitions)
+            create_partitions::decide(image, settings, command).map(ControllerReply::CreatePartitions)
         }
         ControllerCommand::AlterSettings(command) => {
             alter_settings::decide(image, configured, command).map(ControllerReply::AlterSettings)
         }
-        ControllerCommand::CreateAcls(command) => acls::create(image, command).map(ControllerReply::CreateAcls),
+        ControllerCommand::CreateAcls(command) => {
+            acls::create(image, settings, command).map(ControllerReply::CreateAcls)
+        }
         ControllerCommand::DeleteAcls(command) => acls::delete(image, command).map(ControllerReply::DeleteAcls),
         ControllerCommand::AlterScramCredentials(command) => {
-            alter_scram_credentials::decide(image, command).map(ControllerReply::AlterScramCredentials)
+            alter_scram_credentials::decide(image, settings, command).map(ControllerReply::AlterScramCredentials)
         }
         ControllerCommand::AlterClientQuotas(command) => {
-            alter_client_quotas::decide(image, command).map(ControllerReply::AlterClientQuotas)
+            alter_client_quotas::decide(image, settings, command).map(ControllerReply::AlterClientQuotas)
         }
         ControllerCommand::AlterReassignments(command) => {
             reassignment::decide(image, settings, command).map(ControllerReply::AlterReassignments)

@@ -9,6 +9,7 @@ mod client_quotas;
 mod indexes;
 mod recent_changes;
 mod scram_credentials;
+mod size;
 mod snapshot;
 mod voter_exclusion;
 
@@ -70,6 +71,15 @@ pub struct Endpoint {
     pub security_protocol: i16,
 }
 
+/// What a broker can hold, given its limits of open files and memory. 0 stands for unknown, as with earlier versions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct BrokerCapacity {
+    /// Maximum number of its replicas.
+    pub max_replicas: u32,
+    /// Maximum [size](Image::size) of the metadata.
+    pub max_metadata_bytes: u32,
+}
+
 /// A registered broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BrokerImage {
@@ -102,6 +112,8 @@ pub struct BrokerImage {
     pub version: String,
     /// The path of its log directory; empty if unknown.
     pub log_dir: String,
+    /// What the broker's process can hold.
+    pub capacity: BrokerCapacity,
     /// Encoded fields that this version does not know.
     unknown: Bytes,
 }
@@ -277,6 +289,8 @@ pub struct Image {
     /// Topics by [`TopicName::collision_form`].
     collision_forms: RedBlackTreeMapSync<String, TopicName>,
     partition_count: usize,
+    /// See [`Self::size`].
+    size: usize,
     indexes: Indexes,
     recent_changes: RecentChanges,
     broker_settings: RedBlackTreeMapSync<BrokerSettingsScope, Arc<BTreeMap<String, String>>>,
@@ -386,7 +400,7 @@ impl Image {
         self.indexes.assigned(broker).map(|key| self.indexed(key))
     }
 
-    /// Number of partitions with a replica on the broker. The cost is proportional to the number of their topics.
+    /// Number of partitions with a replica on the broker.
     pub fn replica_count(&self, broker: BrokerId) -> usize {
         self.indexes.assigned_count(broker)
     }

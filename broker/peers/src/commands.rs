@@ -6,9 +6,9 @@
 //! rest from its own request.
 use odradek_metadata::{
     AffectedPartition, AffectedPartitions, AllocateProducerIds, AllocateProducerIdsError, AlterPartition,
-    AlterPartitionError, AlterPartitionRefusal, AlterPartitionReply, AlteredPartition, Endpoint, Heartbeat,
-    HeartbeatReply, LeaderlessLog, MayStop, ProducerIdBlock, ProposedPartition, ProposedReplica, RegisterBroker,
-    RegisterBrokerError, ReplicaLogEnd, StaleHeartbeat, StopReason, StopVerdict,
+    AlterPartitionError, AlterPartitionRefusal, AlterPartitionReply, AlteredPartition, BrokerCapacity, Endpoint,
+    Heartbeat, HeartbeatReply, LeaderlessLog, MayStop, ProducerIdBlock, ProposedPartition, ProposedReplica,
+    RegisterBroker, RegisterBrokerError, ReplicaLogEnd, StaleHeartbeat, StopReason, StopVerdict,
 };
 use odradek_model::{BrokerEpoch, BrokerId, ClusterId, DirectoryId, LogPosition, TopicId, TopicIdPartition, TopicName};
 use odradek_wire::private::{
@@ -53,6 +53,8 @@ pub(crate) fn register_request(command: &RegisterBroker) -> RegisterBrokerReques
         metadata_epoch_at_start: command.metadata_at_start.epoch,
         metadata_end_at_start: command.metadata_at_start.end,
         log_dir: (&command.log_dir).into(),
+        max_replicas: command.capacity.max_replicas,
+        max_metadata_bytes: command.capacity.max_metadata_bytes,
     }
 }
 
@@ -77,6 +79,7 @@ pub fn decode_register_request(request: &RegisterBrokerRequest) -> Result<Regist
         supported_feature_level: request.supported_feature_level,
         version: (&request.version).into(),
         log_dir: (&request.log_dir).into(),
+        capacity: BrokerCapacity { max_replicas: request.max_replicas, max_metadata_bytes: request.max_metadata_bytes },
         metadata_at_start: LogPosition { epoch: request.metadata_epoch_at_start, end: request.metadata_end_at_start },
     })
 }

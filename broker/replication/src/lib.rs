@@ -26,6 +26,8 @@
 
 mod alter_partition_batch;
 mod alter_partition_manager;
+#[cfg(test)]
+mod cost_tests;
 mod fetcher;
 mod fetcher_manager;
 #[cfg(test)]

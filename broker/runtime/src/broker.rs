@@ -85,8 +85,8 @@ async fn start_process(
     resources: HostResources,
     stop_request: CancellationToken,
 ) -> Result<RunningBroker, StartError> {
-    let HostResources { disk, gate, sockets, clients } = resources;
-    let process = Process::new(config, disk, gate, clients, stop_request);
+    let HostResources { disk, gate, sockets, clients, other_brokers } = resources;
+    let process = Process::new(config, disk, gate, clients, other_brokers, stop_request);
     log_levels::follow_file(&process);
     let Sockets { listeners, http, addresses } = Sockets::bind(&process.config, sockets).await?;
 

@@ -26,11 +26,19 @@ pub struct HostResources {
     /// Threads that serve only clients. Then clients that saturate the processors do not delay heartbeats and
     /// replication, whose threads sleep often and so get a processor soon. `None`: the broker's threads serve them too.
     pub clients: Option<Handle>,
+    /// The number of other brokers in this process, with which the broker shares open files and memory.
+    pub other_brokers: u16,
 }
 
 impl Default for HostResources {
     fn default() -> Self {
-        Self { disk: Arc::new(RealDisk), gate: Arc::default(), sockets: BoundSockets::default(), clients: None }
+        Self {
+            disk: Arc::new(RealDisk),
+            gate: Arc::default(),
+            sockets: BoundSockets::default(),
+            clients: None,
+            other_brokers: 0,
+        }
     }
 }
 

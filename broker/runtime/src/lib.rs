@@ -5,6 +5,7 @@
 //!
 //! [`metadata_node`] and [`lifecycle`] are state machines. They are public since the simulation drives them too.
 mod broker;
+mod capacity;
 mod cluster_secret;
 mod cluster_summary;
 pub mod config;

@@ -2,6 +2,8 @@
 //! Detects the memory limit of this process and derives the broker's memory budgets from it.
 use std::path::{Path, PathBuf};
 
+use rustix::process::{Resource, getrlimit};
+
 /// Memory budgets in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryPlan {
@@ -36,10 +38,12 @@ impl MemoryPlan {
     }
 }
 
-/// The memory limit of this process: the lowest limit of its cgroups (v1 or v2), or else the machine's memory.
+/// The memory limit of this process: the lowest of the machine's memory, the limits of its cgroups (v1 or v2), and that
+/// of its data (`ulimit -d`).
 pub fn limit() -> u64 {
     let machine = machine_memory().unwrap_or(1 << 30);
-    cgroup_limit(Path::new("/proc/self/cgroup"), Path::new("/sys/fs/cgroup")).map_or(machine, |l| l.min(machine))
+    let cgroup = cgroup_limit(Path::new("/proc/self/cgroup"), Path::new("/sys/fs/cgroup"));
+    cgroup.into_iter().chain(getrlimit(Resource::Data).current).fold(machine, u64::min)
 }
 
 fn machine_memory() -> Option<u64> {

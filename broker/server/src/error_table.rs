@@ -58,13 +58,15 @@ pub(crate) fn controller_code(error: &ControllerError) -> ErrorCode {
 pub(crate) fn create_topic_code(error: &CreateTopicError) -> ErrorCode {
     match error {
         CreateTopicError::AlreadyExists(_) => ErrorCode::TopicAlreadyExists,
-        CreateTopicError::InvalidName(_) | CreateTopicError::Collides { .. } => ErrorCode::InvalidTopicException,
+        CreateTopicError::InvalidName(_) | CreateTopicError::Collides { .. } | CreateTopicError::Reserved { .. } => {
+            ErrorCode::InvalidTopicException
+        }
         CreateTopicError::InvalidRequest(_) => ErrorCode::InvalidRequest,
         CreateTopicError::InvalidPartitions(_) => ErrorCode::InvalidPartitions,
         CreateTopicError::InvalidReplicationFactor(_) => ErrorCode::InvalidReplicationFactor,
         CreateTopicError::InvalidAssignment(_) => ErrorCode::InvalidReplicaAssignment,
         CreateTopicError::InvalidSetting(_) | CreateTopicError::NullSetting(_) => ErrorCode::InvalidConfig,
-        CreateTopicError::TooManyPartitions => ErrorCode::PolicyViolation,
+        CreateTopicError::TooManyPartitions | CreateTopicError::Capacity(_) => ErrorCode::PolicyViolation,
     }
 }
 
@@ -85,7 +87,7 @@ pub(crate) fn create_partitions_code(error: &CreatePartitionsError) -> ErrorCode
         CreatePartitionsError::InvalidAssignment(_) => ErrorCode::InvalidReplicaAssignment,
         CreatePartitionsError::InvalidReplicationFactor(_) => ErrorCode::InvalidReplicationFactor,
         CreatePartitionsError::Duplicate => ErrorCode::InvalidRequest,
-        CreatePartitionsError::TooManyPartitions => ErrorCode::PolicyViolation,
+        CreatePartitionsError::TooManyPartitions | CreatePartitionsError::Capacity(_) => ErrorCode::PolicyViolation,
     }
 }
 
@@ -99,14 +101,15 @@ pub(crate) fn alter_settings_code(resource: &SettingsResource, error: &AlterSett
         | (AlterSettingsError::InvalidChange(_), SettingsResource::Topic(_)) => ErrorCode::InvalidConfig,
         (AlterSettingsError::InvalidChange(_), SettingsResource::Broker(_))
         | (AlterSettingsError::Duplicate(_) | AlterSettingsError::TooMany, _) => ErrorCode::InvalidRequest,
+        (AlterSettingsError::Capacity(_), _) => ErrorCode::PolicyViolation,
     }
 }
 
 /// The code of a failed creation or deletion of ACLs.
 pub(crate) fn acl_code(error: &AclError) -> ErrorCode {
     match error {
-        AclError::Invalid(_) | AclError::TooManyDeleted => ErrorCode::InvalidRequest,
-        AclError::TooManyCreated => ErrorCode::PolicyViolation,
+        AclError::Invalid(_) | AclError::TooManyDeleted | AclError::TooManyComparisons => ErrorCode::InvalidRequest,
+        AclError::TooManyCreated | AclError::Capacity(_) => ErrorCode::PolicyViolation,
     }
 }
 
@@ -118,6 +121,7 @@ pub(crate) fn alter_scram_credentials_code(error: &AlterScramCredentialsError) -
         AlterScramCredentialsError::NotFound => ErrorCode::ResourceNotFound,
         AlterScramCredentialsError::Invalid(_) => ErrorCode::UnacceptableCredential,
         AlterScramCredentialsError::TooMany => ErrorCode::InvalidRequest,
+        AlterScramCredentialsError::Capacity(_) => ErrorCode::PolicyViolation,
     }
 }
 
@@ -125,6 +129,7 @@ pub(crate) fn alter_scram_credentials_code(error: &AlterScramCredentialsError) -
 pub(crate) fn alter_client_quotas_code(error: &AlterClientQuotasError) -> ErrorCode {
     match error {
         AlterClientQuotasError::Duplicate | AlterClientQuotasError::TooMany => ErrorCode::InvalidRequest,
+        AlterClientQuotasError::Capacity(_) => ErrorCode::PolicyViolation,
     }
 }
 
@@ -146,6 +151,7 @@ pub(crate) fn reassignment_code(error: &ReassignmentError) -> ErrorCode {
         ReassignmentError::InvalidAssignment(_) => ErrorCode::InvalidReplicaAssignment,
         ReassignmentError::ReplicationFactorChanged { .. } => ErrorCode::InvalidReplicationFactor,
         ReassignmentError::Duplicate | ReassignmentError::TooMany => ErrorCode::InvalidRequest,
+        ReassignmentError::Capacity(_) => ErrorCode::PolicyViolation,
     }
 }
 

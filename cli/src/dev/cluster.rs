@@ -35,8 +35,8 @@ pub(super) struct Cluster {
 #[derive(Debug)]
 struct ManagedBroker {
     plan: BrokerPlan,
-    /// Whether this is the only broker. If it fails, `odradek dev` exits.
-    is_only_broker: bool,
+    /// The number of other brokers in this process. If the only broker fails, `odradek dev` exits.
+    other_brokers: u16,
     /// Serializes starts, stops, kills and pauses.
     transition: tokio::sync::Mutex<()>,
     instance: Mutex<Option<Instance>>,
@@ -84,11 +84,11 @@ pub(super) struct BrokerRow {
 impl Cluster {
     /// Creates the cluster; no broker is started.
     pub(super) fn new(plan: &Plan) -> Self {
-        let is_only_broker = plan.brokers.len() == 1;
+        let other_brokers = u16::try_from(plan.brokers.len().saturating_sub(1)).unwrap_or(u16::MAX);
         let broker = |plan: &BrokerPlan| {
             Arc::new(ManagedBroker {
                 plan: plan.clone(),
-                is_only_broker,
+                other_brokers,
                 transition: tokio::sync::Mutex::default(),
                 instance: Mutex::default(),
                 state: watch::Sender::new(State::Stopped(None)),
@@ -105,7 +105,7 @@ impl Cluster {
         for broker in &self.brokers {
             if let State::Stopped(reason) = broker.wait_until_started().await {
                 let reason = reason.unwrap_or_else(|| "it was killed".to_owned());
-                if broker.is_only_broker {
+                if broker.is_only_broker() {
                     bail!(reason);
                 }
                 bail!("broker {}: {reason}", broker.id());
@@ -300,12 +300,21 @@ impl ManagedBroker {
         }
     }
 
+    fn is_only_broker(&self) -> bool {
+        self.other_brokers == 0
+    }
+
     /// Starts a new instance. Listeners without a bound socket bind their own.
     fn start_instance(self: &Arc<Self>, sockets: BoundSockets) -> anyhow::Result<()> {
-        let name = (!self.is_only_broker).then(|| self.id().to_string());
+        let name = (!self.is_only_broker()).then(|| self.id().to_string());
         let process = Arc::new(VirtualProcess::new(name.as_deref(), self.plan.config.worker_threads)?);
-        let resources =
-            HostResources { disk: process.disk(), gate: process.gate(), sockets, clients: Some(process.clients()) };
+        let resources = HostResources {
+            disk: process.disk(),
+            gate: process.gate(),
+            sockets,
+            clients: Some(process.clients()),
+            other_brokers: self.other_brokers,
+        };
         let start = process.spawn(odradek_runtime::start(self.plan.config.clone(), resources));
         let mut instance = self.instance();
         self.state.send_replace(State::Starting);
@@ -352,7 +361,7 @@ impl ManagedBroker {
         if process.is_killed() {
             return;
         }
-        if !self.is_only_broker {
+        if !self.is_only_broker() {
             let line = reason.replace('\n', " ");
             let _ = writeln!(std::io::stderr(), "odradek dev: broker {} failed: {line}", self.id());
             let broker = self.instance().as_mut().and_then(|instance| instance.broker.take());
@@ -388,7 +397,7 @@ impl ManagedBroker {
         instance.monitor.abort();
         instance.process.resume();
         if let (Some(broker), false) = (instance.broker, instance.process.is_killed()) {
-            let _ = if self.is_only_broker {
+            let _ = if self.is_only_broker() {
                 instance.process.spawn(broker.shutdown()).await
             } else {
                 instance.process.spawn(broker.shutdown_without_handover()).await

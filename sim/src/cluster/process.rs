@@ -379,6 +379,7 @@ impl Process {
             supported_feature_level: SUPPORTED_FEATURE_LEVEL,
             version: String::new(),
             log_dir: String::new(),
+            capacity: odradek_metadata::BrokerCapacity::default(),
             metadata_at_start: metadata.member().position,
         };
         let cleaner = LogCleaner::new(&mut random, now);

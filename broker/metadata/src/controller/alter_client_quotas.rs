@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use odradek_security::quota::{QuotaChange, QuotaEntity, QuotaKey, QuotaValue};
 use thiserror::Error;
 
-use super::Decision;
+use super::capacity::{CapacityError, Headroom};
+use super::{ControllerSettings, Decision};
 use crate::Image;
 use crate::image::client_quota_record;
 
@@ -23,18 +24,26 @@ pub struct AlterClientQuotas {
     pub validate_only: bool,
 }
 
-/// Why the quotas of an entity were not changed (`INVALID_REQUEST`, 42).
+/// Why the quotas of an entity were not changed.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum AlterClientQuotasError {
-    /// Kafka applies the first change, but still responds with this error.
+    /// `INVALID_REQUEST`, 42. Kafka applies the first change, but still responds with this error.
     #[error("Ignoring duplicate entity")]
     Duplicate,
+    /// `INVALID_REQUEST`, 42.
     #[error("more than {MAX_QUOTA_CHANGES} quotas in one request")]
     TooMany,
+    /// `POLICY_VIOLATION`, 44.
+    #[error(transparent)]
+    Capacity(#[from] CapacityError),
 }
 
 /// The reply has one result for each entity of the request.
-pub(super) fn decide(image: &Image, command: &AlterClientQuotas) -> Decision<Vec<Result<(), AlterClientQuotasError>>> {
+pub(super) fn decide(
+    image: &Image,
+    settings: &ControllerSettings,
+    command: &AlterClientQuotas,
+) -> Decision<Vec<Result<(), AlterClientQuotasError>>> {
     let changes = &command.changes;
     if changes.iter().map(|change| change.values.len()).sum::<usize>() > MAX_QUOTA_CHANGES {
         return Decision { records: Vec::new(), reply: vec![Err(AlterClientQuotasError::TooMany); changes.len()] };
@@ -43,6 +52,7 @@ pub(super) fn decide(image: &Image, command: &AlterClientQuotas) -> Decision<Vec
     for change in changes {
         *occurrences.entry(&change.entity).or_default() += 1;
     }
+    let mut headroom = Headroom::new(image, settings);
     let mut records = Vec::new();
     let mut reply = Vec::with_capacity(changes.len());
     for change in changes {
@@ -55,8 +65,8 @@ pub(super) fn decide(image: &Image, command: &AlterClientQuotas) -> Decision<Vec
             present.and_then(|values| values.get(key)) != value.as_ref()
         };
         let changed = change.values.iter().filter(is_new);
-        records.extend(changed.map(|(key, value)| client_quota_record(&change.entity, *key, *value)));
-        reply.push(Ok(()));
+        let new: Vec<_> = changed.map(|(key, value)| client_quota_record(&change.entity, *key, *value)).collect();
+        reply.push(headroom.take_with_reserve(&new).map(|()| records.extend(new)).map_err(Into::into));
     }
     if command.validate_only {
         records.clear();
@@ -68,7 +78,7 @@ pub(super) fn decide(image: &Image, command: &AlterClientQuotas) -> Decision<Vec
 mod tests {
     use super::*;
     use crate::records::FeatureLevelRecord;
-    use crate::{ControllerCommand, ControllerReply, ControllerSettings, apply, decide};
+    use crate::{ControllerCommand, ControllerReply, apply, decide};
 
     fn change(user: &str, rates: &[Option<f64>]) -> QuotaChange {
         let names = ["producer_byte_rate", "consumer_byte_rate"];

@@ -7,7 +7,8 @@ use std::collections::btree_map::Entry;
 use odradek_security::sasl::{InvalidCredential, ScramCredential, ScramMechanism};
 use thiserror::Error;
 
-use super::Decision;
+use super::capacity::{CapacityError, Headroom};
+use super::{ControllerSettings, Decision};
 use crate::image::scram_credential_record;
 use crate::records::RemoveScramCredentialRecord;
 use crate::{Image, Record};
@@ -52,12 +53,19 @@ pub enum AlterScramCredentialsError {
     /// `INVALID_REQUEST`, 42.
     #[error("more than {MAX_CREDENTIAL_CHANGES} changes in one request")]
     TooMany,
+    /// `POLICY_VIOLATION`, 44.
+    #[error(transparent)]
+    Capacity(#[from] CapacityError),
 }
 
 /// The outcome for each user, by name.
 pub(super) type AlterScramCredentialsReply = Vec<(String, Result<(), AlterScramCredentialsError>)>;
 
-pub(super) fn decide(image: &Image, command: &AlterScramCredentials) -> Decision<AlterScramCredentialsReply> {
+pub(super) fn decide(
+    image: &Image,
+    settings: &ControllerSettings,
+    command: &AlterScramCredentials,
+) -> Decision<AlterScramCredentialsReply> {
     let too_many = command.changes.len() > MAX_CREDENTIAL_CHANGES;
     let mut outcomes: BTreeMap<&str, Result<Option<Record>, AlterScramCredentialsError>> = BTreeMap::new();
     for change in &command.changes {
@@ -73,9 +81,13 @@ pub(super) fn decide(image: &Image, command: &AlterScramCredentials) -> Decision
         }
     }
     let mut records = Vec::new();
-    let reply =
-        outcomes.into_iter().map(|(user, outcome)| (user.to_owned(), outcome.map(|record| records.extend(record))));
-    let reply = reply.collect();
+    let mut headroom = Headroom::new(image, settings);
+    let mut take = |record: Option<Record>| {
+        headroom.take_with_reserve(record.as_slice())?;
+        records.extend(record);
+        Ok(())
+    };
+    let reply = outcomes.into_iter().map(|(user, outcome)| (user.to_owned(), outcome.and_then(&mut take))).collect();
     Decision { records, reply }
 }
 
@@ -106,7 +118,7 @@ mod tests {
 
     use super::*;
     use crate::records::FeatureLevelRecord;
-    use crate::{ControllerCommand, ControllerReply, ControllerSettings, apply, decide};
+    use crate::{ControllerCommand, ControllerReply, apply, decide};
 
     const SHA_256: ScramMechanism = ScramMechanism::Sha256;
 

@@ -18,8 +18,9 @@ use odradek_model::{
 };
 use thiserror::Error;
 
+use super::capacity::{CapacityError, Headroom};
 use super::partition_change::leave_elr;
-use super::topic_settings::validate_topic_settings;
+use super::topic_settings::{MAX_VALUE_BYTES, check_length, is_replica_list, validate_topic_settings};
 use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, cordoning};
 use crate::image::partition_record;
 use crate::records::TopicSettingRecord;
@@ -27,8 +28,6 @@ use crate::{BrokerSettingsScope, COMPACTION_FEATURE_LEVEL, Image, PartitionImage
 
 /// Maximum number of changes per request. More than all settings of a thousand topics.
 const MAX_SETTING_CHANGES: usize = 20_000;
-/// Maximum length of a value, as in Kafka.
-const MAX_VALUE_BYTES: usize = i16::MAX as usize;
 /// Maximum length of all values of the operator's settings, which are part of `/cluster`. 32 loggers need less than 5 KiB,
 /// and 50 numbers 1 KiB.
 const MAX_OPERATOR_BYTES: usize = 16 * 1024;
@@ -101,6 +100,9 @@ pub enum AlterSettingsError {
         "more than {MAX_SETTING_CHANGES} changes, or records of more than {MAX_RECORDS_BYTES} bytes, in one request"
     )]
     TooMany,
+    /// `POLICY_VIOLATION`, 44.
+    #[error(transparent)]
+    Capacity(#[from] CapacityError),
 }
 
 /// The outcome per resource, in the order of the request.
@@ -117,6 +119,8 @@ pub(super) fn decide(
     command.resources.iter().for_each(|resource| *times.entry(&resource.resource).or_default() += 1);
     let mut records = Vec::new();
     let mut bytes_left = MAX_RECORDS_BYTES;
+    let mut headroom = Headroom::new(image, settings);
+    let defaults = image.topic_defaults(&settings.topic_defaults, None);
     let reply = command
         .resources
         .iter()
@@ -126,9 +130,14 @@ pub(super) fn decide(
             } else if times[&changes.resource] > 1 {
                 Err(AlterSettingsError::Duplicate("the resource".to_owned()))
             } else {
-                alter(image, settings, changes).and_then(|new| {
+                alter(image, settings, &defaults, changes).and_then(|new| {
                     let bytes = new.iter().map(Record::encoded_len).sum();
-                    bytes_left = bytes_left.checked_sub(bytes).ok_or(AlterSettingsError::TooMany)?;
+                    let rest = bytes_left.checked_sub(bytes).ok_or(AlterSettingsError::TooMany)?;
+                    match changes.resource {
+                        SettingsResource::Topic(_) => headroom.take_for_topics(&new)?,
+                        SettingsResource::Broker(_) => headroom.take_with_reserve(&new)?,
+                    }
+                    bytes_left = rest;
                     records.extend(new);
                     Ok(())
                 })
@@ -142,9 +151,11 @@ pub(super) fn decide(
     Decision { records, reply }
 }
 
+/// `defaults` are those of topics, with the dynamic ones.
 fn alter(
     image: &Image,
     settings: &ControllerSettings,
+    defaults: &TopicDefaults,
     changes: &ResourceChanges,
 ) -> Result<Vec<Record>, AlterSettingsError> {
     let mut seen = BTreeSet::new();
@@ -159,7 +170,7 @@ fn alter(
     match &changes.resource {
         SettingsResource::Topic(name) => {
             let topic = image.topic(name).ok_or(AlterSettingsError::UnknownTopic)?;
-            alter_topic(image, settings, topic, &with_deletions(Some(topic.overrides.as_ref())))
+            alter_topic(image, defaults, topic, &with_deletions(Some(topic.overrides.as_ref())))
         }
         SettingsResource::Broker(of) => alter_broker(image, settings, *of, &with_deletions(image.broker_settings(*of))),
     }
@@ -167,12 +178,14 @@ fn alter(
 
 fn alter_topic(
     image: &Image,
-    settings: &ControllerSettings,
+    defaults: &TopicDefaults,
     topic: &TopicImage,
     changes: &[(String, SettingOperation)],
 ) -> Result<Vec<Record>, AlterSettingsError> {
     let topic_id = Bytes::copy_from_slice(topic.id.0.as_bytes());
-    let mut overrides = topic.overrides.as_ref().clone();
+    // Lists of replicas are validated only if they change: otherwise a few bytes of a request would cost milliseconds.
+    let short = topic.overrides.iter().filter(|(name, _)| !is_replica_list(name));
+    let mut overrides: TopicOverrides = short.map(|(name, value)| (name.clone(), value.clone())).collect();
     let mut records: Vec<Record> = Vec::new();
     for (name, operation) in changes {
         let present = topic.overrides.get(name).map(String::as_str);
@@ -184,7 +197,10 @@ fn alter_topic(
             continue;
         }
         match &value {
-            Some(value) => overrides.insert(name.clone(), value.clone()),
+            Some(value) => {
+                check_length(name, value)?;
+                overrides.insert(name.clone(), value.clone())
+            }
             None => overrides.remove(name),
         };
         records.push(TopicSettingRecord { topic_id: topic_id.clone(), name: name.clone(), value }.into());
@@ -192,7 +208,7 @@ fn alter_topic(
             records.extend(clear_elrs(topic, &topic_id));
         }
     }
-    validate_topic_settings(image, &image.topic_defaults(&settings.topic_defaults, None), &overrides)?;
+    validate_topic_settings(image, defaults, &overrides)?;
     Ok(records)
 }
 

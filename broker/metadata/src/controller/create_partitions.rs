@@ -7,9 +7,10 @@ use bytes::Bytes;
 use odradek_model::BrokerId;
 use thiserror::Error;
 
+use super::capacity::{CapacityError, Headroom};
 use super::create_topics::MAX_PARTITIONS_PER_REQUEST;
 use super::placement::{self, PlacementError, Placer};
-use super::{Decision, manual_assignment};
+use super::{ControllerSettings, Decision, manual_assignment};
 use crate::records::PartitionRecord;
 use crate::{Image, Record};
 
@@ -56,15 +57,26 @@ pub enum CreatePartitionsError {
     /// More than [`MAX_PARTITIONS_PER_REQUEST`] (`POLICY_VIOLATION`, 44).
     #[error("the request asks for more than {MAX_PARTITIONS_PER_REQUEST} partitions")]
     TooManyPartitions,
+    /// `POLICY_VIOLATION`, 44.
+    #[error(transparent)]
+    Capacity(#[from] CapacityError),
 }
 
 /// The outcome per topic name, duplicates once.
 pub(super) type CreatePartitionsReply = Vec<(String, Result<(), CreatePartitionsError>)>;
 
-pub(super) fn decide(image: &Image, command: &CreatePartitions) -> Decision<CreatePartitionsReply> {
+pub(super) fn decide(
+    image: &Image,
+    settings: &ControllerSettings,
+    command: &CreatePartitions,
+) -> Decision<CreatePartitionsReply> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     command.topics.iter().for_each(|topic| *counts.entry(&topic.topic).or_default() += 1);
-    let mut placer = Placer::new(placement::placeable(image), command.placement_seed);
+    let mut headroom = Headroom::new(image, settings);
+    let mut placer = Placer::new(placement::placeable(image), command.placement_seed)
+        .with_capacity(|broker| headroom.free_replicas(broker));
+    // Also those that are refused afterwards, since they take the same time.
+    let mut placed = 0;
     let mut records: Vec<Record> = Vec::new();
     let mut answered = BTreeSet::new();
     let mut reply = Vec::new();
@@ -72,7 +84,12 @@ pub(super) fn decide(image: &Image, command: &CreatePartitions) -> Decision<Crea
         let outcome = if counts[topic.topic.as_str()] > 1 {
             Err(CreatePartitionsError::Duplicate)
         } else {
-            add_partitions(image, &mut placer, topic, records.len()).map(|new| records.extend(new))
+            add_partitions(image, &mut placer, topic, placed).and_then(|new| {
+                placed += new.len();
+                headroom.take_for_topics(&new)?;
+                records.extend(new);
+                Ok(())
+            })
         };
         reply.push((topic.topic.clone(), outcome));
     }
@@ -86,7 +103,7 @@ fn add_partitions(
     image: &Image,
     placer: &mut Placer<'_>,
     request: &NewPartitions,
-    created_before: usize,
+    placed_before: usize,
 ) -> Result<Vec<Record>, CreatePartitionsError> {
     let topic = image.topic(&request.topic).ok_or(CreatePartitionsError::UnknownTopic)?;
     let present = topic.partitions.len();
@@ -104,7 +121,7 @@ fn add_partitions(
                 request.count
             ))
         })?;
-    if created_before + more > MAX_PARTITIONS_PER_REQUEST {
+    if placed_before + more > MAX_PARTITIONS_PER_REQUEST {
         return Err(CreatePartitionsError::TooManyPartitions);
     }
     let replication_factor = topic.partitions.first().map_or(1, |partition| partition.original_replicas().count());

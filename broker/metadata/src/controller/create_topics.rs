@@ -5,15 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use odradek_model::{
-    BrokerId, METADATA_TOPIC, SettingError, TopicId, TopicName, TopicNameError, TopicOverrides, TopicSettings,
+    BrokerId, MANAGED_TOPICS, METADATA_TOPIC, SettingError, TopicId, TopicName, TopicNameError, TopicOverrides,
+    TopicSettings,
 };
 use thiserror::Error;
 
+use super::capacity::{CapacityError, Headroom};
 use super::create_partitions::{first_record, placement_message};
 use super::min_isr::default_min_isr_for_replicas;
 use super::placement::{self, Placer};
-use super::topic_settings::validate_topic_settings;
-use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, manual_assignment};
+use super::topic_settings::{check_length, validate_topic_settings};
+use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, PlantedBug, manual_assignment};
 use crate::image::{FLUSH_EACH, FLUSH_MESSAGES};
 use crate::records::{TopicRecord, TopicSettingRecord};
 use crate::{Image, Record};
@@ -86,6 +88,14 @@ pub enum CreateTopicError {
         /// The existing topic, or an earlier one in the request.
         existing: String,
     },
+    /// `INVALID_TOPIC_EXCEPTION`.
+    #[error("topic {name:?} collides with the internal topic {internal:?}: metric names cannot tell '.' from '_'")]
+    Reserved {
+        /// The new topic.
+        name: String,
+        /// The internal topic, which need not exist yet.
+        internal: String,
+    },
     /// A duplicate or contradictory entry (`INVALID_REQUEST`).
     #[error("{0}")]
     InvalidRequest(String),
@@ -107,6 +117,9 @@ pub enum CreateTopicError {
     /// More than [`MAX_PARTITIONS_PER_REQUEST`] (`POLICY_VIOLATION`).
     #[error("the request asks for more than {MAX_PARTITIONS_PER_REQUEST} partitions")]
     TooManyPartitions,
+    /// `POLICY_VIOLATION`.
+    #[error(transparent)]
+    Capacity(#[from] CapacityError),
 }
 
 type Outcome = Result<CreatedTopic, CreateTopicError>;
@@ -121,8 +134,11 @@ pub(super) fn decide(
         *counts.entry(&topic.name).or_default() += 1;
     }
     let too_many = total_partitions(&command.topics, settings) > MAX_PARTITIONS_PER_REQUEST;
-    let placer = Placer::new(placement::placeable(image), command.placement_seed);
-    let mut request = Request { image, settings, placer, forms: BTreeMap::new(), bytes_left: MAX_RECORDS_BYTES };
+    let headroom = Headroom::new(image, settings);
+    let placer = Placer::new(placement::placeable(image), command.placement_seed)
+        .with_capacity(|broker| headroom.free_replicas(broker));
+    let mut request =
+        Request { image, settings, placer, headroom, forms: BTreeMap::new(), bytes_left: MAX_RECORDS_BYTES };
     let mut records = Vec::new();
     let mut reply: Vec<(String, Outcome)> = Vec::new();
     let mut answered = BTreeSet::new();
@@ -166,6 +182,7 @@ struct Request<'a> {
     image: &'a Image,
     settings: &'a ControllerSettings,
     placer: Placer<'a>,
+    headroom: Headroom<'a>,
     /// Topics of this request, by [`TopicName::collision_form`].
     forms: BTreeMap<String, TopicName>,
     /// Length of the records that the request may still append.
@@ -183,9 +200,7 @@ impl Request<'_> {
             return Err(CreateTopicError::AlreadyExists(topic.name.clone()));
         }
         let form = name.collision_form();
-        if let Some(existing) = self.image.colliding_topic(&name).or_else(|| self.forms.get(&form)) {
-            return Err(CreateTopicError::Collides { name: topic.name.clone(), existing: existing.to_string() });
-        }
+        self.check_collisions(&name, &form)?;
         let (overrides, mut settings) = self.overrides(topic)?;
         let replicas = if topic.assignments.is_empty() { self.place(topic)? } else { self.check_assignments(topic)? };
         let id = Bytes::copy_from_slice(topic.id.0.as_bytes());
@@ -205,10 +220,16 @@ impl Request<'_> {
             records.push(record);
         }
         let bytes = records.iter().map(Record::encoded_len).sum();
-        self.bytes_left = self.bytes_left.checked_sub(bytes).ok_or_else(|| {
+        let bytes_left = self.bytes_left.checked_sub(bytes).ok_or_else(|| {
             let reason = format!("the records of the request's topics would have more than {MAX_RECORDS_BYTES} bytes");
             CreateTopicError::InvalidRequest(reason)
         })?;
+        if MANAGED_TOPICS.contains(&name.as_str()) {
+            self.headroom.take_for_internal_topic(&records)?;
+        } else {
+            self.headroom.take_for_topics(&records)?;
+        }
+        self.bytes_left = bytes_left;
         if !has_min_isr(&overrides, self.settings) {
             settings.min_insync_replicas = default_min_isr_for_replicas(replicas[0].len()) as i32;
         }
@@ -224,6 +245,23 @@ impl Request<'_> {
         Ok((created, records))
     }
 
+    /// `form` is the [`TopicName::collision_form`] of the name. The names of internal topics have no `.`, so each is its own
+    /// form.
+    fn check_collisions(&self, name: &TopicName, form: &str) -> Result<(), CreateTopicError> {
+        let is_reserved = TopicName::new(form).is_ok_and(|form| form.is_internal());
+        if is_reserved && !self.settings.has(PlantedBug::InternalNamesNotReserved) {
+            // Also if an earlier version has created a colliding topic: clients need their coordinators.
+            if name.is_internal() {
+                return Ok(());
+            }
+            return Err(CreateTopicError::Reserved { name: name.to_string(), internal: form.to_owned() });
+        }
+        match self.image.colliding_topic(name).or_else(|| self.forms.get(form)) {
+            Some(other) => Err(CreateTopicError::Collides { name: name.to_string(), existing: other.to_string() }),
+            None => Ok(()),
+        }
+    }
+
     fn overrides(&self, topic: &NewTopic) -> Result<(TopicOverrides, TopicSettings), CreateTopicError> {
         if topic.settings.len() > MAX_SETTINGS {
             let reason = format!("{} settings given, at most {MAX_SETTINGS} are allowed", topic.settings.len());
@@ -234,6 +272,7 @@ impl Request<'_> {
             let Some(value) = value else {
                 return Err(CreateTopicError::NullSetting(name.chars().take(100).collect()));
             };
+            check_length(name, value)?;
             overrides.insert(name.clone(), value.clone());
         }
         let settings = validate_topic_settings(self.image, &self.settings.topic_defaults, &overrides)?;

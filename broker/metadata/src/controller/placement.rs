@@ -5,11 +5,12 @@
 //! Constraints: the replicas of a partition are on different brokers, and the leader is on an unfenced broker. Goals,
 //! in this order:
 //! 1. The replicas of each partition are spread evenly over the racks.
-//! 2. Unfenced brokers are preferred to fenced ones.
+//! 2. Brokers with free capacity are preferred to full ones, and then unfenced brokers to fenced ones.
 //! 3. The leaders, then the replicas, of one request are spread evenly over the brokers.
 //! 4. The followers of one leader are spread evenly over the other brokers, so that its load spreads when it fails.
 //!
-//! The seed breaks ties. The cost is partitions × replicas × brokers. Replicas of existing topics are not considered.
+//! The seed breaks ties. The cost is partitions × replicas × brokers. Replicas of existing topics count only
+//! for the capacity.
 
 use std::collections::BTreeMap;
 
@@ -50,6 +51,8 @@ pub(super) struct Placer<'a> {
     rack_count: usize,
     leaders: Vec<usize>,
     replicas: Vec<usize>,
+    /// Number of replicas after which a broker is full.
+    free: Vec<usize>,
     /// Number of partitions by (leader, follower).
     pairs: BTreeMap<(usize, usize), usize>,
 }
@@ -70,8 +73,18 @@ impl<'a> Placer<'a> {
             rack_count: names.len(),
             leaders: vec![0; count],
             replicas: vec![0; count],
+            free: vec![usize::MAX; count],
             pairs: BTreeMap::new(),
         }
+    }
+
+    /// Avoids a broker once it has got its number of `free` replicas.
+    pub(super) fn with_capacity(self, free: impl Fn(BrokerId) -> usize) -> Self {
+        Self { free: self.brokers.iter().map(|broker| free(broker.id)).collect(), ..self }
+    }
+
+    fn is_full(&self, at: usize) -> bool {
+        self.replicas[at] >= self.free[at]
     }
 
     /// Returns the replicas of each new partition, the leader first.
@@ -88,7 +101,7 @@ impl<'a> Placer<'a> {
     fn place_one(&mut self, count: usize) -> Vec<BrokerId> {
         let leader = (0..self.brokers.len())
             .filter(|at| !self.brokers[*at].fenced)
-            .min_by_key(|at| (self.leaders[*at], self.replicas[*at]))
+            .min_by_key(|at| (self.is_full(*at), self.leaders[*at], self.replicas[*at]))
             .expect("a broker is unfenced");
         let mut chosen = vec![leader];
         let mut in_rack = vec![0; self.rack_count];
@@ -98,7 +111,7 @@ impl<'a> Placer<'a> {
                 .filter(|at| !chosen.contains(at))
                 .min_by_key(|at| {
                     let pairs = self.pairs.get(&(leader, *at)).copied().unwrap_or(0);
-                    (in_rack[self.racks[*at]], self.brokers[*at].fenced, self.replicas[*at], pairs)
+                    (in_rack[self.racks[*at]], self.is_full(*at), self.brokers[*at].fenced, self.replicas[*at], pairs)
                 })
                 .expect("there are as many brokers as replicas");
             in_rack[self.racks[follower]] += 1;

@@ -27,10 +27,19 @@ pub enum PlantedBug {
     ReassignmentCompletedEarly,
     /// After a loss of power the first replica is elected, whatever the others have.
     LogEndsIgnored,
+    /// A broker gets more replicas than it can open.
+    ReplicasUnlimited,
+    /// The metadata grows without a limit.
+    MetadataUnlimited,
+    /// A topic whose name collides with that of an internal topic prevents its creation.
+    InternalNamesNotReserved,
 }
 
 impl PlantedBug {
-    /// All planted bugs.
+    /// The planted bugs with which clients can make a cluster unusable. Random commands of clients find them.
+    pub const OF_LIMITS: [Self; 3] = [Self::ReplicasUnlimited, Self::MetadataUnlimited, Self::InternalNamesNotReserved];
+
+    /// All other planted bugs. Histories with failures of brokers find them.
     pub const ALL: [Self; 10] = [
         Self::ElrKeepsUnprovenReplicas,
         Self::StopProofNotChecked,

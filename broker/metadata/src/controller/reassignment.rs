@@ -12,9 +12,10 @@ use std::sync::Arc;
 use odradek_model::{BrokerId, TopicIdPartition};
 use thiserror::Error;
 
+use super::capacity::{CapacityError, Headroom};
 use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::{MAX_CHANGES, is_active};
-use super::{ControllerSettings, Decision, manual_assignment};
+use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, manual_assignment};
 use crate::{Image, PartitionImage, Record, TopicImage};
 
 /// The requested reassignment of one partition.
@@ -61,8 +62,11 @@ pub enum ReassignmentError {
     #[error("the partition is named twice in the request")]
     Duplicate,
     /// More partitions than one request may change (`INVALID_REQUEST`, 42).
-    #[error("more than {MAX_CHANGES} partitions in one request")]
+    #[error("more than {MAX_CHANGES} partitions, or records of more than {MAX_RECORDS_BYTES} bytes, in one request")]
     TooMany,
+    /// A broker cannot take another replica (`POLICY_VIOLATION`, 44).
+    #[error(transparent)]
+    Capacity(#[from] CapacityError),
 }
 
 /// The outcome per entry of the request.
@@ -75,6 +79,8 @@ pub(super) fn decide(
 ) -> Decision<AlterReassignmentsReply> {
     let mut records = Vec::new();
     let mut seen = BTreeSet::new();
+    let mut bytes_left = MAX_RECORDS_BYTES;
+    let mut headroom = Headroom::new(image, settings);
     let reply = command
         .reassignments
         .iter()
@@ -85,7 +91,12 @@ pub(super) fn decide(
             if records.len() == MAX_CHANGES {
                 return Err(ReassignmentError::TooMany);
             }
-            records.extend(alter(image, settings, request, command.allow_replication_factor_change)?);
+            let record = alter(image, settings, request, command.allow_replication_factor_change)?;
+            let bytes = record.as_ref().map_or(0, Record::encoded_len);
+            let rest = bytes_left.checked_sub(bytes).ok_or(ReassignmentError::TooMany)?;
+            headroom.take_for_topics(record.as_slice())?;
+            bytes_left = rest;
+            records.extend(record);
             Ok(())
         })
         .collect();

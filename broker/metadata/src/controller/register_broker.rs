@@ -23,7 +23,7 @@ use super::stop_proof::{LogsAfterRestart, logs_after_restart};
 use super::unclean_recovery::PreviousProcess;
 use super::{ControllerSettings, Decision, cordoning};
 use crate::records::{EndpointRecord, RegisterBrokerRecord};
-use crate::{BrokerImage, Endpoint, Image, REPLICATION_FEATURE_LEVEL};
+use crate::{BrokerCapacity, BrokerImage, Endpoint, Image, REPLICATION_FEATURE_LEVEL};
 
 /// Registers a broker that started.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -52,6 +52,8 @@ pub struct RegisterBroker {
     pub version: String,
     /// The path of its log directory, to which `cordoned.log.dirs` may refer; empty if unknown.
     pub log_dir: String,
+    /// What the process can hold.
+    pub capacity: BrokerCapacity,
     /// The end of the broker's metadata log when this process started. Its previous process has applied nothing above.
     pub metadata_at_start: LogPosition,
 }
@@ -173,6 +175,8 @@ pub(super) fn decide(
         supported_feature_level: command.supported_feature_level,
         version: command.version.clone(),
         log_dir: command.log_dir.clone(),
+        max_replicas: command.capacity.max_replicas,
+        max_metadata_bytes: command.capacity.max_metadata_bytes,
     };
     records.push(record.into());
     Decision { records, reply: Ok(broker_epoch) }

@@ -4,6 +4,7 @@
 
 mod acls;
 mod alter_partition;
+mod capacity;
 mod cordoning;
 mod elections;
 mod history;
@@ -23,7 +24,7 @@ use odradek_model::{BrokerId, CORDONED_LOG_DIRS, DirectoryId, LogPosition, Offse
 use uuid::Uuid;
 
 use super::*;
-use crate::{BrokerSettingsScope, Endpoint, PartitionImage};
+use crate::{BrokerCapacity, BrokerSettingsScope, Endpoint, PartitionImage};
 
 /// A cluster at the newest feature level.
 pub(in crate::controller) struct Cluster {
@@ -254,6 +255,7 @@ pub(super) fn start_of(id: i32) -> RegisterBroker {
         supported_feature_level: SUPPORTED_FEATURE_LEVEL,
         version: String::new(),
         log_dir: "/data".into(),
+        capacity: BrokerCapacity::default(),
         metadata_at_start: LogPosition::default(),
     }
 }

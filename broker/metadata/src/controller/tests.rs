@@ -83,6 +83,7 @@ fn registration(id: i32, incarnation: u128) -> RegisterBroker {
         supported_feature_level: SUPPORTED_FEATURE_LEVEL,
         version: String::new(),
         log_dir: String::new(),
+        capacity: crate::BrokerCapacity::default(),
         metadata_at_start: LogPosition::default(),
     }
 }

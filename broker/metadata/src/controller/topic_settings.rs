@@ -2,7 +2,7 @@
 //! Validates the settings of a topic against the cluster's feature level. Settings that need a higher level are refused
 //! by name instead of being accepted without effect.
 
-use odradek_model::{SettingError, TopicDefaults, TopicOverrides, TopicSettings};
+use odradek_model::{SettingError, SettingKind, TopicDefaults, TopicOverrides, TopicSettings};
 
 use crate::{COMPACTION_FEATURE_LEVEL, Image, REPLICATION_FEATURE_LEVEL};
 
@@ -27,6 +27,30 @@ const LEVEL_2_SETTINGS: [&str; 3] = [
     "leader.replication.throttled.replicas",
     "unclean.leader.election.enable",
 ];
+
+/// Maximum length of a value, as in Kafka.
+pub(super) const MAX_VALUE_BYTES: usize = i16::MAX as usize;
+/// Maximum length of a topic's value that is not a list of replicas: ten times that of the longest number. Values are stored
+/// with their spaces and leading zeros, and some are parsed for each partition.
+const MAX_SHORT_VALUE_BYTES: usize = 256;
+
+/// Whether a topic setting is a list of replicas. Only these may be long, and no other setting depends on them.
+pub(super) fn is_replica_list(name: &str) -> bool {
+    TopicSettings::description(name).is_some_and(|description| description.kind == SettingKind::Replicas)
+}
+
+/// Refuses a new value of a topic setting that is too long. An unknown setting is refused later.
+pub(super) fn check_length(name: &str, value: &str) -> Result<(), SettingError> {
+    let limit = if is_replica_list(name) { MAX_VALUE_BYTES } else { MAX_SHORT_VALUE_BYTES };
+    match TopicSettings::description(name) {
+        Some(description) if value.len() > limit => Err(SettingError::Value {
+            name: description.name,
+            value: value.chars().take(100).collect(),
+            allowed: format!("must have at most {limit} bytes"),
+        }),
+        _ => Ok(()),
+    }
+}
 
 /// Whether all brokers know a topic setting at the cluster's feature level.
 pub fn is_topic_setting_supported(image: &Image, name: &str) -> bool {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use odradek_model::{
     BrokerEpoch, BrokerId, ClusterId, ControllerEpoch, DirectoryId, LogPosition, TopicId, TopicIdPartition, TopicName,
-    TopicOverrides,
 };
 use odradek_security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use rpds::VectorSync;
@@ -14,8 +13,8 @@ use thiserror::Error;
 use uuid::Uuid;
 
 use super::{
-    BrokerImage, BrokerSettingsScope, ControllerImage, Endpoint, FLUSH_EACH, FLUSH_MESSAGES, Image, LastKnownReplica,
-    PartitionImage, SUPPORTED_FEATURE_LEVEL, TopicImage,
+    BrokerCapacity, BrokerImage, BrokerSettingsScope, ControllerImage, Endpoint, FLUSH_EACH, FLUSH_MESSAGES, Image,
+    LastKnownReplica, PartitionImage, SUPPORTED_FEATURE_LEVEL, TopicImage,
 };
 use crate::records::{
     AclRecord, BrokerChangeRecord, BrokerSettingRecord, ClusterRecord, ControllerChangeRecord, LastKnownReplicaRecord,
@@ -59,6 +58,7 @@ impl Image {
     /// [`ApplyError`]
     pub fn apply_mut(&mut self, epoch: ControllerEpoch, record: &Record) -> Result<(), ApplyError> {
         let unknown = &record.unknown;
+        let size_change = self.size_change(record);
         match &record.body {
             RecordBody::ControllerChange(r) => {
                 self.controller_change(r, unknown);
@@ -86,6 +86,7 @@ impl Image {
             }
             newer @ ApplyError::NewerFeatureLevel { .. } => newer,
         })?;
+        self.size = size_change.applied_to(self.size);
         self.end_offset += 1;
         self.epoch = epoch;
         Ok(())
@@ -158,6 +159,10 @@ impl Image {
             supported_feature_level: record.supported_feature_level,
             version: record.version.clone(),
             log_dir: record.log_dir.clone(),
+            capacity: BrokerCapacity {
+                max_replicas: record.max_replicas,
+                max_metadata_bytes: record.max_metadata_bytes,
+            },
             unknown: unknown.clone(),
         };
         self.highest_broker_epoch = self.highest_broker_epoch.max(broker.epoch);
@@ -207,20 +212,13 @@ impl Image {
         Ok(())
     }
 
+    /// Whether the ACL of a record exists.
+    pub(super) fn has_acl(&self, record: &AclRecord) -> bool {
+        acl_of(record).is_ok_and(|acl| self.acls.contains(&acl))
+    }
+
     fn change_acl(&mut self, record: &AclRecord, unknown: &Bytes) -> Result<(), ApplyError> {
-        fn value<T>(id: i32, from_id: impl Fn(i8) -> Option<T>, what: &str) -> Result<T, ApplyError> {
-            let value = i8::try_from(id).ok().and_then(from_id);
-            value.ok_or_else(|| inconsistent(format!("an ACL has the unknown {what} {id}")))
-        }
-        let acl = Acl {
-            resource: value(record.resource, ResourceType::from_id, "resource type")?,
-            pattern: value(record.pattern, PatternType::from_id, "pattern type")?,
-            name: record.name.clone(),
-            principal: record.principal.clone(),
-            host: record.host.clone(),
-            operation: value(record.operation, Operation::from_id, "operation")?,
-            permission: value(record.permission, Permission::from_id, "permission")?,
-        };
+        let acl = acl_of(record)?;
         let unknown = if record.deleted { &Bytes::new() } else { unknown };
         self.keep_unknown("Acl", &acl_key(&acl), unknown);
         if record.deleted {
@@ -255,7 +253,8 @@ impl Image {
     fn remove_topic(&mut self, id: &Bytes) -> Result<(), ApplyError> {
         let topic = self.topic_of(id)?;
         self.partition_count -= topic.partitions.len();
-        for (index, partition) in topic.partitions.iter().enumerate() {
+        // From the end, so that the sorted lists of the index move no entries.
+        for (index, partition) in topic.partitions.iter().enumerate().rev() {
             let key = TopicIdPartition { topic: topic.id, partition: index as i32 };
             self.indexes.update(key, Some(partition), None);
         }
@@ -331,20 +330,19 @@ impl Image {
     }
 
     fn topic_setting(&mut self, record: &TopicSettingRecord, unknown: &Bytes) -> Result<(), ApplyError> {
-        let mut topic = self.topic_of(&record.topic_id)?;
-        let mut overrides: TopicOverrides = topic.overrides.as_ref().clone();
+        let id = self.topic_of(&record.topic_id)?.id;
+        // Copies the topic and its settings only if an older image shares them, so at most once per batch.
+        let changed = Arc::make_mut(self.topics.get_mut(&id).expect("found above"));
+        let overrides = Arc::make_mut(&mut changed.overrides);
         match &record.value {
             Some(value) => overrides.insert(record.name.clone(), value.clone()),
             None => overrides.remove(&record.name),
         };
-        let changed = Arc::make_mut(&mut topic);
-        changed.overrides = Arc::new(overrides);
         // Never returns to true: a replica may have acknowledged records without an fsync in between.
         changed.always_flushed &= record.name != FLUSH_MESSAGES || record.value.as_deref() == Some(FLUSH_EACH);
         let unknown = if record.value.is_some() { unknown } else { &Bytes::new() };
-        self.keep_unknown("TopicSetting", &setting_key(topic.id, &record.name), unknown);
-        self.recent_changes.add(self.end_offset, topic.id);
-        self.topics.insert_mut(topic.id, topic);
+        self.keep_unknown("TopicSetting", &setting_key(id, &record.name), unknown);
+        self.recent_changes.add(self.end_offset, id);
         Ok(())
     }
 
@@ -418,6 +416,22 @@ impl PartitionImage {
         ];
         invariants.iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, broken)| Err(*broken))
     }
+}
+
+fn acl_of(record: &AclRecord) -> Result<Acl, ApplyError> {
+    fn value<T>(id: i32, from_id: impl Fn(i8) -> Option<T>, what: &str) -> Result<T, ApplyError> {
+        let value = i8::try_from(id).ok().and_then(from_id);
+        value.ok_or_else(|| inconsistent(format!("an ACL has the unknown {what} {id}")))
+    }
+    Ok(Acl {
+        resource: value(record.resource, ResourceType::from_id, "resource type")?,
+        pattern: value(record.pattern, PatternType::from_id, "pattern type")?,
+        name: record.name.clone(),
+        principal: record.principal.clone(),
+        host: record.host.clone(),
+        operation: value(record.operation, Operation::from_id, "operation")?,
+        permission: value(record.permission, Permission::from_id, "permission")?,
+    })
 }
 
 /// The prefix of all keys of a topic in [`Image::unknown`].

@@ -15,14 +15,18 @@ impl Image {
         &self.client_quotas
     }
 
+    /// Whether the quota of a record has a value.
+    pub(super) fn has_client_quota(&self, record: &ClientQuotaRecord) -> bool {
+        quota_of(record)
+            .is_ok_and(|(entity, key)| self.client_quotas.get(&entity).is_some_and(|values| values.contains_key(&key)))
+    }
+
     pub(super) fn change_client_quota(
         &mut self,
         record: &ClientQuotaRecord,
         unknown: &Bytes,
     ) -> Result<(), ApplyError> {
-        let parts = record.entity.iter().map(|part| (part.kind.as_str(), part.name.as_deref()));
-        let entity = QuotaEntity::parse(parts).map_err(|error| inconsistent(error.to_string()))?;
-        let key = QuotaKey::from_name(&record.key).ok_or_else(|| inconsistent(format!("quota {:?}", record.key)))?;
+        let (entity, key) = quota_of(record)?;
         let value = record
             .value
             .map(|value| QuotaValue::new(value).ok_or_else(|| inconsistent(format!("quota {} = {value}", record.key))))
@@ -41,6 +45,13 @@ impl Image {
             }
         }
     }
+}
+
+fn quota_of(record: &ClientQuotaRecord) -> Result<(QuotaEntity, QuotaKey), ApplyError> {
+    let parts = record.entity.iter().map(|part| (part.kind.as_str(), part.name.as_deref()));
+    let entity = QuotaEntity::parse(parts).map_err(|error| inconsistent(error.to_string()))?;
+    let key = QuotaKey::from_name(&record.key).ok_or_else(|| inconsistent(format!("quota {:?}", record.key)))?;
+    Ok((entity, key))
 }
 
 /// The record that sets a quota, or removes it.

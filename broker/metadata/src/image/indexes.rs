@@ -19,6 +19,7 @@ type Indices = Arc<Vec<i32>>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Indexes {
     assigned: RedBlackTreeMapSync<BrokerId, RedBlackTreeMapSync<TopicId, Indices>>,
+    assigned_counts: RedBlackTreeMapSync<BrokerId, usize>,
     leaderships: RedBlackTreeMapSync<BrokerId, usize>,
     leaderless: RedBlackTreeSetSync<TopicIdPartition>,
     unbalanced: RedBlackTreeSetSync<TopicIdPartition>,
@@ -39,10 +40,10 @@ impl Indexes {
         let leader = |partition: Option<&PartitionImage>| partition.and_then(|partition| partition.leader);
         if leader(old) != leader(new) {
             if let Some(broker) = leader(old) {
-                self.count_leadership(broker, |count| count - 1);
+                change_count(&mut self.leaderships, broker, |count| count - 1);
             }
             if let Some(broker) = leader(new) {
-                self.count_leadership(broker, |count| count + 1);
+                change_count(&mut self.leaderships, broker, |count| count + 1);
             }
         }
         let mut update_set = |set: fn(&mut Self) -> &mut RedBlackTreeSetSync<TopicIdPartition>,
@@ -69,7 +70,7 @@ impl Indexes {
     }
 
     pub(super) fn assigned_count(&self, broker: BrokerId) -> usize {
-        self.assigned.get(&broker).into_iter().flat_map(|topics| topics.values()).map(|indices| indices.len()).sum()
+        self.assigned_counts.get(&broker).copied().unwrap_or(0)
     }
 
     pub(super) fn leaderships(&self, broker: BrokerId) -> usize {
@@ -89,6 +90,7 @@ impl Indexes {
     }
 
     fn assign(&mut self, broker: BrokerId, key: TopicIdPartition) {
+        change_count(&mut self.assigned_counts, broker, |count| count + 1);
         if !self.assigned.contains_key(&broker) {
             self.assigned.insert_mut(broker, RedBlackTreeMapSync::default());
         }
@@ -103,6 +105,7 @@ impl Indexes {
     }
 
     fn unassign(&mut self, broker: BrokerId, key: TopicIdPartition) {
+        change_count(&mut self.assigned_counts, broker, |count| count - 1);
         let topics = self.assigned.get_mut(&broker).expect("the broker of a replica is indexed");
         let indices = topics.get_mut(&key.topic).expect("the topic of a replica is indexed");
         let at = indices.binary_search(&key.partition).expect("a replica is in the list of its topic");
@@ -115,13 +118,17 @@ impl Indexes {
             self.assigned.remove_mut(&broker);
         }
     }
+}
 
-    fn count_leadership(&mut self, broker: BrokerId, change: impl FnOnce(usize) -> usize) {
-        let count = change(self.leaderships(broker));
-        if count == 0 {
-            self.leaderships.remove_mut(&broker);
-        } else {
-            self.leaderships.insert_mut(broker, count);
-        }
+fn change_count(
+    counts: &mut RedBlackTreeMapSync<BrokerId, usize>,
+    broker: BrokerId,
+    change: impl FnOnce(usize) -> usize,
+) {
+    let count = change(counts.get(&broker).copied().unwrap_or(0));
+    if count == 0 {
+        counts.remove_mut(&broker);
+    } else {
+        counts.insert_mut(broker, count);
     }
 }

@@ -142,6 +142,8 @@ fn broker_record(broker: &BrokerImage) -> Record {
         supported_feature_level: broker.supported_feature_level,
         version: broker.version.clone(),
         log_dir: broker.log_dir.clone(),
+        max_replicas: broker.capacity.max_replicas,
+        max_metadata_bytes: broker.capacity.max_metadata_bytes,
     });
     Record { unknown: broker.unknown.clone(), ..record }
 }

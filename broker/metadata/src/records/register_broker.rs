@@ -64,4 +64,10 @@ pub struct RegisterBrokerRecord {
     /// The path of its log directory; empty if unknown.
     #[prost(string, tag = "14")]
     pub log_dir: String,
+    /// Maximum number of its replicas; 0 if unknown.
+    #[prost(uint32, tag = "15")]
+    pub max_replicas: u32,
+    /// Maximum size of the metadata that it can hold; 0 if unknown.
+    #[prost(uint32, tag = "16")]
+    pub max_metadata_bytes: u32,
 }

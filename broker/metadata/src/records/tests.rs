@@ -34,6 +34,8 @@ fn one_of_each() -> Vec<Record> {
             supported_feature_level: 2,
             version: "1.2.3".into(),
             log_dir: "/data".into(),
+            max_replicas: 7,
+            max_metadata_bytes: 8,
         }
         .into(),
         TopicRecord { id: id(3), name: "t".into(), always_flushed: true }.into(),

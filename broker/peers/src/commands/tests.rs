@@ -30,6 +30,7 @@ fn registration() -> RegisterBroker {
         supported_feature_level: 2,
         version: "1.2.3".into(),
         log_dir: "/data".into(),
+        capacity: BrokerCapacity { max_replicas: 7, max_metadata_bytes: 8 },
         metadata_at_start: LogPosition { epoch: 3, end: 99 },
     }
 }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use odradek_disk::{Disk, Gate};
+use odradek_metadata::BrokerCapacity;
 use odradek_process::clock::{Clock, Random};
 use odradek_process::failure::FatalFailure;
 use odradek_process::health::Health;
@@ -11,6 +12,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::capacity;
 use crate::config::Config;
 use crate::error::StartError;
 use crate::memory::{self, MemoryPlan};
@@ -27,6 +29,7 @@ pub(super) struct Process {
     pub(super) memory: MemoryPlan,
     /// Maximum number of open files.
     pub(super) open_files: usize,
+    pub(super) capacity: BrokerCapacity,
     /// Uid of the pod, on Kubernetes.
     pub(super) pod_uid: Option<String>,
     pub(super) clock: Arc<dyn Clock>,
@@ -53,12 +56,16 @@ impl Process {
         disk: Arc<dyn Disk>,
         gate: Arc<Gate>,
         clients: Option<Handle>,
+        other_brokers: u16,
         stop_request: CancellationToken,
     ) -> Self {
         let runtime = Handle::current();
+        let (open_files, memory) = (raise_open_files(), config.memory_limit_bytes.unwrap_or_else(memory::limit));
+        let brokers = u64::from(other_brokers) + 1;
         Self {
-            open_files: usize::try_from(raise_open_files()).unwrap_or(usize::MAX),
-            memory: MemoryPlan::from_limit(config.memory_limit_bytes.unwrap_or_else(memory::limit)),
+            open_files: usize::try_from(open_files).unwrap_or(usize::MAX),
+            capacity: capacity::of_broker(open_files / brokers, memory / brokers),
+            memory: MemoryPlan::from_limit(memory),
             config: Arc::new(config),
             disk,
             gate,

@@ -35,6 +35,7 @@ pub(super) fn new(
         supported_feature_level: SUPPORTED_FEATURE_LEVEL,
         version: process.config.version.to_owned(),
         log_dir: broker.replicas.folder.path().display().to_string(),
+        capacity: process.capacity,
         metadata_at_start,
     }
 }

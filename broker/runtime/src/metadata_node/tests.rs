@@ -316,6 +316,7 @@ fn registration(id: i32, starts: u32, directory_id: DirectoryId) -> ControllerCo
         supported_feature_level: SUPPORTED_FEATURE_LEVEL,
         version: String::new(),
         log_dir: "/data".into(),
+        capacity: odradek_metadata::BrokerCapacity::default(),
         metadata_at_start: LogPosition::default(),
     })
 }

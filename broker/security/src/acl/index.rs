@@ -70,16 +70,21 @@ impl AclIndex {
         true
     }
 
-    /// The ACLs that the filter selects, in their order. A filter for one literal name or one prefix costs no more than
-    /// the ACLs of that name; others read all ACLs.
+    /// The ACLs that the filter selects, in their order. Reads all [`Self::candidates`].
     pub fn select<'a>(&'a self, filter: &'a AclFilter) -> impl Iterator<Item = &'a Acl> {
+        self.candidates(filter).filter(|acl| filter.selects(acl))
+    }
+
+    /// The ACLs that the filter may select, in their order: for one literal name or one prefix those of that name,
+    /// otherwise all.
+    pub fn candidates<'a>(&'a self, filter: &'a AclFilter) -> impl Iterator<Item = &'a Acl> {
         let one = match (filter.resource, filter.pattern, &filter.name) {
             (Some(resource), PatternFilter::Only(pattern), Some(name)) => Some((resource, pattern, name)),
             _ => None,
         };
         let of_name = one.into_iter().filter_map(|(resource, pattern, name)| self.rules(resource, pattern, name));
         let others = one.is_none().then(|| self.iter()).into_iter().flatten();
-        of_name.flat_map(Rules::iter).chain(others).filter(|acl| filter.selects(acl))
+        of_name.flat_map(Rules::iter).chain(others)
     }
 
     /// The ACLs for the resource: those of its name, of all names, and of the prefixes of its name.

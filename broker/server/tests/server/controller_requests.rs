@@ -57,6 +57,7 @@ async fn a_broker_registers_and_reopens_closed_connections() {
         supported_feature_level: 2,
         version: String::new(),
         log_dir: String::new(),
+        capacity: odradek_metadata::BrokerCapacity::default(),
         metadata_at_start: odradek_model::LogPosition::default(),
     };
     let client = &one.broker.controller_client;

@@ -105,6 +105,7 @@ impl Cluster {
             supported_feature_level: SUPPORTED_FEATURE_LEVEL,
             version: String::new(),
             log_dir: "/data".into(),
+            capacity: odradek_metadata::BrokerCapacity::default(),
             metadata_at_start: odradek_model::LogPosition::default(),
         }));
         assert!(matches!(registered, ControllerReply::RegisterBroker(Ok(_))), "{registered:?}");

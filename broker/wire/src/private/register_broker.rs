@@ -44,6 +44,12 @@ pub struct RegisterBrokerRequest {
     /// Path of the broker's log directory; empty if unknown.
     #[wire(tag = 2, tagged = "0+")]
     pub log_dir: Text,
+    /// Maximum number of the broker's replicas; 0 if unknown.
+    #[wire(tag = 3, tagged = "0+")]
+    pub max_replicas: u32,
+    /// Maximum size of the metadata that the broker can hold; 0 if unknown.
+    #[wire(tag = 4, tagged = "0+")]
+    pub max_metadata_bytes: u32,
 }
 
 /// An endpoint of a broker.

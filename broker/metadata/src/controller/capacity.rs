@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Refuses changes that a broker could not apply, or start with: more replicas than it can open, and more metadata than
+//! fits into its memory (docs/decisions/0016-the-controller-knows-the-capacity-of-brokers.md).
+//!
+//! Only growth that clients request is checked. A cluster above a limit keeps what it has, and can delete and shrink it.
+
+use std::collections::BTreeMap;
+
+use odradek_model::BrokerId;
+use thiserror::Error;
+
+use super::{ControllerSettings, PlantedBug};
+use crate::records::RecordBody;
+use crate::{Image, Record};
+
+/// Maximum [size](Image::size) of the metadata, whatever memory the brokers have: half a million partitions. The
+/// controller has one thread, and some commands take time in proportion to the size.
+pub const MAX_METADATA_BYTES: usize = 128 << 20;
+/// Topics leave this part of the limit free, so that administrators can still stop the client that has created them, with
+/// an ACL, a quota or a password.
+const RESERVE_FRACTION: usize = 16;
+/// An internal topic may exceed the capacity of a broker if it needs at most this part of it. Two such topics and the
+/// capacity itself, five eighths of the open files, are fifteen sixteenths of them.
+const INTERNAL_FRACTION: usize = 4;
+
+/// Why the cluster cannot take a change (`POLICY_VIOLATION`, 44).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
+pub enum CapacityError {
+    /// A broker would have too many replicas.
+    #[error(
+        "broker {broker} would have {wanted} replicas, and its limits of open files and memory allow {limit}; delete \
+         topics, add brokers, or raise these limits"
+    )]
+    Replicas {
+        /// The broker.
+        broker: BrokerId,
+        /// Its replicas after the change.
+        wanted: usize,
+        /// Its capacity.
+        limit: usize,
+    },
+    /// The metadata would be too large.
+    #[error(
+        "the metadata of the cluster would have {wanted} bytes, and the limit for this change is {limit}; delete topics, \
+         settings, ACLs, users or quotas"
+    )]
+    Metadata {
+        /// The size after the change.
+        wanted: usize,
+        /// The limit.
+        limit: usize,
+    },
+}
+
+/// The free capacity of the cluster while one request is decided.
+pub(super) struct Headroom<'a> {
+    image: &'a Image,
+    settings: &'a ControllerSettings,
+    /// The limit of the broker with the least memory.
+    max_size: usize,
+    /// The size of the metadata with the changes that were taken.
+    size: usize,
+    /// The replicas that these changes add.
+    new_replicas: BTreeMap<BrokerId, usize>,
+}
+
+impl<'a> Headroom<'a> {
+    pub(super) fn new(image: &'a Image, settings: &'a ControllerSettings) -> Self {
+        let reported = image.brokers().map(|broker| broker.capacity.max_metadata_bytes as usize);
+        let max_size = reported.filter(|bytes| *bytes > 0).fold(MAX_METADATA_BYTES, usize::min);
+        Self { image, settings, max_size, size: image.size(), new_replicas: BTreeMap::new() }
+    }
+
+    /// The number of further replicas that the broker can take.
+    pub(super) fn free_replicas(&self, broker: BrokerId) -> usize {
+        self.max_replicas(broker).saturating_sub(self.replicas(broker))
+    }
+
+    /// Takes the capacity for the records of a change of topics or partitions; all of it or none.
+    pub(super) fn take_for_topics(&mut self, records: &[Record]) -> Result<(), CapacityError> {
+        self.take(records, self.max_size - self.max_size / RESERVE_FRACTION, |_| 0)
+    }
+
+    /// Takes the capacity for a new internal topic. A full cluster needs its coordinators too. The size is bounded, since
+    /// one request creates all partitions.
+    pub(super) fn take_for_internal_topic(&mut self, records: &[Record]) -> Result<(), CapacityError> {
+        self.take(records, usize::MAX, |max_replicas| max_replicas / INTERNAL_FRACTION)
+    }
+
+    /// Takes the capacity for ACLs, credentials, quotas, or settings of brokers.
+    pub(super) fn take_with_reserve(&mut self, records: &[Record]) -> Result<(), CapacityError> {
+        self.take(records, self.max_size, |_| 0)
+    }
+
+    /// `exempt` is the number of new replicas that a broker of some capacity takes even if it is full.
+    fn take(&mut self, records: &[Record], max_size: usize, exempt: fn(usize) -> usize) -> Result<(), CapacityError> {
+        let changes = records.iter().map(|record| self.image.size_change(record));
+        let size = changes.fold(self.size, |size, change| change.applied_to(size));
+        if size > self.size.max(max_size) && !self.settings.has(PlantedBug::MetadataUnlimited) {
+            return Err(CapacityError::Metadata { wanted: size, limit: max_size });
+        }
+        let new_replicas = self.new_replicas_in(records);
+        for (&broker, &new) in &new_replicas {
+            let (wanted, limit) = (self.replicas(broker) + new, self.max_replicas(broker));
+            if wanted > limit && new > exempt(limit) && !self.settings.has(PlantedBug::ReplicasUnlimited) {
+                return Err(CapacityError::Replicas { broker, wanted, limit });
+            }
+        }
+        self.size = size;
+        for (broker, new) in new_replicas {
+            *self.new_replicas.entry(broker).or_default() += new;
+        }
+        Ok(())
+    }
+
+    /// Replicas that a reassignment removes free nothing yet: they stay until it is complete.
+    fn new_replicas_in(&self, records: &[Record]) -> BTreeMap<BrokerId, usize> {
+        let mut new = BTreeMap::new();
+        for record in records {
+            let RecordBody::Partition(record) = &record.body else { continue };
+            let present = self.image.partition_of(&record.topic_id, record.partition);
+            for broker in record.replicas.iter().copied().map(BrokerId) {
+                if present.is_none_or(|present| !present.replicas.contains(&broker)) {
+                    *new.entry(broker).or_default() += 1;
+                }
+            }
+        }
+        new
+    }
+
+    fn replicas(&self, broker: BrokerId) -> usize {
+        self.image.replica_count(broker) + self.new_replicas.get(&broker).copied().unwrap_or(0)
+    }
+
+    fn max_replicas(&self, broker: BrokerId) -> usize {
+        let reported = self.image.broker(broker).map(|broker| broker.capacity.max_replicas as usize);
+        reported.filter(|count| *count > 0).unwrap_or(usize::MAX)
+    }
+}

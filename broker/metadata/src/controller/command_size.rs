@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The memory of a command, by which the queue of the controller is bounded. It may be a multiple of its request: a
+//! request names a topic once for all of its partitions.
+
+use super::{ControllerCommand, ResourceChanges, SettingOperation, SettingsResource, TopicReference};
+
+impl ControllerCommand {
+    /// An estimate of the memory of the lists and texts that a client has chosen. 0 for the commands of brokers.
+    pub fn client_bytes(&self) -> usize {
+        let text = |text: &Option<String>| text.as_ref().map_or(0, String::len);
+        let brokers = |ids: &Vec<i32>| size_of_val(ids.as_slice());
+        match self {
+            Self::CreateTopics(command) => list(&command.topics, |topic| {
+                let settings = list(&topic.settings, |(name, value)| name.len() + text(value));
+                topic.name.len() + settings + list(&topic.assignments, |(_, ids)| brokers(ids))
+            }),
+            Self::DeleteTopics(command) => list(&command.topics, |topic| match topic {
+                TopicReference::Name(name) => name.len(),
+                TopicReference::Id(_) => 0,
+            }),
+            Self::ElectLeaders(command) => {
+                list(command.partitions.as_deref().unwrap_or_default(), |(topic, _)| topic.len())
+            }
+            Self::CreatePartitions(command) => list(&command.topics, |topic| {
+                topic.topic.len() + list(topic.assignments.as_deref().unwrap_or_default(), brokers)
+            }),
+            Self::AlterSettings(command) => list(&command.resources, resource_bytes),
+            Self::CreateAcls(command) => {
+                list(&command.acls, |acl| acl.name.len() + acl.principal.len() + acl.host.len())
+            }
+            Self::DeleteAcls(command) => {
+                list(&command.filters, |filter| text(&filter.name) + text(&filter.principal) + text(&filter.host))
+            }
+            Self::AlterScramCredentials(command) => list(&command.changes, |change| {
+                change.user.len() + change.credential.as_ref().map_or(0, |credential| credential.salt.len())
+            }),
+            Self::AlterClientQuotas(command) => list(&command.changes, |change| {
+                change.entity.parts().filter_map(|(_, name)| name.name()).map(str::len).sum()
+            }),
+            Self::AlterReassignments(command) => {
+                list(&command.reassignments, |one| one.topic.len() + one.replicas.as_ref().map_or(0, brokers))
+            }
+            Self::RegisterBroker(_)
+            | Self::AllocateProducerIds(_)
+            | Self::ChangeBrokerState(_)
+            | Self::UnregisterBroker(_)
+            | Self::AlterPartition(_)
+            | Self::UpdateFeatureLevel(_)
+            | Self::MayStop(_)
+            | Self::ElectLeaderless
+            | Self::BalanceLeaders
+            | Self::ResizeInternalTopics { .. } => 0,
+        }
+    }
+}
+
+/// The items of a list, and what each of them owns.
+fn list<T>(items: &[T], owned: impl Fn(&T) -> usize) -> usize {
+    size_of_val(items) + items.iter().map(owned).sum::<usize>()
+}
+
+fn resource_bytes(changes: &ResourceChanges) -> usize {
+    let name = match &changes.resource {
+        SettingsResource::Topic(name) => name.len(),
+        SettingsResource::Broker(_) => 0,
+    };
+    name + list(&changes.changes, |(name, operation)| match operation {
+        SettingOperation::Set(Some(text)) | SettingOperation::Append(text) | SettingOperation::Subtract(text) => {
+            name.len() + text.len()
+        }
+        SettingOperation::Set(None) | SettingOperation::Delete => name.len(),
+    })
+}

@@ -1,0 +1,131 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What the controller refuses because brokers could not hold it, and the names of internal topics.
+
+use odradek_model::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use odradek_security::acl::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
+
+use super::*;
+use crate::records::TopicRecord;
+
+const THROTTLED: &str = "leader.replication.throttled.replicas";
+
+/// A cluster whose brokers, from 1 on, can hold these numbers of replicas.
+fn with_capacity(replicas: &[u32], max_metadata_bytes: u32) -> Cluster {
+    let mut cluster = Cluster::empty();
+    for (id, &max_replicas) in (1..).zip(replicas) {
+        let capacity = BrokerCapacity { max_replicas, max_metadata_bytes };
+        cluster.register(&RegisterBroker { capacity, ..start_of(id) }).expect("registers");
+        cluster.set(id, BrokerState::Unfenced);
+    }
+    cluster
+}
+
+/// Creates topics with one replica and these numbers of partitions, in one request.
+fn create(cluster: &mut Cluster, topics: &[(&str, i32)]) -> Vec<Result<(), CreateTopicError>> {
+    let first_id = 1000 * cluster.image.end_offset() as u128;
+    let topics = (first_id..).zip(topics).map(|(id, &(name, partitions))| NewTopic {
+        name: name.into(),
+        id: TopicId(Uuid::from_u128(id)),
+        partitions,
+        replication_factor: 1,
+        assignments: Vec::new(),
+        settings: Vec::new(),
+    });
+    let command = CreateTopics { topics: topics.collect(), validate_only: false, placement_seed: 0 };
+    let reply = typed_reply::<CreateTopics>(cluster.decide(&command.into())).expect("supported");
+    reply.into_iter().map(|(_, outcome)| outcome.map(drop)).collect()
+}
+
+fn acl(name: usize) -> Acl {
+    Acl {
+        resource: ResourceType::Topic,
+        pattern: PatternType::Literal,
+        name: format!("{name:04}"),
+        principal: "User:a".into(),
+        host: "*".into(),
+        operation: Operation::Read,
+        permission: Permission::Deny,
+    }
+}
+
+fn full(broker: i32, wanted: usize, limit: usize) -> CapacityError {
+    CapacityError::Replicas { broker: BrokerId(broker), wanted, limit }
+}
+
+#[test]
+fn a_broker_gets_no_more_replicas_than_it_can_open() {
+    let mut cluster = with_capacity(&[200], 0);
+    let outcomes = create(&mut cluster, &[("a", 150), ("b", 51), ("c", 49)]);
+    assert_eq!(outcomes, [Ok(()), Err(full(1, 201, 200).into()), Ok(())]);
+    let mut grow = |count| {
+        let topics = vec![NewPartitions { topic: "c".into(), count, assignments: None }];
+        let command = CreatePartitions { topics, validate_only: false, placement_seed: 0 };
+        typed_reply::<CreatePartitions>(cluster.decide(&command.into())).expect("supported").remove(0).1
+    };
+    assert_eq!((grow(51), grow(50)), (Err(full(1, 201, 200).into()), Ok(())));
+    let outcomes = create(&mut cluster, &[(TRANSACTIONS_TOPIC, 5000), (OFFSETS_TOPIC, 50)]);
+    assert_eq!(outcomes, [Err(full(1, 5200, 200).into()), Ok(())], "an internal topic of the usual size is exempt");
+}
+
+#[test]
+fn replicas_go_to_the_brokers_that_have_capacity() {
+    let mut cluster = with_capacity(&[2, 10, 0], 0);
+    assert_eq!(create(&mut cluster, &[("t", 100)]), [Ok(())]);
+    assert_eq!([1, 2, 3].map(|id| cluster.image.replica_count(BrokerId(id))), [2, 10, 88], "0 is an earlier version");
+    assert_eq!(cluster.partition("t", 0).replicas, [BrokerId(1)]);
+    assert_eq!(cluster.reassign("t", Some(&[2])), Err(full(2, 11, 10).into()));
+    assert_eq!((cluster.reassign("t", Some(&[3, 1])), cluster.reassign("t", None)), (Ok(()), Ok(())));
+}
+
+#[test]
+fn full_metadata_can_shrink_and_leaves_a_reserve_for_administrators() {
+    let mut cluster = with_capacity(&[0], 16_000);
+    assert_eq!(create(&mut cluster, &[("t", 1)]), [Ok(())]);
+    let spaces = |count| format!("0:1{}", " ".repeat(count));
+    let too_large = CapacityError::Metadata { wanted: 15_001, limit: 15_000 };
+    assert_eq!(cluster.alter("t", THROTTLED, Some(&spaces(13_711))), Err(too_large.into()));
+    assert_eq!(cluster.alter("t", THROTTLED, Some(&spaces(13_710))), Ok(()));
+    assert!(matches!(create(&mut cluster, &[("u", 1)])[..], [Err(CreateTopicError::Capacity(_))]));
+    let reply = cluster.decide(&CreateAcls { acls: (0..4).map(acl).collect() }.into());
+    let too_large = CapacityError::Metadata { wanted: 16_084, limit: 16_000 };
+    assert_eq!(reply, ControllerReply::CreateAcls(vec![Ok(()), Ok(()), Ok(()), Err(too_large.into())]));
+    assert_eq!(create(&mut cluster, &[(OFFSETS_TOPIC, 50)]), [Ok(())]);
+    assert_eq!(cluster.alter("t", THROTTLED, Some(&spaces(13_709))), Ok(()), "above the limit, but smaller");
+    cluster.join(2);
+    assert_eq!(cluster.reassign("t", Some(&[2])), Ok(()), "a broker can still be drained");
+}
+
+#[test]
+fn only_lists_of_replicas_may_be_long() {
+    let mut cluster = Cluster::of(1);
+    cluster.topic("t", &[&[1]], &[]);
+    assert_eq!(cluster.alter("t", "min.insync.replicas", Some(&format!("{:0256}", 1))), Ok(()));
+    let refused = cluster.alter("t", "min.insync.replicas", Some(&format!("{:0257}", 1))).expect_err("too long");
+    assert!(refused.to_string().ends_with("must have at most 256 bytes"), "{refused}");
+}
+
+#[test]
+fn filters_times_acls_are_bounded() {
+    let mut cluster = Cluster::of(1);
+    cluster.decide(&CreateAcls { acls: (0..1000).map(acl).collect() }.into());
+    let mut delete = |count| {
+        let filters = vec![AclFilter { host: Some("10.0.0.1".into()), ..AclFilter::ALL }; count];
+        typed_reply::<DeleteAcls>(cluster.decide(&DeleteAcls { filters }.into())).expect("supported").remove(0)
+    };
+    assert_eq!((delete(2000), delete(2001)), (Ok(Vec::new()), Err(AclError::TooManyComparisons)));
+}
+
+#[test]
+fn no_topic_keeps_an_internal_topic_from_being_created() {
+    let mut cluster = Cluster::of(1);
+    for name in ["__consumer.offsets", "._transaction_state", "__share.group.state"] {
+        let reserved = CreateTopicError::Reserved { name: name.into(), internal: name.replace('.', "_") };
+        assert_eq!(create(&mut cluster, &[(name, 1)]), [Err(reserved)]);
+    }
+    // As an earlier version has accepted it.
+    let record = TopicRecord { id: vec![9; 16].into(), name: "__consumer.offsets".into(), always_flushed: false };
+    cluster.apply(&[record.into()]).expect("valid");
+    assert_eq!(create(&mut cluster, &[(OFFSETS_TOPIC, 1)]), [Ok(())]);
+    cluster.decide(&DeleteTopics { topics: vec![TopicReference::Name("__consumer.offsets".into())] }.into());
+    assert_eq!(cluster.image.topics().map(|topic| topic.name.as_str()).collect::<Vec<_>>(), [OFFSETS_TOPIC]);
+}

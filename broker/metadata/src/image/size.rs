@@ -1,0 +1,138 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The size of the metadata: the measure by which the controller limits it (docs/operating.md, "Size of the cluster").
+//!
+//! Each item counts with its texts as they are stored, and with a fixed amount for its structures in memory. An image takes
+//! less than three times its size in memory, and its snapshot about the size at most. Brokers and producer ids do not
+//! count, since clients cannot add them. The size depends only on the content of the image, not on its history.
+
+use odradek_model::{TopicId, TopicIdPartition};
+use uuid::Uuid;
+
+use super::{BrokerSettingsScope, Image, TopicImage};
+use crate::Record;
+use crate::records::{AclRecord, ClientQuotaRecord, RecordBody};
+
+/// A topic is in three maps, and in an index for each of its brokers.
+const TOPIC_BYTES: usize = 768;
+/// Seven lists of brokers. Their lengths do not count: the replicas of each broker have a limit of their own.
+const PARTITION_BYTES: usize = 224;
+/// The first setting of a topic allocates the node of a B-tree, of 540 bytes.
+const SETTING_BYTES: usize = 256;
+/// An entry in a set, which may be the only one of its resource.
+const ACL_BYTES: usize = 256;
+/// The node of a B-tree, of 900 bytes, and two keys.
+const CREDENTIAL_BYTES: usize = 640;
+/// An entry in a map, and the node of a B-tree.
+const QUOTA_BYTES: usize = 256;
+
+/// By how much a record changes the size.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct SizeChange {
+    added: usize,
+    removed: usize,
+}
+
+impl SizeChange {
+    /// The size after the change.
+    pub(crate) fn applied_to(self, size: usize) -> usize {
+        (size + self.added).saturating_sub(self.removed)
+    }
+
+    /// An item of a fixed size, which exists or not before and after the record.
+    fn of_item(bytes: usize, before: bool, after: bool) -> Self {
+        Self { added: bytes * usize::from(after), removed: bytes * usize::from(before) }
+    }
+
+    fn of_setting(name: &str, before: Option<&String>, after: Option<&String>) -> Self {
+        let size = |value: Option<&String>| value.map_or(0, |value| setting_size(name, value));
+        Self { added: size(after), removed: size(before) }
+    }
+}
+
+impl Image {
+    /// The size of topics, partitions, settings, ACLs, credentials and quotas, in bytes.
+    pub fn size(&self) -> usize {
+        self.size
+    }
+
+    /// The effect of a record on [`Self::size`]. Its topic need not exist yet.
+    pub(crate) fn size_change(&self, record: &Record) -> SizeChange {
+        let topic = |id: &[u8]| self.topic_by_id(TopicId(Uuid::from_slice(id).ok()?));
+        match &record.body {
+            RecordBody::Topic(record) => SizeChange { added: name_size(&record.name), removed: 0 },
+            RecordBody::RemoveTopic(record) => {
+                SizeChange { added: 0, removed: topic(&record.id).map_or(0, |topic| topic_size(topic)) }
+            }
+            RecordBody::Partition(record) => {
+                let exists = self.partition_of(&record.topic_id, record.partition).is_some();
+                SizeChange::of_item(PARTITION_BYTES, exists, true)
+            }
+            RecordBody::TopicSetting(record) => {
+                let before = topic(&record.topic_id).and_then(|topic| topic.overrides.get(&record.name));
+                SizeChange::of_setting(&record.name, before, record.value.as_ref())
+            }
+            RecordBody::BrokerSetting(record) => {
+                let before = BrokerSettingsScope::of_record(record)
+                    .and_then(|(scope, name)| self.broker_settings(scope)?.get(name));
+                SizeChange::of_setting(&record.name, before, record.value.as_ref())
+            }
+            RecordBody::Acl(record) => SizeChange::of_item(acl_size(record), self.has_acl(record), !record.deleted),
+            RecordBody::ScramCredential(record) => SizeChange {
+                added: credential_size(&record.user, record.salt.len()),
+                removed: self.present_credential_size(&record.user, record.mechanism),
+            },
+            RecordBody::RemoveScramCredential(record) => {
+                SizeChange { added: 0, removed: self.present_credential_size(&record.user, record.mechanism) }
+            }
+            RecordBody::ClientQuota(record) => {
+                SizeChange::of_item(quota_size(record), self.has_client_quota(record), record.value.is_some())
+            }
+            RecordBody::ControllerChange(_)
+            | RecordBody::Cluster(_)
+            | RecordBody::FeatureLevel(_)
+            | RecordBody::RegisterBroker(_)
+            | RecordBody::UnregisterBroker(_)
+            | RecordBody::BrokerChange(_)
+            | RecordBody::ProducerIds(_) => SizeChange::default(),
+        }
+    }
+
+    /// The partition that a record names, if it exists.
+    pub(crate) fn partition_of(&self, topic_id: &[u8], partition: i32) -> Option<&super::PartitionImage> {
+        let topic = TopicId(Uuid::from_slice(topic_id).ok()?);
+        self.partition(TopicIdPartition { topic, partition }).map(AsRef::as_ref)
+    }
+
+    fn present_credential_size(&self, user: &str, mechanism: i32) -> usize {
+        let present = self.scram_credentials(user).into_iter().flatten();
+        let same = present.filter(|(other, _)| i32::from(other.id()) == mechanism);
+        same.map(|(_, credential)| credential_size(user, credential.salt.len())).sum()
+    }
+}
+
+/// A topic without its partitions and settings. Its name is stored in two forms.
+fn name_size(name: &str) -> usize {
+    TOPIC_BYTES + 2 * name.len()
+}
+
+fn topic_size(topic: &TopicImage) -> usize {
+    let settings: usize = topic.overrides.iter().map(|(name, value)| setting_size(name, value)).sum();
+    name_size(&topic.name) + settings + topic.partitions.len() * PARTITION_BYTES
+}
+
+fn setting_size(name: &str, value: &str) -> usize {
+    SETTING_BYTES + name.len() + value.len()
+}
+
+/// The name is also the key of the index.
+fn acl_size(acl: &AclRecord) -> usize {
+    ACL_BYTES + 2 * acl.name.len() + acl.principal.len() + acl.host.len()
+}
+
+fn credential_size(user: &str, salt_bytes: usize) -> usize {
+    CREDENTIAL_BYTES + user.len() + salt_bytes
+}
+
+fn quota_size(quota: &ClientQuotaRecord) -> usize {
+    QUOTA_BYTES + quota.entity.iter().filter_map(|part| part.name.as_ref()).map(String::len).sum::<usize>()
+}

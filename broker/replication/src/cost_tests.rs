@@ -1,0 +1,168 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Whatever clients request, each broker can apply the metadata and start with it. Random commands go through the
+//! controller's decisions, the image and [`MetadataDelta`]; bytes, replicas and allocated memory are measured and
+//! compared with the capacity that the brokers have reported. `ODRADEK_COST_SEEDS` sets the number of histories.
+
+mod commands;
+mod heap;
+
+use odradek_metadata::{
+    BrokerCapacity, BrokerState, ChangeBrokerState, ControllerCommand, ControllerSettings, DeleteTopics, Endpoint,
+    Image, PlantedBug as ControllerBug, Record, RegisterBroker, SUPPORTED_FEATURE_LEVEL, TopicReference, bootstrap,
+    decide,
+};
+use odradek_model::{BrokerId, ClusterId, DirectoryId, LogPosition, MANAGED_TOPICS};
+use uuid::Uuid;
+
+use self::commands::Commands;
+use crate::MetadataDelta;
+use crate::planted::{PLANTED, PlantedBug};
+
+const SEEDS: u64 = 3 * Commands::KINDS as u64;
+const STEPS: usize = 40;
+const BROKERS: [BrokerId; 3] = [BrokerId(1), BrokerId(2), BrokerId(3)];
+const MAX_REPLICAS: usize = 600;
+const MAX_METADATA_BYTES: usize = 512 << 10;
+/// For what clients cannot add, such as the registrations of brokers.
+const FIXED_BYTES: usize = 8 << 10;
+
+fn at_most(what: &str, measured: usize, limit: usize) -> Result<(), String> {
+    if measured <= limit { Ok(()) } else { Err(format!("{what}: {measured}, at most {limit}")) }
+}
+
+fn encoded_len(records: &[Record]) -> usize {
+    records.iter().map(Record::encoded_len).sum()
+}
+
+struct Cluster {
+    image: Image,
+    settings: ControllerSettings,
+}
+
+impl Cluster {
+    fn new(planted: Option<ControllerBug>) -> Result<Self, String> {
+        let cluster_id = ClusterId::new("c").expect("a valid id");
+        let image = Image::from_records(&bootstrap(&Image::empty(), &cluster_id), 2, 1, 0).expect("valid records");
+        let mut cluster = Self { image, settings: ControllerSettings { planted, ..ControllerSettings::default() } };
+        for broker_id in BROKERS {
+            let unique = Uuid::from_u128(broker_id.0 as u128);
+            cluster.execute(&ControllerCommand::RegisterBroker(RegisterBroker {
+                broker_id,
+                cluster_id: cluster_id.clone(),
+                incarnation: unique,
+                directory_id: DirectoryId(unique),
+                endpoints: vec![Endpoint { listener: "l".into(), host: "h".into(), port: 1, security_protocol: 0 }],
+                rack: None,
+                boot_id: String::new(),
+                clean_shutdown_of: None,
+                damaged_logs: Vec::new(),
+                supported_feature_level: SUPPORTED_FEATURE_LEVEL,
+                version: String::new(),
+                log_dir: String::new(),
+                capacity: BrokerCapacity {
+                    max_replicas: MAX_REPLICAS as u32,
+                    max_metadata_bytes: MAX_METADATA_BYTES as u32,
+                },
+                metadata_at_start: LogPosition::default(),
+            }))?;
+            let broker_epoch = cluster.image.broker(broker_id).expect("registered").epoch;
+            let change =
+                ChangeBrokerState { broker_id, broker_epoch, state: BrokerState::Unfenced, never_heard: false };
+            cluster.execute(&ControllerCommand::ChangeBrokerState(change))?;
+        }
+        Ok(cluster)
+    }
+
+    /// Decides and applies a command. It may rewrite what exists, and add what the limit allows.
+    fn execute(&mut self, command: &ControllerCommand) -> Result<(), String> {
+        let (decision, deciding) = heap::peak(|| decide(&self.image, &self.settings, command, 0));
+        at_most("memory of a decision", deciding, 4 * command.client_bytes() + 8 * MAX_METADATA_BYTES)?;
+        let written = encoded_len(&decision.records);
+        at_most("bytes of records", written, 2 * command.client_bytes() + MAX_METADATA_BYTES)?;
+        let before = self.image.clone();
+        for record in &decision.records {
+            self.image.apply_mut(1, record).map_err(|error| error.to_string())?;
+        }
+        self.check_delta("memory for a change", &before)
+    }
+
+    /// A list that grows needs three times its length for a moment.
+    fn check_delta(&self, what: &str, before: &Image) -> Result<(), String> {
+        let (_, applying) =
+            heap::peak(|| MetadataDelta::new(BROKERS[0], before, &self.image, &self.settings.topic_defaults));
+        at_most(what, applying, 4 * MAX_METADATA_BYTES)
+    }
+
+    /// What a broker needs that starts with a snapshot of the present metadata.
+    fn check_start(&self) -> Result<(), String> {
+        let records = self.image.to_records();
+        at_most("bytes of the snapshot", encoded_len(&records), MAX_METADATA_BYTES + FIXED_BYTES)?;
+        let (loaded, memory) = heap::peak(|| Image::from_records(&records, self.image.end_offset(), 1, 0));
+        let size = loaded.map_err(|error| error.to_string())?.size();
+        if size != self.image.size() {
+            return Err(format!("the size is {} after its history, and {size} after a start", self.image.size()));
+        }
+        at_most("memory of the image", memory, 3 * size.min(MAX_METADATA_BYTES) + FIXED_BYTES)?;
+        for broker in BROKERS {
+            let partitions = self.image.topics().flat_map(|topic| &topic.partitions);
+            at_most("replicas", partitions.filter(|one| one.replicas.contains(&broker)).count(), MAX_REPLICAS)?;
+        }
+        self.check_delta("memory for a start", &Image::empty())
+    }
+
+    /// However full the cluster is, it gets its coordinators, and topics can be deleted.
+    fn check_usable(&mut self, commands: &mut Commands) -> Result<(), String> {
+        for name in MANAGED_TOPICS {
+            self.execute(&commands.create(name, 50).into())?;
+            self.image.topic(name).ok_or_else(|| format!("{name} cannot be created"))?;
+        }
+        let topics = self.image.topics().map(|topic| TopicReference::Id(topic.id)).collect();
+        self.execute(&DeleteTopics { topics }.into())?;
+        at_most("topics after their deletion", self.image.topic_count(), 0)?;
+        self.check_start()
+    }
+}
+
+/// Runs one history. Returns the highest size of the metadata, and the most replicas of a broker.
+fn run(seed: u64, planted: Option<ControllerBug>) -> Result<(usize, usize), String> {
+    let (mut cluster, mut commands) = (Cluster::new(planted)?, Commands(seed));
+    let (mut size, mut replicas) = (0, 0);
+    for step in 0..STEPS {
+        let command = commands.next(&cluster.image, seed as usize % Commands::KINDS);
+        let outcome = cluster.execute(&command).and_then(|()| cluster.check_start());
+        outcome.map_err(|violation| format!("seed {seed}, step {step}: {violation}"))?;
+        size = size.max(cluster.image.size());
+        replicas = replicas.max(cluster.image.replica_count(BROKERS[0]));
+    }
+    cluster.check_usable(&mut commands).map_err(|violation| format!("seed {seed}: {violation}"))?;
+    Ok((size, replicas))
+}
+
+#[test]
+fn brokers_can_hold_whatever_the_controller_accepts() {
+    let seeds = std::env::var("ODRADEK_COST_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(SEEDS);
+    let reached: Vec<_> =
+        (0..seeds).map(|seed| run(seed, None).unwrap_or_else(|violation| panic!("{violation}"))).collect();
+    assert!(reached.iter().any(|(size, _)| *size > MAX_METADATA_BYTES * 99 / 100), "no metadata is full: {reached:?}");
+    assert!(reached.iter().any(|(_, replicas)| *replicas == MAX_REPLICAS), "no broker is full: {reached:?}");
+}
+
+#[test]
+fn every_planted_bug_is_detected() {
+    let check = |planted, expected: &[&str]| {
+        let found = (0..SEEDS).find_map(|seed| run(seed, planted).err()).unwrap_or_default();
+        assert!(expected.iter().any(|text| found.contains(text)), "{planted:?}, {:?}: {found:?}", PLANTED.get());
+    };
+    for bug in ControllerBug::OF_LIMITS {
+        check(
+            Some(bug),
+            match bug {
+                ControllerBug::ReplicasUnlimited => &["replicas:"],
+                ControllerBug::MetadataUnlimited => &["bytes of the snapshot", "memory of the image"],
+                _ => &["cannot be created"],
+            },
+        );
+    }
+    PLANTED.set(Some(PlantedBug::ListsCopiedForEachPartition));
+    check(None, &["memory for a"]);
+}
