@@ -1,17 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The interface to the metadata node of this process, which is the active controller while this broker holds that
-//! role. One thread handles all events in order. Must not depend on the wire protocol.
+//! role. One thread handles all events. Must not depend on the wire protocol.
+//!
+//! It takes heartbeats first; then the other events that keep the cluster running, in order; and only without any of these
+//! a command of a client (docs/protocol/coordination.md, "Order of work"). Each kind has a bound of its own.
 //!
 //! - [`ControllerHandle`]: for callers. Nothing blocks on a full queue: the event is rejected
 //!   ([`ControllerError::Busy`]) or, if the protocol repeats it, dropped.
 //! - [`ControllerInbox`]: the thread's end of the queue.
 //! - [`QuorumNetwork`]: the port by which the thread sends messages.
-use std::collections::BTreeSet;
+mod client_queue;
+
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Debug;
-use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use odradek_coordination::quorum::{Message, QuorumInput};
@@ -20,10 +23,15 @@ use odradek_metadata::{
     TypedCommand, WrittenSnapshot, typed_reply,
 };
 use odradek_model::{BrokerId, ControllerEpoch, Offset, ProbeOutcome};
+use odradek_net::Flow;
 use tokio::sync::{oneshot, watch};
 
-/// Maximum number of queued commands and heartbeats. Each command costs an fsync of a few ms: 256 take about a
-/// second.
+use self::client_queue::ClientQueue;
+
+/// Maximum number of queued heartbeats. Each broker has one in flight, and another one after each timeout of 2 s.
+const MAX_QUEUED_HEARTBEATS: usize = 1024;
+/// Maximum number of queued commands of brokers: registrations, ISR changes and blocks of producer ids. Each costs an
+/// fsync of a few ms: 256 take about a second.
 const MAX_QUEUED_COMMANDS: usize = 256;
 /// Maximum number of queued quorum messages and lost connections. Each member has one fetch in flight, so a cluster
 /// of 100 brokers has about as many messages at a time; the only large one (a response with records, 1 MiB) is the
@@ -125,6 +133,8 @@ pub trait QuorumNetwork: Send + Sync + Debug {
 /// Receives the reply. The receiver may be dropped.
 pub type ResponseSender<T> = oneshot::Sender<Result<T, ControllerError>>;
 
+type ResponseReceiver<T> = oneshot::Receiver<Result<T, ControllerError>>;
+
 /// The reply to a heartbeat, with the epoch of the controller that sent it.
 pub type HeartbeatResult = (ControllerEpoch, Result<HeartbeatReply, StaleHeartbeat>);
 
@@ -176,11 +186,66 @@ impl Drop for QueueSlot {
     }
 }
 
+/// The events that wait for the thread.
+#[derive(Debug, Default)]
+struct Events {
+    heartbeats: VecDeque<NodeEvent>,
+    /// Unbounded itself: each kind of event is bounded by slots, or by the node's calls in flight.
+    of_cluster: VecDeque<(NodeEvent, Option<QueueSlot>)>,
+    /// `None` stands for this broker, which acts for clients too.
+    of_clients: ClientQueue<Option<Flow>, (Box<ControllerCommand>, ResponseSender<CommittedReply>)>,
+    /// The inbox, or all handles, are dropped.
+    is_closed: bool,
+}
+
+impl Events {
+    fn pop(&mut self) -> Option<NodeEvent> {
+        let urgent = self.heartbeats.pop_front().or_else(|| self.of_cluster.pop_front().map(|(event, _slot)| event));
+        urgent.or_else(|| self.of_clients.pop().map(|(command, reply)| NodeEvent::Command(command, reply)))
+    }
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    events: Mutex<Events>,
+    changed: Condvar,
+}
+
+impl Queue {
+    fn lock(&self) -> MutexGuard<'_, Events> {
+        self.events.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The end of the queue that all handles share.
+#[derive(Debug)]
+struct Sender(Arc<Queue>);
+
+impl Sender {
+    /// Changes the events unless the node has stopped, and wakes its thread.
+    fn add<T>(&self, change: impl FnOnce(&mut Events) -> T) -> Result<T, ControllerError> {
+        let mut events = self.0.lock();
+        let outcome = if events.is_closed { Err(ControllerError::Stopped) } else { Ok(change(&mut events)) };
+        drop(events);
+        self.0.changed.notify_one();
+        outcome
+    }
+
+    fn send(&self, event: NodeEvent, slot: Option<QueueSlot>) -> Result<(), ControllerError> {
+        self.add(|events| events.of_cluster.push_back((event, slot)))
+    }
+}
+
+impl Drop for Sender {
+    fn drop(&mut self) {
+        let _ = self.add(|events| events.is_closed = true);
+    }
+}
+
 /// Sends events to the metadata node. Clones use the same node.
 #[derive(Debug, Clone)]
 pub struct ControllerHandle {
-    // Unbounded itself: each kind of event is bounded by slots, or by the node's calls in flight.
-    queue: Sender<(NodeEvent, Option<QueueSlot>)>,
+    queue: Arc<Sender>,
     commands: Arc<AtomicUsize>,
     messages: Arc<AtomicUsize>,
     status: watch::Receiver<ControllerStatus>,
@@ -189,27 +254,40 @@ pub struct ControllerHandle {
 /// The queue of events, and the published status.
 #[derive(Debug)]
 pub struct ControllerInbox {
-    queue: Receiver<(NodeEvent, Option<QueueSlot>)>,
+    queue: Arc<Queue>,
     status: watch::Sender<ControllerStatus>,
 }
 
 /// The two ends of the queue of a metadata node.
 pub fn channel() -> (ControllerHandle, ControllerInbox) {
-    let (sender, receiver) = std::sync::mpsc::channel();
+    let queue = Arc::<Queue>::default();
     let (published, status) = watch::channel(ControllerStatus::default());
+    let sender = Arc::new(Sender(Arc::clone(&queue)));
     let handle = ControllerHandle { queue: sender, commands: Arc::default(), messages: Arc::default(), status };
-    (handle, ControllerInbox { queue: receiver, status: published })
+    (handle, ControllerInbox { queue, status: published })
 }
 
 impl ControllerHandle {
-    /// Executes a command if this broker is the active controller. Returns once the reply is committed
+    /// Executes a command of a broker if this broker is the active controller. Returns once the reply is committed
     /// (coordination.md, "Committed reads").
     ///
     /// # Errors
     /// [`ControllerError`]
     pub async fn execute<C: TypedCommand>(&self, command: C) -> Result<CommittedReply<C::Reply>, ControllerError> {
-        let command = Box::new(command.into());
-        let CommittedReply { reply, epoch, end } = self.request(|reply| NodeEvent::Command(command, reply)).await?;
+        self.execute_for(None, command).await
+    }
+
+    /// As [`Self::execute`], when it is the turn of this client; `None` stands for a broker.
+    ///
+    /// # Errors
+    /// [`ControllerError`]
+    pub async fn execute_for<C: TypedCommand>(
+        &self,
+        client: Option<Flow>,
+        command: C,
+    ) -> Result<CommittedReply<C::Reply>, ControllerError> {
+        let CommittedReply { reply, epoch, end } =
+            wait_for_reply(self.queue_command(client.as_ref(), command.into())?).await?;
         match typed_reply::<C>(reply) {
             Ok(reply) => Ok(CommittedReply { reply, epoch, end }),
             Err(FeatureLevelTooLow { needed, present }) => Err(ControllerError::FeatureLevelTooLow { needed, present }),
@@ -221,7 +299,7 @@ impl ControllerHandle {
     /// # Errors
     /// [`ControllerError`]
     pub async fn heartbeat(&self, heartbeat: Heartbeat) -> Result<HeartbeatResult, ControllerError> {
-        self.request(|reply| NodeEvent::Heartbeat(heartbeat, reply)).await
+        wait_for_reply(self.queue_heartbeat(heartbeat)?).await
     }
 
     /// Queues a quorum message of an authenticated peer. Drops it if the queue is full: the protocol repeats
@@ -238,7 +316,7 @@ impl ControllerHandle {
     /// Queues the outcome of a call that the node made. Never dropped: each call has one outcome, and few are in
     /// flight.
     pub fn send_outcome(&self, event: NodeEvent) {
-        let _ = self.queue.send((event, None));
+        let _ = self.queue.send(event, None);
     }
 
     /// The current status, which notifies when the controller or the contact with it changes.
@@ -250,33 +328,57 @@ impl ControllerHandle {
     /// if this broker holds it, as a clean stop does; otherwise the node ends as if the process had died.
     pub async fn stop(&self, hand_over: bool) {
         let (done, is_done) = oneshot::channel();
-        if self.queue.send((NodeEvent::Stop { hand_over, done }, None)).is_ok() {
+        if self.queue.send(NodeEvent::Stop { hand_over, done }, None).is_ok() {
             let _ = tokio::time::timeout(STOP_TIMEOUT, is_done).await;
         }
     }
 
-    fn request<T, F: FnOnce(ResponseSender<T>) -> NodeEvent>(
+    fn queue_command(
         &self,
-        event: F,
-    ) -> impl Future<Output = Result<T, ControllerError>> + use<T, F> {
+        client: Option<&Flow>,
+        command: ControllerCommand,
+    ) -> Result<ResponseReceiver<CommittedReply>, ControllerError> {
         let (sender, reply) = oneshot::channel();
-        let queued = match QueueSlot::take(&self.commands, MAX_QUEUED_COMMANDS) {
-            None => Err(ControllerError::Busy),
-            slot => self.queue.send((event(sender), slot)).map_err(|_| ControllerError::Stopped),
-        };
-        async move {
-            queued?;
-            match tokio::time::timeout(REPLY_TIMEOUT, reply).await {
-                Err(_) => Err(ControllerError::TimedOut),
-                Ok(reply) => reply.unwrap_or(Err(ControllerError::Stopped)),
+        let command = Box::new(command);
+        if matches!(
+            *command,
+            ControllerCommand::RegisterBroker(_)
+                | ControllerCommand::AlterPartition(_)
+                | ControllerCommand::AllocateProducerIds(_)
+        ) {
+            let slot = QueueSlot::take(&self.commands, MAX_QUEUED_COMMANDS).ok_or(ControllerError::Busy)?;
+            self.queue.send(NodeEvent::Command(command, sender), Some(slot))?;
+        } else {
+            let (client, bytes) = (client.cloned(), command.client_bytes());
+            for (_, refused) in self.queue.add(|events| events.of_clients.push(&client, (command, sender), bytes))? {
+                let _ = refused.send(Err(ControllerError::Busy));
             }
         }
+        Ok(reply)
+    }
+
+    fn queue_heartbeat(&self, heartbeat: Heartbeat) -> Result<ResponseReceiver<HeartbeatResult>, ControllerError> {
+        let (sender, reply) = oneshot::channel();
+        self.queue.add(|events| {
+            if events.heartbeats.len() == MAX_QUEUED_HEARTBEATS {
+                return Err(ControllerError::Busy);
+            }
+            events.heartbeats.push_back(NodeEvent::Heartbeat(heartbeat, sender));
+            Ok(reply)
+        })?
     }
 
     fn send_or_drop(&self, event: NodeEvent) {
         if let slot @ Some(_) = QueueSlot::take(&self.messages, MAX_QUEUED_MESSAGES) {
-            let _ = self.queue.send((event, slot));
+            let _ = self.queue.send(event, slot);
         }
+    }
+}
+
+async fn wait_for_reply<T>(reply: ResponseReceiver<T>) -> Result<T, ControllerError> {
+    match tokio::time::timeout(REPLY_TIMEOUT, reply).await {
+        Err(_) => Err(ControllerError::TimedOut),
+        Ok(reply) => reply.unwrap_or(Err(ControllerError::Stopped)),
     }
 }
 
@@ -294,11 +396,23 @@ pub enum NextEvent {
 impl ControllerInbox {
     /// Waits for the next event for at most `timeout`. Blocks.
     pub fn next(&self, timeout: Duration) -> NextEvent {
-        match self.queue.recv_timeout(timeout) {
-            Ok((event, _slot)) => NextEvent::Event(event),
-            Err(RecvTimeoutError::Timeout) => NextEvent::TimedOut,
-            Err(RecvTimeoutError::Disconnected) => NextEvent::Closed,
+        let mut next = None;
+        let waited = self.queue.changed.wait_timeout_while(self.queue.lock(), timeout, |events| {
+            next = events.pop();
+            next.is_none() && !events.is_closed
+        });
+        let (events, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        match next {
+            Some(event) => NextEvent::Event(event),
+            None if events.is_closed => NextEvent::Closed,
+            None => NextEvent::TimedOut,
         }
+    }
+
+    /// The number of waiting events that go before the commands of clients.
+    pub fn urgent_events(&self) -> usize {
+        let events = self.queue.lock();
+        events.heartbeats.len() + events.of_cluster.len()
     }
 
     /// Publishes the status. Notifies receivers only if the controller or its epoch changed.
@@ -311,61 +425,12 @@ impl ControllerInbox {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn heartbeat() -> Heartbeat {
-        let broker_id = BrokerId(0);
-        Heartbeat {
-            broker_id,
-            broker_epoch: 1,
-            metadata_end: 0,
-            wants_fence: false,
-            wants_shutdown: false,
-            leaderless_logs: Vec::new(),
-        }
-    }
-
-    #[tokio::test]
-    async fn a_full_queue_rejects_commands_but_accepts_outcomes() {
-        let (handle, inbox) = channel();
-        let waiting: Vec<_> =
-            (0..MAX_QUEUED_COMMANDS).map(|_| handle.request(|a| NodeEvent::Heartbeat(heartbeat(), a))).collect();
-        assert_eq!(handle.heartbeat(heartbeat()).await, Err(ControllerError::Busy));
-        for _ in 0..2 * MAX_QUEUED_MESSAGES {
-            handle.connection_lost(BrokerId(1));
-        }
-        handle.send_outcome(NodeEvent::Quorum(Box::new(QuorumInput::ImageLoaded)));
-        let mut received = (0, 0, 0);
-        while let NextEvent::Event(event) = inbox.next(Duration::ZERO) {
-            match event {
-                NodeEvent::Heartbeat(_, answer) => {
-                    received.0 += 1;
-                    let _ = answer.send(Err(ControllerError::TimedOut));
-                }
-                NodeEvent::ConnectionLost(_) => received.1 += 1,
-                _ => received.2 += 1,
-            }
-        }
-        assert_eq!(received, (MAX_QUEUED_COMMANDS, MAX_QUEUED_MESSAGES, 1));
-        for waiting in waiting {
-            assert_eq!(waiting.await, Err(ControllerError::TimedOut));
-        }
-        drop(inbox);
-        assert_eq!(handle.heartbeat(heartbeat()).await, Err(ControllerError::Stopped));
-    }
-
-    #[test]
-    fn only_a_change_of_the_controller_notifies() {
-        let (handle, inbox) = channel();
-        let mut status = handle.status();
-        let renewed = ControllerStatus { lease_answered_at: Some(Instant::now()), ..ControllerStatus::default() };
-        inbox.publish_status(renewed.clone());
-        assert!(!status.has_changed().unwrap());
-        assert_eq!(*status.borrow(), renewed);
-        inbox.publish_status(ControllerStatus { epoch: 1, ..renewed });
-        assert!(status.has_changed().unwrap());
-        assert_eq!(status.borrow_and_update().epoch, 1);
+impl Drop for ControllerInbox {
+    /// The waiting requests fail with [`ControllerError::Stopped`].
+    fn drop(&mut self) {
+        *self.queue.lock() = Events { is_closed: true, ..Events::default() };
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -16,13 +16,14 @@ use odradek_metadata::{
     ProducerIdBlock, RegisterBroker, RegisterBrokerError, StaleHeartbeat, StopVerdict, TypedCommand,
 };
 use odradek_model::{BrokerEpoch, BrokerId, ControllerEpoch};
-use odradek_net::ConnectionContext;
+use odradek_net::turns::Turns;
+use odradek_net::{ConnectionContext, Flow};
 use odradek_wire::private::{
     AllocateProducerIdsResponse, AlterPartitionResponse, BrokerHeartbeatResponse, EnvelopeRequest, EnvelopeResponse,
     PeerRequest, RegisterBrokerResponse,
 };
 use odradek_wire::{ErrorCode, Request, Text, frame};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use super::{PeerError, PeerLane, Peers};
@@ -87,7 +88,8 @@ pub struct ControllerClient {
     peers: Arc<Peers>,
     /// The highest controller epoch of a response.
     highest_epoch: AtomicI64,
-    forwarding: Semaphore,
+    /// Clients take turns, as on the controller.
+    forwarding: Arc<Turns<Flow>>,
     /// Forwarding lanes without a request.
     free_lanes: Mutex<Vec<u8>>,
 }
@@ -99,7 +101,7 @@ impl ControllerClient {
             local,
             peers,
             highest_epoch: AtomicI64::new(0),
-            forwarding: Semaphore::new(usize::from(MAX_FORWARDED)),
+            forwarding: Turns::new(usize::from(MAX_FORWARDED)),
             free_lanes: Mutex::new((0..MAX_FORWARDED).collect()),
         }
     }
@@ -216,9 +218,8 @@ impl ControllerClient {
         };
         let until = Instant::now() + deadline;
         let late = || ControllerClientError::NotExecuted("too many forwarded requests".to_owned());
-        let permit = timeout_at(until, self.forwarding.acquire()).await.map_err(|_| late())?;
-        // The semaphore is never closed, and there are as many lanes as permits.
-        let _permit = permit.expect("the semaphore is never closed");
+        // There are as many lanes as permits.
+        let _permit = timeout_at(until, self.forwarding.acquire(&peer.flow())).await.map_err(|_| late())?;
         let lane = FreeLane::take(&self.free_lanes);
         let left = until.saturating_duration_since(Instant::now());
         let local = || async {

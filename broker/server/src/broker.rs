@@ -109,6 +109,8 @@ pub struct Broker {
     pub(crate) request_memory: RequestMemory,
     /// Limits the log lines about requests that ACLs deny.
     pub(crate) denials: LogRateLimiter,
+    /// Limits the warnings about internal topics that cannot be created.
+    pub(crate) internal_topic_failures: LogRateLimiter,
     /// Lets clients connect again after a broker has become silent.
     pub(crate) reconnections: Arc<Reconnections>,
     /// The topics that are being created automatically.
@@ -210,6 +212,7 @@ impl Broker {
             failure: parts.failure,
             time_lookups: Turns::new(1),
             denials: LogRateLimiter::default(),
+            internal_topic_failures: LogRateLimiter::default(),
             reconnections: Arc::default(),
             auto_creations: Mutex::default(),
             partition_health: HealthCache::default(),
@@ -229,12 +232,16 @@ impl Broker {
     }
 
     /// Executes a command on the controller in this process. Returns when the reply is committed and this broker has
-    /// applied it.
+    /// applied it. `client` is `None` for a command of this broker.
     ///
     /// # Errors
     /// [`ControllerError`]
-    pub async fn execute<C: TypedCommand>(&self, command: C) -> Result<C::Reply, ControllerError> {
-        let committed = self.controller.execute(command).await?;
+    pub async fn execute<C: TypedCommand>(
+        &self,
+        client: Option<Flow>,
+        command: C,
+    ) -> Result<C::Reply, ControllerError> {
+        let committed = self.controller.execute_for(client, command).await?;
         self.metadata.wait_until_applied(committed.end).await;
         Ok(committed.reply)
     }

@@ -5,8 +5,9 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use odradek_disk::FileRegion;
+use odradek_model::Principal;
 use odradek_net::budget::Charge;
-use odradek_net::{CloseReason, ConnectionContext};
+use odradek_net::{CloseReason, ConnectionContext, Flow};
 use odradek_wire::RequestHeader;
 
 use crate::authorization::{Access, Refusals};
@@ -33,6 +34,13 @@ impl RequestContext<'_> {
     /// The client id, empty if null.
     pub fn client_id(&self) -> &str {
         self.header.client_id.as_deref().unwrap_or_default()
+    }
+
+    /// The client that takes turns with others on the controller. A forwarded request has a principal even if its client
+    /// has not authenticated itself; then its address counts too.
+    pub(crate) fn client(&self) -> Flow {
+        let principal = Some(self.connection.principal()).filter(|principal| **principal != Principal::anonymous());
+        Flow::new(principal, self.connection.address.ip())
     }
 }
 

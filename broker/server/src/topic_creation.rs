@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use odradek_metadata::{CreateTopics, NewTopic};
-use odradek_model::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use odradek_model::{MANAGED_TOPICS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use odradek_net::ConnectionContext;
 use odradek_peers::PRIVATE_LISTENER;
 use odradek_process::failure::catch_panic;
@@ -95,7 +95,7 @@ async fn create_topic(
             outcome => {
                 match outcome {
                     Ok(()) => tracing::info!(topic = name, "topic created automatically"),
-                    Err(error) => tracing::info!(topic = name, error, "automatic topic creation failed"),
+                    Err(error) => log_refusal(broker, name, &error),
                 }
                 return;
             }
@@ -110,16 +110,30 @@ async fn create_topic(
         settings,
     };
     let command = CreateTopics { topics: vec![topic], validate_only: false, placement_seed: broker.random.number() };
-    match broker.execute_creation(command, i32::MAX).await {
+    match broker.execute_creation(None, command, i32::MAX).await {
         Ok(outcomes) => {
             for (name, outcome) in outcomes {
                 match outcome {
                     Ok(_) => tracing::info!(topic = %name, "topic created automatically"),
-                    Err(error) => tracing::info!(topic = %name, %error, "automatic topic creation failed"),
+                    Err(error) => log_refusal(broker, &name, &error.to_string()),
                 }
             }
         }
         Err(error) => tracing::warn!(topic = name, %error, "automatic topic creation failed"),
+    }
+}
+
+/// An internal topic that is still missing is a warning: no client finds a coordinator without it.
+fn log_refusal(broker: &Broker, topic: &str, error: &str) {
+    if !MANAGED_TOPICS.contains(&topic) || broker.image().topic(topic).is_some() {
+        tracing::info!(topic, error, "automatic topic creation failed");
+    } else if let Some(suppressed) = broker.internal_topic_failures.admit() {
+        tracing::warn!(
+            topic,
+            error,
+            suppressed,
+            "cannot create an internal topic; its clients find no coordinator and retry"
+        );
     }
 }
 

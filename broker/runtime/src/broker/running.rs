@@ -73,7 +73,7 @@ impl RunningBroker {
         let command = AlterScramCredentials { changes: vec![change] };
         let broker = Arc::clone(&self.broker);
         async move {
-            match broker.execute(command).await {
+            match broker.execute(None, command).await {
                 Ok(mut outcomes) => match outcomes.pop() {
                     Some((_, Err(error))) => Err(error.to_string()),
                     _ => Ok(()),

@@ -112,7 +112,7 @@ impl NodeThread {
                 NextEvent::TimedOut | NextEvent::Closed => {}
             }
             if self.parts.node.wake_at() <= self.now_ms() {
-                self.step(NodeInput::Tick);
+                self.tick();
             }
             if let Some((_, by)) = &self.stopping
                 && !self.has_ended
@@ -123,6 +123,23 @@ impl NodeThread {
             }
         }
         self.end();
+    }
+
+    /// Runs the timers, but first handles the heartbeats and the messages of the quorum that have arrived by now: no
+    /// session may expire, and no voter count as silent, because this thread was busy. Later events cannot delay the timers.
+    fn tick(&mut self) {
+        for _ in 0..self.parts.inbox.urgent_events() {
+            if self.has_ended {
+                return;
+            }
+            self.parts.health.begin_step(VitalThread::MetadataNode);
+            if let NextEvent::Event(event) = self.parts.inbox.next(Duration::ZERO) {
+                self.handle_event(event);
+            }
+        }
+        if !self.has_ended {
+            self.step(NodeInput::Tick);
+        }
     }
 
     fn now_ms(&self) -> u64 {

@@ -27,16 +27,16 @@ impl Authorize for AlterClientQuotasRequest {
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,
-    _context: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     request: AlterClientQuotasRequest,
 ) -> HandlerOutcome<AlterClientQuotasResponse> {
     let validate_only = request.validate_only;
     let changes: Vec<_> = request.entries.iter().map(change).collect();
     let entities: Vec<_> = request.entries.into_iter().map(|entry| entry.entity).collect();
-    let broker = Arc::clone(broker);
+    let (broker, client) = (Arc::clone(broker), context.client());
     HandlerOutcome::pending(async move {
         let command = |changes| AlterClientQuotas { changes, validate_only };
-        let outcomes = execute_valid(&broker, changes, command, |outcomes| {
+        let outcomes = execute_valid(&broker, client, changes, command, |outcomes| {
             let outcome =
                 |outcome: Result<(), _>| outcome.map_err(|error| (alter_client_quotas_code(&error), error.to_string()));
             outcomes.into_iter().map(outcome).collect()

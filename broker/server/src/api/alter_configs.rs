@@ -28,10 +28,10 @@ impl Authorize for AlterConfigsRequest {
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,
-    _context: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     request: AlterConfigsRequest,
 ) -> HandlerOutcome<AlterConfigsResponse> {
-    let broker = Arc::clone(broker);
+    let (broker, client) = (Arc::clone(broker), context.client());
     let requested = request.resources.into_iter().map(|resource| RequestedChanges {
         resource_type: resource.resource_type,
         resource_name: resource.resource_name,
@@ -39,7 +39,7 @@ pub(crate) fn handle(
     });
     let requested = requested.collect();
     HandlerOutcome::pending(async move {
-        let responses = alter(&broker, requested, true, request.validate_only).await;
+        let responses = alter(&broker, client, requested, true, request.validate_only).await;
         AlterConfigsResponse { responses, ..AlterConfigsResponse::default() }.into()
     })
 }

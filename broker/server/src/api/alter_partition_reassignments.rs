@@ -25,7 +25,7 @@ impl Authorize for AlterPartitionReassignmentsRequest {
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,
-    _context: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     mut request: AlterPartitionReassignmentsRequest,
 ) -> HandlerOutcome<AlterPartitionReassignmentsResponse> {
     // The controller gets the name with each partition, so it must not be long. Such a topic does not exist.
@@ -50,9 +50,9 @@ pub(crate) fn handle(
         reassignments: reassignments.collect(),
         allow_replication_factor_change: request.allow_replication_factor_change,
     };
-    let broker = Arc::clone(broker);
+    let (broker, client) = (Arc::clone(broker), context.client());
     HandlerOutcome::pending(async move {
-        let mut response = match execute(&broker, command).await {
+        let mut response = match execute(&broker, client, command).await {
             Ok(outcomes) => {
                 let outcomes = outcomes.into_iter().map(|outcome| outcome.map_err(|error| api_error(&error)));
                 respond(&request, None, outcomes.collect())

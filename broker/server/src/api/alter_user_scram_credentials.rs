@@ -34,7 +34,7 @@ impl Authorize for AlterUserScramCredentialsRequest {
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,
-    _context: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     request: AlterUserScramCredentialsRequest,
 ) -> HandlerOutcome<AlterUserScramCredentialsResponse> {
     let deletions = request.deletions.iter().map(|deletion| ScramCredentialChange {
@@ -43,11 +43,11 @@ pub(crate) fn handle(
         credential: None,
     });
     let changes: Vec<_> = deletions.chain(request.upsertions.iter().map(upsertion)).collect();
-    let broker = Arc::clone(broker);
+    let (broker, client) = (Arc::clone(broker), context.client());
     HandlerOutcome::pending(async move {
         let users: BTreeSet<String> = changes.iter().map(|change| change.user.clone()).collect();
         let command = AlterScramCredentials { changes };
-        let results: Vec<_> = match execute(&broker, command).await {
+        let results: Vec<_> = match execute(&broker, client, command).await {
             Ok(outcomes) => outcomes
                 .into_iter()
                 .map(|(user, outcome)| {

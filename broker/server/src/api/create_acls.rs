@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use odradek_metadata::CreateAcls;
+use odradek_net::Flow;
 use odradek_security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse};
@@ -25,12 +26,12 @@ impl Authorize for CreateAclsRequest {
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,
-    _context: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     request: CreateAclsRequest,
 ) -> HandlerOutcome<CreateAclsResponse> {
-    let broker = Arc::clone(broker);
+    let (broker, client) = (Arc::clone(broker), context.client());
     HandlerOutcome::pending(async move {
-        let results = create(&broker, &request).await.into_iter().map(|outcome| match outcome {
+        let results = create(&broker, client, &request).await.into_iter().map(|outcome| match outcome {
             Ok(()) => AclCreationResult { error_code: 0, error_message: None },
             Err((code, message)) => AclCreationResult { error_code: code.code(), error_message: Some(message.into()) },
         });
@@ -39,13 +40,13 @@ pub(crate) fn handle(
 }
 
 /// The outcomes in the order of the request.
-async fn create(broker: &Broker, request: &CreateAclsRequest) -> Vec<Result<(), ApiError>> {
+async fn create(broker: &Broker, client: Flow, request: &CreateAclsRequest) -> Vec<Result<(), ApiError>> {
     if broker.settings.authorizer().is_none() {
         return vec![Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned())); request.creations.len()];
     }
     let creations = request.creations.iter().map(parse).collect();
     let command = |acls| CreateAcls { acls };
-    execute_valid(broker, creations, command, |outcomes| {
+    execute_valid(broker, client, creations, command, |outcomes| {
         outcomes.into_iter().map(|one| one.map_err(acl_error)).collect()
     })
     .await

@@ -74,8 +74,9 @@ pub(crate) fn handle(
         placement_seed: broker.random.number(),
     };
     let (broker, throttle) = (Arc::clone(broker), Arc::clone(&context.connection.throttle));
+    let client = Some(context.client());
     HandlerOutcome::PendingOutcome(Box::pin(async move {
-        let reply = broker.execute_creation(command, timeout_ms).await;
+        let reply = broker.execute_creation(client, command, timeout_ms).await;
         // The response has all settings of each topic.
         HandlerOutcome::Expensive(Box::new(move || {
             let mut topics: Vec<_> = match reply {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use odradek_metadata::DeleteAcls;
+use odradek_net::Flow;
 use odradek_security::acl::{Acl, AclFilter, Operation, Permission, ResourceType};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
@@ -32,12 +33,12 @@ impl Authorize for DeleteAclsRequest {
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,
-    _context: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     request: DeleteAclsRequest,
 ) -> HandlerOutcome<DeleteAclsResponse> {
-    let broker = Arc::clone(broker);
+    let (broker, client) = (Arc::clone(broker), context.client());
     HandlerOutcome::pending(async move {
-        let results = delete(&broker, &request).await.into_iter().map(|outcome| match outcome {
+        let results = delete(&broker, client, &request).await.into_iter().map(|outcome| match outcome {
             Ok(deleted) => DeleteAclsFilterResult {
                 error_code: 0,
                 error_message: None,
@@ -54,14 +55,16 @@ pub(crate) fn handle(
 }
 
 /// The deleted ACLs of each filter, in the order of the request.
-async fn delete(broker: &Broker, request: &DeleteAclsRequest) -> Vec<Result<Vec<Acl>, ApiError>> {
+async fn delete(broker: &Broker, client: Flow, request: &DeleteAclsRequest) -> Vec<Result<Vec<Acl>, ApiError>> {
     if broker.settings.authorizer().is_none() {
         return vec![Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned())); request.filters.len()];
     }
     let filters = request.filters.iter().map(parse).collect();
     let command = |filters| DeleteAcls { filters };
-    execute_valid(broker, filters, command, |outcomes| outcomes.into_iter().map(|one| one.map_err(acl_error)).collect())
-        .await
+    execute_valid(broker, client, filters, command, |outcomes| {
+        outcomes.into_iter().map(|one| one.map_err(acl_error)).collect()
+    })
+    .await
 }
 
 fn parse(filter: &DeleteAclsFilter) -> Result<AclFilter, ApiError> {

@@ -77,9 +77,10 @@ pub(crate) fn handle(
     invalid.extend(over_quota);
     let requested = topics.clone();
     let (broker, throttle) = (Arc::clone(broker), Arc::clone(&context.connection.throttle));
+    let client = Some(context.client());
     HandlerOutcome::pending(async move {
         let mut responses = invalid;
-        match broker.execute(DeleteTopics { topics }).await {
+        match broker.execute(client, DeleteTopics { topics }).await {
             Ok(outcomes) => {
                 responses.extend(outcomes.into_iter().map(|(reference, outcome)| result(&reference, &outcome)));
             }

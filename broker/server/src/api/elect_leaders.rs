@@ -51,9 +51,9 @@ pub(crate) fn handle(
         topics.iter().flat_map(of).collect()
     });
     let command = ElectLeaders { kind, partitions };
-    let broker = Arc::clone(broker);
+    let (broker, client) = (Arc::clone(broker), context.client());
     HandlerOutcome::pending(async move {
-        let mut response = match execute(&broker, command).await {
+        let mut response = match execute(&broker, client, command).await {
             Ok(outcomes) => response(version, ErrorCode::None, by_topic(outcomes)),
             Err(error) => all_failed(version, &request, &error),
         };

@@ -29,10 +29,10 @@ impl Authorize for IncrementalAlterConfigsRequest {
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,
-    _context: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     request: IncrementalAlterConfigsRequest,
 ) -> HandlerOutcome<IncrementalAlterConfigsResponse> {
-    let broker = Arc::clone(broker);
+    let (broker, client) = (Arc::clone(broker), context.client());
     let requested = request.resources.into_iter().map(|resource| RequestedChanges {
         resource_type: resource.resource_type,
         resource_name: resource.resource_name,
@@ -40,7 +40,7 @@ pub(crate) fn handle(
     });
     let requested = requested.collect();
     HandlerOutcome::pending(async move {
-        let responses = alter(&broker, requested, false, request.validate_only).await;
+        let responses = alter(&broker, client, requested, false, request.validate_only).await;
         IncrementalAlterConfigsResponse { responses, ..IncrementalAlterConfigsResponse::default() }.into()
     })
 }

@@ -64,6 +64,7 @@ use odradek_coordinators::GroupResponseFuture;
 use odradek_groups::{GroupError, TypedRequest};
 use odradek_metadata::TypedCommand;
 use odradek_model::{ProducerId, ProducerIdAndEpoch, TopicId, TopicIdPartition};
+use odradek_net::Flow;
 use odradek_partition::Isolation;
 use odradek_transactions::{TransactionError, TransactionRequest, TransactionResponse};
 use odradek_wire::ErrorCode;
@@ -124,14 +125,15 @@ fn cluster_authorization_failed() -> ApiError {
 ///
 /// # Errors
 /// The request as a whole fails: there is no controller, or the cluster's feature level is too low.
-async fn execute<C: TypedCommand>(broker: &Broker, command: C) -> Result<C::Reply, ApiError> {
-    broker.execute(command).await.map_err(|error| (controller_code(&error), error.to_string()))
+async fn execute<C: TypedCommand>(broker: &Broker, client: Flow, command: C) -> Result<C::Reply, ApiError> {
+    broker.execute(Some(client), command).await.map_err(|error| (controller_code(&error), error.to_string()))
 }
 
 /// Sends the valid items of a request to the controller, as one command. Returns the outcome of each item in the order
 /// of the request. `outcomes` reads those of the valid items from the reply.
 async fn execute_valid<T, C: TypedCommand, R>(
     broker: &Broker,
+    client: Flow,
     items: Vec<Result<T, ApiError>>,
     command: impl FnOnce(Vec<T>) -> C,
     outcomes: impl FnOnce(C::Reply) -> Vec<Result<R, ApiError>>,
@@ -143,7 +145,7 @@ async fn execute_valid<T, C: TypedCommand, R>(
     let outcomes = if count == 0 {
         Vec::new()
     } else {
-        match execute(broker, command(valid)).await {
+        match execute(broker, client, command(valid)).await {
             Ok(reply) => outcomes(reply),
             Err(error) => std::iter::repeat_with(|| Err(error.clone())).take(count).collect(),
         }

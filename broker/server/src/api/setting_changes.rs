@@ -10,6 +10,7 @@ use odradek_metadata::{
     AlterSettings, AlterSettingsError, BrokerSettingsScope, ResourceChanges, SettingOperation, SettingsResource,
 };
 use odradek_model::{BrokerId, OPERATOR_RESOURCE, TopicName};
+use odradek_net::Flow;
 use odradek_security::acl::Operation;
 use odradek_wire::messages::{AlterConfigsResourceResponse, ConfigResourceType};
 use odradek_wire::{ErrorCode, Text};
@@ -73,6 +74,7 @@ pub(crate) struct RequestedChanges {
 /// `replace_all`: settings that are not named get their defaults.
 pub(crate) async fn alter(
     broker: &Broker,
+    client: Flow,
     requested: Vec<RequestedChanges>,
     replace_all: bool,
     validate_only: bool,
@@ -95,7 +97,7 @@ pub(crate) async fn alter(
         names.push((resource_type, resource_name));
     }
     let command = |resources| AlterSettings { resources, validate_only };
-    let outcomes = execute_valid(broker, checked, command, |outcomes| {
+    let outcomes = execute_valid(broker, client, checked, command, |outcomes| {
         let outcome = |(resource, outcome): (SettingsResource, Result<(), AlterSettingsError>)| {
             outcome.map_err(|error| (alter_settings_code(&resource, &error), error.to_string()))
         };

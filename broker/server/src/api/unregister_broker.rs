@@ -29,13 +29,13 @@ impl Authorize for UnregisterBrokerRequest {
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,
-    _context: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     request: UnregisterBrokerRequest,
 ) -> HandlerOutcome<UnregisterBrokerResponse> {
     let command = UnregisterBroker { broker_id: BrokerId(request.broker_id) };
-    let broker = Arc::clone(broker);
+    let (broker, client) = (Arc::clone(broker), context.client());
     HandlerOutcome::pending(async move {
-        let error = match execute(&broker, command).await {
+        let error = match execute(&broker, client, command).await {
             Ok(Ok(CommandProgress::Complete)) => None,
             // The controller changes a limited number of partitions per command.
             Ok(Ok(CommandProgress::Incomplete)) => {

@@ -20,7 +20,7 @@ impl Authorize for UpdateFeaturesRequest {
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,
-    _context: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     request: UpdateFeaturesRequest,
 ) -> HandlerOutcome<UpdateFeaturesResponse> {
     let level = match &*request.feature_updates {
@@ -31,9 +31,9 @@ pub(crate) fn handle(
         }
     };
     let command = UpdateFeatureLevel { level, validate_only: request.validate_only };
-    let broker = Arc::clone(broker);
+    let (broker, client) = (Arc::clone(broker), context.client());
     HandlerOutcome::pending(async move {
-        let response = match execute(&broker, command).await {
+        let response = match execute(&broker, client, command).await {
             Ok(Ok(_)) => UpdateFeaturesResponse {
                 // Clients of versions 0 and 1 expect a result for each feature.
                 results: vec![UpdatableFeatureResult {

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use odradek_metadata::{BrokerImage, Image, TypedCommand};
 use odradek_model::{BrokerId, TopicId};
+use odradek_net::Flow;
 use odradek_peers::controller::ControllerError;
 use odradek_replicas::APPLY_TIMEOUT;
 use tokio::task::JoinSet;
@@ -133,13 +134,14 @@ impl Broker {
     /// [`ControllerError`]
     pub(crate) async fn execute_creation<C, T, E>(
         &self,
+        client: Option<Flow>,
         command: C,
         timeout_ms: i32,
     ) -> Result<C::Reply, ControllerError>
     where
         C: TypedCommand<Reply = Vec<(String, Result<T, E>)>>,
     {
-        let committed = self.controller.execute(command).await?;
+        let committed = self.controller.execute_for(client, command).await?;
         let wait = Duration::from_millis(timeout_ms.max(0) as u64).min(MAX_CREATION_WAIT);
         let deadline = Instant::now() + wait;
         if self.metadata.applies_within(committed.end, wait.max(APPLY_TIMEOUT)).await {
