@@ -6,6 +6,7 @@
 //! [`Endpoints`] as a line of JSON, attacks, and writes `started` as soon as the attack has its full effect. It ends by
 //! itself after its time, and with its caller.
 
+mod controller;
 mod held_connections;
 mod large_state;
 mod logged_in;
@@ -15,6 +16,7 @@ use crate::accounts::{Account, Endpoints};
 use crate::cluster::ending_with_this_process;
 use crate::requests::encoded_requests;
 use anyhow::{Context, Result, ensure};
+pub(crate) use controller::ControllerAttack;
 pub(crate) use large_state::LargeState;
 use odradek_wire::ApiKey;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -50,6 +52,8 @@ pub(crate) enum Attack {
     UnreadResponses { account: Account },
     /// Builds large state in a coordinator, and repeats small requests about it.
     LargeState(LargeState),
+    /// Builds large metadata, and repeats small requests to the controller on many connections.
+    Controller(ControllerAttack),
     /// Opens more connections than the broker accepts.
     IdleConnections,
     /// Begins TLS handshakes and does not continue them.
@@ -158,6 +162,7 @@ fn prepare(order: &Order) -> Result<Start> {
             logged_in::leave_responses_unread(sources, account, requests)
         }
         Attack::LargeState(state) => large_state::build_and_repeat(sources, state),
+        Attack::Controller(attack) => controller::build_and_repeat(sources, attack),
         Attack::WrongPasswords => wrong_passwords::send(sources),
         attack => held_connections::hold(sources, attack),
     })

@@ -4,7 +4,7 @@
 use crate::attack::{Attack, AttackSummary, Attacker, Order};
 use crate::cases::Case;
 use crate::cluster::Cluster;
-use crate::victim::{Measured, Victim};
+use crate::victim::{Measured, Operation, Victim};
 use anyhow::Result;
 use serde::Serialize;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -66,6 +66,10 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64) -> 
         failures.push(format!("internal topics: {} MiB, at most {}", written >> 20, limit >> 20));
     }
     failures.extend(cluster.faults());
+    if matches!(case.attack, Some(Attack::Controller(_))) {
+        let restarted = cluster.restart().and_then(|()| Victim::prepare(Operation::Produce, &cluster.endpoints));
+        failures.extend(restarted.err().map(|error| format!("after a restart: {error:#}")));
+    }
     Ok(Outcome { name: case.name.clone(), victims, memory_mib, attack, failures })
 }
 

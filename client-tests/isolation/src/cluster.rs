@@ -31,6 +31,7 @@ pub(crate) const PUBLIC_PARTITIONS: i32 = 50;
 /// Topics that only the administrator may see.
 const HIDDEN_TOPICS: i32 = 50;
 const ADMINISTRATOR: &str = "admin";
+const CONFIG_FILE: &str = "broker.yaml";
 
 /// A running cluster. Dropping it kills the process.
 #[derive(Debug)]
@@ -48,6 +49,12 @@ pub(crate) fn ending_with_this_process(program: &Path) -> Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["child", "--"]).arg(program);
     Ok(command)
+}
+
+fn start_broker(folder: &Path) -> Result<Process> {
+    let mut command = ending_with_this_process(&program("odradek-broker", "ODRADEK_BROKER_BIN")?)?;
+    command.args(["run", "--config"]).arg(folder.join(CONFIG_FILE));
+    Process::start("odradek-broker", command, &folder.join("broker.log"))
 }
 
 impl Cluster {
@@ -81,12 +88,9 @@ impl Cluster {
                 "super.users": format!("User:CN={ADMINISTRATOR}"),
             },
         });
-        let file = folder.path().join("broker.yaml");
         // JSON is YAML.
-        std::fs::write(&file, serde_json::to_vec_pretty(&config)?)?;
-        let mut command = ending_with_this_process(&program("odradek-broker", "ODRADEK_BROKER_BIN")?)?;
-        command.args(["run", "--config"]).arg(file);
-        let process = Process::start("odradek-broker", command, &folder.path().join("broker.log"))?;
+        std::fs::write(folder.path().join(CONFIG_FILE), serde_json::to_vec_pretty(&config)?)?;
+        let process = start_broker(folder.path())?;
         let files = |identity| TlsFiles { authority: signed.authority.clone(), identity: Some(identity) };
         let endpoints = Endpoints { scram, plain, certificates, http, files: files(signed.victim) };
         let mut cluster = Self { process, endpoints, memory_limit: MEMORY_LIMIT, folder };
@@ -95,6 +99,22 @@ impl Cluster {
         let stream = connect(Ipv4Addr::LOCALHOST, certificates, SETUP_LIMIT)?;
         set_up(&mut Connection::encrypted(stream, &tls)?).context("creating topics and accounts")?;
         Ok(cluster)
+    }
+
+    /// Kills the broker and starts it again with its data. Does nothing with `odradek dev`, whose ports would change.
+    ///
+    /// # Errors
+    /// The broker does not start in time, or needs more than its memory for that.
+    pub(crate) fn restart(&mut self) -> Result<()> {
+        if !self.folder.path().join(CONFIG_FILE).exists() {
+            return Ok(());
+        }
+        self.process.kill();
+        self.process = start_broker(self.folder.path())?;
+        self.wait_until_ready()?;
+        let (peak, limit) = (self.usage()?.peak_resident_bytes >> 20, self.memory_limit >> 20);
+        ensure!(peak <= limit, "memory: {peak} MiB, at most {limit}");
+        Ok(())
     }
 
     fn wait_until_ready(&mut self) -> Result<()> {
@@ -224,18 +244,19 @@ fn set_up(administrator: &mut Connection) -> Result<()> {
     succeeded(response.results.iter().map(|result| result.error_code))
 }
 
-/// The rights of [`Account::Member`], and those of the victim as a consumer.
-fn rights_for_coordinators() -> [AclCreation; 6] {
+/// The rights of [`Account::Member`], and those of the victim as a consumer and as a client of the controller.
+fn rights_for_coordinators() -> [AclCreation; 7] {
     // `ResourceType`, `PatternType` and `AclOperation`.
     let (topic, group, transactional_id) = (2, 3, 5);
     let (literal, prefixed) = (3, 4);
-    let (all, read) = (2, 3);
+    let (all, read, create) = (2, 3, 5);
     [
         (Account::Member, topic, OWN_PREFIX, prefixed, all),
         (Account::Member, group, OWN_PREFIX, prefixed, all),
         (Account::Member, transactional_id, OWN_PREFIX, prefixed, all),
         (Account::Member, topic, PUBLIC_TOPIC, literal, read),
         (Account::Victim, topic, VICTIM_TOPIC, literal, read),
+        (Account::Victim, topic, VICTIM_TOPIC, literal, create),
         (Account::Victim, group, VICTIM_GROUP, literal, read),
     ]
     .map(|(account, resource_type, name, resource_pattern_type, operation)| AclCreation {

@@ -51,7 +51,7 @@ spec:
   authorization:
     type: simple
     acls:
-    - {resource: {type: topic, name: victim}, operations: [Read, Write]}
+    - {resource: {type: topic, name: victim}, operations: [Create, Read, Write]}
     - {resource: {type: group, name: victim}, operations: [Read]}
 ---
 apiVersion: odradek.dev/v1alpha1

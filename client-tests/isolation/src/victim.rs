@@ -10,11 +10,11 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use odradek_client_tests::http;
 use odradek_records::{BatchBuilder, BatchOptions};
-use odradek_wire::Message as _;
 use odradek_wire::messages::{
-    ApiVersionsRequest, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-    PartitionProduceData, ProduceRequest, TopicProduceData,
+    ApiVersionsRequest, CreatableTopic, CreateTopicsRequest, OffsetCommitRequest, OffsetCommitRequestPartition,
+    OffsetCommitRequestTopic, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
+use odradek_wire::{ErrorCode, Message as _};
 use serde::Serialize;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -24,7 +24,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 const STEP_LIMIT: Duration = Duration::from_secs(10);
 /// Interval of requests on an open connection: 250 in 5 s, so the 99th percentile is the third-slowest.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
-/// Interval of logins. Each costs the broker a millisecond or two.
+/// Interval of logins, and of requests to the controller. Each costs the broker a millisecond or two.
 const LOGIN_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of probes in a measurement.
 const PROBES: u32 = 200;
@@ -47,6 +47,8 @@ pub(crate) enum Operation {
     Produce,
     /// Commits an offset on an open connection.
     OffsetCommit,
+    /// Asks the controller to create a topic that exists, on an open connection.
+    CreateTopics,
     /// Logs in with SCRAM.
     ScramLogin,
     /// Logs in with PLAIN over TLS, with a password that the broker has verified before.
@@ -70,6 +72,8 @@ impl Operation {
     pub(crate) const WITH_ACCOUNT: &[Self] = &[Self::ApiVersions, Self::Produce];
     /// Those of a client that also uses a group coordinator.
     pub(crate) const WITH_GROUP: &[Self] = &[Self::ApiVersions, Self::Produce, Self::OffsetCommit];
+    /// Those of a client that also uses the controller.
+    pub(crate) const WITH_CONTROLLER: &[Self] = &[Self::ApiVersions, Self::Produce, Self::CreateTopics];
     /// Those that a client without an account could prevent.
     pub(crate) const WITHOUT_ACCOUNT: &[Self] =
         &[Self::Produce, Self::ScramLogin, Self::PlainLogin, Self::CertificateLogin, Self::Livez];
@@ -79,6 +83,7 @@ impl Operation {
             Self::ApiVersions => "ApiVersions",
             Self::Produce => "Produce",
             Self::OffsetCommit => "OffsetCommit",
+            Self::CreateTopics => "CreateTopics",
             Self::ScramLogin => "SCRAM login",
             Self::PlainLogin => "PLAIN login",
             Self::CertificateLogin => "TLS login",
@@ -91,7 +96,7 @@ impl Operation {
             Self::ApiVersions | Self::Produce | Self::OffsetCommit => {
                 Limit { percentile: 99, latency: Duration::from_millis(250) }
             }
-            Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => {
+            Self::CreateTopics | Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => {
                 Limit { percentile: 99, latency: Duration::from_millis(500) }
             }
             Self::Livez => Limit { percentile: 100, latency: PROBE_LIMIT },
@@ -101,7 +106,7 @@ impl Operation {
     fn interval(self, duration: Duration) -> Duration {
         match self {
             Self::ApiVersions | Self::Produce | Self::OffsetCommit => REQUEST_INTERVAL,
-            Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => LOGIN_INTERVAL,
+            Self::CreateTopics | Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => LOGIN_INTERVAL,
             Self::Livez => duration / PROBES,
         }
     }
@@ -120,6 +125,7 @@ impl Operation {
                 scram()?.with_coordinator(VICTIM_GROUP, false, commit_offset)?;
                 on_open_connection(scram, commit_offset)
             }
+            Self::CreateTopics => on_open_connection(scram, create_existing_topic),
             Self::ScramLogin => Box::new(move || request_versions(&mut scram()?)),
             Self::PlainLogin => {
                 let tls = endpoints.files.load()?;
@@ -212,6 +218,15 @@ fn commit_offset(connection: &mut Connection) -> Result<()> {
     let errors = response.topics.iter().flat_map(|topic| &topic.partitions).map(|answer| answer.error_code);
     let errors: Vec<i16> = errors.collect();
     ensure!(errors == [0], "OffsetCommit: errors {errors:?}");
+    Ok(())
+}
+
+fn create_existing_topic(connection: &mut Connection) -> Result<()> {
+    let topics = vec![CreatableTopic { name: VICTIM_TOPIC.into(), ..CreatableTopic::default() }];
+    let request = CreateTopicsRequest { topics, ..CreateTopicsRequest::default() };
+    let response = connection.call(&request, CreateTopicsRequest::MAX_VERSION)?;
+    let errors: Vec<i16> = response.topics.iter().map(|topic| topic.error_code).collect();
+    ensure!(errors == [ErrorCode::TopicAlreadyExists.code()], "CreateTopics: errors {errors:?}");
     Ok(())
 }
 

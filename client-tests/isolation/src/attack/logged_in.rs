@@ -66,7 +66,17 @@ fn without_time_limits(stream: &TcpStream) -> io::Result<()> {
 
 /// Sends each of the requests on a connection of its own, as fast as the broker reads them, and reads the responses.
 pub(super) fn send_requests(sources: Vec<Ipv4Addr>, account: Account, requests: Vec<EncodedRequests>) -> Start {
-    connect_repeatedly(sources, account, CONNECTIONS, move |number, mut stream| {
+    send_requests_on(CONNECTIONS, sources, account, requests)
+}
+
+/// As [`send_requests`], with this number of connections.
+pub(super) fn send_requests_on(
+    connections: usize,
+    sources: Vec<Ipv4Addr>,
+    account: Account,
+    requests: Vec<EncodedRequests>,
+) -> Start {
+    connect_repeatedly(sources, account, connections, move |number, mut stream| {
         without_time_limits(&stream)?;
         let responses = stream.try_clone()?;
         let reader = std::thread::spawn(move || read_responses(responses));

@@ -1,0 +1,129 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Attacks on the controller: small requests that cost it much time, and metadata that costs brokers much memory. After
+//! each of them the broker has to start again.
+
+use super::{Start, logged_in};
+use crate::accounts::{Account, OWN_PREFIX};
+use crate::connection::{Connection, encode};
+use crate::requests::EncodedRequests;
+use anyhow::{Context, Result, bail, ensure};
+use odradek_wire::messages::{
+    AlterConfigsResource, AlterableConfig, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+    IncrementalAlterConfigsRequest,
+};
+use odradek_wire::{ErrorCode, Text};
+use serde::{Deserialize, Serialize};
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+/// Time limit of each request that builds the state.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Connections that each have a command in the controller's queue: seconds of work together.
+const CONNECTIONS: usize = 400;
+/// With a copy of the longest settings each, these partitions would need more than the broker's memory.
+const WIDE_PARTITIONS: i32 = 4_000;
+/// Topics with the longest settings: those of a request have 3 MB, and all requests more than the broker's memory.
+const TOPICS_PER_REQUEST: usize = 50;
+const MAX_REQUESTS: usize = 200;
+/// A version of CreateTopics whose response does not repeat the settings.
+const CREATE_VERSION: i16 = 4;
+
+/// The state, and what is then repeated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum ControllerAttack {
+    /// Validations of a topic with 10,000 partitions, 50 bytes each.
+    CheapCommands,
+    /// A topic with many partitions and the longest settings, and changes of another setting.
+    SettingsTimesPartitions,
+    /// Topics with the longest settings until the controller refuses them, and requests that name them all.
+    FullMetadata,
+}
+
+impl ControllerAttack {
+    pub(crate) const ALL: [(&str, Self); 3] = [
+        ("cheap-commands", Self::CheapCommands),
+        ("settings-times-partitions", Self::SettingsTimesPartitions),
+        ("full-metadata", Self::FullMetadata),
+    ];
+
+    /// Builds the state, and returns the requests to repeat.
+    fn build(self, connection: &mut Connection) -> Result<EncodedRequests> {
+        match self {
+            Self::CheapCommands => {
+                let topics = vec![CreatableTopic { configs: Vec::new(), ..topic(0, 10_000) }];
+                let request = CreateTopicsRequest { topics, validate_only: true, ..CreateTopicsRequest::default() };
+                Ok(EncodedRequests { bytes: encode(&request, CREATE_VERSION)?, count: 1 })
+            }
+            Self::SettingsTimesPartitions => {
+                let created = create(connection, vec![topic(0, WIDE_PARTITIONS)])?;
+                ensure!(!created.is_empty(), "the topic is refused; the broker may open too few files");
+                Ok(EncodedRequests {
+                    bytes: [alter(&created, "1", false)?, alter(&created, "2", false)?].concat(),
+                    count: 2,
+                })
+            }
+            Self::FullMetadata => {
+                let mut names = Vec::new();
+                for _ in 0..MAX_REQUESTS {
+                    let topics = (names.len()..).take(TOPICS_PER_REQUEST).map(|number| topic(number, 1));
+                    let created = create(connection, topics.collect())?;
+                    if created.is_empty() {
+                        return Ok(EncodedRequests { bytes: alter(&names, "1", true)?, count: 1 });
+                    }
+                    names.extend(created);
+                }
+                bail!("the controller has accepted {} topics with the longest settings", names.len())
+            }
+        }
+    }
+}
+
+/// See [`super::Attack::Controller`].
+pub(super) fn build_and_repeat(sources: Vec<Ipv4Addr>, attack: ControllerAttack) -> Start {
+    Box::new(move |endpoints, has_effect| {
+        let mut connection = Connection::scram(Ipv4Addr::LOCALHOST, endpoints.scram, Account::Member, STEP_TIMEOUT)?;
+        let requests = attack.build(&mut connection).with_context(|| format!("building the state of {attack:?}"))?;
+        logged_in::send_requests_on(CONNECTIONS, sources, Account::Member, vec![requests])(endpoints, has_effect)
+    })
+}
+
+/// A topic with the longest settings.
+fn topic(number: usize, num_partitions: i32) -> CreatableTopic {
+    let list = |role| CreatableTopicConfig {
+        name: format!("{role}.replication.throttled.replicas").into(),
+        value: Some(vec!["0:0"; 8_190].join(",").into()),
+    };
+    CreatableTopic {
+        name: format!("{OWN_PREFIX}{number}").into(),
+        num_partitions,
+        replication_factor: 1,
+        configs: vec![list("leader"), list("follower")],
+        ..CreatableTopic::default()
+    }
+}
+
+/// Returns the names of the created topics. The others have exceeded a limit.
+fn create(connection: &mut Connection, topics: Vec<CreatableTopic>) -> Result<Vec<Text>> {
+    let request = CreateTopicsRequest { topics, timeout_ms: 5_000, ..CreateTopicsRequest::default() };
+    let mut results = connection.call(&request, CREATE_VERSION)?.topics;
+    results.retain(|topic| topic.error_code != ErrorCode::PolicyViolation.code());
+    let failed = results.iter().find(|topic| topic.error_code != 0);
+    ensure!(failed.is_none(), "CreateTopics: {failed:?}");
+    Ok(results.into_iter().map(|topic| topic.name).collect())
+}
+
+/// The frame of a request that sets `retention.ms` of the topics.
+fn alter(topics: &[Text], retention_ms: &'static str, validate_only: bool) -> Result<Vec<u8>> {
+    let resource = |name: &Text| AlterConfigsResource {
+        // A topic (`ConfigResource.Type`).
+        resource_type: 2,
+        resource_name: name.clone(),
+        configs: vec![AlterableConfig {
+            name: "retention.ms".into(),
+            value: Some(retention_ms.into()),
+            ..AlterableConfig::default()
+        }],
+    };
+    encode(&IncrementalAlterConfigsRequest { resources: topics.iter().map(resource).collect(), validate_only }, 1)
+}
