@@ -37,14 +37,16 @@ use self::transactions::{CleanedTransactions, MarkerUse};
 use crate::error::LogError;
 use crate::index::{SegmentIndexes, TIME_ENTRY_BYTES};
 use crate::log::Log;
+use crate::partition_files::read_producer_snapshot;
 use crate::planted::PlantedBug;
-use crate::producers::LastBatch;
+use crate::producers::{LastBatch, ProducerStateManager};
 use crate::reader::{LogReader, SharedState};
 use crate::scan::{BatchScanner, ScanBuffer, ScanError};
 use crate::segment::Segment;
 use crate::settings::LogSettings;
-use odradek_model::{LeaderEpoch, Offset, Timestamp};
+use odradek_model::{LeaderEpoch, Offset, ProducerId, Timestamp};
 use odradek_records::{BatchError, BatchHeader, HEADER_BYTES};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -166,18 +168,13 @@ impl Log {
             return Ok(None);
         }
         let keys_max = (range.end - range.start) as u64;
-        // Later batches may be truncated. Then another one is the last, which the map phase looks for.
-        let last_batches = self.producers.last_batches().map(|(id, last)| {
-            let may_be_truncated = matches!(last, LastBatch::Data(offset) if offset >= range.end);
-            (id, (!may_be_truncated).then_some(last))
-        });
         let filter = RecordFilter {
             last_offsets: OffsetMap::new(options.offset_map_bytes, keys_max, options.hash_secret),
             dirty_start: range.start,
             mapped_end: range.end,
             now_ms,
             delete_retention_ms: compaction.delete_retention_ms,
-            last_batches: last_batches.collect(),
+            last_batches: self.last_committed_batches(range.end, committed)?,
             is_held: self.removals.is_held,
             removal_offset: 0,
             has_kept_expired: false,
@@ -195,6 +192,27 @@ impl Log {
             stats: CleaningStats::default(),
             replaced: None,
         }))
+    }
+
+    /// The last batch of each producer that has state, at some offset from `cleaned_end` to `committed`: later batches and
+    /// markers may be truncated. `None` if no snapshot tells which one that is.
+    fn last_committed_batches(
+        &self,
+        cleaned_end: Offset,
+        committed: Offset,
+    ) -> Result<BTreeMap<ProducerId, Option<LastBatch>>, LogError> {
+        let snapshot = match self.snapshots.range(..=committed).next_back() {
+            Some(offset) if *offset >= cleaned_end && committed < self.end => {
+                read_producer_snapshot(&*self.disk, &self.dir, *offset)?
+            }
+            _ => None,
+        };
+        let earlier: BTreeMap<_, _> = snapshot.iter().flat_map(ProducerStateManager::last_batches).collect();
+        let last_batches = self.producers.last_batches().map(|(id, last)| {
+            let is_committed = committed >= self.end || matches!(last, LastBatch::Data(offset) if offset < committed);
+            (id, if is_committed { Some(last) } else { earlier.get(&id).copied() })
+        });
+        Ok(last_batches.collect())
     }
 }
 
@@ -271,9 +289,6 @@ impl CleaningPass {
         let mapped = source.visit_batches(&mut self.buffer, |header, scanner| {
             if header.is_control() || header.next_offset() <= dirty_start {
                 return Ok(true);
-            }
-            if let Some(last) = filter.last_batches.get_mut(&header.producer_id) {
-                *last = Some(LastBatch::Data(header.last_offset()));
             }
             if transactions.visit_data(header) {
                 return Ok(true);

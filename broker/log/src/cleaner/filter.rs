@@ -21,8 +21,7 @@ pub(crate) struct RecordFilter {
     pub(crate) now_ms: Timestamp,
     /// `delete.retention.ms`.
     pub(crate) delete_retention_ms: i64,
-    /// The last batch of each producer that has state. `None` if that batch may be truncated, and the
-    /// dirty part has no earlier one.
+    /// The last committed batch of each producer that has state. `None` if it is unknown: then all its headers remain.
     pub(crate) last_batches: BTreeMap<ProducerId, Option<LastBatch>>,
     /// Whether expired tombstones and markers remain, since another replica may lack them.
     pub(crate) is_held: bool,

@@ -60,6 +60,41 @@ fn reopen(disk: &SimulatedDisk, is_clean: bool, recovery_point: Offset, log_star
     )
 }
 
+fn compacted_log() -> (SimulatedDisk, Log) {
+    let compaction = Some(CompactionSettings { delete_retention_ms: 0, ..CompactionSettings::default() });
+    new_log(LogSettings { compaction, ..small_settings() })
+}
+
+fn clean(log: &mut Log, committed: Offset) {
+    log.flush().expect("flushed");
+    let options = CleanerOptions { offset_map_bytes: 4096, hash_secret: [1, 2] };
+    let mut pass = log.start_cleaning(NOW_MS, committed, options).expect("started").expect("dirty");
+    while pass.run_step().expect("read") != CleaningStep::Commit
+        || log.commit_cleaning(&mut pass).expect("replaced") == CleaningState::Running
+    {}
+}
+
+#[test]
+fn compaction_keeps_the_last_batch_of_a_producer_whose_later_marker_may_be_truncated() {
+    let (disk, mut log) = compacted_log();
+    let mut sequenced = BatchBuilder::new(BatchOptions {
+        producer_id: 1,
+        producer_epoch: 0,
+        base_sequence: 0,
+        ..BatchOptions::default()
+    });
+    sequenced.append(NOW_MS, Some(b"k"), Some(b"obsolete"), &[]);
+    let large = || batch(NOW_MS, &LARGE);
+    for batch in [large(), sequenced.build_validated(), batch(NOW_MS, b"later"), large(), large(), abort(1)] {
+        append(&mut log, batch);
+    }
+    clean(&mut log, 3);
+    clean(&mut log, 4);
+    log.truncate_to(5, NOW_MS).expect("truncated");
+    let (log, _) = reopen(&disk, false, 0, 0);
+    assert_eq!(log.producers().map(|found| (found.producer.epoch, found.last_sequence)).collect::<Vec<_>>(), [(0, 0)]);
+}
+
 #[test]
 fn a_failed_roll_leaves_no_segment() {
     let (disk, mut log) = new_log(small_settings());
@@ -131,8 +166,7 @@ fn deleted_indexes_are_rebuilt_with_the_aborted_transactions() {
 
 #[test]
 fn an_old_snapshot_does_not_reopen_a_transaction_whose_marker_was_compacted() {
-    let compaction = Some(CompactionSettings { delete_retention_ms: 0, ..CompactionSettings::default() });
-    let (disk, mut log) = new_log(LogSettings { compaction, ..small_settings() });
+    let (disk, mut log) = compacted_log();
     // The first segment stays too large to be merged, so the snapshot after it remains.
     let mut lasting = BatchBuilder::new(BatchOptions::default());
     lasting.append(NOW_MS, Some(b"lasting"), Some(&[b'x'; 1270]), &[]);
@@ -143,12 +177,8 @@ fn an_old_snapshot_does_not_reopen_a_transaction_whose_marker_was_compacted() {
     }
     for _ in 0..4 {
         append(&mut log, batch(NOW_MS, &LARGE));
-        log.flush().expect("flushed");
-        let options = CleanerOptions { offset_map_bytes: 4096, hash_secret: [1, 2] };
-        let mut pass = log.start_cleaning(NOW_MS, log.log_end_offset(), options).expect("started").expect("dirty");
-        while pass.run_step().expect("read") != CleaningStep::Commit
-            || log.commit_cleaning(&mut pass).expect("replaced") == CleaningState::Running
-        {}
+        let end = log.log_end_offset();
+        clean(&mut log, end);
     }
     assert!(aborted(&log).is_empty() && disk.exists(&path(3, "snapshot")).expect("readable"));
     let (mut log, _) = reopen(&disk, false, 5, 0);

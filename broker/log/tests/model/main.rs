@@ -139,6 +139,7 @@ fn the_model_finds_planted_bugs() {
         PlantedBug::OldestEpochMovedBack,
         PlantedBug::AbortedIndexTruncated,
         PlantedBug::SegmentEndsDropped,
+        PlantedBug::TruncatedFileReused,
     ] {
         let open = |disk, cache, options, now_ms| Log::open_with_bug(disk, cache, options, now_ms, bug);
         let Err(failure) = run_all(0..20_000, &open) else { panic!("no history finds {bug:?}") };
