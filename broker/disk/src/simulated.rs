@@ -449,6 +449,8 @@ impl DiskFile for SimulatedFile {
                 }
                 mutation.outcome
             }
+            // A process that has crashed makes no calls.
+            Err(error) if state.crashed => Err(error),
             Err(error) => {
                 state.mark_unsynced_as_clean(self.inode);
                 Err(error)
