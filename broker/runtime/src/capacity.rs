@@ -14,7 +14,7 @@ const METADATA_FRACTION: u64 = 16;
 /// The metadata of 30,000 partitions is accepted with any memory limit.
 const MIN_METADATA_BYTES: u64 = 8 << 20;
 
-/// The capacity of a broker that may use so many open files and bytes of memory.
+/// The capacity of a broker that may use these numbers of open files and bytes of memory.
 pub(crate) fn of_broker(open_files: u64, memory_bytes: u64) -> BrokerCapacity {
     let replicas = (open_files / 8 * REPLICA_EIGHTHS).min(memory_bytes / MEMORY_PER_REPLICA);
     let metadata_bytes = (memory_bytes / METADATA_FRACTION).clamp(MIN_METADATA_BYTES, MAX_METADATA_BYTES as u64);
