@@ -313,3 +313,17 @@ fn a_broker_without_a_controller_follows_its_file_with_log_levels() {
     std::fs::remove_file(&levels).unwrap();
     process.wait_for_log("levels=\"info\"");
 }
+
+#[test]
+fn a_broker_serves_while_its_log_lines_cannot_be_written() {
+    let root = tempfile::tempdir().unwrap();
+    let site = Site::new(root.path(), "broker", 0);
+    site.configure(root.path(), "one", &[&site]);
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut command = Command::new(BINARY);
+    command.args(["run", "--config"]).arg(site.config_file()).env("RUST_LOG", "debug");
+    let child = command.stdin(Stdio::null()).stdout(writer.try_clone().unwrap()).stderr(writer).spawn().unwrap();
+    // There is no log to show.
+    Process { child, errors: site.config_file(), http: site.http }.wait_until_ready();
+}

@@ -50,7 +50,8 @@ pub fn start(config: &LogConfig) -> Result<(), LoggingError> {
     };
     // Threads of a killed broker fail until they end. A killed process would log nothing.
     let writer = std::io::stderr.with_filter(|_| !virtual_process::is_killed());
-    let builder = tracing_subscriber::fmt().with_max_level(Level::TRACE).with_writer(writer);
+    // A line that cannot be written is lost. The report of that error would go to stderr too, and panic.
+    let builder = tracing_subscriber::fmt().log_internal_errors(false).with_max_level(Level::TRACE).with_writer(writer);
     match config.format {
         LogFormat::Text => install(builder.with_ansi(std::io::stderr().is_terminal()).finish(), level),
         LogFormat::Json => install(builder.json().flatten_event(true).finish(), level),
