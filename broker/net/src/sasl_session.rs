@@ -55,8 +55,8 @@ pub enum SaslState {
     Authenticated {
         /// The mechanism, which it cannot change.
         mechanism: SaslMechanism,
-        /// When the client proved its identity.
-        since: Instant,
+        /// When the client last reauthenticated; `None` in the first session of the connection.
+        reauthenticated_at: Option<Instant>,
         /// When it has to have done so again.
         until: Option<Instant>,
     },
@@ -90,9 +90,10 @@ impl SaslSession {
 
     /// The client has proved its identity with `mechanism`. The proof is valid for `lifetime`.
     pub fn set_authenticated(&self, mechanism: SaslMechanism, lifetime: Option<Duration>) {
-        let since = Instant::now();
-        let until = lifetime.and_then(|lifetime| since.checked_add(lifetime));
-        *self.state() = SaslState::Authenticated { mechanism, since, until };
+        let now = Instant::now();
+        let until = lifetime.and_then(|lifetime| now.checked_add(lifetime));
+        let reauthenticated_at = self.is_authenticated().then_some(now);
+        *self.state() = SaslState::Authenticated { mechanism, reauthenticated_at, until };
         self.is_authenticated.store(true, Ordering::Relaxed);
     }
 }

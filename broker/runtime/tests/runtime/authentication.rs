@@ -157,6 +157,19 @@ async fn sessions_are_prolonged_or_expire() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_first_reauthentication_may_follow_the_login_at_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let (broker, address) = start(&folder, &[("connections.max.reauth.ms", "600000")]).await;
+    let mut connection = connect(address).await;
+    assert_eq!(authenticate(&mut connection, "alice").await.error_code, 0);
+    let begun = Instant::now();
+    assert_eq!(authenticate(&mut connection, "alice").await.error_code, 0);
+    let second = choose(&mut connection, "PLAIN").await.unwrap().error_code;
+    assert!(second == ErrorCode::IllegalSaslState.code() || begun.elapsed() >= Duration::from_secs(1), "{second}");
+    broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_removed_user_loses_its_connections() {
     let folder = tempfile::tempdir().unwrap();
     let (broker, address) = start(&folder, &[]).await;

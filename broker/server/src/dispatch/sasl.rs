@@ -25,8 +25,9 @@ use crate::metrics::Metrics;
 /// Time until a refusal is answered, counted from the client's token (`connection.failed.authentication.delay.ms`). It
 /// limits the passwords that a connection can try, and hides how long the check took.
 const REFUSAL_DELAY: Duration = Duration::from_millis(100);
-/// A client may authenticate itself again after this time (`KafkaChannel.maybeBeginServerReauthentication`).
-const MIN_SESSION: Duration = Duration::from_secs(1);
+/// Time between two reauthentications (`KafkaChannel.maybeBeginServerReauthentication`). The first one is always allowed:
+/// the token of the login may be about to expire.
+const MIN_REAUTHENTICATION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Handles a frame of a client that has to authenticate itself. `None` if it is a request that the client may send now.
 pub(super) fn start(
@@ -50,8 +51,8 @@ pub(super) fn start(
             let (session, connection) = (Arc::clone(session), connection.clone());
             Some(Attempt { mechanism, exchange, has_headers, session, connection }.start(dispatcher, frame))
         }
-        SaslState::Authenticated { since, until, .. } if key == Some(ApiKey::SaslHandshake) => {
-            if until.is_none() || since.elapsed() < MIN_SESSION {
+        SaslState::Authenticated { reauthenticated_at, until, .. } if key == Some(ApiKey::SaslHandshake) => {
+            if until.is_none() || reauthenticated_at.is_some_and(|at| at.elapsed() < MIN_REAUTHENTICATION_INTERVAL) {
                 return None;
             }
             drop(state);
