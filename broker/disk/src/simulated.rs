@@ -178,6 +178,11 @@ impl SimulatedDisk {
         lock(&self.state).hook = Some(Hook(Arc::new(work)));
     }
 
+    /// Number of open file handles.
+    pub fn open_handles(&self) -> u64 {
+        lock(&self.state).open_handles()
+    }
+
     /// Number of calls so far.
     pub fn counts(&self) -> OperationCounts {
         lock(&self.state).counts

@@ -4,11 +4,12 @@
 
 use crate::epochs::LeaderEpochCache;
 use crate::error::FlushError;
-use odradek_disk::{Disk, DiskError, DiskFile, mark_failed_sync};
+use odradek_disk::{Disk, DiskError, DiskFile, DiskOperation, mark_failed_sync};
 use odradek_model::Offset;
+use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// The files to fsync so that all records below an offset survive a power loss.
 #[derive(Debug)]
@@ -22,6 +23,9 @@ pub struct FlushHandle {
     pub(crate) up_to: Offset,
     pub(crate) truncations: u64,
     pub(crate) failed: Arc<AtomicBool>,
+    /// Whether a flush of the log has failed. Locked during a flush: the writer and a background thread may flush the same
+    /// file, and the kernel reports an error to only one of them.
+    pub(crate) sync_failed: Arc<Mutex<bool>>,
 }
 
 /// Result of a flush, for [`crate::Log::record_flush`].
@@ -45,6 +49,11 @@ impl FlushHandle {
     /// # Errors
     /// The log is read-only after an error. Never retry, unless it [is retriable](FlushError::is_retriable).
     pub fn run(self) -> Result<CompletedFlush, FlushError> {
+        let mut sync_failed = self.sync_failed.lock().unwrap_or_else(PoisonError::into_inner);
+        if *sync_failed {
+            let cause = io::Error::other("an earlier fsync of the log has failed");
+            return Err(FlushError(DiskError::new(DiskOperation::Sync, &self.dir, cause)));
+        }
         let synced = self
             .files
             .iter()
@@ -57,6 +66,7 @@ impl FlushHandle {
             }
             Err(error) if error.is_retriable() => Err(error),
             Err(FlushError(error)) => {
+                *sync_failed = true;
                 self.failed.store(true, Ordering::Release);
                 if let Err(error) = mark_failed_sync(&*self.disk, &self.dir) {
                     tracing::error!(%error, dir = %self.dir.display(), "cannot mark the failed fsync for the next start");

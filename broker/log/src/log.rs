@@ -5,6 +5,8 @@
 mod append;
 mod leader_epochs;
 mod maintenance;
+#[cfg(test)]
+mod properties;
 mod removals;
 mod shorten;
 
@@ -115,7 +117,7 @@ pub struct Log {
     /// The log end offset of the last clean shutdown, if its files were complete at the start.
     pub(crate) closed_end: Option<Offset>,
     /// Files of sealed segments (batches, indexes, producer snapshots) that have not been flushed, oldest first.
-    /// Bounded, since the caller flushes after a roll (see [`Log::has_unflushed_segments`]).
+    /// The caller flushes after a roll (see [`Log::has_unflushed_segments`]); if that lags, the next roll does.
     pub(crate) unflushed_files: Vec<UnflushedFile>,
     /// Incremented when a file is created or deleted in the directory, and when a leader epoch is stored.
     pub(crate) dir_version: u64,
@@ -125,6 +127,8 @@ pub struct Log {
     /// See [`Log::take_deleted_files`].
     pub(crate) deleted_files: DeletedFiles,
     pub(crate) failed: Arc<AtomicBool>,
+    /// See `FlushHandle::sync_failed`.
+    pub(crate) sync_failed: Arc<Mutex<bool>>,
     pub(crate) planted: Planted,
 }
 
@@ -216,17 +220,14 @@ impl Log {
         let report = recovered.report;
         let end = recovered.log_end;
         let recovery_point = if had_clean_shutdown { end } else { recovery_point.clamp(0, end) };
-        // After a process crash, the kernel may not have written these files to disk yet.
+        // Recovery has fsynced the sealed segments above the recovery point, but only a flush raises it. The last one stands
+        // for all of them, since there may be thousands.
         let mut unflushed_files = Vec::new();
-        if !had_clean_shutdown {
-            let sealed = &recovered.segments[..recovered.segments.len() - 1];
-            for (at, segment) in sealed.iter().enumerate() {
-                let segment_end = recovered.segments[at + 1].base_offset;
-                if segment_end > recovery_point {
-                    let file = disk.open(&segment.path, OpenMode::ReadWrite)?;
-                    unflushed_files.push(UnflushedFile { base_offset: segment.base_offset, dir_version: 1, file });
-                }
-            }
+        if let [.., sealed, active] = &recovered.segments[..]
+            && active.base_offset > recovery_point
+        {
+            let file = disk.open(&sealed.path, OpenMode::ReadWrite)?;
+            unflushed_files.push(UnflushedFile { base_offset: sealed.base_offset, dir_version: 1, file });
         }
         let removals = Removals::load(&*disk, &dir)?;
         let shared = Arc::new(SharedState {
@@ -262,6 +263,7 @@ impl Log {
             truncations: 0,
             deleted_files: DeletedFiles::default(),
             failed: Arc::new(AtomicBool::new(false)),
+            sync_failed: Arc::default(),
             planted,
         };
         Ok((log, report))
@@ -359,6 +361,16 @@ impl Log {
         self.producers.len()
     }
 
+    /// The first sequence number of the producer's next batch. `None` without state: then an append accepts any.
+    pub fn next_sequence(&self, producer: ProducerIdAndEpoch) -> Option<i32> {
+        self.producers.next_sequence(producer)
+    }
+
+    /// `producer.id.expiration.ms`.
+    pub fn producer_id_expiration_ms(&self) -> i64 {
+        self.settings.producer_id_expiration_ms
+    }
+
     /// The producers that have not expired.
     pub fn producers(&self) -> impl Iterator<Item = ProducerDescription> {
         self.producers.describe()
@@ -413,6 +425,7 @@ impl Log {
             up_to: self.end,
             truncations: self.truncations,
             failed: self.failed.clone(),
+            sync_failed: self.sync_failed.clone(),
         }
     }
 

@@ -37,6 +37,10 @@ pub enum PlantedBug {
     InnerBatchTakenForLater,
     /// If a restart lowers the log start, the oldest stored epoch gets the batches of earlier ones.
     OldestEpochMovedBack,
+    /// Producers expire by the timestamps of their records, not by the time of the append (KAFKA-9144).
+    ProducersExpireByTimestamp,
+    /// A roll never waits for a flush, so the files of all unflushed segments stay open.
+    UnflushedFilesUnbounded,
 }
 
 /// The planted bug, if any.

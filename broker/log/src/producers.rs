@@ -16,9 +16,9 @@ use crate::aborted::AbortedTransaction;
 use crate::error::AppendError;
 use crate::planted::{Planted, PlantedBug};
 use odradek_model::{
-    NO_SEQUENCE, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TransactionVersion,
+    NO_SEQUENCE, Offset, ProducerEpoch, ProducerId, ProducerIdAndEpoch, Timestamp, TimestampType, TransactionVersion,
 };
-use odradek_records::{BatchHeader, BatchOrigin, ControlRecord, TransactionMarker, increment_sequence};
+use odradek_records::{BatchHeader, BatchOrigin, ControlRecord, TransactionMarker};
 use std::collections::BTreeMap;
 
 /// A producer id, and its state before a batch; `None` if there was none.
@@ -40,7 +40,7 @@ pub struct ProducerDescription {
     pub producer: ProducerIdAndEpoch,
     /// Sequence number of the last record with this epoch, or -1.
     pub last_sequence: i32,
-    /// Timestamp of the last batch.
+    /// When the last batch was appended.
     pub last_timestamp: Timestamp,
     /// Epoch of the transaction coordinator that wrote the last marker, or -1.
     pub coordinator_epoch: i32,
@@ -79,6 +79,12 @@ impl ProducerStateManager {
         self.states.len()
     }
 
+    /// The sequence number that [`Self::check`] expects; `None` if it accepts any.
+    pub(crate) fn next_sequence(&self, producer: ProducerIdAndEpoch) -> Option<i32> {
+        let state = self.states.get(&producer.id).filter(|state| !state.has_unknown_epoch())?;
+        Some(state.next_sequence(producer.epoch))
+    }
+
     pub(crate) fn unstable(&self) -> &UnstableTransactions {
         &self.unstable
     }
@@ -88,8 +94,14 @@ impl ProducerStateManager {
         self.unstable.remove_committed(high_watermark);
     }
 
-    /// Takes over the transactions that ended below `end`, after the log was truncated to it. Snapshots do not have them.
+    /// Takes over what a replay cannot know, after the log was truncated to `end`: the transactions that ended below it,
+    /// and the times of appends.
     pub(crate) fn keep_ended(&mut self, before: &Self, end: Offset) {
+        for (id, state) in &mut self.states {
+            if let Some(known) = before.states.get(id) {
+                state.last_append_ms = state.last_append_ms.min(known.last_append_ms);
+            }
+        }
         self.unstable.ended.clone_from(&before.unstable.ended);
         self.unstable.ended.retain(|(_, marker)| *marker < end);
     }
@@ -103,7 +115,7 @@ impl ProducerStateManager {
     /// When the producer of the oldest open transaction has last written.
     pub(crate) fn oldest_transaction_timestamp(&self) -> Option<Timestamp> {
         let (_, producer) = self.open.first_key_value()?;
-        self.states.get(producer).map(|state| state.last_timestamp)
+        self.states.get(producer).map(|state| state.last_append_ms)
     }
 
     /// The producers that have not expired.
@@ -111,7 +123,7 @@ impl ProducerStateManager {
         self.states.iter().map(|(id, state)| ProducerDescription {
             producer: ProducerIdAndEpoch { id: *id, epoch: state.epoch },
             last_sequence: state.batches().last().map_or(NO_SEQUENCE, |batch| batch.last_sequence),
-            last_timestamp: state.last_timestamp,
+            last_timestamp: state.last_append_ms,
             coordinator_epoch: state.coordinator_epoch,
             transaction_start: state.has_open_transaction().then_some(state.transaction_first_offset),
         })
@@ -139,21 +151,27 @@ impl ProducerStateManager {
                 // Each transaction has its own epoch, so an earlier batch of it is missing.
                 Err(out_of_order(header, 0))
             }
-            // The state may have expired, or retention has deleted all batches of the producer.
+            // The state may have expired, or retention has deleted all batches of the producer. Only the caller can know
+            // whether an earlier batch was refused.
             (_, None) => Ok(None),
         }
     }
 
-    /// Updates the state from a batch in the log, without checks. `control` is its control record, if it has one. Returns
-    /// the transaction that the batch aborts.
+    /// Updates the state from a batch in the log, without checks. `control` is its control record, if it has one.
+    /// `appended_ms` is the time of the append, or a later one if that is unknown. Returns the transaction that the batch
+    /// aborts.
     pub(crate) fn update(
         &mut self,
         header: &BatchHeader,
         control: Option<ControlRecord>,
+        appended_ms: Timestamp,
     ) -> Option<AbortedTransaction> {
         if !header.has_producer_id() {
             return None;
         }
+        // The leader's time is exact, and a snapshot has one field for this time and for the response to a duplicate.
+        let has_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
+        let appended_ms = if has_append_time { header.max_timestamp } else { appended_ms };
         let (coordinator_epoch, is_abort) = match control {
             Some(ControlRecord::Abort { coordinator_epoch }) => (coordinator_epoch, true),
             Some(ControlRecord::Commit { coordinator_epoch }) => (coordinator_epoch, false),
@@ -162,20 +180,20 @@ impl ProducerStateManager {
                 let state = self.states.entry(header.producer_id);
                 let state = state.or_insert_with(|| ProducerStateEntry::new(header.producer_epoch));
                 state.set_epoch(header.producer_epoch);
-                state.last_timestamp = header.max_timestamp;
+                state.last_append_ms = appended_ms;
                 return None;
             }
             // No version of Kafka writes such a record.
             Some(ControlRecord::Other { .. }) if header.is_control() => return None,
             Some(ControlRecord::Other { .. }) | None => {
-                self.add_data(header);
+                self.add_data(header, appended_ms);
                 return None;
             }
         };
         let state = self.states.entry(header.producer_id);
         let state = state.or_insert_with(|| ProducerStateEntry::new(header.producer_epoch));
         state.set_epoch(header.producer_epoch);
-        state.last_timestamp = header.max_timestamp;
+        state.last_append_ms = appended_ms;
         state.coordinator_epoch = coordinator_epoch;
         let first_offset = std::mem::replace(&mut state.transaction_first_offset, -1);
         if first_offset < 0 {
@@ -193,11 +211,11 @@ impl ProducerStateManager {
         })
     }
 
-    fn add_data(&mut self, header: &BatchHeader) {
+    fn add_data(&mut self, header: &BatchHeader, appended_ms: Timestamp) {
         let state = self.states.entry(header.producer_id);
         let state = state.or_insert_with(|| ProducerStateEntry::new(header.producer_epoch));
         state.set_epoch(header.producer_epoch);
-        state.last_timestamp = header.max_timestamp;
+        state.last_append_ms = appended_ms;
         if header.base_sequence != NO_SEQUENCE {
             state.push(BatchMetadata {
                 last_sequence: header.last_sequence(),
@@ -218,10 +236,11 @@ impl ProducerStateManager {
         &mut self,
         header: &BatchHeader,
         control: Option<ControlRecord>,
+        appended_ms: Timestamp,
     ) -> (Option<ReplacedProducer>, Option<AbortedTransaction>) {
         let replaced =
             header.has_producer_id().then(|| (header.producer_id, self.states.get(&header.producer_id).cloned()));
-        (replaced, self.update(header, control))
+        (replaced, self.update(header, control, appended_ms))
     }
 
     /// Undoes calls of [`Self::replace`], given in their order: the batches from `end` on were not written.
@@ -244,7 +263,7 @@ impl ProducerStateManager {
     pub(crate) fn expire(&mut self, now_ms: Timestamp, expiration_ms: i64) -> usize {
         let before = self.states.len();
         self.states.retain(|_, state| {
-            state.has_open_transaction() || now_ms.saturating_sub(state.last_timestamp) < expiration_ms
+            state.has_open_transaction() || now_ms.saturating_sub(state.last_append_ms) < expiration_ms
         });
         before - self.states.len()
     }
@@ -278,12 +297,7 @@ fn check_client_batch(state: &ProducerStateEntry, header: &BatchHeader) -> Resul
         return Ok(Some(*duplicate));
     }
     check_epoch(state, header)?;
-    let expected = if header.producer_epoch == state.epoch {
-        // Wraps from 2^31 - 1 to 0. Without a batch, -1 gives 0.
-        state.batches().last().map_or(0, |batch| increment_sequence(batch.last_sequence, 1))
-    } else {
-        0
-    };
+    let expected = state.next_sequence(header.producer_epoch);
     if first != expected && !state.has_unknown_epoch() {
         return Err(out_of_order(header, expected));
     }

@@ -132,6 +132,7 @@ impl LogLoader<'_> {
         // snapshots may also cover lost batches.
         let usable = bases[0]..=if closed.is_some() { Offset::MAX } else { check_from };
         let mut state = self.load_state(usable, &mut files.snapshots, &mut report)?;
+        state.producers.set_times(files.modified.values().copied().max().unwrap_or(self.now_ms), self.now_ms);
         let replay_from = state.first_segment_to_replay(&bases).min(check_from);
         let unindexed = self.unindexed_segments(&files, check_from);
         let to_read = files.sizes.range(replay_from..).map(|(base, _)| base).chain(&unindexed);

@@ -340,3 +340,15 @@ fn a_lookup_by_append_time_finds_the_first_record_that_is_left() {
     let found = log.reader().offset_for_time(NOW_MS, 3).expect("looked up").expect("there");
     assert_eq!((found.offset, found.timestamp), (2, NOW_MS));
 }
+
+#[test]
+fn a_follower_rolls_by_time_once_for_a_response() {
+    let (_, mut leader) = new_log(LogSettings::default());
+    for minute in 0..100 {
+        leader.append(batch(NOW_MS + minute * 60_000, b"value"), 0, NOW_MS).expect("appended");
+    }
+    let response = leader.reader().read(0, 1 << 20, 100, true).expect("read");
+    let (_, mut follower) = new_log(LogSettings { segment_ms: 1_000, ..leader.settings().clone() });
+    assert_eq!(follower.append_replicated(&response.bytes, NOW_MS).expect("appended"), 100);
+    assert_eq!(follower.segment_count(), 2);
+}

@@ -6,6 +6,7 @@ mod harness;
 use harness::{DIR, NOW_MS, batch, new_log, open, options, produced, small_settings};
 use odradek_disk::{Disk, OpenMode};
 use odradek_log::{AppendError, LogSettings};
+use odradek_records::{BatchBuilder, BatchOptions};
 use std::path::Path;
 
 #[test]
@@ -82,4 +83,36 @@ fn producer_state_survives_restarts_and_expires() {
     log.apply_retention(NOW_MS + 24 * 3_600_000, log.log_end_offset()).expect("retained");
     assert_eq!(log.producer_count(), 0);
     log.append(produced(1, 0, 77, 1, b"x"), 0, NOW_MS).expect("any sequence number is accepted");
+}
+
+#[test]
+fn all_batches_in_flight_are_duplicates_after_a_clean_restart() {
+    let (disk, mut log) = new_log(small_settings());
+    for sequence in 0..5 {
+        log.append(produced(1, 0, sequence, 1, b"x"), 0, NOW_MS).expect("appended");
+    }
+    log.close_clean().expect("closed");
+    drop(log);
+    let (mut log, _) = open(&disk, options(small_settings(), true, 5, 0));
+    for sequence in 0..5 {
+        let again = log.append(produced(1, 0, sequence, 1, b"x"), 0, NOW_MS).expect("duplicate");
+        assert_eq!((again.base_offset, again.duplicate), (i64::from(sequence), true));
+    }
+}
+
+#[test]
+fn old_records_make_neither_their_producer_idle_nor_their_transaction_late() {
+    let (_, mut log) = new_log(LogSettings { retention_ms: None, ..small_settings() });
+    let old = |producer_id, transactional| {
+        let options =
+            BatchOptions { producer_id, producer_epoch: 0, base_sequence: 0, transactional, ..BatchOptions::default() };
+        let mut builder = BatchBuilder::new(options);
+        builder.append(NOW_MS - 48 * 3_600_000, None, Some(b"x"), &[]);
+        builder.build_validated()
+    };
+    log.append(old(1, false), 0, NOW_MS).expect("appended");
+    log.append(old(2, true), 0, NOW_MS).expect("appended");
+    log.apply_retention(NOW_MS + 2_000, 2).expect("retained");
+    assert!(log.append(old(1, false), 0, NOW_MS + 2_000).expect("duplicate").duplicate);
+    assert_eq!(log.oldest_transaction_timestamp(), Some(NOW_MS));
 }

@@ -185,6 +185,10 @@ impl State {
         }
     }
 
+    pub(super) fn open_handles(&self) -> u64 {
+        self.handles.values().sum()
+    }
+
     fn injected(&mut self, operation: DiskOperation, path: &Path) -> Result<(), DiskError> {
         for fault in &mut self.faults {
             if fault.operation != operation || !path.to_string_lossy().ends_with(&fault.path_suffix) {

@@ -7,7 +7,7 @@ use crate::file_names::FileKind;
 use crate::index::{IndexBuilder, SegmentIndexes};
 use crate::log::{Log, UnflushedFile};
 use crate::partition_files::{remove_indexes, write_aborted_index, write_indexes, write_producer_snapshot};
-use crate::planted::PlantedBug;
+use crate::planted::{Planted, PlantedBug};
 use crate::producers::ReplacedProducer;
 use crate::scan::control_record;
 use crate::segment::{ActiveParts, Segment};
@@ -18,6 +18,10 @@ use odradek_records::{BatchHeader, BatchOrigin, Batches, ControlRecord, HEADER_B
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+
+/// With this many open files of unflushed segments, a roll flushes first. A roll adds at most five, so the writer waits for
+/// the disk only if the background flush is four segments behind, and a log has at most 20 such files.
+const MAX_UNFLUSHED_FILES: usize = 16;
 
 /// Result of an append (`LogAppendInfo` in Kafka).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -152,7 +156,7 @@ impl Log {
         let log_append_time_ms = log_append_time.then_some(now_ms);
         batch.assign(group.next_offset().unwrap_or(self.end), leader_epoch, log_append_time_ms);
         let header = *batch.header();
-        if self.should_roll(&header, group, now_ms) {
+        if self.is_full(&header, group) || self.is_old(&header, group, now_ms) {
             self.write_group(group, now_ms)?;
             self.roll_for(&header, now_ms)?;
         }
@@ -160,7 +164,7 @@ impl Log {
             BatchOrigin::Marker(marker) => Some(marker.record()),
             BatchOrigin::Client(_) | BatchOrigin::Coordinator => None,
         };
-        let (replaced, aborted) = self.producers.replace(&header, control);
+        let (replaced, aborted) = self.producers.replace(&header, control, append_time(&header, now_ms, self.planted));
         group.replaced_producers.extend(replaced);
         group.aborted.extend(aborted);
         group.push(header);
@@ -191,7 +195,8 @@ impl Log {
 
     /// Appends batches fetched from a leader, byte for byte, with one call for each segment. Verifies checksums, and
     /// updates producer state and leader epochs without validating them. Offsets may have gaps (compaction), but never
-    /// go back. An incomplete last batch is ignored. Returns the new log end offset.
+    /// go back. An incomplete last batch is ignored. `segment.ms` causes at most one roll, as in Kafka. Returns the new log
+    /// end offset.
     ///
     /// # Errors
     /// Batches before an invalid one are in the log; see [`log_end_offset`](Self::log_end_offset).
@@ -209,6 +214,7 @@ impl Log {
         let mut group = WriteGroup::default();
         let mut left = bytes;
         let mut invalid = None;
+        let mut has_rolled = false;
         for batch in Batches::new(bytes) {
             let end = group.next_offset().unwrap_or(self.end);
             let verified = batch.and_then(|batch| {
@@ -229,7 +235,9 @@ impl Log {
             };
             let epoch = header.partition_leader_epoch;
             let is_new_epoch = epoch >= 0 && self.epochs.latest().is_none_or(|latest| epoch > latest);
-            let rolls = self.should_roll(&header, &group, now_ms);
+            // Compaction merges segments, so each batch of a response may be `segment.ms` after the previous one.
+            let rolls = self.is_full(&header, &group) || !has_rolled && self.is_old(&header, &group, now_ms);
+            has_rolled |= rolls;
             if is_new_epoch || rolls {
                 self.write_replicated(&mut group, &mut left, now_ms)?;
             }
@@ -261,7 +269,9 @@ impl Log {
             let (batches, rest) = left.split_at(bytes as usize);
             self.write(&headers, &[batches], now_ms)?;
             let batches = headers.iter().zip(controls);
-            let aborted = batches.filter_map(|(header, control)| self.producers.update(header, control)).collect();
+            let update =
+                |(header, control)| self.producers.update(header, control, append_time(header, now_ms, self.planted));
+            let aborted = batches.filter_map(update).collect();
             self.index_aborted(aborted);
             *left = rest;
         }
@@ -329,29 +339,30 @@ impl Log {
         self.roll(if fits { self.end } else { header.base_offset }, now_ms).map_err(append_error)
     }
 
-    /// Whether the batch needs a new segment (`LogSegment.shouldRoll` in Kafka): the segment or an index is full, the
-    /// offset does not fit, or the segment is older than `segment.ms`. Its age is the difference of its timestamps, or
-    /// the time since its creation if it has none. `group` is to be written before the batch.
-    fn should_roll(&self, header: &BatchHeader, group: &WriteGroup, now_ms: Timestamp) -> bool {
+    /// Whether the batch does not fit into the active segment (`LogSegment.shouldRoll` in Kafka): the segment or an index is
+    /// full, or the offset is too large. `group` is to be written before the batch.
+    fn is_full(&self, header: &BatchHeader, group: &WriteGroup) -> bool {
         let active = self.active();
         let size = active.size() + group.bytes;
-        if size == 0 {
-            return !SegmentIndexes::fits(active.base_offset, header.last_offset());
-        }
-        let first_timestamp = self.active_first_timestamp.or(group.headers.first().map(|first| first.max_timestamp));
-        let age_ms = match first_timestamp {
-            Some(first) if first >= 0 => header.max_timestamp.saturating_sub(first),
-            _ => now_ms.saturating_sub(active.created_ms),
-        };
         let index_full = || {
             active
                 .with_active(|parts| parts.builder.indexes.is_full(self.settings.segment_index_bytes))
                 .unwrap_or(false)
         };
-        size + header.size_bytes() as u64 > u64::from(self.settings.segment_bytes)
-            || age_ms > self.settings.segment_ms - self.jitter_ms(active.base_offset)
-            || !SegmentIndexes::fits(active.base_offset, header.last_offset())
-            || index_full()
+        !SegmentIndexes::fits(active.base_offset, header.last_offset())
+            || size > 0 && (size + header.size_bytes() as u64 > u64::from(self.settings.segment_bytes) || index_full())
+    }
+
+    /// Whether the active segment would be older than `segment.ms` with the batch. Its age is the difference of its
+    /// timestamps, or the time since its creation if it has none.
+    fn is_old(&self, header: &BatchHeader, group: &WriteGroup, now_ms: Timestamp) -> bool {
+        let active = self.active();
+        let first_timestamp = self.active_first_timestamp.or(group.headers.first().map(|first| first.max_timestamp));
+        let age_ms = match first_timestamp {
+            Some(first) if first >= 0 => header.max_timestamp.saturating_sub(first),
+            _ => now_ms.saturating_sub(active.created_ms),
+        };
+        active.size() + group.bytes > 0 && age_ms > self.settings.segment_ms - self.jitter_ms(active.base_offset)
     }
 
     /// The time by which a segment is rolled before `segment.ms`: below `segment.jitter.ms`, and different for each log
@@ -371,6 +382,9 @@ impl Log {
     /// [`has_unflushed_segments`](Self::has_unflushed_segments).
     pub(crate) fn roll(&mut self, base_offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
         self.check_writable()?;
+        if self.unflushed_files.len() >= MAX_UNFLUSHED_FILES && !self.planted.has(PlantedBug::UnflushedFilesUnbounded) {
+            self.flush().map_err(|error| LogError::Disk(error.0))?;
+        }
         let path = FileKind::Log.path(&self.dir, base_offset);
         if self.planted.has(PlantedBug::FailedRollLeavesSegment) {
             self.disk.open(&path, OpenMode::Create)?;
@@ -443,6 +457,11 @@ impl Log {
             }
         }
     }
+}
+
+/// The time from which the producer of a batch counts as idle.
+fn append_time(header: &BatchHeader, now_ms: Timestamp, planted: Planted) -> Timestamp {
+    if planted.has(PlantedBug::ProducersExpireByTimestamp) { header.max_timestamp } else { now_ms }
 }
 
 fn append_error(error: LogError) -> AppendError {

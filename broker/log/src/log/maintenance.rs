@@ -405,6 +405,7 @@ impl Log {
                 break;
             }
         }
+        replay.set_times(now_ms, now_ms);
         let from = replay.from;
         let first = self.segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
         for segment in &self.segments[first..] {

@@ -39,7 +39,8 @@ pub(crate) struct ProducerStateEntry {
     pub(super) epoch: ProducerEpoch,
     /// Epoch of the transaction coordinator that wrote the last marker, or -1.
     pub(super) coordinator_epoch: i32,
-    pub(super) last_timestamp: Timestamp,
+    /// The broker's time of the last append. Timestamps of records say nothing about it (KAFKA-9144).
+    pub(super) last_append_ms: Timestamp,
     /// First offset of the open transaction, or -1.
     pub(super) transaction_first_offset: Offset,
     /// Oldest first. Only the first `count` are set.
@@ -52,7 +53,7 @@ impl ProducerStateEntry {
         Self {
             epoch,
             coordinator_epoch: -1,
-            last_timestamp: -1,
+            last_append_ms: -1,
             transaction_first_offset: -1,
             batches: [BatchMetadata::NONE; BATCHES_KEPT],
             count: 0,
@@ -80,6 +81,12 @@ impl ProducerStateEntry {
             self.epoch = epoch;
             self.count = 0;
         }
+    }
+
+    /// The first sequence number of the next batch with this epoch.
+    pub(super) fn next_sequence(&self, epoch: ProducerEpoch) -> i32 {
+        let last = self.batches().last().filter(|_| epoch == self.epoch);
+        last.map_or(0, |batch| increment_sequence(batch.last_sequence, 1))
     }
 
     pub(super) fn has_open_transaction(&self) -> bool {

@@ -7,7 +7,7 @@
 
 use super::ProducerStateManager;
 use crate::aborted::AbortedTransaction;
-use odradek_model::{Offset, ProducerId};
+use odradek_model::{Offset, ProducerId, Timestamp};
 use odradek_records::{BatchHeader, ControlRecord};
 use std::collections::BTreeMap;
 
@@ -22,12 +22,21 @@ pub(crate) struct ProducerReplay {
     next_offset: Offset,
     /// Whether a marker may be missing among the replayed batches.
     may_lack_marker: bool,
+    /// See [`Self::set_times`].
+    modified_ms: Timestamp,
+    now_ms: Timestamp,
 }
 
 impl ProducerReplay {
     /// Starts with the state before the offset `from`.
     pub(crate) fn new(producers: ProducerStateManager, from: Offset) -> Self {
-        Self { producers, from, next_offset: from, may_lack_marker: false }
+        Self { producers, from, next_offset: from, may_lack_marker: false, modified_ms: -1, now_ms: Timestamp::MAX }
+    }
+
+    /// Sets when a segment was last written, and the current time. The log does not say when a batch was appended, but it
+    /// was not later.
+    pub(crate) fn set_times(&mut self, modified_ms: Timestamp, now_ms: Timestamp) {
+        (self.modified_ms, self.now_ms) = (modified_ms, now_ms);
     }
 
     /// Replays a batch, unless the snapshot covers it. Returns the transaction that the batch aborts.
@@ -37,7 +46,8 @@ impl ProducerReplay {
         }
         self.may_lack_marker |= header.base_offset > self.next_offset || (header.is_control() && control.is_none());
         self.next_offset = header.next_offset();
-        self.producers.update(header, control)
+        // A restore from a backup may have changed the times of files.
+        self.producers.update(header, control, self.modified_ms.max(header.max_timestamp).min(self.now_ms))
     }
 
     /// The first offsets of open transactions that compaction may have removed with their markers, by producer.

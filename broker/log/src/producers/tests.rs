@@ -28,7 +28,7 @@ fn the_last_five_batches_are_duplicates_and_older_ones_out_of_order() {
     for i in 0..6 {
         let header = batch(9, 0, i * 2, 2, i64::from(i) * 2);
         assert_eq!(check(&producers, &header).expect("in order"), None);
-        producers.update(&header, None);
+        producers.update(&header, None, 1000);
     }
     for i in 1..6 {
         let duplicate = check(&producers, &batch(9, 0, i * 2, 2, 99)).expect("accepted").expect("a duplicate");
@@ -44,7 +44,7 @@ fn the_last_five_batches_are_duplicates_and_older_ones_out_of_order() {
 fn producer_epochs_only_rise_and_start_at_sequence_zero() {
     let mut producers = ProducerStateManager::default();
     assert_eq!(check(&producers, &batch(9, 3, 77, 1, 0)).expect("an unknown producer may start anywhere"), None);
-    producers.update(&batch(9, 3, 77, 1, 0), None);
+    producers.update(&batch(9, 3, 77, 1, 0), None, 1000);
     let error = check(&producers, &batch(9, 2, 78, 1, 1)).expect_err("stale");
     assert!(matches!(error, AppendError::InvalidProducerEpoch { found: 2, current: 3, .. }), "{error}");
     let error = check(&producers, &batch(9, 4, 78, 1, 1)).expect_err("a new epoch starts at 0");
@@ -56,37 +56,38 @@ fn producer_epochs_only_rise_and_start_at_sequence_zero() {
 fn sequences_wrap_to_zero() {
     let mut producers = ProducerStateManager::default();
     let wrapping = batch(9, 0, i32::MAX - 1, 4, 0);
-    producers.update(&wrapping, None);
+    producers.update(&wrapping, None, 1000);
     assert_eq!(wrapping.last_sequence(), 1);
     assert!(check(&producers, &wrapping).expect("known").is_some());
     assert_eq!(check(&producers, &batch(9, 0, 2, 1, 4)).expect("in order"), None);
     let mut producers = ProducerStateManager::default();
-    producers.update(&batch(9, 0, i32::MAX, 1, 0), None);
+    producers.update(&batch(9, 0, i32::MAX, 1, 0), None, 1000);
     assert_eq!(check(&producers, &batch(9, 0, 0, 1, 1)).expect("in order"), None);
 }
 
 #[test]
 fn idle_producers_expire() {
     let mut producers = ProducerStateManager::default();
-    producers.update(&batch(1, 0, 0, 1, 0), None);
-    producers.update(&batch(2, 0, 0, 1, 500), None);
+    producers.update(&batch(1, 0, 0, 1, 0), None, 1000);
+    producers.update(&batch(2, 0, 0, 1, 500), None, 1500);
     assert_eq!(producers.expire(2000, 1001), 0);
     assert_eq!(producers.expire(2000, 1000), 1);
     assert_eq!(check(&producers, &batch(1, 0, 42, 1, 501)).expect("unknown again"), None);
 }
 
 #[test]
-fn snapshots_have_the_last_batch_and_corrupt_ones_are_rejected() {
+fn snapshots_have_the_last_batches_and_corrupt_ones_are_rejected() {
     let mut producers = ProducerStateManager::default();
-    producers.update(&batch(1, 5, 10, 3, 0), None);
-    producers.update(&batch(1, 5, 13, 2, 3), None);
-    producers.update(&batch(7, 0, 0, 1, 5), None);
+    producers.update(&batch(1, 5, 10, 3, 0), None, 1000);
+    producers.update(&batch(1, 5, 13, 2, 3), None, 1000);
+    producers.update(&batch(7, 0, 0, 1, 5), None, 1000);
     let bytes = producers.encode_snapshot();
-    assert_eq!(bytes.len(), 10 + 2 * 46);
+    assert_eq!(bytes.len(), 10 + 3 * 46);
     let read = ProducerStateManager::decode_snapshot(&bytes).expect("whole");
     assert_eq!(read.encode_snapshot(), bytes);
     assert!(check(&read, &batch(1, 5, 13, 2, 9)).expect("known").is_some());
-    assert!(check(&read, &batch(1, 5, 10, 3, 9)).is_err(), "only the last batch is in a snapshot");
+    assert!(check(&read, &batch(1, 5, 10, 3, 9)).expect("it may still be in flight").is_some());
+    assert_eq!(bytes[10 + 46 + 10..][..4], 14_i32.to_be_bytes(), "Kafka keeps the last entry of a producer");
     for cut in 0..bytes.len() {
         assert_eq!(ProducerStateManager::decode_snapshot(&bytes[..cut]), None, "cut at {cut}");
         let mut damaged = bytes.clone();
