@@ -49,6 +49,17 @@ pub enum AppendError {
         /// The effective minimum.
         required: usize,
     },
+    /// NOT_ENOUGH_REPLICAS 19, which clients retry without new metadata: the producer has no state, and the leader may have
+    /// missed the refusal of an earlier batch. The retry succeeds.
+    #[error(
+        "producer {producer_id} has no state here and begins with sequence number {sequence}; retry the oldest batch"
+    )]
+    FirstSequenceUnconfirmed {
+        /// Producer id.
+        producer_id: odradek_model::ProducerId,
+        /// First sequence number of the batch.
+        sequence: i32,
+    },
     /// REQUEST_TIMED_OUT 7: too many requests wait for the partition. The client may send the batch again.
     #[error(transparent)]
     Wait(#[from] WaitError),

@@ -43,6 +43,7 @@ mod partition;
 mod planted;
 mod progress;
 mod read_replica;
+mod refusals;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -74,5 +75,6 @@ pub use partition::{
 #[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;
 pub use read_replica::{ReadReplica, preferred_read_replica};
+pub use refusals::{BatchSequence, EarlyRefusal, EarlyRefusals};
 pub use view::{Fetched, ListedOffset, Located, OffsetSpec, PartitionView};
 pub use waits::{WAITS_MAX, WaitError, WaitToken, Waiting};

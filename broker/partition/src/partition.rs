@@ -41,6 +41,7 @@ use crate::isolation::Isolation;
 use crate::leader::{IsrChange, Leader};
 use crate::log_slot::LogSlot;
 use crate::planted::{Planted, PlantedBug};
+use crate::refusals::Refusals;
 use crate::view::{PartitionView, check_epoch};
 use crate::waits::{WaitError, WaitToken, Waiting, Waits};
 use crate::{Log, LogReader};
@@ -149,6 +150,8 @@ pub struct Partition {
     queue: Vec<QueuedBatch>,
     /// Producers whose transactions include the partition, and batches that wait for such a confirmation.
     transactions: Transactions,
+    /// Refused batches, which later ones of their producers must not overtake.
+    refusals: Refusals,
     /// Size of the log after the running [`WriteJob`].
     size_after_write: Option<u64>,
     reader: LogReader,
@@ -216,6 +219,7 @@ impl Partition {
             awaits_log: false,
             queue: Vec::new(),
             transactions: Transactions::default(),
+            refusals: Refusals::default(),
             size_after_write: None,
         }
     }

@@ -54,6 +54,14 @@ pub enum PlantedBug {
     LogStartNotStored,
     /// A follower may join the ISR with records that the leader has deleted.
     JoinBelowLogStart,
+    /// A batch that the transaction coordinator has not confirmed may be overtaken by the next one (KAFKA-14920).
+    RefusedVerificationForgotten,
+    /// A batch that could not be written may be overtaken by the next one.
+    FailedWriteForgotten,
+    /// A batch that was refused before it reached the partition may be overtaken by the next one (KAFKA-15591).
+    EarlyRefusalForgotten,
+    /// A batch that was sent to the old leader may be overtaken by the next one at the new leader.
+    OldLeadersRefusalsIgnored,
 }
 
 /// The planted bug, if any.

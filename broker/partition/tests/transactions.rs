@@ -2,6 +2,8 @@
 //! Batches that wait for the transaction coordinator, and reads up to the last stable offset.
 
 mod harness;
+#[path = "transactions/refusals.rs"]
+mod refusals;
 
 use std::sync::Arc;
 

@@ -53,6 +53,11 @@ impl Access {
         self.0.is_none()
     }
 
+    /// The broker and the client's principal, unless everything is allowed.
+    pub(crate) fn limited_client(&self) -> Option<(&Broker, &Principal)> {
+        self.0.as_ref().map(|client| (&*client.broker, client.connection.principal()))
+    }
+
     /// Whether ACLs decide about this client and this broker has none yet. Its controller may be active while it still
     /// recovers logs.
     pub(crate) fn awaits_acls(&self) -> bool {

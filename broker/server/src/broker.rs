@@ -43,6 +43,7 @@ use crate::client_quotas::ClientQuotas;
 use crate::fetch_sessions::FetchSessions;
 use crate::metrics::Metrics;
 use crate::producer_ids::ProducerIdManager;
+use crate::refused_batches::RefusedBatches;
 use crate::request_memory::RequestMemory;
 use crate::request_threads::RequestThreads;
 
@@ -113,6 +114,8 @@ pub struct Broker {
     pub(crate) internal_topic_failures: LogRateLimiter,
     /// Lets clients connect again after a broker has become silent.
     pub(crate) reconnections: Arc<Reconnections>,
+    /// Batches that were refused before they reached a partition.
+    pub(crate) refused_batches: RefusedBatches,
     /// The topics that are being created automatically.
     pub(crate) auto_creations: Mutex<HashSet<String>>,
     partition_health: HealthCache,
@@ -214,6 +217,7 @@ impl Broker {
             denials: LogRateLimiter::default(),
             internal_topic_failures: LogRateLimiter::default(),
             reconnections: Arc::default(),
+            refused_batches: RefusedBatches::default(),
             auto_creations: Mutex::default(),
             partition_health: HealthCache::default(),
             runtime: parts.runtime,

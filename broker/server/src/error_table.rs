@@ -205,7 +205,9 @@ pub(crate) fn produce_code(error: &ProduceError) -> ErrorCode {
 pub(crate) fn append_code(error: &AppendError) -> ErrorCode {
     match error {
         AppendError::Leadership(error) => leadership_code(error),
-        AppendError::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
+        AppendError::NotEnoughReplicas { .. } | AppendError::FirstSequenceUnconfirmed { .. } => {
+            ErrorCode::NotEnoughReplicas
+        }
         AppendError::Wait(_) => ErrorCode::RequestTimedOut,
         AppendError::Transaction(refusal) => transaction_refusal_code(*refusal),
         AppendError::Log(error) => match error {

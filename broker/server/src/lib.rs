@@ -20,6 +20,7 @@ pub mod fetch_sessions;
 pub mod http;
 pub mod metrics;
 pub mod producer_ids;
+mod refused_batches;
 pub mod request;
 mod request_memory;
 mod request_threads;

@@ -3,6 +3,8 @@
 //! batches without the partition's lock. One job runs at a time; batches that arrive meanwhile are written together by
 //! the next one. A repeated batch is queued behind the first, so it is recognized. Must not depend on threads.
 
+use std::collections::BTreeSet;
+
 use odradek_log::{AppendError as LogAppendError, LogAppendInfo};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
 use odradek_records::{BatchOrigin, ValidatedBatch};
@@ -10,6 +12,8 @@ use odradek_records::{BatchOrigin, ValidatedBatch};
 use super::{Acks, Partition, PartitionEffect, ProduceOutcome};
 use crate::Log;
 use crate::error::{AppendError, LeadershipError};
+use crate::planted::PlantedBug;
+use crate::refusals::{BatchSequence, EarlyRefusal};
 use crate::waits::WaitToken;
 
 /// A batch that is not written yet.
@@ -26,6 +30,24 @@ impl QueuedBatch {
     pub(super) fn size_bytes(&self) -> usize {
         self.batch.size_bytes()
     }
+
+    pub(super) fn sequence(&self) -> Option<BatchSequence> {
+        BatchSequence::of(self.batch.header())
+    }
+
+    fn request(&self) -> AppendRequest {
+        let Self { token, awaits_commit, .. } = *self;
+        AppendRequest { token, awaits_commit, size: self.size_bytes(), sequence: self.sequence() }
+    }
+}
+
+/// A [`QueuedBatch`] without its records.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AppendRequest {
+    token: WaitToken,
+    awaits_commit: bool,
+    size: usize,
+    sequence: Option<BatchSequence>,
 }
 
 /// Queued batches, and the log to write them to. Pass the result of [`Self::run`] to [`Partition::complete_write`].
@@ -35,6 +57,8 @@ pub struct WriteJob {
     pub(super) log: Box<Log>,
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) batches: Vec<QueuedBatch>,
+    /// Batches that are not written, since they may overtake a refused one.
+    pub(super) overtaking: Vec<(AppendRequest, AppendError)>,
 }
 
 /// A job that has run.
@@ -42,8 +66,8 @@ pub struct WriteJob {
 #[must_use = "pass it to `Partition::complete_write`"]
 pub struct CompletedWrite {
     log: Box<Log>,
-    /// Token of each batch, whether it waits for the commit, and the size.
-    batches: Vec<(WaitToken, bool, usize)>,
+    batches: Vec<AppendRequest>,
+    overtaking: Vec<(AppendRequest, AppendError)>,
     /// As in [`odradek_log::Log::append_all`].
     results: Vec<Result<LogAppendInfo, LogAppendError>>,
 }
@@ -60,11 +84,10 @@ pub struct AppendOutcome {
 impl WriteJob {
     /// Writes the batches. Blocks.
     pub fn run(mut self) -> CompletedWrite {
-        let batches =
-            self.batches.iter().map(|queued| (queued.token, queued.awaits_commit, queued.size_bytes())).collect();
+        let batches: Vec<_> = self.batches.iter().map(QueuedBatch::request).collect();
         let queued = self.batches.into_iter().map(|queued| (queued.batch, queued.now_ms));
-        let results = self.log.append_all(queued, self.leader_epoch);
-        CompletedWrite { log: self.log, batches, results }
+        let results = if batches.is_empty() { Vec::new() } else { self.log.append_all(queued, self.leader_epoch) };
+        CompletedWrite { log: self.log, batches, overtaking: self.overtaking, results }
     }
 }
 
@@ -103,13 +126,23 @@ impl Partition {
         expected_epoch: Option<LeaderEpoch>,
         now_ms: Timestamp,
     ) -> Result<QueuedBatch, AppendError> {
-        self.check_append(acks, expected_epoch)?;
-        let awaits_commit = acks == Acks::All;
-        if awaits_commit {
+        let queued = QueuedBatch { token, awaits_commit: acks == Acks::All, batch, now_ms };
+        let mut accepted = self.check_append(acks, expected_epoch);
+        if accepted.is_ok() && queued.awaits_commit {
             // The offset is not known before the batch is written.
-            self.waits.wait_committed(token, Offset::MAX)?;
+            accepted = self.waits.wait_committed(token, Offset::MAX).map_err(AppendError::from);
         }
-        Ok(QueuedBatch { token, awaits_commit, batch, now_ms })
+        if accepted.is_err() {
+            self.refusals.record(queued.sequence(), self.now);
+        }
+        accepted.map(|()| queued)
+    }
+
+    /// Takes over what the broker knows about refused batches of a producer, before its next one is queued.
+    pub fn add_early_refusal(&mut self, refusal: EarlyRefusal) {
+        if !self.planted.has(PlantedBug::EarlyRefusalForgotten) {
+            self.refusals.add_early(refusal);
+        }
     }
 
     /// The job that writes all queued batches. `None` if there are none, or if a job has the log: its completion is the
@@ -120,31 +153,43 @@ impl Partition {
         }
         let log = self.log.take()?;
         self.size_after_write = Some(self.size_bytes());
-        let batches = std::mem::take(&mut self.queue);
-        Some(WriteJob { log, leader_epoch: self.epochs.0, batches })
+        let mut batches = std::mem::take(&mut self.queue);
+        let mut overtaking = Vec::new();
+        if !self.refusals.is_empty() {
+            let mut admitted = BTreeSet::new();
+            batches.retain(|queued| match self.refusals.admit(&queued.batch, &log, &mut admitted, self.now) {
+                Ok(()) => true,
+                Err(error) => {
+                    overtaking.push((queued.request(), error));
+                    false
+                }
+            });
+        }
+        Some(WriteJob { log, leader_epoch: self.epochs.0, batches, overtaking })
     }
 
     /// Completes a job: its records become visible to followers and, once committed, to consumers. After an I/O error
     /// no batch that was queued behind the failed one is written, since it may depend on that one.
     pub fn complete_write(&mut self, completed: CompletedWrite) -> (Vec<AppendOutcome>, Vec<PartitionEffect>) {
-        let CompletedWrite { log, batches, results } = completed;
+        let CompletedWrite { log, batches, overtaking, results } = completed;
         self.log.put_back(log);
         self.size_after_write = None;
         let has_failed = matches!(results.last(), Some(Err(LogAppendError::Disk(_) | LogAppendError::Failed { .. })));
         let mut effects = Vec::new();
         if has_failed {
-            let unwritten = batches[results.len()..].iter().map(|(token, awaits_commit, _)| (*token, *awaits_commit));
+            if !self.planted.has(PlantedBug::FailedWriteForgotten) {
+                self.refusals.record(batches[results.len() - 1].sequence, self.now);
+            }
             let queued = std::mem::take(&mut self.queue);
-            let queued = queued.iter().map(|queued| (queued.token, queued.awaits_commit));
-            let refused: Vec<_> = unwritten.chain(queued).collect();
+            let refused = batches[results.len()..].iter().copied().chain(queued.iter().map(QueuedBatch::request));
             self.refuse(refused, ProduceOutcome::StorageFailed, &mut effects);
         }
         let mut has_appended = false;
-        for ((_, _, size), result) in batches.iter().zip(&results) {
+        for (batch, result) in batches.iter().zip(&results) {
             if let Ok(appended) = result
                 && !appended.duplicate
             {
-                self.waits.record_append(appended.next_offset(), *size);
+                self.waits.record_append(appended.next_offset(), batch.size);
                 has_appended = true;
             }
         }
@@ -152,9 +197,9 @@ impl Partition {
             effects.extend(self.advance_high_watermark());
             self.wake_followers(&mut effects);
         }
-        let outcomes = batches.into_iter().zip(results);
-        let outcomes = outcomes.filter_map(|((token, awaits_commit, _), result)| {
-            let result = result.map_err(AppendError::from);
+        let results = batches.into_iter().zip(results.into_iter().map(|result| result.map_err(AppendError::from)));
+        let results = results.chain(overtaking.into_iter().map(|(batch, error)| (batch, Err(error))));
+        let outcomes = results.filter_map(|(AppendRequest { token, awaits_commit, .. }, result)| {
             Some(AppendOutcome { token, result: self.append_result(token, awaits_commit, result)? })
         });
         (outcomes.collect(), effects)
@@ -220,16 +265,17 @@ impl Partition {
     pub(super) fn refuse_queue(&mut self, outcome: ProduceOutcome, effects: &mut Vec<PartitionEffect>) {
         let unconfirmed: Vec<_> = self.transactions.take_batches().collect();
         let queued = std::mem::take(&mut self.queue).into_iter().chain(unconfirmed);
-        self.refuse(queued.map(|queued| (queued.token, queued.awaits_commit)), outcome, effects);
+        self.refuse(queued.map(|queued| queued.request()), outcome, effects);
     }
 
     fn refuse(
         &mut self,
-        batches: impl IntoIterator<Item = (WaitToken, bool)>,
+        batches: impl IntoIterator<Item = AppendRequest>,
         outcome: ProduceOutcome,
         effects: &mut Vec<PartitionEffect>,
     ) {
-        for (token, awaits_commit) in batches {
+        for AppendRequest { token, awaits_commit, sequence, .. } in batches {
+            self.refusals.record(sequence, self.now);
             if !awaits_commit || self.waits.cancel(token) {
                 effects.push(PartitionEffect::WakeProduce { token, outcome });
             }

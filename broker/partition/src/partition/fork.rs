@@ -27,6 +27,7 @@ impl Partition {
             queue: self.queue.clone(),
             size_after_write: self.size_after_write,
             transactions: super::Transactions::default(),
+            refusals: super::Refusals::default(),
             role,
             waits: Waits::default(),
             closed: self.closed,
@@ -67,7 +68,12 @@ impl Partition {
 impl WriteJob {
     /// A copy with another log.
     pub(crate) fn fork(&self, log: Log) -> Self {
-        Self { log: Box::new(log), leader_epoch: self.leader_epoch, batches: self.batches.clone() }
+        Self {
+            log: Box::new(log),
+            leader_epoch: self.leader_epoch,
+            batches: self.batches.clone(),
+            overtaking: Vec::new(),
+        }
     }
 
     pub(crate) fn fingerprint(&self, hasher: &mut impl Hasher) {

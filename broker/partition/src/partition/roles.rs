@@ -126,6 +126,9 @@ impl Partition {
         }
         if epochs.0 != self.epochs.0 {
             self.transactions.start_epoch(self.log.get().open_transactions());
+            let is_first = epochs.0 == 0 && self.log.log_end_offset() == 0;
+            let has_predecessor = !is_first && !self.planted.has(PlantedBug::OldLeadersRefusalsIgnored);
+            self.refusals.start_epoch(has_predecessor, self.log.get(), self.now);
         }
         self.epochs = epochs;
         if self.checkpoint_due {
@@ -210,6 +213,7 @@ impl Partition {
     /// the ISR held it back. To be called every half of `replica.lag.time.max.ms`, and when a broker was fenced.
     pub fn tick(&mut self, now: MonotonicTime) -> Vec<PartitionEffect> {
         self.now = self.now.max(now);
+        self.refusals.expire(self.log.present().as_deref(), self.now);
         let (now, log_end, lag) = (self.now, self.log.log_end_offset(), self.local.replica_lag_time_max_ms);
         let Role::Leader(leader) = &mut self.role else {
             return Vec::new();

@@ -278,6 +278,9 @@ impl Partition {
                 match answer {
                     Ok(()) => self.queue.push(batch.queued),
                     Err(refusal) => {
+                        if !self.planted.has(PlantedBug::RefusedVerificationForgotten) {
+                            self.refusals.record(batch.queued.sequence(), self.now);
+                        }
                         let QueuedBatch { token, awaits_commit, .. } = batch.queued;
                         if !awaits_commit || self.waits.cancel(token) {
                             completed.refused.push(AppendOutcome { token, result: Err(refusal.into()) });

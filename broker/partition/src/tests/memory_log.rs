@@ -201,6 +201,14 @@ impl MemoryLog {
         std::iter::empty()
     }
 
+    pub fn next_sequence(&self, _producer: ProducerIdAndEpoch) -> Option<i32> {
+        None
+    }
+
+    pub fn producer_id_expiration_ms(&self) -> i64 {
+        i64::MAX
+    }
+
     pub fn producer_count(&self) -> usize {
         0
     }

@@ -115,6 +115,11 @@ impl Replica {
         Ok(PendingAppend::new(result, wait))
     }
 
+    /// See [`Partition::add_early_refusal`](odradek_partition::Partition::add_early_refusal).
+    pub fn add_early_refusal(&self, refusal: odradek_partition::EarlyRefusal) {
+        self.lock().add_early_refusal(refusal);
+    }
+
     /// Writes the queued batches, unless a job has the log: then they follow it.
     pub fn write_queued(self: &Arc<Self>) {
         let next = self.lock().next_write();

@@ -27,6 +27,7 @@ use crate::broker::Broker;
 use crate::client_quotas::QuotaClient;
 use crate::error_table::{append_code, older_transaction_code, produce_code, produce_outcome_code};
 use crate::metrics::GaugeGuard;
+use crate::refused_batches::SentBatch;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 
 /// The only client id that may write to internal topics (`ReplicaManager`).
@@ -37,10 +38,14 @@ impl Authorize for ProduceRequest {
         let may_write = |id: &Text| access.allows(Operation::Write, ResourceType::TransactionalId, id);
         if has_transactional_records(self) && !self.transactional_id.as_ref().is_some_and(may_write) {
             let code = ErrorCode::TransactionalIdAuthorizationFailed;
+            for topic in &self.topic_data {
+                record_denied(access, topic);
+            }
             return Authorization::all_or(false, || refuse_all(std::mem::take(&mut self.topic_data), code));
         }
         let is_allowed = |topic: &TopicProduceData| access.topic_by_id(Operation::Write, &topic.name, topic.topic_id);
         let refused = refuse(&mut self.topic_data, is_allowed, |topic| {
+            record_denied(access, &topic);
             let code = access.topic_refusal(&topic.name, topic.topic_id);
             let indexes = topic.partition_data.iter().map(|partition| partition.index);
             let partitions = indexes.map(|index| failed(index, code, None));
@@ -51,6 +56,22 @@ impl Authorize for ProduceRequest {
             }
         });
         Authorization::without(refused, |response| &mut response.responses)
+    }
+}
+
+/// Remembers the batches that ACLs refuse. The permission, or the topic with this id, may arrive before the next batch.
+fn record_denied(access: &Access, topic: &TopicProduceData) {
+    let Some((broker, principal)) = access.limited_client() else { return };
+    for data in &topic.partition_data {
+        broker.refused_batches.record(SentBatch { principal, topic, data }, broker.clock.monotonic());
+    }
+}
+
+/// Remembers a batch that has not reached its partition. Otherwise tells the partition of such a batch before it.
+fn keep_order(broker: &Broker, sent: SentBatch<'_>, validated: Option<&ProducedBatch>) {
+    let Some(batch) = validated else { return broker.refused_batches.record(sent, broker.clock.monotonic()) };
+    if let Some(refusal) = broker.refused_batches.take(sent, || broker.clock.monotonic()) {
+        batch.replica.add_early_refusal(refusal);
     }
 }
 
@@ -126,7 +147,12 @@ fn append(validation: Validation, client: Producer) -> HandlerOutcome<ProduceRes
     let mut batches = batches.into_iter();
     for (topic_at, topic) in topics.into_iter().enumerate() {
         let mut partition_responses = Vec::with_capacity(topic.partition_data.len());
-        for (partition_at, batch) in batches.by_ref().take(topic.partition_data.len()).enumerate() {
+        for (partition_at, (data, batch)) in topic.partition_data.iter().zip(batches.by_ref()).enumerate() {
+            keep_order(
+                &broker,
+                SentBatch { principal: connection.principal(), topic: &topic, data },
+                batch.as_ref().ok(),
+            );
             let outcome = batch.and_then(|batch| Appending::start(batch, transactional_id, version, acks, now_ms));
             let response = outcome.map_or_else(Some, |mut appending| {
                 let result = appending.append.try_result();

@@ -4,6 +4,7 @@
 
 use odradek_model::Principal;
 use odradek_net::{CloseReason, ConnectionContext, RequestOutcome, StartedRequest};
+use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::messages::{
     AclCreation, CreatableTopic, CreateAclsRequest, CreateTopicsRequest, DeleteTopicState, DeleteTopicsRequest,
     DescribeLogDirsRequest, FetchPartition, FetchRequest, FetchTopic, HeartbeatRequest, ListOffsetsPartition,
@@ -168,4 +169,42 @@ async fn a_request_without_an_allowed_part_is_not_forwarded() {
     let code = ErrorCode::TopicAuthorizationFailed.code();
     assert_eq!(errors, [("one", code), ("other", code)]);
     assert!(matches!(start(&broker, &request, 7), StartedRequest::Pending(_)), "a super user");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_that_is_refused_before_its_partition_is_not_overtaken() {
+    let cluster = cluster().await;
+    let send = async |user: &str, topic: &str, producer_id, base_sequence, is_corrupt: bool| {
+        let options = BatchOptions { producer_id, producer_epoch: 0, base_sequence, ..BatchOptions::default() };
+        let mut batch = BatchBuilder::new(options);
+        batch.append(1_700_000_000_000, None, Some(b"value"), &[]);
+        let mut records = batch.build().to_vec();
+        *records.last_mut().unwrap() ^= u8::from(is_corrupt);
+        let mut request = produce("", 1);
+        request.topic_data[0].name = topic.to_owned().into();
+        request.topic_data[0].partition_data[0].records = Some(records.into());
+        let outcome = start_from(&cluster.broker, &request, 12, &client(user)).outcome().await;
+        decode::<ProduceRequest>(outcome, 12).responses[0].partition_responses[0].error_code
+    };
+    assert_eq!(send("alice", "open", 1, 0, true).await, ErrorCode::CorruptMessage.code());
+    assert_eq!(send("ANONYMOUS", "new", 2, 0, false).await, ErrorCode::UnknownTopicOrPartition.code());
+    cluster.topic("new", &[&[0]]).await;
+    assert_eq!(send("bob", "open", 3, 0, false).await, ErrorCode::TopicAuthorizationFailed.code());
+    assert_eq!(send("bob", "open", 4, 0, false).await, ErrorCode::TopicAuthorizationFailed.code());
+    assert_eq!(send("alice", "open", 4, 9, false).await, 0, "a refusal concerns only its own principal");
+    let acl = AclCreation {
+        resource_type: 2,
+        resource_name: "open".into(),
+        resource_pattern_type: 3,
+        principal: "User:bob".into(),
+        host: "*".into(),
+        operation: 4,
+        permission_type: 3,
+    };
+    assert_eq!(cluster.ask(&CreateAclsRequest { creations: vec![acl] }, 3).await.results[0].error_code, 0);
+    for (user, topic, producer) in [("alice", "open", 1), ("ANONYMOUS", "new", 2), ("bob", "open", 3)] {
+        for (sequence, code) in [(1, ErrorCode::OutOfOrderSequenceNumber.code()), (0, 0), (1, 0)] {
+            assert_eq!(send(user, topic, producer, sequence, false).await, code, "{user}, sequence {sequence}");
+        }
+    }
 }

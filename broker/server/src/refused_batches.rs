@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The batches of Produce requests that were refused before they reached a partition, so that later batches of their
+//! producers do not overtake them ([`EarlyRefusals`]).
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
+
+use odradek_model::{MAX_TOPIC_NAME_LENGTH, MonotonicTime, Principal};
+use odradek_partition::{BatchSequence, EarlyRefusal, EarlyRefusals};
+use odradek_records::BatchHeader;
+use odradek_wire::messages::{PartitionProduceData, TopicProduceData};
+
+/// The refusals of a broker.
+#[derive(Debug, Default)]
+pub(crate) struct RefusedBatches {
+    refusals: Mutex<EarlyRefusals>,
+    /// Saves valid batches the lock while there is no refusal.
+    has_refusals: AtomicBool,
+    hasher: RandomState,
+}
+
+/// A batch in a request.
+#[derive(Clone, Copy)]
+pub(crate) struct SentBatch<'a> {
+    pub(crate) principal: &'a Principal,
+    pub(crate) topic: &'a TopicProduceData,
+    pub(crate) data: &'a PartitionProduceData,
+}
+
+impl RefusedBatches {
+    /// Remembers a refused batch, unless its header is unreadable.
+    pub(crate) fn record(&self, batch: SentBatch<'_>, now: MonotonicTime) {
+        self.with(batch, |refusals, destination, sequence| refusals.record(destination, sequence, now));
+    }
+
+    /// The refusal that the partition has to know before it gets the batch.
+    pub(crate) fn take(&self, batch: SentBatch<'_>, now: impl FnOnce() -> MonotonicTime) -> Option<EarlyRefusal> {
+        if !self.has_refusals.load(Ordering::Acquire) {
+            return None;
+        }
+        self.with(batch, |refusals, destination, sequence| refusals.take(destination, sequence, now()))?
+    }
+
+    fn with<T>(
+        &self,
+        batch: SentBatch<'_>,
+        work: impl FnOnce(&mut EarlyRefusals, u64, BatchSequence) -> T,
+    ) -> Option<T> {
+        let SentBatch { principal, topic, data } = batch;
+        let sequence = BatchSequence::of(&BatchHeader::parse(data.records.as_ref()?).ok()?)?;
+        // No topic has a longer name, and a request may name thousands of its partitions.
+        let name = Some(&*topic.name).filter(|name| name.len() <= MAX_TOPIC_NAME_LENGTH)?;
+        let destination = self.hasher.hash_one((principal, name, topic.topic_id, data.index));
+        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        let result = work(&mut refusals, destination, sequence);
+        self.has_refusals.store(!refusals.is_empty(), Ordering::Release);
+        Some(result)
+    }
+}
