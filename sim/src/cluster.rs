@@ -49,5 +49,5 @@ mod run;
 mod workload;
 mod world;
 
-pub use profile::{Emphasis, Planted, Profile};
+pub use profile::{Emphasis, Planted, Profile, Refusals};
 pub use run::run;

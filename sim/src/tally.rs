@@ -119,6 +119,8 @@ happenings! {
         /// A leader read a follower's fetch long after the follower had given it up.
         StaleFetch,
         RecordAcknowledged,
+        /// A client took the acknowledgement of a batch for that of an earlier one.
+        AcknowledgedImplicitly,
         RecordRead,
         ReadFromFollower,
         /// Retention deleted the beginning of a log.

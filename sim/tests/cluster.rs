@@ -94,6 +94,20 @@ fn every_mistake_about_deleted_records_is_found() {
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_about_refused_batches_is_found() {
+    find_mistakes([
+        (Planted::Partition(PartitionBug::FailedWriteForgotten), Emphasis::Disks),
+        (Planted::Partition(PartitionBug::EarlyRefusalForgotten), Emphasis::Network),
+        (Planted::Partition(PartitionBug::OldLeadersRefusalsIgnored), Emphasis::Elections),
+    ]);
+    find_mistakes_of_transactions([(
+        Planted::Partition(PartitionBug::RefusedVerificationForgotten),
+        Emphasis::Network,
+    )]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
 fn every_mistake_about_damaged_logs_is_found() {
     let all = [Planted::DamageNotReported, Planted::DamageForgotten];
     find_mistakes(all.map(|planted| (planted, Emphasis::Disks)));

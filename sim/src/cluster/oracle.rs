@@ -84,7 +84,8 @@ impl Oracle {
                 // A coordinator without its last records may give a producer an earlier epoch again. Then a partition takes
                 // new batches for repeated ones.
                 let may_be_mistaken = may_have_lost
-                    && matches!(other, Observation::Acknowledged { values, .. } if self.transactions.includes(values[0]));
+                    && matches!(other, Observation::Acknowledged { values, .. } | Observation::AcknowledgedImplicitly { values, .. }
+                        if self.transactions.includes(values[0]));
                 if !may_be_mistaken {
                     self.records.observe(client, other)?;
                 }

@@ -333,6 +333,9 @@ pub(super) struct Process {
     coordinator_lag: u64,
     /// Bytes of one partition in a fetch response.
     response_bytes: usize,
+    /// Batches that were refused before they reached a partition.
+    early_refusals: odradek_partition::EarlyRefusals,
+    refusals: super::profile::Refusals,
     was_controller: bool,
     out: Vec<Output>,
 }
@@ -436,6 +439,8 @@ impl Process {
             image_lag: profile.image_lag,
             coordinator_lag: profile.coordinator_lag,
             response_bytes: profile.response_bytes,
+            early_refusals: odradek_partition::EarlyRefusals::default(),
+            refusals: profile.refusals,
             was_controller: false,
             out: Vec::new(),
         })

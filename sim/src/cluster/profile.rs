@@ -83,6 +83,27 @@ impl Emphasis {
     ];
 }
 
+/// Chances per mille that a batch of a producer is refused, while the next one may succeed.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Refusals {
+    /// Before it reaches the partition.
+    pub early: u64,
+    /// The connection to the transaction coordinator is broken.
+    pub verification: u64,
+    /// Its write fails.
+    pub write: u64,
+}
+
+impl Refusals {
+    fn of(emphasis: Emphasis) -> Self {
+        match emphasis {
+            Emphasis::Network => Self { early: 20, verification: 150, write: 0 },
+            Emphasis::Disks => Self { write: 20, ..Self::default() },
+            _ => Self::default(),
+        }
+    }
+}
+
 /// See the module. Chances are per mille.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is there or not, whatever the others")]
@@ -128,6 +149,8 @@ pub struct Profile {
     pub stale_fetches: u64,
     /// Chances that a batch of a transaction and that a marker is late, in addition to [`Self::delay`].
     pub late_transaction_writes: (u64, u64),
+    /// Chances that a single batch is refused.
+    pub refusals: Refusals,
     /// Bytes of one partition in a fetch response. Small, so that a follower needs many.
     pub response_bytes: usize,
     /// Chance that a response of the API server is lost.
@@ -189,6 +212,7 @@ impl Profile {
             latency_ms: (1, 3),
             stale_fetches: 2,
             late_transaction_writes: (0, 0),
+            refusals: Refusals::of(emphasis),
             response_bytes: 2_048,
             lease_loss: 10,
             lag_ms: random.pick(&[1_500, 4_000, 10_000]),

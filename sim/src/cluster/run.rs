@@ -85,6 +85,11 @@ impl World {
                     Client::Transactional(Box::new(TransactionalProducer::new(client, id, restarts, seed)))
                 });
             }
+            self.add_client(|client, seed| {
+                let mut producer = TransactionalProducer::new(client, "", 0, seed);
+                producer.changes_id = true;
+                Client::Transactional(Box::new(producer))
+            });
             for id in ["shared", "single"] {
                 self.add_client(|client, seed| Client::OffsetReader(Box::new(OffsetReader::new(client, id, seed))));
             }

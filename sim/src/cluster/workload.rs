@@ -8,6 +8,7 @@ mod consumer;
 mod deleter;
 mod membership;
 mod offset_reader;
+mod pipeline;
 mod producer;
 mod read_committed;
 pub(super) mod security;
@@ -57,6 +58,12 @@ pub(super) enum Observation {
         leader_epoch: LeaderEpoch,
         values: Vec<u64>,
     },
+    /// A later batch of the producer was acknowledged with this offset.
+    AcknowledgedImplicitly {
+        key: TopicIdPartition,
+        below: Offset,
+        values: Vec<u64>,
+    },
     /// Records in a transaction. Each transaction of a run has another number.
     SentInTransaction {
         transaction: u64,
@@ -94,6 +101,8 @@ pub(super) enum Observation {
         key: TopicIdPartition,
         /// That of the broker.
         leader_epoch: LeaderEpoch,
+        /// Whether the producer has sent a later batch.
+        has_later_batch: bool,
     },
     Read {
         key: TopicIdPartition,
@@ -150,6 +159,7 @@ impl Observation {
         matches!(
             self,
             Self::OutOfOrder { .. }
+                | Self::AcknowledgedImplicitly { .. }
                 | Self::OutOfRange { .. }
                 | Self::DeleteRecordsSent { .. }
                 | Self::RecordsDeleted { .. }
@@ -166,7 +176,7 @@ impl Observation {
     /// For the hash of the history.
     pub(super) fn number(&self) -> u64 {
         match self {
-            Self::Sent { values, .. } => values[0],
+            Self::Sent { values, .. } | Self::AcknowledgedImplicitly { values, .. } => values[0],
             Self::Acknowledged { base_offset, .. } => *base_offset as u64 | 1 << 62,
             Self::Read { high_watermark, records, .. } => *high_watermark as u64 ^ (records.len() as u64) << 32,
             Self::EndOffset { offset, .. }

@@ -4,6 +4,7 @@
 
 mod calls;
 mod compaction;
+mod connections;
 mod damage;
 mod deleted_records;
 mod eligible;
@@ -19,6 +20,7 @@ use odradek_model::{BrokerId, Offset, TopicIdPartition, Voter};
 use odradek_partition::Acks;
 
 use self::calls::Calling;
+use self::connections::Connections;
 use self::damage::Damage;
 use self::deleted_records::DeletedRecords;
 use self::eligible::changed_partitions;
@@ -87,6 +89,7 @@ pub(super) struct World {
     damage: Damage,
     deleted_records: DeletedRecords,
     calls: BTreeMap<CallId, Calling>,
+    connections: Connections,
 }
 
 impl World {
@@ -109,6 +112,7 @@ impl World {
             damage: Damage::default(),
             deleted_records: DeletedRecords::default(),
             calls: BTreeMap::new(),
+            connections: Connections::default(),
         };
         for id in 0..world.sim.brokers() {
             let (disk, voter) = world.new_folder(id);
@@ -417,6 +421,7 @@ impl World {
         let happening = match observation {
             Observation::OffsetCommitted { .. } => Some(Happening::OffsetCommitted),
             Observation::CommitAcknowledged(_) => Some(Happening::TransactionCommitted),
+            Observation::AcknowledgedImplicitly { .. } => Some(Happening::AcknowledgedImplicitly),
             Observation::CommitRefused(_) => Some(Happening::CommitRefused),
             Observation::Read { is_leader: false, .. } => Some(Happening::ReadFromFollower),
             Observation::AdminCommand(command) => {

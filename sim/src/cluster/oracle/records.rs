@@ -70,6 +70,8 @@ struct PartitionHistory {
     sent: BTreeSet<u64>,
     /// Records that were acknowledged with acks=all, or read below the high watermark.
     committed: BTreeMap<Offset, u64>,
+    /// Records that were acknowledged by a later batch of their producer, with the offset of that batch.
+    preceding: BTreeMap<u64, Offset>,
     /// The leader epochs of records that were read.
     epochs: BTreeMap<Offset, LeaderEpoch>,
     /// The highest log start offset of any replica.
@@ -84,8 +86,8 @@ pub(in crate::cluster) struct Records {
     partitions: BTreeMap<TopicIdPartition, PartitionHistory>,
     /// The leader epoch and high watermark of a broker's last response to a client.
     high_watermarks: BTreeMap<(usize, usize, TopicIdPartition), (LeaderEpoch, Offset)>,
-    /// The highest leader epoch that acknowledged a client's records.
-    acknowledged_epochs: BTreeMap<(usize, TopicIdPartition), LeaderEpoch>,
+    /// The highest and the last leader epoch that acknowledged a client's records.
+    acknowledged_epochs: BTreeMap<(usize, TopicIdPartition), (LeaderEpoch, LeaderEpoch)>,
     /// The last end offset that a client has listed.
     end_offsets: BTreeMap<(usize, TopicIdPartition), Offset>,
     deleted: BTreeSet<TopicId>,
@@ -185,8 +187,8 @@ impl Records {
             }
             Observation::Acknowledged { key, base_offset, leader_epoch, values } => {
                 self.acknowledged += values.len() as u64;
-                let highest = self.acknowledged_epochs.entry((client, *key)).or_insert(-1);
-                *highest = (*highest).max(*leader_epoch);
+                let epochs = self.acknowledged_epochs.entry((client, *key)).or_insert((-1, -1));
+                *epochs = (epochs.0.max(*leader_epoch), *leader_epoch);
                 if self.is_superseded(*key, *leader_epoch) {
                     return Ok(());
                 }
@@ -194,6 +196,10 @@ impl Records {
                     let entry = Entry { offset, value: *value, leader_epoch: *leader_epoch };
                     self.commit(*key, entry, "acknowledged")?;
                 }
+                Ok(())
+            }
+            Observation::AcknowledgedImplicitly { key, below, values } => {
+                self.partitions.entry(*key).or_default().preceding.extend(values.iter().map(|value| (*value, *below)));
                 Ok(())
             }
             Observation::Read { key, from, is_leader, leader_epoch, high_watermark, records } => {
@@ -211,20 +217,9 @@ impl Records {
                 }
                 Ok(())
             }
-            // An old leader that does not know its successor yet lacks the batches that the successor acknowledged,
-            // as in Kafka. The client resets its producer epoch (KIP-360). So it does if its batches were lost.
-            Observation::OutOfOrder { key, leader_epoch }
-                if self
-                    .acknowledged_epochs
-                    .get(&(client, *key))
-                    .is_some_and(|highest| leader_epoch < highest || self.is_superseded(*key, *highest)) =>
-            {
-                Ok(())
+            Observation::OutOfOrder { key, leader_epoch, has_later_batch } => {
+                self.check_out_of_order(client, *key, *leader_epoch, *has_later_batch)
             }
-            Observation::OutOfOrder { key, leader_epoch } => Err(Violation(format!(
-                "{}: the leader of epoch {leader_epoch} lacks acknowledged batches of client {client}",
-                name(*key)
-            ))),
             Observation::OutOfRange { key, .. } if self.may_have_lost(*key) => Ok(()),
             // Retention may have deleted the next records, but none that were not committed.
             Observation::OutOfRange { offset, start, end, .. } if offset < start && start <= end => Ok(()),
@@ -259,6 +254,36 @@ impl Records {
             | Observation::OffsetCommitted { .. }
             | Observation::OffsetFetched { .. } => Ok(()),
         }
+    }
+
+    /// Checks that a leader had a reason to refuse the oldest batch of a producer.
+    fn check_out_of_order(
+        &self,
+        client: usize,
+        key: TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+        has_later_batch: bool,
+    ) -> Result<(), Violation> {
+        // An old leader that does not know its successor yet lacks the batches that the successor acknowledged,
+        // as in Kafka. The client resets its producer epoch (KIP-360). So it does if its batches were lost.
+        let acknowledged = self.acknowledged_epochs.get(&(client, key));
+        let may_lack =
+            acknowledged.is_some_and(|(highest, last)| leader_epoch < *highest || self.is_superseded(key, *last));
+        // A replica that has copied only the later batch does not recognize the retry of a deleted one, as in Kafka.
+        let may_be_deleted = has_later_batch && !self.has_all_records(key);
+        if may_lack || may_be_deleted {
+            return Ok(());
+        }
+        Err(Violation(format!(
+            "{}: the leader of epoch {leader_epoch} refuses the oldest batch of client {client}: it lacks acknowledged batches, \
+             or has appended a later one",
+            name(key)
+        )))
+    }
+
+    /// Whether neither compaction nor a raised log start has deleted records.
+    fn has_all_records(&self, key: TopicIdPartition) -> bool {
+        !self.is_compacted(key) && self.partitions.get(&key).is_none_or(|history| history.start == 0)
     }
 
     fn check_high_watermark(
@@ -359,6 +384,14 @@ impl Records {
                 return Err(Violation(reason));
             }
         }
+        if self.has_all_records(key) && !self.may_have_lost(key) {
+            let offsets: BTreeMap<u64, Offset> = log.iter().map(|entry| (entry.value, entry.offset)).collect();
+            let is_missing = |(value, below): &(&u64, &Offset)| offsets.get(value).is_none_or(|offset| offset >= below);
+            if let Some((value, below)) = history.preceding.iter().find(is_missing) {
+                let reason = format!("{}: broker {broker} lacks {value:x}, whose successor is at {below}", name(key));
+                return Err(Violation(reason));
+            }
+        }
         let mut last: BTreeMap<u64, u64> = BTreeMap::new();
         for (index, entry) in log.iter().enumerate() {
             let is_next = match log.get(index.wrapping_sub(1)) {
@@ -393,7 +426,7 @@ mod tests {
     #[test]
     fn only_an_old_leader_may_lack_acknowledged_batches() {
         let key = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
-        let out_of_order = |leader_epoch| Observation::OutOfOrder { key, leader_epoch };
+        let out_of_order = |leader_epoch| Observation::OutOfOrder { key, leader_epoch, has_later_batch: false };
         let mut records = Records::default();
         records.observe(2, &out_of_order(7)).expect_err("nothing was acknowledged in a later epoch");
         let mut acknowledge = |client, base_offset, leader_epoch| {

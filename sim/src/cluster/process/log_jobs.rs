@@ -2,6 +2,7 @@
 //! The jobs that change logs. As in the server (`Replica` in `broker/replicas`), a job has the log until it ends, and some
 //! take a while: batches queue meanwhile, and whatever else needs the log waits for the end.
 
+use odradek_disk::{DiskOperation, Fault};
 use odradek_model::TopicIdPartition;
 use odradek_partition::{
     AppendError, AppendOutcome, CompletedWrite, FollowerJob, ProduceOutcome, TransactionRefusal, WriteJob,
@@ -47,6 +48,24 @@ impl Process {
             }
             self.complete_write(key, job.run());
         }
+    }
+
+    /// As [`Self::write_queued`], for the batch of a producer. Some of these writes fail, as on a nearly full volume.
+    pub(super) fn write_produced(&mut self, key: TopicIdPartition) {
+        if self.random.per_mille(self.refusals.write)
+            && let Some(job) = self.replicas.get_mut(&key).and_then(|replica| replica.partition.next_write())
+        {
+            self.disk.inject(Fault {
+                operation: DiskOperation::Write,
+                path_suffix: ".log".to_owned(),
+                after: 0,
+                times: 1,
+            });
+            let completed = job.run();
+            self.disk.clear_faults();
+            self.complete_write(key, completed);
+        }
+        self.write_queued(key);
     }
 
     /// Ends the job that has the log, if there is one, and those that follow from it. To be called before anything else

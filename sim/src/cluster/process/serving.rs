@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use odradek_model::{BrokerId, Offset, TopicIdPartition, TransactionVersion};
 use odradek_partition::{
-    Acks, FetchPlan, FollowerFetch, FollowerFetchError, FollowerFetchOutcome, LeaderFetchResponse, LeaderOffsets,
-    LeadershipError, OffsetSpec, ProduceOutcome, ReadError, WaitToken, Waiting,
+    Acks, BatchSequence, FetchPlan, FollowerFetch, FollowerFetchError, FollowerFetchOutcome, LeaderFetchResponse,
+    LeaderOffsets, LeadershipError, OffsetSpec, ProduceOutcome, ReadError, WaitToken, Waiting,
 };
-use odradek_records::{ProduceRules, validate_produced};
+use odradek_records::{BatchHeader, ProduceRules, validate_produced};
 use odradek_replication::PartitionRequest;
 
 use super::control::Requester;
@@ -292,6 +292,25 @@ impl Process {
 
     // === clients ===
 
+    /// Whether a batch reaches its partition. Some are refused on the way, as for a wrong checksum.
+    fn reaches_partition(&mut self, key: TopicIdPartition, records: &[u8]) -> bool {
+        let is_accepted = self.is_serving && !self.random.per_mille(self.refusals.early);
+        let destination = key.topic.0.as_u64_pair().1 ^ ((key.partition as u64) << 56);
+        let now = self.monotonic();
+        let replica = self.replicas.get_mut(&key).filter(|_| is_accepted);
+        let Some(batch) = BatchSequence::of(&BatchHeader::parse(records).expect("clients send valid batches")) else {
+            return replica.is_some();
+        };
+        let Some(replica) = replica else {
+            self.early_refusals.record(destination, batch, now);
+            return false;
+        };
+        if let Some(refusal) = self.early_refusals.take(destination, batch, now) {
+            replica.partition.add_early_refusal(refusal);
+        }
+        true
+    }
+
     fn produce(
         &mut self,
         (from, call): (Endpoint, CallId),
@@ -305,7 +324,8 @@ impl Process {
         let waiting =
             DelayedOperation::Produce { from, call, key, token, base_offset: None, is_answered: acks != Acks::None };
         self.operations.insert(operation, waiting);
-        let replica = self.replicas.get_mut(&key).filter(|_| self.is_serving);
+        let is_accepted = self.reaches_partition(key, records);
+        let replica = self.replicas.get_mut(&key).filter(|_| is_accepted);
         let enqueued = replica.ok_or(LeadershipError::NotLeader.into()).and_then(|replica| {
             let version = if matches!(transaction, Some((_, TransactionVersion::V1))) { 11 } else { 13 };
             let rules = ProduceRules { transactions: true, ..ProduceRules::new(&replica.settings, version) };
@@ -321,7 +341,7 @@ impl Process {
                 if let Some(check) = check {
                     self.ask_coordinator(key, check, None);
                 }
-                self.write_queued(key);
+                self.write_produced(key);
             }
             Err(error) => {
                 self.tokens.remove(&token);

@@ -204,6 +204,9 @@ impl Process {
         let journal = journal_of::<TransactionCoordinator>(&self.applied, &check.transactional_id);
         let coordinator = journal.and_then(|key| self.applied.partition(key)?.leader);
         let question = TransactionQuestion { key, replica, check: check.clone(), offsets };
+        if self.random.per_mille(self.refusals.verification) {
+            return self.handle_answer(question, Err(TransactionRefusal::CoordinatorUnavailable));
+        }
         self.questions.sender.add(question, check, ((*topic).into(), key.partition), coordinator);
     }
 

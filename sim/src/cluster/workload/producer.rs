@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A producer. It sends batches to all partitions, one at a time to each, and retries them until they are
-//! acknowledged.
+//! A producer. It sends batches to all partitions, and retries them until they are acknowledged. An idempotent one has up
+//! to five in flight for each partition, and often takes a new producer id, of which the partition has no state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,12 +9,18 @@ use odradek_model::TopicIdPartition;
 use odradek_partition::Acks;
 use odradek_records::{BatchBuilder, BatchOptions};
 
+use super::pipeline::{MAX_IN_FLIGHT, Pipeline};
 use super::{ClientMetadata, ClientOutput, Observation};
 use crate::cluster::message::{CallId, ClientError, Request, Response};
 use crate::cluster::record;
 
-/// `retry.backoff.ms`.
-const RETRY_MS: u64 = 60;
+/// Chance per mille that the next batch of an idempotent producer follows at once, for the same partition.
+const BURSTS: u64 = 600;
+/// Chance per mille that it takes a new producer id for a partition without batches in flight.
+const NEW_PRODUCER_IDS: u64 = 300;
+/// A broker may still read a request this long after the client has given it up. With a new producer id, nothing would keep
+/// that batch from following later ones.
+const LATE_MS: u64 = 20_000;
 const TIMESTAMP_MS: i64 = 1_700_000_000_000;
 /// Chance per mille that a record is a tombstone.
 const TOMBSTONES: u64 = 150;
@@ -31,18 +37,14 @@ pub(in crate::cluster) enum ProducerKind {
     None,
 }
 
-#[derive(Debug)]
-struct Batch {
-    values: Vec<u64>,
-    bytes: Bytes,
-    call: Option<CallId>,
-    due: u64,
-}
-
 #[derive(Debug, Default)]
 struct PartitionState {
     next_sequence: i32,
-    batch: Option<Batch>,
+    batches: Pipeline<Bytes>,
+    /// Counts its producer ids.
+    instance: i64,
+    /// Until when a broker may read a request without a response.
+    late_until: u64,
 }
 
 /// See the module.
@@ -56,6 +58,8 @@ pub(in crate::cluster) struct Producer {
     abandoned: BTreeSet<TopicIdPartition>,
     next_value: u64,
     next_batch: u64,
+    /// The partition of the next batch, if that follows at once.
+    burst: Option<TopicIdPartition>,
     /// Whether it sends new records.
     pub(in crate::cluster) is_active: bool,
 }
@@ -70,13 +74,14 @@ impl Producer {
             abandoned: BTreeSet::new(),
             next_value: 0,
             next_batch: 0,
+            burst: None,
             is_active: true,
         }
     }
 
     /// Partitions with an unacknowledged batch.
     pub(in crate::cluster) fn unacknowledged(&self) -> impl Iterator<Item = TopicIdPartition> {
-        self.partitions.iter().filter(|(_, partition)| partition.batch.is_some()).map(|(key, _)| *key)
+        self.partitions.iter().filter(|(_, partition)| !partition.batches.is_empty()).map(|(key, _)| *key)
     }
 
     /// Whether its records are in the log once and in order.
@@ -102,18 +107,22 @@ impl Producer {
             self.abandoned.insert(key);
         }
         if self.is_active && now >= self.next_batch && !known.is_empty() {
-            self.next_batch = now + self.metadata.random.between(5, 150);
             let index = self.metadata.random.number() as usize % known.len();
-            let key = self.metadata.partitions.keys().nth(index).copied().expect("one of them");
-            if !self.abandoned.contains(&key) && self.partitions.entry(key).or_default().batch.is_none() {
+            let random_key = known.keys().nth(index).copied().expect("one of them");
+            let key = self.burst.take().filter(|key| known.contains_key(key)).unwrap_or(random_key);
+            let limit = if self.is_idempotent() { MAX_IN_FLIGHT } else { 1 };
+            if !self.abandoned.contains(&key) && self.partitions.entry(key).or_default().batches.len() < limit {
                 self.new_batch(now, key, &mut outputs);
+                self.burst = (self.is_idempotent() && self.metadata.random.per_mille(BURSTS)).then_some(key);
             }
+            let (shortest, longest) = match (self.burst, self.is_idempotent()) {
+                (Some(_), _) => (1, 3),
+                (None, true) => (5, 350),
+                (None, false) => (5, 150),
+            };
+            self.next_batch = now + self.metadata.random.between(shortest, longest);
         }
-        let is_due = |batch: &Batch| batch.call.is_none() && batch.due <= now;
-        let due = self.partitions.iter().filter(|(_, partition)| partition.batch.as_ref().is_some_and(is_due));
-        for key in due.map(|(key, _)| *key).collect::<Vec<_>>() {
-            self.send(now, key, &mut outputs);
-        }
+        self.send(now, &mut outputs);
         let next = if self.is_active { self.next_batch.max(now + 1) - now } else { 40 };
         outputs.push(ClientOutput::Wake(next.min(40)));
         outputs
@@ -122,9 +131,14 @@ impl Producer {
     fn new_batch(&mut self, now: u64, key: TopicIdPartition, outputs: &mut Vec<ClientOutput>) {
         let count = self.metadata.random.between(1, 4);
         let partition = self.partitions.entry(key).or_default();
+        let may_restart = partition.batches.is_empty() && now >= partition.late_until;
+        if may_restart && self.metadata.random.per_mille(NEW_PRODUCER_IDS) {
+            (partition.instance, partition.next_sequence) = (partition.instance + 1, 0);
+        }
         let options = match self.kind {
             ProducerKind::Idempotent => BatchOptions {
-                producer_id: self.id as i64,
+                // Above the ids that coordinators assign.
+                producer_id: ((self.id as i64) << 32) | partition.instance,
                 producer_epoch: 0,
                 base_sequence: partition.next_sequence,
                 ..BatchOptions::default()
@@ -145,80 +159,75 @@ impl Producer {
         }
         partition.next_sequence += count as i32;
         outputs.push(ClientOutput::Observed(Observation::Sent { key, values: values.clone() }));
-        partition.batch = Some(Batch { values, bytes: builder.build(), call: None, due: now });
+        partition.batches.push(values, builder.build());
     }
 
-    fn send(&mut self, now: u64, key: TopicIdPartition, outputs: &mut Vec<ClientOutput>) {
+    fn send(&mut self, now: u64, outputs: &mut Vec<ClientOutput>) {
         let acks = self.acks();
-        let Some(batch) = self.partitions.get_mut(&key).and_then(|partition| partition.batch.as_mut()) else { return };
-        let Some((leader, _)) = self.metadata.leader(key) else {
-            self.metadata.is_stale = true;
-            batch.due = now + RETRY_MS;
-            return;
-        };
-        let request = Request::Produce { key, records: batch.bytes.clone(), acks, transaction: None };
-        let call = self.metadata.call(leader, request, outputs);
-        batch.call = Some(call);
-        if acks == Acks::None
-            && let Some(partition) = self.partitions.get_mut(&key)
-        {
-            partition.batch = None;
+        for (&key, partition) in self.partitions.iter_mut().filter(|(_, partition)| !partition.batches.is_empty()) {
+            let Some((leader, _)) = self.metadata.leader(key) else {
+                self.metadata.is_stale = true;
+                continue;
+            };
+            partition.batches.send(now, leader, |records| {
+                let request = Request::Produce { key, records: records.clone(), acks, transaction: None };
+                self.metadata.call(leader, request, outputs)
+            });
+            if acks == Acks::None {
+                partition.batches = Pipeline::default();
+            }
         }
     }
 
     /// The partition to which the batch of a call was sent.
-    fn partition_of(&self, call: CallId) -> Option<TopicIdPartition> {
-        let is_sent = |batch: &Batch| batch.call == Some(call);
-        let mut partitions = self.partitions.iter();
-        partitions.find(|(_, partition)| partition.batch.as_ref().is_some_and(is_sent)).map(|(key, _)| *key)
+    fn partition_of(&mut self, call: CallId) -> Option<(TopicIdPartition, &mut PartitionState)> {
+        let mut partitions = self.partitions.iter_mut();
+        partitions.find(|(_, partition)| partition.batches.batch(call).is_some()).map(|(key, found)| (*key, found))
     }
 
     pub(super) fn handle_response(&mut self, now: u64, call: CallId, response: Response) -> Vec<ClientOutput> {
-        let mut outputs = Vec::new();
-        match response {
-            Response::Metadata(partitions) => self.metadata.handle_response(call, partitions),
-            Response::Produce(outcome) => {
-                let Some(key) = self.partition_of(call) else { return outputs };
-                match outcome {
-                    Ok(produced) => {
-                        let batch = self.partitions.get_mut(&key).and_then(|partition| partition.batch.take());
-                        if let Some(batch) = batch.filter(|_| self.acks() == Acks::All) {
-                            outputs.push(ClientOutput::Observed(Observation::Acknowledged {
-                                key,
-                                base_offset: produced.base_offset,
-                                leader_epoch: produced.leader_epoch,
-                                values: batch.values,
-                            }));
-                        }
-                    }
-                    Err(ClientError::OutOfOrderSequence { leader_epoch }) => {
-                        outputs.push(ClientOutput::Observed(Observation::OutOfOrder { key, leader_epoch }));
-                        // Kafka's producer resets its epoch and goes on (KIP-360); this one abandons the partition.
-                        self.partitions.remove(&key);
-                        self.abandoned.insert(key);
-                    }
-                    Err(_) => self.retry(now, key),
-                }
+        let outcome = match response {
+            Response::Metadata(partitions) => {
+                self.metadata.handle_response(call, partitions);
+                return Vec::new();
             }
+            Response::Produce(outcome) => outcome,
             other => unreachable!("{other:?}"),
+        };
+        let acks = self.acks();
+        let Some((key, partition)) = self.partition_of(call) else { return Vec::new() };
+        let was_oldest = partition.batches.batch(call).is_some_and(|batch| batch.was_oldest);
+        match outcome {
+            Ok(produced) => {
+                let outputs = partition.batches.acknowledge(call, key, produced);
+                if outputs.len() > 1 {
+                    partition.late_until = now + LATE_MS;
+                }
+                if acks == Acks::All { outputs } else { Vec::new() }
+            }
+            Err(ClientError::OutOfOrderSequence { leader_epoch }) if was_oldest => {
+                let has_later_batch = partition.batches.has_sent_later_batch();
+                // Java's producer raises its epoch and goes on (KIP-360), librdkafka fails. This one abandons the partition.
+                self.partitions.remove(&key);
+                self.abandoned.insert(key);
+                vec![ClientOutput::Observed(Observation::OutOfOrder { key, leader_epoch, has_later_batch })]
+            }
+            Err(_) => {
+                partition.batches.retry(now, call);
+                self.metadata.is_stale = true;
+                Vec::new()
+            }
         }
-        outputs
     }
 
     pub(super) fn handle_failure(&mut self, now: u64, call: CallId) -> Vec<ClientOutput> {
         if !self.metadata.handle_failure(call)
-            && let Some(key) = self.partition_of(call)
+            && let Some((_, partition)) = self.partition_of(call)
         {
-            self.retry(now, key);
+            partition.batches.retry(now, call);
+            partition.late_until = now + LATE_MS;
+            self.metadata.is_stale = true;
         }
         Vec::new()
-    }
-
-    fn retry(&mut self, now: u64, key: TopicIdPartition) {
-        self.metadata.is_stale = true;
-        if let Some(batch) = self.partitions.get_mut(&key).and_then(|partition| partition.batch.as_mut()) {
-            batch.call = None;
-            batch.due = now + RETRY_MS;
-        }
     }
 }

@@ -20,6 +20,7 @@ use odradek_transactions::{
 };
 
 use super::offset_reader::{OFFSET_TOPIC, group_of};
+use super::pipeline::{MAX_IN_FLIGHT, Pipeline};
 use super::{ClientMetadata, ClientOutput, Observation};
 use crate::cluster::message::{CallId, ClientError, Request, Response, TransactionalOffsets};
 use crate::cluster::record;
@@ -39,6 +40,8 @@ const ABORTS: u64 = 250;
 const ABORTS_WITH_BATCHES: u64 = 15;
 /// Chance per mille of a pause before a batch, which may exceed the timeout.
 const PAUSES: u64 = 15;
+/// Chance per mille that one more batch follows at once, for the same partition.
+const BURSTS: u64 = 500;
 /// Chance per mille that it looks for its coordinator again after a batch, as after a lost connection.
 const COORDINATOR_LOOKUPS: u64 = 300;
 
@@ -61,10 +64,7 @@ enum Phase {
 
 #[derive(Debug)]
 enum Content {
-    Records {
-        values: Vec<u64>,
-        bytes: Bytes,
-    },
+    Records(Bytes),
     /// The number of the transaction.
     Offset(u64),
 }
@@ -72,8 +72,6 @@ enum Content {
 #[derive(Debug)]
 struct Batch {
     content: Content,
-    call: Option<CallId>,
-    due: u64,
     expires: u64,
 }
 
@@ -93,8 +91,12 @@ pub(in crate::cluster) struct TransactionalProducer {
     /// When it sends the next request to the coordinator, or the next batch.
     due: u64,
     next_sequences: BTreeMap<TopicIdPartition, i32>,
-    /// Batches without an acknowledgement.
-    batches: BTreeMap<TopicIdPartition, Batch>,
+    /// The partitions that have batches without an acknowledgement.
+    batches: BTreeMap<TopicIdPartition, Pipeline<Batch>>,
+    /// The partition of the next batch, if that follows at once.
+    burst: Option<TopicIdPartition>,
+    /// Whether each instance takes a new transactional id, so that no partition has state of it.
+    pub(in crate::cluster) changes_id: bool,
     /// Partitions that it has added to its transaction.
     added: BTreeSet<TopicIdPartition>,
     /// The partition that it adds now.
@@ -122,6 +124,8 @@ impl TransactionalProducer {
             due: 0,
             next_sequences: BTreeMap::new(),
             batches: BTreeMap::new(),
+            burst: None,
+            changes_id: false,
             added: BTreeSet::new(),
             adding: None,
             has_lost_batch: false,
@@ -153,6 +157,11 @@ impl TransactionalProducer {
     /// A new instance begins, which knows nothing of the earlier one.
     fn restart(&mut self) {
         self.version = self.metadata.random.pick(&[TransactionVersion::V1, TransactionVersion::V2]);
+        if self.changes_id {
+            // With the second protocol, a transaction begins with sequence number 0 in any case.
+            self.version = TransactionVersion::V1;
+            self.transactional_id = format!("client-{}-{}", self.id, self.transactions).into();
+        }
         (self.phase, self.producer, self.pending) = (Phase::Starting, None, None);
         self.end_transaction();
     }
@@ -177,17 +186,20 @@ impl TransactionalProducer {
         if now >= self.due && self.pending.is_none() {
             self.continue_transaction(now, &mut outputs);
         }
-        let is_due = |(_, batch): &(&TopicIdPartition, &Batch)| batch.call.is_none() && batch.due <= now;
-        for key in self.batches.iter().filter(is_due).map(|(key, _)| *key).collect::<Vec<_>>() {
-            self.send_batch(now, key, &mut outputs);
-        }
-        outputs.push(ClientOutput::Wake(if self.phase == Phase::Fenced { 100 } else { 15 }));
+        self.send_batches(now, &mut outputs);
+        let pause = match (self.phase, self.burst) {
+            (Phase::Fenced, _) => 100,
+            (Phase::Open(_), Some(_)) => self.metadata.random.between(1, 6),
+            _ => 15,
+        };
+        outputs.push(ClientOutput::Wake(pause));
         outputs
     }
 
     fn continue_transaction(&mut self, now: u64, outputs: &mut Vec<ClientOutput>) {
         let random = &mut self.metadata.random;
-        let restarts = matches!(self.phase, Phase::Idle | Phase::Open(_)) && random.per_mille(self.restarts);
+        let restarts = matches!(self.phase, Phase::Idle | Phase::Open(_)) && random.per_mille(self.restarts)
+            || self.changes_id && self.phase == Phase::Idle && !self.next_sequences.is_empty();
         if self.is_active && (restarts || self.phase == Phase::Fenced) {
             return self.restart();
         }
@@ -226,7 +238,7 @@ impl TransactionalProducer {
 
     /// Writes the next batch of the transaction, or ends it.
     fn write(&mut self, now: u64, left: u64, outputs: &mut Vec<ClientOutput>) {
-        if self.batches.values().any(|batch| batch.expires <= now) {
+        if self.batches.values().filter_map(Pipeline::oldest).any(|batch| batch.expires <= now) {
             return self.abort();
         }
         if left == 0 {
@@ -250,8 +262,9 @@ impl TransactionalProducer {
         }
         let offsets_journal = self.offsets_journal();
         keys.extend(offsets_journal);
-        let key = self.adding.unwrap_or_else(|| self.metadata.random.pick(&keys));
-        if self.batches.contains_key(&key) {
+        let key = self.adding.or(self.burst.take()).unwrap_or_else(|| self.metadata.random.pick(&keys));
+        let limit = if offsets_journal == Some(key) { 1 } else { MAX_IN_FLIGHT };
+        if self.batches.get(&key).is_some_and(|batches| batches.len() >= limit) {
             return;
         }
         if self.version == TransactionVersion::V1 && !self.added.contains(&key) {
@@ -265,14 +278,18 @@ impl TransactionalProducer {
         }
         self.adding = None;
         self.added.insert(key);
-        let content = if offsets_journal == Some(key) {
+        let (values, content) = if offsets_journal == Some(key) {
             let (transaction, group) = (self.transaction(), group_of(&self.transactional_id));
             outputs.push(ClientOutput::Observed(Observation::OffsetInTransaction { transaction, group }));
-            Content::Offset(transaction)
+            (Vec::new(), Content::Offset(transaction))
         } else {
             self.new_records(now, key, outputs)
         };
-        self.batches.insert(key, Batch { content, call: None, due: now, expires: now + DELIVERY_TIMEOUT_MS });
+        self.batches.entry(key).or_default().push(values, Batch { content, expires: now + DELIVERY_TIMEOUT_MS });
+        if limit > 1 && self.metadata.random.per_mille(BURSTS) {
+            self.burst = Some(key);
+            return;
+        }
         self.phase = Phase::Open(left - 1);
         self.metadata.is_stale |= self.metadata.random.per_mille(COORDINATOR_LOOKUPS);
         let is_long = self.is_active && self.metadata.random.per_mille(PAUSES);
@@ -287,7 +304,7 @@ impl TransactionalProducer {
             if self.added.is_empty() { Phase::Idle } else { Phase::Ending { is_commit: false, is_uncertain: false } };
     }
 
-    fn new_records(&mut self, now: u64, key: TopicIdPartition, outputs: &mut Vec<ClientOutput>) -> Content {
+    fn new_records(&mut self, now: u64, key: TopicIdPartition, outputs: &mut Vec<ClientOutput>) -> (Vec<u64>, Content) {
         let ProducerIdAndEpoch { id, epoch } = self.producer.expect("it has a transaction");
         let count = self.metadata.random.between(1, 3);
         let next_sequence = self.next_sequences.entry(key).or_default();
@@ -311,30 +328,31 @@ impl TransactionalProducer {
         outputs.push(ClientOutput::Observed(Observation::Sent { key, values: values.clone() }));
         let sent = Observation::SentInTransaction { transaction, values: values.clone() };
         outputs.push(ClientOutput::Observed(sent));
-        Content::Records { values, bytes: builder.build() }
+        (values, Content::Records(builder.build()))
     }
 
-    fn send_batch(&mut self, now: u64, key: TopicIdPartition, outputs: &mut Vec<ClientOutput>) {
-        let leader = self.metadata.leader(key);
-        let Some(batch) = self.batches.get_mut(&key) else { return };
-        let Some((leader, _)) = leader else {
-            self.metadata.is_stale = true;
-            batch.due = now + RETRY_MS;
-            return;
-        };
-        let (transactional_id, version) = (Arc::clone(&self.transactional_id), self.version);
-        let request = match &batch.content {
-            Content::Records { bytes, .. } => {
-                let transaction = Some((transactional_id, version));
-                Request::Produce { key, records: bytes.clone(), acks: Acks::All, transaction }
-            }
-            Content::Offset(transaction) => {
-                let Some(producer) = self.producer else { return };
-                let commit = offset_commit(producer, &transactional_id, *transaction);
-                Request::TransactionalOffsets(TransactionalOffsets { transactional_id, version, commit })
-            }
-        };
-        batch.call = Some(self.metadata.call(leader, request, outputs));
+    fn send_batches(&mut self, now: u64, outputs: &mut Vec<ClientOutput>) {
+        let Some(producer) = self.producer else { return };
+        for (&key, batches) in &mut self.batches {
+            let Some((leader, _)) = self.metadata.leader(key) else {
+                self.metadata.is_stale = true;
+                continue;
+            };
+            batches.send(now, leader, |batch| {
+                let (transactional_id, version) = (Arc::clone(&self.transactional_id), self.version);
+                let request = match &batch.content {
+                    Content::Records(bytes) => {
+                        let transaction = Some((transactional_id, version));
+                        Request::Produce { key, records: bytes.clone(), acks: Acks::All, transaction }
+                    }
+                    Content::Offset(transaction) => {
+                        let commit = offset_commit(producer, &transactional_id, *transaction);
+                        Request::TransactionalOffsets(TransactionalOffsets { transactional_id, version, commit })
+                    }
+                };
+                self.metadata.call(leader, request, outputs)
+            });
+        }
     }
 
     fn call_coordinator(&mut self, now: u64, request: TransactionRequest, outputs: &mut Vec<ClientOutput>) {
@@ -358,19 +376,15 @@ impl TransactionalProducer {
             Response::Metadata(partitions) => self.metadata.handle_response(call, partitions),
             Response::Produce(outcome) => {
                 let Some(key) = self.batch_of(call) else { return outputs };
+                let batches = self.batches.get_mut(&key).expect("it has the batch");
+                let was_oldest = batches.batch(call).is_some_and(|batch| batch.was_oldest);
                 match outcome {
                     Ok(produced) => {
-                        if let Some(Batch { content: Content::Records { values, .. }, .. }) = self.batches.remove(&key)
-                        {
-                            outputs.push(ClientOutput::Observed(Observation::Acknowledged {
-                                key,
-                                base_offset: produced.base_offset,
-                                leader_epoch: produced.leader_epoch,
-                                values,
-                            }));
-                        }
+                        outputs = batches.acknowledge(call, key, produced);
+                        self.batches.retain(|_, batches| !batches.is_empty());
                     }
-                    Err(ClientError::Retriable) => self.retry_batch(now, key),
+                    Err(ClientError::Retriable) => self.retry_batch(now, key, call),
+                    Err(ClientError::OutOfOrderSequence { .. }) if !was_oldest => self.retry_batch(now, key, call),
                     Err(_) => self.abort(),
                 }
             }
@@ -382,7 +396,7 @@ impl TransactionalProducer {
                         GroupError::CoordinatorNotAvailable
                         | GroupError::CoordinatorLoadInProgress
                         | GroupError::NotCoordinator,
-                    ) => self.retry_batch(now, key),
+                    ) => self.retry_batch(now, key, call),
                     Some(_) => self.abort(),
                 }
             }
@@ -459,12 +473,12 @@ impl TransactionalProducer {
             self.retry(now);
         }
         if let Some(key) = self.batch_of(call) {
-            let is_offset = matches!(self.batches[&key].content, Content::Offset(_));
+            let is_offset = matches!(self.batches[&key].oldest(), Some(Batch { content: Content::Offset(_), .. }));
             if is_offset && self.version == TransactionVersion::V1 {
                 // It has no sequence number. So if it arrives later, it may join the next transaction with this epoch.
                 self.abort();
             } else {
-                self.retry_batch(now, key);
+                self.retry_batch(now, key, call);
             }
         }
         Vec::new()
@@ -472,14 +486,14 @@ impl TransactionalProducer {
 
     /// The partition of the batch that was sent by this call, unless it is complete.
     fn batch_of(&self, call: CallId) -> Option<TopicIdPartition> {
-        let sent = self.batches.iter().find(|(_, batch)| batch.call == Some(call));
+        let sent = self.batches.iter().find(|(_, batches)| batches.batch(call).is_some());
         sent.map(|(key, _)| *key)
     }
 
-    fn retry_batch(&mut self, now: u64, key: TopicIdPartition) {
+    fn retry_batch(&mut self, now: u64, key: TopicIdPartition, call: CallId) {
         self.metadata.is_stale = true;
-        if let Some(batch) = self.batches.get_mut(&key) {
-            (batch.call, batch.due) = (None, now + RETRY_MS);
+        if let Some(batches) = self.batches.get_mut(&key) {
+            batches.retry(now, call);
         }
     }
 }

@@ -24,6 +24,7 @@ impl World {
     pub(super) fn call(&mut self, caller: Endpoint, to: usize, call: CallId, request: Request, deadline_ms: u64) {
         let incarnation = if let Endpoint::Broker(id) = caller { self.sim.process(id).incarnation } else { 0 };
         self.calls.insert(call, Calling { caller, incarnation, to });
+        self.connections.send(caller, to, call, &request);
         let is_fetch = matches!(request, Request::ReplicaFetch(_)) && !self.sim.is_healed();
         let late = match request {
             Request::Produce { transaction: Some(_), .. } => self.profile.late_transaction_writes.0,
@@ -90,7 +91,10 @@ impl World {
             (Endpoint::Broker(_), Message::Request(call, request))
                 if request.is_ambiguous_when_late() && !self.calls.contains_key(&call) => {}
             (Endpoint::Broker(id), Message::Request(call, request)) if self.sim.is_running(id) => {
-                self.give(self.sim.process(id), Input::Requested(from, call, request));
+                let process = self.sim.process(id);
+                for (call, request) in self.connections.receive(call, request) {
+                    self.give(process, Input::Requested(from, call, request));
+                }
             }
             (Endpoint::Broker(_), message) if self.sim.is_cut(to, from) => self.lose(&message),
             (Endpoint::Broker(id), Message::Request(call, _)) => {
@@ -124,6 +128,9 @@ impl World {
             Endpoint::Client(client) => {
                 let outputs = self.clients[client].handle_failure(self.sim.now, call);
                 self.apply_client_outputs(client, outputs);
+                for other in self.connections.close(calling.caller, calling.to, call) {
+                    self.fail_call(other);
+                }
             }
         }
     }

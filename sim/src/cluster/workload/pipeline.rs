@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The batches of a producer for one partition that are not acknowledged. They are sent as by Java's producer, which does not
+//! wait for the old leader before it sends new batches to the new one. An acknowledgement counts for all earlier batches too,
+//! as in librdkafka.
+
+use std::collections::VecDeque;
+
+use odradek_model::TopicIdPartition;
+
+use super::{ClientOutput, Observation};
+use crate::cluster::message::{CallId, ProducedBatch};
+
+/// `max.in.flight.requests.per.connection`.
+pub(super) const MAX_IN_FLIGHT: usize = 5;
+/// `retry.backoff.ms`.
+const RETRY_MS: u64 = 60;
+
+#[derive(Debug)]
+pub(super) struct Batch<T> {
+    /// The numbers of its records.
+    pub(super) values: Vec<u64>,
+    pub(super) content: T,
+    /// The request without a response, and its broker.
+    call: Option<(CallId, usize)>,
+    was_sent: bool,
+    /// Whether all earlier batches were acknowledged when it was last sent.
+    pub(super) was_oldest: bool,
+    due: u64,
+}
+
+/// The batches, oldest first.
+#[derive(Debug)]
+pub(super) struct Pipeline<T>(VecDeque<Batch<T>>);
+
+impl<T> Default for Pipeline<T> {
+    fn default() -> Self {
+        Self(VecDeque::new())
+    }
+}
+
+impl<T> Pipeline<T> {
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn oldest(&self) -> Option<&T> {
+        self.0.front().map(|batch| &batch.content)
+    }
+
+    pub(super) fn push(&mut self, values: Vec<u64>, content: T) {
+        self.0.push_back(Batch { values, content, call: None, was_sent: false, was_oldest: false, due: 0 });
+    }
+
+    /// Sends the batches that are due, in their order. A retry follows only batches on the same connection.
+    pub(super) fn send(&mut self, now: u64, leader: usize, mut send: impl FnMut(&T) -> CallId) {
+        let mut is_same_connection = true;
+        for (index, batch) in self.0.iter_mut().enumerate() {
+            match batch.call {
+                Some((_, broker)) => is_same_connection &= broker == leader,
+                None if batch.due > now || batch.was_sent && !is_same_connection => return,
+                None => {
+                    (batch.was_sent, batch.was_oldest) = (true, index == 0);
+                    batch.call = Some((send(&batch.content), leader));
+                }
+            }
+        }
+    }
+
+    fn position(&self, call: CallId) -> Option<usize> {
+        self.0.iter().position(|batch| batch.call.is_some_and(|(sent, _)| sent == call))
+    }
+
+    /// The batch that waits for the response to this request.
+    pub(super) fn batch(&self, call: CallId) -> Option<&Batch<T>> {
+        self.0.get(self.position(call)?)
+    }
+
+    /// Whether a batch after the oldest one was sent.
+    pub(super) fn has_sent_later_batch(&self) -> bool {
+        self.0.get(1).is_some_and(|batch| batch.was_sent)
+    }
+
+    /// Sends the batch of this request again after a pause.
+    pub(super) fn retry(&mut self, now: u64, call: CallId) {
+        if let Some(index) = self.position(call) {
+            (self.0[index].call, self.0[index].due) = (None, now + RETRY_MS);
+        }
+    }
+
+    /// Removes the batch of this request and all earlier ones. Returns the reports for the checkers.
+    pub(super) fn acknowledge(
+        &mut self,
+        call: CallId,
+        key: TopicIdPartition,
+        produced: ProducedBatch,
+    ) -> Vec<ClientOutput> {
+        let Some(last) = self.position(call) else { return Vec::new() };
+        let ProducedBatch { base_offset, leader_epoch } = produced;
+        let observations = self.0.drain(..=last).enumerate().map(|(index, Batch { values, .. })| {
+            if index == last {
+                Observation::Acknowledged { key, base_offset, leader_epoch, values }
+            } else {
+                Observation::AcknowledgedImplicitly { key, below: base_offset, values }
+            }
+        });
+        observations.map(ClientOutput::Observed).collect()
+    }
+}
