@@ -12,6 +12,7 @@
 //! deletes segments. All the while there are producers with acks=all, 1 and 0, consumers that fetch from their rack,
 //! groups that commit offsets, a client that deletes records, and an administrator. Each broker compacts its logs of some
 //! topics, among them the journals of the groups.
+//! Brokers stay away, and new replicas copy, for longer than `delete.retention.ms`.
 //!
 //! # The budget
 //!

@@ -133,6 +133,12 @@ happenings! {
         CompactionAbandoned,
         /// A process died while it replaced segments by a compacted one.
         ReplacementInterrupted,
+        /// A broker stayed away for longer than `delete.retention.ms`.
+        BrokerAbsent,
+        TombstoneRemoved,
+        MarkerRemoved,
+        /// A pass kept an expired tombstone or marker.
+        RemovalHeld,
         OffsetCommitted,
         /// A coordinator read a commit that its client had given up.
         LateOffsetCommit,

@@ -121,6 +121,10 @@ fn every_mistake_of_compaction_is_found() {
         (Planted::Partition(PartitionBug::UnflushedRecordsCompacted), Emphasis::Disks),
         (Planted::Log(LogBug::SegmentEndsDropped), Emphasis::Calm),
         (Planted::Log(LogBug::TombstonesRemovedAtOnce), Emphasis::Calm),
+        (Planted::Log(LogBug::TombstonesRemovedByTimeAlone), Emphasis::Absences),
+        (Planted::Log(LogBug::MarkersRemovedByTimeAlone), Emphasis::Absences),
+        (Planted::Partition(PartitionBug::MissedRemovalsIgnored), Emphasis::Absences),
+        (Planted::Log(LogBug::NoPassAfterHold), Emphasis::Absences),
         (Planted::ReplacementForgotten, Emphasis::Disks),
     ]);
 }

@@ -21,6 +21,13 @@ const DATA_LOSS_ATTEMPTS: u32 = 20;
 /// into the ISR. A fault before would take away the replicas on which the partitions still rely.
 const QUIET_MS: u64 = 8_000;
 
+/// Shortest and longest absence of a broker: enough for the passes that remove a record, and then its tombstone or marker.
+const ABSENCE_MS: (u64, u64) = (4_000, 12_000);
+/// How often an absence waits for an open transaction.
+const ABSENCE_ATTEMPTS: u32 = 100;
+/// Shortest and longest time between two absences, in which expired tombstones and markers can go.
+const PRESENCE_MS: (u64, u64) = (1_000, 5_000);
+
 /// How far a machine's clock is ahead or behind at most: less than `message.timestamp.after.max.ms` (1 hour), so that
 /// leaders accept the timestamps of producers.
 const CLOCK_OFFSET_MS: u64 = 1_800_000;
@@ -48,6 +55,8 @@ pub(super) enum Fault {
     DamageLog(usize, u32),
     /// The next step of the removal of a broker.
     Leave(usize),
+    /// A broker stays away for longer than `delete.retention.ms`, and later the next one.
+    Absence(usize, u32),
 }
 
 impl World {
@@ -56,6 +65,9 @@ impl World {
         let duration_ms = self.profile.faults_ms;
         self.sim.faults_end = self.sim.now + duration_ms;
         self.schedule_fault(self.profile.pause_ms, Fault::Random);
+        if self.profile.absences {
+            self.schedule_absence(0);
+        }
         if self.profile.leaving {
             self.schedule_fault((500, duration_ms / 3), Fault::Leave(self.profile.brokers - 1));
         }
@@ -122,6 +134,7 @@ impl World {
             Fault::LoseFolder(id, attempts) => self.lose_folder(id, attempts),
             Fault::DamageLog(id, attempts) => self.damage_log(id, attempts),
             Fault::Leave(id) => self.leave(id),
+            Fault::Absence(id, attempts) => self.begin_absence(id, attempts),
         }
     }
 
@@ -141,7 +154,9 @@ impl World {
             Emphasis::Stale => self.sim.random.pick(&[0, 0, 20, 45, 90, 90, 90]),
             Emphasis::Network => self.sim.random.between(45, 74),
             Emphasis::Disks | Emphasis::Beyond => self.sim.random.between(75, 99),
-            Emphasis::Calm | Emphasis::Churn | Emphasis::Coordinators => self.sim.random.between(0, 99),
+            Emphasis::Calm | Emphasis::Churn | Emphasis::Coordinators | Emphasis::Absences => {
+                self.sim.random.between(0, 99)
+            }
         };
         let data_loss = if matches!(emphasis, Emphasis::Disks | Emphasis::Beyond) { 80 } else { 15 };
         if self.sim.random.per_mille(data_loss) {
@@ -201,6 +216,32 @@ impl World {
     fn kill_for_a_while(&mut self, id: usize, outage: Outage) {
         self.kill(id, outage);
         self.restart_later(id);
+    }
+
+    fn schedule_absence(&mut self, after_ms: u64) {
+        let id = self.sim.random.between(0, self.profile.brokers as u64 - 1) as usize;
+        let fault = Fault::Absence(id, ABSENCE_ATTEMPTS);
+        self.schedule_fault((after_ms + PRESENCE_MS.0, after_ms + PRESENCE_MS.1), fault);
+    }
+
+    /// Kills a broker or cuts it off from the others, or replaces its folder so that it has to copy all logs. With
+    /// attempts left it waits until the broker has an open transaction, so that it misses a marker.
+    fn begin_absence(&mut self, id: usize, attempts: u32) {
+        if attempts > 0 && !self.machines[id].process.as_ref().is_some_and(Process::has_open_transaction) {
+            return self.schedule_fault((10, 30), Fault::Absence(id, attempts - 1));
+        }
+        let away_ms = self.sim.random.between(ABSENCE_MS.0, ABSENCE_MS.1);
+        self.schedule_absence(away_ms);
+        match self.sim.random.between(0, 5) {
+            0 => return self.lose_folder(id, DATA_LOSS_ATTEMPTS),
+            1 => self.sim.isolate(id, (away_ms, away_ms)),
+            _ => {
+                self.kill(id, Outage::ProcessDeath);
+                self.restarting.insert(id);
+                self.schedule_fault((away_ms, away_ms), Fault::Start(id));
+            }
+        }
+        self.sim.tally.note(Happening::BrokerAbsent);
     }
 
     pub(super) fn restart_later(&mut self, id: usize) {

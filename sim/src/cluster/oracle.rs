@@ -5,6 +5,7 @@
 //! - `records`: records that were acknowledged or read keep their offsets, once and in order; only records that were
 //!   sent can be read; every replica that may be elected by the committed metadata has all committed records. Compacted
 //!   logs have at least the newest record of each key.
+//! - `removals`: no replica has a record without the tombstone or marker that cancels it, and these go in the end.
 //! - `metadata`: a controller epoch has one controller, a leader epoch one leader; replicas in the ISR are unfenced;
 //!   all brokers publish the same metadata, which never goes back.
 //! - `groups`: committed offsets do not fall.
@@ -16,6 +17,7 @@ mod groups;
 mod metadata;
 mod proposals;
 mod records;
+mod removals;
 mod security;
 mod transactions;
 
@@ -26,7 +28,9 @@ use odradek_model::{TopicId, TopicIdPartition};
 use self::groups::Groups;
 use self::metadata::Metadata;
 use self::proposals::Proposals;
-pub(super) use self::records::{Entry, Records, entries, entries_on_disk};
+pub(super) use self::records::{Entry, Records, entries, entries_on_disk, segments_on_disk};
+pub(super) use self::removals::CommittedLog;
+use self::removals::Removals;
 use self::security::SecurityChanges;
 use self::transactions::Transactions;
 use super::process::ProcessObservation;
@@ -36,6 +40,7 @@ use crate::Violation;
 #[derive(Debug, Default)]
 pub(super) struct Oracle {
     pub(super) records: Records,
+    pub(super) removals: Removals,
     pub(super) groups: Groups,
     pub(super) security: SecurityChanges,
     pub(super) transactions: Transactions,

@@ -66,11 +66,14 @@ pub enum Emphasis {
     /// Transaction coordinators move often, while the old ones do not know it for seconds. Batches and markers of
     /// transactions arrive late.
     Coordinators,
+    /// Brokers stay away for longer than `delete.retention.ms`, and replicas that catch up are slow. All topics are
+    /// compacted, also the one with transactions.
+    Absences,
 }
 
 impl Emphasis {
     /// All.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Calm,
         Self::Restarts,
         Self::Network,
@@ -80,6 +83,7 @@ impl Emphasis {
         Self::Stale,
         Self::Beyond,
         Self::Coordinators,
+        Self::Absences,
     ];
 }
 
@@ -133,6 +137,12 @@ pub struct Profile {
     pub compacted: usize,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
+    /// Whether the topic with transactions is compacted too, and the journals have that `delete.retention.ms`.
+    pub compacts_transactions: bool,
+    /// Whether one broker after another stays away for longer than that.
+    pub absences: bool,
+    /// Chance that a fetch is slow if the follower is not in sync.
+    pub slow_copies: u64,
     /// Whether there is another topic, whose partitions have one replica each.
     pub sole: bool,
     /// Time of faults.
@@ -204,6 +214,9 @@ impl Profile {
             deletes_records: Random::new(seed ^ 0xde1e).per_mille(350),
             compacted: random.pick(&[0, 1, 1, 2]),
             delete_retention_ms: random.pick(&[1_500, 6_000, 86_400_000]),
+            compacts_transactions: false,
+            absences: false,
+            slow_copies: 0,
             sole: brokers > 1 && random.per_mille(200),
             faults_ms: 30_000,
             pause_ms: (1_000, 6_000),
@@ -272,6 +285,7 @@ impl Profile {
                 transactions: true,
                 ..moving
             },
+            Emphasis::Absences => calm.with_absences(&mut random),
             Emphasis::Churn if calm.leaving => Self { pause_ms: (500, 4_000), ..calm },
             Emphasis::Churn => Self { admin_ms: (100, 1_500), pause_ms: (500, 4_000), ..calm },
         };
@@ -279,5 +293,30 @@ impl Profile {
         let cordons = !profile.moves_leaders && !profile.leaving && random.per_mille(300);
         let transactions = random.per_mille(250) || profile.transactions;
         Self { cordons, transactions, first_producer_epoch: random.pick(&[0, 32_760]), ..profile }
+    }
+
+    /// See [`Emphasis::Absences`]. With a fourth broker, replicas leave an absent one and return to it.
+    fn with_absences(self, random: &mut Random) -> Self {
+        let brokers = random.pick(&[3, 4]);
+        Self {
+            brokers,
+            joining: 0,
+            leaving: false,
+            topics: 1,
+            replicas: 3,
+            min_in_sync: random.pick(&[2, 1]),
+            compacted: 1,
+            delete_retention_ms: random.pick(&[100, 1_000]),
+            compacts_transactions: true,
+            absences: true,
+            slow_copies: random.pick(&[0, 800]),
+            sole: false,
+            pause_ms: (3_000, 12_000),
+            lag_ms: 1_500,
+            admin_ms: if brokers > 3 { (50, 400) } else { (500, 3_000) },
+            transactions: true,
+            producer_restarts: 2,
+            ..self
+        }
     }
 }

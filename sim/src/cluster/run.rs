@@ -114,6 +114,13 @@ impl World {
             let flush = (may_flush && profile.flushes).then(|| setting("flush.messages", "1".to_owned()));
             [min_in_sync()].into_iter().chain(flush).collect()
         };
+        let compaction = |policy: &str| {
+            [
+                setting("cleanup.policy", policy.to_owned()),
+                setting(DELETE_RETENTION, profile.delete_retention_ms.to_string()),
+                setting("min.cleanable.dirty.ratio", "0.2".to_owned()),
+            ]
+        };
         let topics = (0..profile.topics).map(|topic| {
             let mut settings = durability(topic == 0);
             let has_retention = topic == 1 && profile.retention;
@@ -121,20 +128,22 @@ impl World {
                 settings.push(setting(RETENTION, RETENTION_BYTES.to_string()));
             }
             if topic + profile.compacted >= profile.topics {
-                let policy = if has_retention { "compact,delete" } else { "compact" };
-                settings.push(setting("cleanup.policy", policy.to_owned()));
-                settings.push(setting(DELETE_RETENTION, profile.delete_retention_ms.to_string()));
-                settings.push(setting("min.cleanable.dirty.ratio", "0.2".to_owned()));
+                settings.extend(compaction(if has_retention { "compact,delete" } else { "compact" }));
             }
             (format!("topic-{topic}"), profile.replicas as i16, settings)
         });
         let sole = profile.sole.then(|| (SOLE.to_owned(), 1, Vec::new()));
         let journal = |topic: &str| {
             let mut settings = durability(profile.transactions);
-            settings.push(setting("cleanup.policy", "compact".to_owned()));
+            if profile.compacts_transactions {
+                settings.extend(compaction("compact"));
+            } else {
+                settings.push(setting("cleanup.policy", "compact".to_owned()));
+            }
             (topic.to_owned(), profile.replicas as i16, settings)
         };
-        let transactional = (TRANSACTIONAL.to_owned(), profile.replicas as i16, durability(true));
+        let mut transactional = (TRANSACTIONAL.to_owned(), profile.replicas as i16, durability(true));
+        transactional.2.extend(compaction("compact").into_iter().filter(|_| profile.compacts_transactions));
         let transactions = [transactional, journal(TRANSACTIONS_TOPIC)];
         let transactions = transactions.into_iter().filter(|_| profile.transactions);
         Plan {
@@ -170,6 +179,7 @@ impl World {
             }
             let Some(missing) = self.missing() else {
                 self.check_disks();
+                self.check_compacted_replicas(self.may_have_open_transactions());
                 self.sim.check(self.oracle.security.check(&self.newest_image));
                 if !self.may_have_open_transactions() {
                     self.sim.check(self.oracle.transactions.check_all());
@@ -194,7 +204,10 @@ impl World {
 
     /// What the cluster still lacks; `None` if it has recovered.
     fn missing(&self) -> Option<String> {
-        self.check_brokers().and_then(|()| self.check_clients(&self.partition_ends()?)).err()
+        self.check_brokers()
+            .and_then(|()| self.check_clients(&self.partition_ends()?))
+            .and_then(|()| self.check_expired_removed())
+            .err()
     }
 
     /// Whether there is a controller, every broker is registered, serves clients, and has applied all metadata, and no

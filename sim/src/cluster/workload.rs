@@ -27,6 +27,7 @@ pub(super) use self::consumer::Consumer;
 pub(super) use self::deleter::Deleter;
 pub(super) use self::offset_reader::OffsetReader;
 pub(super) use self::producer::{Producer, ProducerKind};
+pub(super) use self::read_committed::visible_records;
 pub(super) use self::transactions::{TRANSACTIONAL, TransactionalProducer};
 use super::message::{CallId, PartitionMetadata, Request, Response};
 use crate::Random;

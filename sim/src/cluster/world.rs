@@ -8,6 +8,7 @@ mod connections;
 mod damage;
 mod deleted_records;
 mod eligible;
+mod removals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -53,6 +53,11 @@ pub(in crate::cluster) fn entries(bytes: &[u8]) -> Vec<Entry> {
 
 /// The records in the segments of a log's folder.
 pub(in crate::cluster) fn entries_on_disk(disk: &SimulatedDisk, folder: &Path) -> Vec<Entry> {
+    segments_on_disk(disk, folder).iter().flat_map(|segment| entries(segment)).collect()
+}
+
+/// The contents of the segments in a log's folder.
+pub(in crate::cluster) fn segments_on_disk(disk: &SimulatedDisk, folder: &Path) -> Vec<Vec<u8>> {
     let mut found = Vec::new();
     let Ok(listed) = disk.list(folder) else { return found };
     let is_segment = |name: &str| Path::new(name).extension().is_some_and(|extension| extension == "log");
@@ -60,7 +65,7 @@ pub(in crate::cluster) fn entries_on_disk(disk: &SimulatedDisk, folder: &Path) -
         let file = disk.open(&folder.join(&entry.name), OpenMode::Read).expect("it is listed");
         let mut bytes = Vec::new();
         file.read_append(&mut bytes, entry.len as usize, 0).expect("it can be read");
-        found.extend(entries(&bytes));
+        found.push(bytes);
     }
     found
 }
@@ -93,6 +98,8 @@ pub(in crate::cluster) struct Records {
     deleted: BTreeSet<TopicId>,
     /// Compacted topics with their `delete.retention.ms`.
     compacted: BTreeMap<TopicId, i64>,
+    /// Compacted topics with transactions. The newest record of a key may be aborted, so `removals` checks which remain.
+    compacted_with_transactions: BTreeSet<TopicId>,
     /// From this epoch on, leaders may lack what was committed before, as no replica had all of it after a loss of
     /// power.
     recovered: BTreeMap<TopicIdPartition, LeaderEpoch>,
@@ -121,6 +128,11 @@ impl Records {
             let found = log_of(candidate);
             let kept = match self.compacted.get(&key.topic) {
                 Some(delete_retention_ms) => history.find_newer(&log, &found, *delete_retention_ms),
+                // Whether a missing record was lost or compacted is known only beyond the leader's last one.
+                None if self.compacted_with_transactions.contains(&key.topic) => found.iter().find(|entry| {
+                    log.last().is_none_or(|last| last.offset < entry.offset)
+                        && lost.contains(&(entry.offset, entry.value))
+                }),
                 None => found.iter().find(|entry| lost.contains(&(entry.offset, entry.value))),
             };
             if let Some(kept) = kept {

@@ -61,6 +61,8 @@ pub(in crate::cluster) struct Transactions {
     groups: BTreeMap<Arc<str>, Group>,
     /// Number of transactions that a client has tried to commit.
     commits: u64,
+    /// Whether the topic is compacted, so that another read may return other records of the same offsets.
+    pub(in crate::cluster) is_compacted: bool,
 }
 
 impl Transactions {
@@ -148,7 +150,10 @@ impl Transactions {
         let seen = self.partitions.entry(key).or_default();
         let again = from..to.min(seen.end).max(from);
         let now = records.iter().copied().filter(|(offset, _)| again.contains(offset));
-        if from < seen.end && !seen.records.range(again.clone()).map(|(offset, value)| (*offset, *value)).eq(now) {
+        if !self.is_compacted
+            && from < seen.end
+            && !seen.records.range(again.clone()).map(|(offset, value)| (*offset, *value)).eq(now)
+        {
             let before: Vec<_> = seen.records.range(again).collect();
             let reason = format!("{}: {before:x?} were read from {from} to {to}, then {records:x?}", name(key));
             return Err(Violation(reason));

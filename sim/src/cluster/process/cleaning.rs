@@ -4,10 +4,11 @@
 
 use odradek_log::{CleanerOptions, CleaningPass, CleaningState, CleaningStep, LogError};
 use odradek_model::{Offset, TopicIdPartition};
-use odradek_partition::MaintenanceJob;
+use odradek_partition::{Isolation, MaintenanceJob};
 
-use super::{Output, Process, ProcessObservation};
+use super::{Output, Process, ProcessObservation, READ_BYTES};
 use crate::Random;
+use crate::cluster::workload::visible_records;
 
 /// `log.cleaner.backoff.ms`, far shorter than the default.
 const BACKOFF_MS: u64 = 500;
@@ -15,6 +16,8 @@ const BACKOFF_MS: u64 = 500;
 const PAUSE_MS: u64 = 60;
 /// Most steps in one event.
 const STEPS: u64 = 6;
+/// A map for ten keys.
+const SMALL_MAP_BYTES: usize = 300;
 
 #[derive(Debug)]
 pub(super) struct LogCleaner {
@@ -27,7 +30,7 @@ pub(super) struct LogCleaner {
 impl LogCleaner {
     pub(super) fn new(random: &mut Random, now: u64) -> Self {
         // In half of the processes the map is full after a few keys, so that a log needs several passes.
-        let offset_map_bytes = random.pick(&[300, 64 << 10]);
+        let offset_map_bytes = random.pick(&[SMALL_MAP_BYTES, 64 << 10]);
         let options = CleanerOptions { offset_map_bytes, hash_secret: [random.number(), random.number()] };
         Self { options, running: None, due: now + BACKOFF_MS }
     }
@@ -47,6 +50,36 @@ impl Process {
         }
         let pause = if self.cleaner.running.is_some() { self.random.between(1, PAUSE_MS) } else { BACKOFF_MS };
         self.cleaner.due = self.now + pause;
+    }
+
+    /// The number of a replica, which is unique in a run, and its first dirty offset.
+    pub(in crate::cluster) fn cleaning_state(&self, key: TopicIdPartition) -> Option<(u64, Offset)> {
+        self.replicas.get(&key).map(|replica| (replica.number, replica.partition.first_dirty_offset()))
+    }
+
+    /// Whether the cleaner needs one pass for each log. With a small map it falls behind the producers by minutes.
+    pub(in crate::cluster) fn has_fast_cleaner(&self) -> bool {
+        self.cleaner.options.offset_map_bytes > SMALL_MAP_BYTES
+    }
+
+    /// Whether a replica has committed records of a transaction whose end is not committed.
+    pub(in crate::cluster) fn has_open_transaction(&self) -> bool {
+        let mut partitions = self.replicas.values().map(|replica| &replica.partition);
+        partitions.any(|partition| partition.last_stable_offset() < partition.high_watermark())
+    }
+
+    /// The records that a consumer with `read_committed` gets from a replica.
+    pub(in crate::cluster) fn read_committed(&self, key: TopicIdPartition) -> Option<Vec<(Offset, u64)>> {
+        let view = self.replicas.get(&key)?.partition.replica_view(None).ok()?;
+        let (mut offset, mut records) = (view.log_start_offset(), Vec::new());
+        loop {
+            let fetched = view.read(offset, READ_BYTES, Isolation::ReadCommitted, true).ok()?;
+            if fetched.records.is_empty() {
+                return Some(records);
+            }
+            records.extend(visible_records(&fetched.records, fetched.aborted_transactions?, offset));
+            offset = fetched.next_offset;
+        }
     }
 
     pub(super) fn maintain_log<T>(

@@ -11,7 +11,7 @@ use odradek_records::{Batches, ControlRecord};
 use crate::cluster::record;
 
 /// The records from `from` on, without those of aborted transactions.
-pub(super) fn visible_records(
+pub(in crate::cluster) fn visible_records(
     records: &[u8],
     mut aborted: Vec<AbortedTransaction>,
     from: Offset,

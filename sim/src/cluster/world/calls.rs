@@ -31,6 +31,7 @@ impl World {
             Request::WriteMarkers(_) => self.profile.late_transaction_writes.1,
             _ => 0,
         };
+        let is_slow_copy = self.is_slow_copy(&request);
         let message = Message::Request(call, request);
         if is_fetch && self.sim.random.per_mille(self.profile.stale_fetches) {
             // The follower's connection breaks and the follower fetches on another one. The leader reads this fetch
@@ -48,7 +49,22 @@ impl World {
             self.sim.schedule(arrives, Event::MessageArrives { from: caller, to: to.into(), message });
             return;
         }
+        if is_slow_copy {
+            let arrives = self.sim.random.between(30, 250);
+            self.sim.schedule(arrives, Event::MessageArrives { from: caller, to: to.into(), message });
+            return;
+        }
         self.send(caller, to.into(), message);
+    }
+
+    /// Whether to delay the fetch of a follower that catches up, so that it copies for longer than `delete.retention.ms`.
+    fn is_slow_copy(&mut self, request: &Request) -> bool {
+        let Request::ReplicaFetch(fetch) = request else { return false };
+        let mut partitions = fetch.partitions.iter().filter_map(|asked| self.newest_image.partition(asked.key));
+        self.profile.slow_copies > 0
+            && !self.sim.is_healed()
+            && partitions.any(|partition| !partition.isr.contains(&fetch.from))
+            && self.sim.random.per_mille(self.profile.slow_copies)
     }
 
     pub(super) fn send(&mut self, from: Endpoint, to: Endpoint, message: Message) {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Shows the checkers the logs that brokers compact, as they are on the disk. Journals of coordinators are left out:
-//! what their clients see is checked instead.
+//! Shows the checkers the logs that brokers compact, as they are on the disk. Journals of coordinators are left to
+//! `removals`, and to the checkers of what their clients see.
 
 use odradek_model::{MANAGED_TOPICS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicIdPartition};
 
@@ -21,7 +21,10 @@ impl World {
             }
         }
         for topic in self.newest_image.topics().filter(|topic| !MANAGED_TOPICS.contains(&topic.name.as_str())) {
-            if topic.overrides.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
+            if topic.name.as_str() == TRANSACTIONAL && self.profile.compacts_transactions {
+                self.oracle.records.add_compacted_topic_with_transactions(topic.id);
+                self.oracle.transactions.is_compacted = true;
+            } else if topic.overrides.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
                 let retention_ms = topic.overrides.get(DELETE_RETENTION).and_then(|value| value.parse().ok());
                 self.oracle.records.add_compacted_topic(topic.id, retention_ms.expect("it is set at the creation"));
             }
@@ -29,6 +32,7 @@ impl World {
     }
 
     pub(super) fn check_compaction(&mut self, id: usize, observation: &ProcessObservation) {
+        self.check_removals(id, observation);
         match observation {
             ProcessObservation::CompactionStarted { key, high_watermark, wall_ms } => {
                 if let Some(log) = self.log_on_disk(id, *key) {

@@ -82,8 +82,18 @@ impl Records {
         self.compacted.insert(topic, delete_retention_ms);
     }
 
+    /// Notes that the topic with transactions is compacted.
+    pub(in crate::cluster) fn add_compacted_topic_with_transactions(&mut self, topic: TopicId) {
+        self.compacted_with_transactions.insert(topic);
+    }
+
     pub(in crate::cluster) fn is_compacted(&self, key: TopicIdPartition) -> bool {
-        self.compacted.contains_key(&key.topic)
+        self.compacted.contains_key(&key.topic) || self.compacted_with_transactions.contains(&key.topic)
+    }
+
+    /// The highest log start offset of any replica.
+    pub(in crate::cluster) fn highest_log_start(&self, key: TopicIdPartition) -> Offset {
+        self.partitions.get(&key).map_or(0, |history| history.start)
     }
 
     /// A broker begins to compact its log. All records below its high watermark are committed.

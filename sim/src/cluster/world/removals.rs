@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Shows the checker of tombstones and markers the logs of all compacted partitions: at each pass, and in the end.
+
+use std::sync::Arc;
+
+use odradek_metadata::TopicImage;
+use odradek_model::{MANAGED_TOPICS, Offset, TopicIdPartition};
+
+use super::World;
+use crate::Happening;
+use crate::cluster::folder::log_folder;
+use crate::cluster::oracle::{CommittedLog, segments_on_disk};
+use crate::cluster::process::{Process, ProcessObservation};
+use crate::cluster::workload::{Observation, TRANSACTIONAL};
+
+fn is_compacted(topic: &TopicImage) -> bool {
+    topic.overrides.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+}
+
+impl World {
+    pub(super) fn check_removals(&mut self, id: usize, observation: &ProcessObservation) {
+        match *observation {
+            ProcessObservation::CompactionStarted { key, high_watermark, wall_ms } => {
+                let Some((replica, first_dirty)) = self.cleaning_state(id, key) else { return };
+                let Some(log) = self.committed_log(id, key, high_watermark) else { return };
+                self.oracle.removals.pass_started(replica, &log, first_dirty, wall_ms);
+                self.check_committed_log(key, &log);
+            }
+            ProcessObservation::CompactionCompleted { key, high_watermark } => {
+                let Some((replica, _)) = self.cleaning_state(id, key) else { return };
+                let Some(log) = self.committed_log(id, key, high_watermark) else { return };
+                let removed = self.oracle.removals.pass_completed(key, replica, &log);
+                self.sim.tally.add(Happening::TombstoneRemoved, removed.tombstones);
+                self.sim.tally.add(Happening::MarkerRemoved, removed.markers);
+                self.sim.tally.add(Happening::RemovalHeld, removed.kept);
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether no replica of a partition with a leader keeps an expired tombstone or marker. Brokers whose cleaner is
+    /// behind are left out: dirtier logs go first.
+    pub(in crate::cluster) fn check_expired_removed(&self) -> Result<(), String> {
+        for (key, brokers) in self.compacted_partitions() {
+            let is_fast = |id: &usize| self.machines[*id].process.as_ref().is_some_and(Process::has_fast_cleaner);
+            for id in brokers.into_iter().filter(is_fast) {
+                let replica = self.cleaning_state(id, key);
+                if let Some(offset) = replica.and_then(|(replica, _)| self.oracle.removals.kept(replica)) {
+                    return Err(format!("{key:?}: broker {id} keeps the expired tombstone or marker at {offset}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks what consumers get from each replica, once the cluster has recovered.
+    pub(in crate::cluster) fn check_compacted_replicas(&mut self, may_have_open_transactions: bool) {
+        let image = Arc::clone(&self.newest_image);
+        for (key, brokers) in self.compacted_partitions() {
+            for id in brokers.iter().copied() {
+                let ends = self.machines[id].process.as_ref().and_then(|process| process.ends(key));
+                if let Some(log) = ends.and_then(|(_, high_watermark)| self.committed_log(id, key, high_watermark)) {
+                    self.check_committed_log(key, &log);
+                }
+            }
+            let topic = image.topic_by_id(key.topic).map_or("", |topic| topic.name.as_str());
+            if MANAGED_TOPICS.contains(&topic)
+                || self.oracle.records.may_have_lost(key)
+                || topic == TRANSACTIONAL && may_have_open_transactions
+            {
+                continue;
+            }
+            for id in brokers {
+                let consumed = self.machines[id].process.as_ref().and_then(|process| process.read_committed(key));
+                self.sim.check(self.oracle.removals.check_consumed(key, id, &consumed.unwrap_or_default()));
+            }
+            if topic == TRANSACTIONAL {
+                // Compaction may remove a record before a consumer reads it, but its transaction has to be whole.
+                let records = self.oracle.removals.visible(key);
+                let read = Observation::ReadCommitted { key, from: 0, to: 0, records };
+                self.sim.check(self.oracle.observe_client(0, &read));
+            }
+        }
+    }
+
+    fn check_committed_log(&mut self, key: TopicIdPartition, log: &CommittedLog) {
+        // After a loss of records, other ones have their offsets.
+        if !self.oracle.records.may_have_lost(key) {
+            self.sim.check(self.oracle.removals.check_log(key, log));
+        }
+    }
+
+    /// The compacted partitions that have a leader, and their brokers.
+    fn compacted_partitions(&self) -> Vec<(TopicIdPartition, Vec<usize>)> {
+        let mut found = Vec::new();
+        for topic in self.newest_image.topics().filter(|topic| is_compacted(topic)) {
+            for (index, partition) in (0..).zip(&topic.partitions).filter(|(_, partition)| partition.leader.is_some()) {
+                let brokers = partition.replicas.iter().map(|broker| broker.0 as usize).collect();
+                found.push((TopicIdPartition { topic: topic.id, partition: index }, brokers));
+            }
+        }
+        found
+    }
+
+    fn cleaning_state(&self, id: usize, key: TopicIdPartition) -> Option<(u64, Offset)> {
+        self.machines[id].process.as_ref()?.cleaning_state(key)
+    }
+
+    fn committed_log(&self, id: usize, key: TopicIdPartition, high_watermark: Offset) -> Option<CommittedLog> {
+        let (topic, machine) = (self.newest_image.topic_by_id(key.topic)?, &self.machines[id]);
+        // Below the log start of its leader, a follower may keep records that were never committed.
+        let start = machine.process.as_ref()?.log_start(key)?.max(self.oracle.records.highest_log_start(key));
+        let segments = segments_on_disk(&machine.disk, &log_folder(&topic.name, key.partition));
+        Some(CommittedLog::new(id, &segments, start, high_watermark))
+    }
+}
