@@ -123,12 +123,12 @@ impl ExpectedLog {
         })
     }
 
-    /// Retires the producers that may have expired.
+    /// Retires the producers that may have expired. A replay cannot count a marker that compaction has removed.
     pub(crate) fn retire_idle_producers(&mut self, now_ms: i64) {
         for producer in self.producers() {
-            let is_idle =
-                |last: &Batch| last.kind != Kind::Transactional && now_ms - last.timestamp >= PRODUCER_EXPIRATION_MS;
-            if self.batches_of(producer).next_back().is_some_and(is_idle) {
+            let last = self.batches_of(producer).rfind(|last| !last.is_marker() || last.presence == Presence::Required);
+            let is_idle = last.is_some_and(|last| now_ms - last.timestamp >= PRODUCER_EXPIRATION_MS);
+            if is_idle && self.open_transaction(producer).next().is_none() {
                 self.retired.insert(producer);
             }
         }
