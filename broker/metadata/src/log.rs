@@ -240,11 +240,8 @@ impl MetadataLog {
             }
             return Err(error.into());
         }
-        if let Err(error) = self.file.sync() {
+        if let Err(error) = sync_segment(&*self.disk, &self.dir, &*self.file) {
             self.stopped = true;
-            if let Err(error) = mark_failed_sync(&*self.disk, &self.dir) {
-                tracing::error!(%error, "cannot mark the failed fsync of the metadata log for the next start");
-            }
             return Err(error.into());
         }
         self.file_len += bytes.len() as u64;
@@ -529,6 +526,15 @@ fn segment_path(dir: &Path, start: Offset) -> PathBuf {
 
 fn snapshot_path(dir: &Path, end: Offset) -> PathBuf {
     dir.join(format!("{end:020}.snapshot"))
+}
+
+/// Fsyncs a segment. After a failure the next start writes the log again, since a second fsync would prove nothing.
+fn sync_segment(disk: &dyn Disk, dir: &Path, file: &dyn DiskFile) -> Result<(), DiskError> {
+    file.sync().inspect_err(|_| {
+        if let Err(error) = mark_failed_sync(disk, dir) {
+            tracing::error!(%error, "cannot mark the failed fsync of the metadata log for the next start");
+        }
+    })
 }
 
 /// Reads a whole segment. Snapshots bound its size; see the module documentation.

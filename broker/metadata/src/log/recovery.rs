@@ -12,6 +12,7 @@ use tracing::warn;
 use super::batch::{self, Batch, MAX_BATCH_BYTES};
 use super::{
     MetadataLog, MetadataLogError, apply_error, promise, read_all, record_error, segment_path, snapshot, snapshot_path,
+    sync_segment,
 };
 use crate::Image;
 
@@ -57,6 +58,8 @@ impl MetadataLog {
             clear_failed_sync(&*disk, dir)?;
         }
         let mut replayed = replay(disk.as_ref(), dir)?;
+        // A killed process may have renamed a promise or a snapshot into place without an fsync of the folder.
+        disk.sync_dir(dir)?;
         for path in &replayed.obsolete {
             disk.remove_file(path)?;
         }
@@ -75,8 +78,9 @@ impl MetadataLog {
                 "truncated a torn write at the end of the metadata log"
             );
             file.truncate(file_len)?;
-            file.sync()?;
         }
+        // It may also have written a batch without an fsync, which the first fetch of this process acknowledges.
+        sync_segment(&*disk, dir, &*file)?;
         let image = replayed.image;
         let log = Self {
             disk,

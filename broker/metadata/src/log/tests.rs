@@ -100,6 +100,25 @@ fn script(disk: &SimulatedDisk, progress: &mut ScriptProgress) -> Result<(), Met
 }
 
 #[test]
+fn what_a_start_finds_after_a_kill_survives_a_loss_of_power() {
+    let state = |log: &MetadataLog| (log.position(), log.promised().clone());
+    for at in 0.. {
+        let disk = SimulatedDisk::new(at);
+        disk.crash_at(Some(at));
+        let mut progress = ScriptProgress::default();
+        if script(&disk, &mut progress).is_ok() && !disk.is_crashed() {
+            break;
+        }
+        disk.restart(Outage::ProcessDeath);
+        if progress.formatted {
+            let found = state(&open(&disk).0);
+            disk.restart(Outage::PowerLossOfAllUnsynced);
+            assert_eq!(state(&open(&disk).0), found, "killed at call {at}");
+        }
+    }
+}
+
+#[test]
 fn a_crash_at_any_call_loses_nothing_that_was_acknowledged() {
     for outage in [Outage::ProcessDeath, Outage::PowerLoss, Outage::PowerLossOfAllUnsynced] {
         let mut torn = 0;
