@@ -122,6 +122,7 @@ impl Replication {
                 min_bytes: bytes("replica.fetch.min.bytes"),
                 wait_ms: settings.number("replica.fetch.wait.max.ms"),
                 backoff_ms: settings.number("replica.fetch.backoff.ms"),
+                ..FetchSettings::default()
             },
             lanes: u8::try_from(settings.number("num.replica.fetchers")).unwrap_or(1),
             fetchers: Mutex::default(),
@@ -169,11 +170,11 @@ impl Replication {
         &self,
         key: TopicIdPartition,
         fetcher: Option<FetcherId>,
-        is_changed: bool,
+        has_new_leader_epoch: bool,
         now: MonotonicTime,
     ) {
         let mut fetchers = self.fetchers();
-        let changes = fetchers.manager.assign(key, fetcher, is_changed);
+        let changes = fetchers.manager.assign(key, fetcher, has_new_leader_epoch);
         self.apply(&mut fetchers, changes, now);
     }
 

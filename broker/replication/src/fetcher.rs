@@ -31,12 +31,22 @@ pub struct FetchSettings {
     pub wait_ms: i64,
     /// `replica.fetch.backoff.ms`: back-off of a partition, or of the whole fetcher, after an error.
     pub backoff_ms: i64,
+    /// `replica.socket.timeout.ms`: timeout of a request, in addition to its wait. It ends the wait for a leader whose
+    /// machine died silently or whose disk hangs.
+    pub timeout_ms: i64,
 }
 
 impl Default for FetchSettings {
     /// Kafka's defaults.
     fn default() -> Self {
-        Self { request_bytes: 10 << 20, partition_bytes: 1 << 20, min_bytes: 1, wait_ms: 500, backoff_ms: 1_000 }
+        Self {
+            request_bytes: 10 << 20,
+            partition_bytes: 1 << 20,
+            min_bytes: 1,
+            wait_ms: 500,
+            backoff_ms: 1_000,
+            timeout_ms: 30_000,
+        }
     }
 }
 
@@ -50,6 +60,9 @@ const SUPPLEMENTARY_WAIT_MS: i64 = 100;
 
 /// A throttled request asks for at most one second's bytes, but for at least this many: a batch or two.
 const THROTTLED_BYTES_MIN: usize = 64 << 10;
+
+/// How often the size of responses is halved at most on a slow link: 10 MiB become 40 KiB, a batch or two.
+const MAX_HALVINGS: u32 = 8;
 
 /// First back-off of a partition that the leader does not serve yet. It doubles each time, up to `backoff_ms`.
 /// Brokers learn of an election some milliseconds apart, and the new leader cannot commit before its followers
@@ -185,8 +198,10 @@ pub struct Fetcher {
     /// the size of the session.
     to_forget: BTreeSet<TopicIdPartition>,
     is_paused: bool,
-    /// Whether the last [`Fetcher::next_request`] returned a request.
-    has_request_in_flight: bool,
+    /// When the last [`Fetcher::next_request`] was called, if it returned a request.
+    in_flight_since: Option<MonotonicTime>,
+    /// How often [`FetchSettings::request_bytes`] is halved, since responses were slow.
+    halvings: u32,
 }
 
 impl Fetcher {
@@ -203,7 +218,8 @@ impl Fetcher {
             session: Session::default(),
             to_forget: BTreeSet::new(),
             is_paused: false,
-            has_request_in_flight: false,
+            in_flight_since: None,
+            halvings: 0,
         }
     }
 
@@ -235,7 +251,7 @@ impl Fetcher {
         }
     }
 
-    /// Adds a partition. If the partition is there already, its metadata has changed, and its back-off ends.
+    /// Adds a partition. If the partition is there already, it has a new leader epoch, and its back-off ends.
     pub fn add(&mut self, key: TopicIdPartition) {
         if let Some(partition) = self.partitions.get_mut(&key) {
             (partition.state, partition.not_served) = (State::Due, 0);
@@ -285,7 +301,7 @@ impl Fetcher {
         step: impl FnMut(TopicIdPartition) -> FollowerStep,
     ) -> FetcherStep {
         // Only ordinary lanes have a second connection.
-        if !matches!(self.id.lane, Lane::Ordinary(_)) || !self.has_request_in_flight {
+        if !matches!(self.id.lane, Lane::Ordinary(_)) || self.in_flight_since.is_none() {
             return FetcherStep::Wait(None);
         }
         match self.build_request(now, Scope::Supplementary, step) {
@@ -309,9 +325,22 @@ impl Fetcher {
         now: MonotonicTime,
         step: impl FnMut(TopicIdPartition) -> FollowerStep,
     ) -> FetcherStep {
+        if let Some(sent_at) = self.in_flight_since {
+            self.adapt_size(now.millis_since(sent_at) - self.settings.wait_ms);
+        }
         let next = self.build_request(now, Scope::All, step);
-        self.has_request_in_flight = matches!(next, FetcherStep::Send { .. });
+        self.in_flight_since = matches!(next, FetcherStep::Send { .. }).then_some(now);
         next
+    }
+
+    /// Keeps responses so small that they arrive well within the timeout. A retry of the same size would time out again,
+    /// and the replicas would never catch up over a slow link.
+    fn adapt_size(&mut self, response_ms: i64) {
+        if response_ms > self.settings.timeout_ms / 2 {
+            self.halvings = (self.halvings + 2).min(MAX_HALVINGS);
+        } else if response_ms < self.settings.timeout_ms / 8 {
+            self.halvings = self.halvings.saturating_sub(1);
+        }
     }
 
     fn build_request(
@@ -402,12 +431,13 @@ impl Fetcher {
     }
 
     fn request_bytes(&self) -> usize {
+        let bytes = (self.settings.request_bytes >> self.halvings).max(1);
         match &self.throttle {
             Some(throttle) => {
                 let second = usize::try_from(throttle.bytes_per_second()).unwrap_or(usize::MAX);
-                self.settings.request_bytes.min(second.max(THROTTLED_BYTES_MIN))
+                bytes.min(second.max(THROTTLED_BYTES_MIN))
             }
-            None => self.settings.request_bytes,
+            None => bytes,
         }
     }
 

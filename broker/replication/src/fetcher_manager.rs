@@ -58,13 +58,18 @@ pub struct FetcherManager {
 
 impl FetcherManager {
     /// Assigns a partition to a fetcher, or to none. Call it after the replica has applied the metadata.
-    /// `is_changed` says that the partition's metadata changed, which ends a back-off.
+    /// A new leader epoch ends a back-off, and the request in flight.
     #[must_use]
-    pub fn assign(&mut self, key: TopicIdPartition, new: Option<FetcherId>, is_changed: bool) -> Vec<FetcherChange> {
+    pub fn assign(
+        &mut self,
+        key: TopicIdPartition,
+        new: Option<FetcherId>,
+        has_new_leader_epoch: bool,
+    ) -> Vec<FetcherChange> {
         let current = self.assigned.get(&key).copied();
         let mut changes = Vec::new();
         if current == new {
-            changes.extend(new.filter(|_| is_changed).map(|id| FetcherChange::Add { id, key }));
+            changes.extend(new.filter(|_| has_new_leader_epoch).map(|id| FetcherChange::Add { id, key }));
             return changes;
         }
         if let Some(id) = current {

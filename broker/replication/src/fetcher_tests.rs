@@ -510,3 +510,21 @@ fn without_session_responses_each_request_names_all_partitions() {
         world.complete(&fetch.named[0], PartitionFetchOutcome::Applied { bytes: 0 });
     }
 }
+
+#[test]
+fn responses_become_smaller_until_a_slow_link_delivers_them_in_time() {
+    let FetchSettings { request_bytes, timeout_ms, .. } = FetchSettings::default();
+    let mut world = World::new(2, None);
+    let mut fetch = |bytes_per_ms: usize| {
+        world.fetches();
+        let transfer_ms = (world.request_bytes / bytes_per_ms) as i64;
+        world.now.0 += transfer_ms.min(timeout_ms + world.wait_ms);
+        (world.request_bytes, transfer_ms < timeout_ms)
+    };
+    let slow: Vec<_> = (0..5).map(|_| fetch(50)).collect();
+    assert_eq!(
+        slow,
+        [(10 << 20, false), (2_560 << 10, false), (640 << 10, true), (640 << 10, true), (640 << 10, true)]
+    );
+    assert_eq!((0..5).map(|_| fetch(100_000)).last(), Some((request_bytes, true)));
+}

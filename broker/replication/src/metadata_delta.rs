@@ -38,6 +38,9 @@ pub struct PartitionDelta<'a> {
     pub settings: TopicSettings,
     /// Whether the partition itself has changed, and not only its topic's settings.
     pub is_changed: bool,
+    /// Whether the partition is new or has another leader epoch. Only then does a follower give up its fetch in flight.
+    /// Over a slow link each fetch may cause an ISR change before its response arrives.
+    pub has_new_leader_epoch: bool,
     /// This broker.
     local: BrokerId,
 }
@@ -93,7 +96,10 @@ impl<'a> MetadataDelta<'a> {
                 let previous = known.and_then(|known| known.partitions.get(index));
                 let is_changed = !previous.is_some_and(|previous| Arc::ptr_eq(previous, partition));
                 if is_changed || has_new_settings {
-                    changes.push(settings.delta(index as i32, partition, is_changed));
+                    let has_new_leader_epoch =
+                        previous.is_none_or(|known| known.leader_epoch != partition.leader_epoch);
+                    let delta = settings.delta(index as i32, partition, is_changed);
+                    changes.push(PartitionDelta { has_new_leader_epoch, ..delta });
                 }
             }
         }
@@ -156,7 +162,7 @@ impl<'a, 'b> LocalSettings<'a, 'b> {
             ..self.settings
         };
         let key = TopicIdPartition { topic: topic.id, partition: index };
-        PartitionDelta { key, topic, partition, settings, is_changed, local }
+        PartitionDelta { key, topic, partition, settings, is_changed, has_new_leader_epoch: is_changed, local }
     }
 }
 

@@ -6,6 +6,8 @@ pub mod tls;
 mod tls_files;
 
 use std::io;
+use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -108,6 +110,10 @@ const SHORT_FRAME_CAPACITY: usize = 4 << 10;
 /// one read anyway.
 const MAX_FIRST_CAPACITY: usize = 256 << 10;
 
+/// The timeout of a replica's fetch begins again if this much of the response has arrived within it. A batch cannot be
+/// split, so a retry on a slow link would time out as well. The maximum size of the response bounds the whole wait.
+const FETCH_PROGRESS_BYTES: usize = 256 << 10;
+
 /// A connection with negotiated API versions.
 #[derive(Debug)]
 pub struct Connection {
@@ -198,11 +204,12 @@ impl Connection {
     /// Like [`Connection::call`], in a given version.
     pub async fn call_version<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, ClientError> {
         let (limit, max) = (self.options.request_timeout, self.options.max_response_size);
-        self.call_within(request, version, limit, max).await
+        self.call_within(request, version, limit, None, max).await
     }
 
     /// Sends one of Kafka's requests or a private one to another broker, with its own timeout and response limit
-    /// in bytes. Uses the highest common version of Kafka's requests, and our version of private ones.
+    /// in bytes. Uses the highest common version of Kafka's requests, and our version of private ones. A Fetch
+    /// does not time out while its response is arriving.
     pub async fn call_peer<R: PeerRequest>(
         &mut self,
         request: &R,
@@ -213,7 +220,8 @@ impl Connection {
             Some(key) => self.version(key).ok_or(ClientError::NoCommonVersion { key })?,
             None => R::MAX_VERSION,
         };
-        self.call_within(request, version, limit, max_response_size).await
+        let progress_bytes = (R::KAFKA_API == Some(ApiKey::Fetch)).then_some(FETCH_PROGRESS_BYTES);
+        self.call_within(request, version, limit, progress_bytes, max_response_size).await
     }
 
     async fn call_within<R: PeerRequest>(
@@ -221,12 +229,13 @@ impl Connection {
         request: &R,
         version: i16,
         limit: Duration,
+        progress_bytes: Option<usize>,
         max_response_size: usize,
     ) -> Result<R::Response, ClientError> {
         let expected = self.next_correlation_id;
         let segments = request.encode_frame(version, expected, &self.options.client_id)?;
         self.next_correlation_id = expected.wrapping_add(1);
-        let frame = self.exchange(R::API, segments, limit, max_response_size).await?;
+        let frame = self.exchange(R::API, segments, limit, progress_bytes, max_response_size).await?;
         let decoded = R::decode_frame(frame, version).map_err(ClientError::from).and_then(|(received, response)| {
             check_correlation(expected, received)?;
             Ok(response)
@@ -270,22 +279,36 @@ impl Connection {
         Ok((header, segments))
     }
 
-    /// Sends a request and reads the response frame.
+    /// Sends a request and reads the response frame. `limit` begins again if `progress_bytes` have arrived within it.
     async fn exchange(
         &mut self,
         step: &'static str,
         segments: Vec<Bytes>,
         limit: Duration,
+        progress_bytes: Option<usize>,
         max: usize,
     ) -> Result<Bytes, ClientError> {
         // Put back only after success, so that a cancelled call also closes the connection.
         let mut stream = self.stream.take().ok_or(ClientError::Closed)?;
         let usual_size = self.usual_size;
-        let exchanged = timeout(limit, async {
-            stream.write(segments).await?;
-            read_frame(&mut stream, max, usual_size).await
-        });
-        let frame = exchanged.await.unwrap_or(Err(ClientError::TimedOut { step, limit }))?;
+        let received = AtomicUsize::new(0);
+        let frame = {
+            let mut exchanged = pin!(async {
+                stream.write(segments).await?;
+                read_frame(&mut stream, max, usual_size, &received).await
+            });
+            let mut before = 0;
+            loop {
+                if let Ok(frame) = timeout(limit, exchanged.as_mut()).await {
+                    break frame?;
+                }
+                let total = received.load(Ordering::Relaxed);
+                if progress_bytes.is_none_or(|needed| total - before < needed) {
+                    return Err(ClientError::TimedOut { step, limit });
+                }
+                before = total;
+            }
+        };
         self.usual_size = frame.len().max(usual_size / 2);
         self.stream = Some(stream);
         Ok(frame)
@@ -307,7 +330,7 @@ impl Connection {
     ) -> Result<ApiVersionsResponse, ClientError> {
         let (header, segments) = self.prepare(request, version)?;
         let (limit, max) = (self.options.request_timeout, self.options.max_response_size);
-        let frame = self.exchange(header.key.name(), segments, limit, max).await?;
+        let frame = self.exchange(header.key.name(), segments, limit, None, max).await?;
         let decoded = Self::decode_api_versions(frame, &header);
         self.close_on_error(decoded)
     }
@@ -331,8 +354,13 @@ fn check_correlation(expected: i32, received: i32) -> Result<(), ClientError> {
 }
 
 /// Reads a frame of at most `max` bytes. The buffer grows with the received data. A short frame, or one about as long
-/// as the last ones, needs a single read.
-async fn read_frame(stream: &mut ClientStream, max: usize, usual_size: usize) -> Result<Bytes, ClientError> {
+/// as the last ones, needs a single read. `received` is set to the bytes that have arrived.
+async fn read_frame(
+    stream: &mut ClientStream,
+    max: usize,
+    usual_size: usize,
+    received: &AtomicUsize,
+) -> Result<Bytes, ClientError> {
     // Allocate nothing while waiting for the response.
     stream.readable().await?;
     let expected = (SIZE_LENGTH + usual_size).next_power_of_two();
@@ -343,6 +371,7 @@ async fn read_frame(stream: &mut ClientStream, max: usize, usual_size: usize) ->
     let size = frame::check_size([frame[0], frame[1], frame[2], frame[3]], max)?;
     frame.advance(SIZE_LENGTH);
     while frame.len() < size {
+        received.store(frame.len(), Ordering::Relaxed);
         // Grow by a factor of four, to copy large responses of other brokers less often.
         let capacity = size.min(frame.len().saturating_mul(4).max(FIRST_CAPACITY));
         if frame.capacity() < capacity {

@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use odradek_wire::client::{ClientError, ClientOptions, Connection};
 use odradek_wire::messages::{
-    ApiVersion, ApiVersionsResponse, MetadataRequest, MetadataResponse, ProduceRequest, ProduceResponse,
+    ApiVersion, ApiVersionsResponse, FetchRequest, FetchResponse, FetchableTopicResponse, MetadataRequest,
+    MetadataResponse, PartitionData, ProduceRequest, ProduceResponse,
 };
-use odradek_wire::{ApiKey, Decoder, RequestHeader, Text, api_versions, frame};
+use odradek_wire::{ApiKey, Decoder, Records, RequestHeader, Text, api_versions, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -171,6 +172,35 @@ async fn requests_time_out() {
     assert!(matches!(late, Err(ClientError::TimedOut { step: "Metadata", .. })), "{late:?}");
     assert!(matches!(connection.call(MetadataRequest::default()).await, Err(ClientError::Closed)));
     assert!(begun.elapsed() < Duration::from_secs(8));
+}
+
+#[tokio::test]
+async fn the_fetch_of_a_replica_times_out_only_if_its_response_stalls() {
+    const TIMEOUT: Duration = Duration::from_secs(1);
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = listener.local_addr().expect("is bound");
+    tokio::spawn(async move {
+        let (mut stream, _) = listener.accept().await.expect("a client connects");
+        let records = Some(Records::from(Bytes::from(vec![0; 8 << 20])));
+        let partitions = vec![PartitionData { records, ..PartitionData::default() }];
+        let responses = vec![FetchableTopicResponse { partitions, ..FetchableTopicResponse::default() }];
+        let large = FetchResponse { responses, ..FetchResponse::default() };
+        // ApiVersions, a response that takes longer than the timeout, and one that ends after its first part.
+        for parts in [1, usize::MAX, 1] {
+            let request = read_frame(&mut stream).await.expect("a request");
+            let header = RequestHeader::decode(&mut Decoder::new(request)).expect("a valid header");
+            let response = if header.key == ApiKey::Fetch { respond(&header, &large) } else { versions(&header) };
+            for part in response.chunks(512 << 10).take(parts) {
+                stream.write_all(part).await.expect("the client reads");
+                tokio::time::sleep(TIMEOUT / 10).await;
+            }
+        }
+        read_frame(&mut stream).await;
+    });
+    let mut connection = Connection::connect(address, options()).await.expect("connects");
+    connection.call_peer(&FetchRequest::default(), TIMEOUT, 16 << 20).await.expect("the slow response arrives");
+    let stalled = connection.call_peer(&FetchRequest::default(), TIMEOUT, 16 << 20).await;
+    assert!(matches!(stalled, Err(ClientError::TimedOut { .. })), "{:?}", stalled.map(drop));
 }
 
 #[tokio::test]

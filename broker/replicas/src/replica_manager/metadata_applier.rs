@@ -150,7 +150,7 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
         let ReplicaManager { replicas, replication, .. } = self.manager;
         if replicas.replica(change.key).is_some() {
             let fetcher = change.fetcher(replication.lanes());
-            replication.assign_fetcher(change.key, fetcher, change.is_changed, replicas.clock.monotonic());
+            replication.assign_fetcher(change.key, fetcher, change.has_new_leader_epoch, replicas.clock.monotonic());
         }
     }
 

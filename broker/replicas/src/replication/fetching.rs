@@ -23,10 +23,6 @@ use super::{ReplicaClientError, SharedFetcher, TaskContext, sleep_for, time_unti
 use crate::replica::Replica;
 use crate::replicas::Replicas;
 
-/// Timeout of a fetch, in addition to its requested wait (`replica.socket.timeout.ms`). It ends the wait for a
-/// leader whose machine died silently or whose disk hangs.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Responses with more records are written on a blocking thread, so that a follower that catches up does not delay
 /// the threads that serve clients. A producer's five batches of 64 KiB are fewer, and take 0.2 ms.
 const MAX_INLINE_BYTES: usize = 512 << 10;
@@ -124,6 +120,10 @@ impl FetchRound<'_> {
         Some(self.replicas.image().broker(self.replicas.id)?.epoch)
     }
 
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(self.settings.timeout_ms.max(0) as u64)
+    }
+
     fn complete_offsets(&self, request: &PartitionRequest<OffsetsPlan>, outcome: PartitionFetchOutcome) {
         let now = self.replicas.clock.monotonic();
         self.fetcher.lock().complete_request(request.key, request.plan.number, outcome, now);
@@ -133,7 +133,7 @@ impl FetchRound<'_> {
         let response = match self.broker_epoch() {
             Some(epoch) => {
                 let request = self.request(&fetch, epoch);
-                let deadline = RESPONSE_TIMEOUT + Duration::from_millis(fetch.wait_ms.max(0) as u64);
+                let deadline = self.timeout() + Duration::from_millis(fetch.wait_ms.max(0) as u64);
                 self.context.client.fetch(self.id, request, deadline).await
             }
             None => Err(ReplicaClientError("this broker is not registered".to_owned())),
@@ -357,7 +357,7 @@ impl FetchRound<'_> {
         let named: HashMap<(String, i32), TopicIdPartition> = named.collect();
         for (place, timestamp) in [EARLIEST_TIMESTAMP, LATEST_TIMESTAMP].into_iter().enumerate() {
             let request = self.offsets_request(&requests, timestamp);
-            match self.context.client.list_offsets(self.id, request, RESPONSE_TIMEOUT).await {
+            match self.context.client.list_offsets(self.id, request, self.timeout()).await {
                 Ok(response) => {
                     for topic in response.topics {
                         for partition in topic.partitions.into_iter().filter(|partition| partition.error_code == 0) {

@@ -96,6 +96,17 @@ fn a_replica_is_updated_for_its_own_changes_and_for_settings() {
     assert_eq!((delta.changes[0].role_change(), delta.changes[0].fetcher(1)), (RoleChange::Leaderless, None));
 }
 
+#[test]
+fn only_a_new_leader_epoch_makes_a_follower_give_up_its_fetch() {
+    let before = orders();
+    let has_new_leader_epoch = |record: PartitionRecord| {
+        let after = changed(&before, [record.into()]);
+        MetadataDelta::new(BrokerId(3), &before, &after, &defaults()).changes[0].has_new_leader_epoch
+    };
+    assert!(!has_new_leader_epoch(PartitionRecord { isr: vec![2], leader_epoch: 0, ..partition(7, 1, &[2, 3], 2, 1) }));
+    assert!(has_new_leader_epoch(partition(7, 1, &[2, 3], 2, 1)));
+}
+
 /// The cost of a change must not depend on the number of topics and partitions.
 #[test]
 fn an_isr_change_concerns_one_partition() {

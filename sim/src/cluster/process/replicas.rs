@@ -133,7 +133,7 @@ impl MetadataApplier for Applier<'_> {
 
     fn assign_fetcher(&mut self, change: &PartitionDelta<'_>) {
         if self.process.replicas.contains_key(&change.key) {
-            self.process.assign_fetcher(change.key, change.fetcher(FETCHERS_PER_LEADER), change.is_changed);
+            self.process.assign_fetcher(change.key, change.fetcher(FETCHERS_PER_LEADER), change.has_new_leader_epoch);
         }
     }
 
