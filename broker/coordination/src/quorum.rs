@@ -11,6 +11,7 @@
 //! | Promises | `promises`; stored by [`QuorumStorage::promise`] |
 //! | Catching up, Starting an epoch | `candidate`, `fetcher` |
 //! | Commit | `controller`, `fetch_handler` |
+//! | Slow links | `fetcher`, `batch_parts`; `replica_state` tracks the progress |
 //! | Changing voters | `controller`; `voter_policy` selects them |
 //! | Cordoned brokers | `cordoned`, `voter_policy` |
 //! | Silent brokers | `silence` |
@@ -43,10 +44,12 @@
 //! # Bounds
 //!
 //! A member has one fetch in flight. The controller delays one fetch for each broker. A response has
-//! [`QuorumSettings::max_response_bytes`] or one batch. Pre-votes and contacts are bounded by the known brokers,
+//! [`QuorumSettings::max_response_bytes`] or, for an older broker, one batch. A member assembles one batch from its
+//! parts, and keeps a few whose parts it sends. Pre-votes and contacts are bounded by the known brokers,
 //! promises and recovery responses by the voters. There are no queues.
 
 mod acquire_policy;
+mod batch_parts;
 mod candidate;
 mod controller;
 mod cordoned;
@@ -61,6 +64,7 @@ mod planted;
 mod promises;
 mod random;
 mod recovery;
+mod replica_state;
 mod settings;
 mod silence;
 mod sizes;
@@ -71,11 +75,12 @@ mod voter_sets;
 pub use effect::{KnownBroker, LeaseCallId, QuorumEffect, QuorumInput};
 pub use member::{AppendError, MemberRole, MemberStatus, QuorumMember};
 pub use message::{
-    FetchOutcome, FetchPurpose, FetchRequest, FetchResponse, Message, MessageBody, PromiseResponse, RequestId,
-    SnapshotRequest, SnapshotResponse, StatusResponse,
+    FetchOutcome, FetchPurpose, FetchRequest, FetchResponse, FlowControl, Message, MessageBody, PromiseResponse,
+    RequestId, SnapshotRequest, SnapshotResponse, StatusResponse,
 };
 #[cfg(feature = "planted-bugs")]
 pub use planted::PlantedBug;
+pub use replica_state::FollowerProgress;
 pub use settings::QuorumSettings;
 pub use sizes::{MAX_VOTERS, VoterSet, commit_quorum, promise_quorum};
 pub use storage::{LeaseRevision, LogBatch, QuorumStorage, StorageError, StoredVoterSet, VoterSets};

@@ -3,8 +3,8 @@
 //! Must not depend on connections.
 use odradek_coordination::LeaseView;
 use odradek_coordination::quorum::{
-    FetchOutcome, FetchPurpose, FetchRequest, FetchResponse, LeaseRevision, LogBatch, MAX_VOTERS, Message, MessageBody,
-    PromiseResponse, SnapshotRequest, SnapshotResponse, StatusResponse, StoredVoterSet, VoterSets,
+    FetchOutcome, FetchPurpose, FetchRequest, FetchResponse, FlowControl, LeaseRevision, LogBatch, MAX_VOTERS, Message,
+    MessageBody, PromiseResponse, SnapshotRequest, SnapshotResponse, StatusResponse, StoredVoterSet, VoterSets,
 };
 use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId, LogPosition, Promise, Voter};
 use odradek_wire::private::{
@@ -45,6 +45,9 @@ pub fn encode(message: &Message) -> QuorumMessage {
                 accepted: promise(&body.accepted),
                 position: position(body.position),
                 commit_end: body.commit_end,
+                max_bytes: max_bytes(body.flow),
+                is_retry: body.flow.is_retry,
+                at: body.at.cast_signed(),
             });
         }
         MessageBody::FetchResponse(body) => wire.fetch_response = Some(fetched(body)),
@@ -54,6 +57,8 @@ pub fn encode(message: &Message) -> QuorumMessage {
                 accepted: promise(&body.accepted),
                 position: position(body.position),
                 at: body.at.cast_signed(),
+                max_bytes: max_bytes(body.flow),
+                is_retry: body.flow.is_retry,
             });
         }
         MessageBody::SnapshotResponse(body) => {
@@ -105,6 +110,8 @@ pub fn decode(wire: QuorumMessage) -> Decoded<Message> {
             accepted: decode_promise(&body.accepted)?,
             position: decode_position(&body.position)?,
             commit_end: offset(body.commit_end)?,
+            at: length(body.at)?,
+            flow: decode_flow(body.max_bytes, body.is_retry)?,
         }));
     }
     if let Some(body) = wire.fetch_response {
@@ -116,6 +123,7 @@ pub fn decode(wire: QuorumMessage) -> Decoded<Message> {
             accepted: decode_promise(&body.accepted)?,
             position: decode_position(&body.position)?,
             at: length(body.at)?,
+            flow: decode_flow(body.max_bytes, body.is_retry)?,
         }));
     }
     if let Some(body) = wire.snapshot_response {
@@ -203,6 +211,25 @@ fn length(wire: i64) -> Decoded<u64> {
     u64::try_from(wire).or(invalid("length"))
 }
 
+fn max_bytes(flow: FlowControl) -> i64 {
+    flow.max_bytes.map_or(0, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX))
+}
+
+fn decode_flow(max_bytes: i64, is_retry: bool) -> Decoded<FlowControl> {
+    let max_bytes = usize::try_from(max_bytes).or(invalid("length"))?;
+    Ok(FlowControl { max_bytes: (max_bytes > 0).then_some(max_bytes), is_retry })
+}
+
+fn batch(batch: &LogBatch) -> QuorumBatch {
+    let LogBatch { epoch, base_offset, end_offset, bytes } = batch.clone();
+    QuorumBatch { epoch, base_offset, end_offset, records: Some(bytes) }
+}
+
+fn decode_batch(wire: QuorumBatch) -> Decoded<LogBatch> {
+    let (base_offset, end_offset) = (offset(wire.base_offset)?, offset(wire.end_offset)?);
+    Ok(LogBatch { epoch: wire.epoch, base_offset, end_offset, bytes: wire.records.unwrap_or_default() })
+}
+
 const FOLLOW: i8 = 0;
 const CATCH_UP: i8 = 1;
 
@@ -229,13 +256,11 @@ fn fetched(answer: &FetchResponse) -> QuorumFetchResponse {
     };
     match &answer.outcome {
         FetchOutcome::Batches(batches) => {
-            let batches = batches.iter().map(|batch| QuorumBatch {
-                epoch: batch.epoch,
-                base_offset: batch.base_offset,
-                end_offset: batch.end_offset,
-                records: Some(batch.bytes.clone()),
-            });
-            QuorumFetchResponse { outcome: 0, batches: batches.collect(), ..wire }
+            QuorumFetchResponse { outcome: 0, batches: batches.iter().map(batch).collect(), ..wire }
+        }
+        FetchOutcome::BatchPart { part, at, batch_bytes } => {
+            let (at, batch_bytes) = (at.cast_signed(), batch_bytes.cast_signed());
+            QuorumFetchResponse { outcome: 6, batches: vec![batch(part)], at, batch_bytes, ..wire }
         }
         FetchOutcome::Diverging(end) => QuorumFetchResponse { outcome: 1, position: position(*end), ..wire },
         FetchOutcome::SnapshotRequired { position: end, bytes } => {
@@ -249,17 +274,7 @@ fn fetched(answer: &FetchResponse) -> QuorumFetchResponse {
 
 fn decode_fetched(wire: QuorumFetchResponse) -> Decoded<FetchResponse> {
     let outcome = match wire.outcome {
-        0 => {
-            let batches = wire.batches.into_iter().map(|batch| {
-                Ok(LogBatch {
-                    epoch: batch.epoch,
-                    base_offset: offset(batch.base_offset)?,
-                    end_offset: offset(batch.end_offset)?,
-                    bytes: batch.records.unwrap_or_default(),
-                })
-            });
-            FetchOutcome::Batches(batches.collect::<Decoded<_>>()?)
-        }
+        0 => FetchOutcome::Batches(wire.batches.into_iter().map(decode_batch).collect::<Decoded<_>>()?),
         1 => FetchOutcome::Diverging(decode_position(&wire.position)?),
         2 => FetchOutcome::SnapshotRequired {
             position: decode_position(&wire.position)?,
@@ -268,6 +283,11 @@ fn decode_fetched(wire: QuorumFetchResponse) -> Decoded<FetchResponse> {
         3 => FetchOutcome::PromiseRequired,
         4 => FetchOutcome::NotYetController,
         5 => FetchOutcome::NotController,
+        6 => {
+            let [part] = <[QuorumBatch; 1]>::try_from(wire.batches).or(invalid("number of batches"))?;
+            let (at, batch_bytes) = (length(wire.at)?, length(wire.batch_bytes)?);
+            FetchOutcome::BatchPart { part: decode_batch(part)?, at, batch_bytes }
+        }
         _ => return invalid("outcome"),
     };
     Ok(FetchResponse { controller: decode_promise(&wire.controller)?, commit_end: offset(wire.commit_end)?, outcome })
@@ -351,8 +371,11 @@ mod tests {
                 accepted: given.clone(),
                 position: end,
                 commit_end: 98,
+                at: 3,
+                flow: FlowControl { max_bytes: Some(7), is_retry: true },
             }),
-            answer(FetchOutcome::Batches(vec![batch.clone(), batch])),
+            answer(FetchOutcome::Batches(vec![batch.clone(), batch.clone()])),
+            answer(FetchOutcome::BatchPart { part: batch, at: 3, batch_bytes: 20 }),
             answer(FetchOutcome::Batches(Vec::new())),
             answer(FetchOutcome::Diverging(end)),
             answer(FetchOutcome::SnapshotRequired { position: end, bytes: 1 << 29 }),
@@ -364,6 +387,7 @@ mod tests {
                 accepted: Promise::default(),
                 position: end,
                 at: 5,
+                flow: FlowControl::default(),
             }),
             MessageBody::SnapshotResponse(SnapshotResponse {
                 controller: given.clone(),
@@ -437,7 +461,7 @@ mod tests {
         wire.status_response.as_mut().unwrap().pending[0].voters = vec![QuorumVoter::default(); MAX_VOTERS + 1];
         assert_eq!(decode(wire), Err(QuorumMessageError::Invalid("voter")));
         let mut wire = encode(&all[1]);
-        wire.fetch_response.as_mut().unwrap().outcome = 6;
+        wire.fetch_response.as_mut().unwrap().outcome = 7;
         assert_eq!(decode(wire), Err(QuorumMessageError::Invalid("outcome")));
     }
 }

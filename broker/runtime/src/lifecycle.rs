@@ -327,7 +327,8 @@ impl BrokerLifecycle {
             _ if self.phase == Phase::AwaitingImage => false,
             None => true,
             Some((end, fence, shutdown)) => {
-                let progress = self.phase == Phase::CatchingUp && self.applied.end > end;
+                let is_fenced = self.phase == Phase::Serving && !self.applied.active && !wants_shutdown;
+                let progress = (self.phase == Phase::CatchingUp || is_fenced) && self.applied.end > end;
                 progress || (fence, shutdown) != (wants_fence, wants_shutdown)
             }
         };

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_model::{BrokerId, ControllerEpoch, LogPosition, Offset, Promise, Voter};
+use odradek_model::{BrokerId, ControllerEpoch, Offset, Promise, Voter};
 use tracing::info;
 
 use super::VoterSet;
@@ -13,35 +13,17 @@ use super::lease_tracker::{LeaseWriteKind, ObservedLease};
 use super::member::{QuorumMember, Resignation, Role};
 use super::message::{FetchOutcome, FetchRequest, MessageBody, RequestId};
 use super::planted::PlantedBug;
+use super::replica_state::ReplicaState;
 use super::sizes::{commit_quorum, quorum_end};
 use super::storage::{LeaseRevision, QuorumStorage, StoredVoterSet};
 use super::voter_policy::{ReplicaHealth, VoterChange, ignore_cordons_of_all, next_change};
 use crate::{LeaseChange, LeaseView};
 
-/// State of a follower's log (Kafka's `LeaderState.ReplicaState`).
-#[derive(Debug)]
-struct ReplicaState {
-    /// The follower has fsynced all records below this offset, and they match the controller's log in this epoch.
-    acknowledged_end: Offset,
-    last_fetch_at: u64,
-    /// When the follower last had the whole log, or more of it than before.
-    last_progress_at: u64,
-}
-
-impl ReplicaState {
-    /// When the follower was last known to work. One that is behind has to make progress: with a full disk it fetches
-    /// the same records again and again.
-    fn last_alive_at(&self, log_end: Offset) -> u64 {
-        if self.acknowledged_end < log_end { self.last_progress_at } else { self.last_fetch_at }
-    }
-}
-
 /// A fetch without new records, whose response waits for some.
 #[derive(Debug)]
 pub(super) struct DelayedFetch {
     pub(super) request: RequestId,
-    position: LogPosition,
-    commit_end: Offset,
+    fetch: FetchRequest,
     until: u64,
 }
 
@@ -57,7 +39,7 @@ pub(super) struct ControllerState {
     pub(super) is_active: bool,
     started_at: u64,
     /// By voter identity; bounded by the known brokers and the voters.
-    followers: BTreeMap<Voter, ReplicaState>,
+    pub(super) followers: BTreeMap<Voter, ReplicaState>,
     /// At most one for each broker.
     pub(super) delayed_fetches: BTreeMap<BrokerId, DelayedFetch>,
     announce_at: u64,
@@ -112,11 +94,11 @@ impl<S: QuorumStorage> QuorumMember<S> {
             self.respond_to_fetch(from, request, outcome);
             return;
         }
-        let outcome = self.read_log_after(fetch.position);
-        let matched = matches!(outcome, FetchOutcome::Batches(_))
+        let outcome = self.read_log_after(fetch);
+        let matched = outcome.is_match()
             || (self.planted.has(PlantedBug::UnmatchedAcknowledged)
                 && fetch.position.end <= self.storage.position().end);
-        self.record_fetch(voter, matched.then_some(fetch.position.end));
+        self.record_fetch(voter, fetch, matched);
         self.advance_commit();
         if matched {
             self.check_voters_soon(voter, fetch.position.end);
@@ -125,7 +107,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
             && fetch.commit_end >= self.commit_end.min(fetch.position.end);
         if is_up_to_date {
             let until = self.now + self.settings.fetch_max_wait_ms;
-            let delayed = DelayedFetch { request, position: fetch.position, commit_end: fetch.commit_end, until };
+            let delayed = DelayedFetch { request, fetch: fetch.clone(), until };
             if let Some(state) = self.controller_state() {
                 state.delayed_fetches.insert(from, delayed);
             }
@@ -137,41 +119,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
         }
     }
 
-    fn record_fetch(&mut self, voter: Voter, acknowledged_end: Option<Offset>) {
-        let (now, log_end, log_fails) = (self.now, self.storage.position().end, self.log_fails);
-        let is_known = self.brokers.contains_key(&voter.broker_id);
-        let pending = self.pending_sets();
-        let Some(state) = self.controller_state() else { return };
-        let is_voter = |voter: &Voter| state.voters.contains(voter) || pending.iter().any(|set| set.contains(voter));
-        if !is_known && !is_voter(&voter) {
-            return;
-        }
-        // The same broker's earlier data folder no longer matters, unless it is a voter.
-        let obsolete: Vec<_> = state
-            .followers
-            .keys()
-            .filter(|other| other.broker_id == voter.broker_id && **other != voter && !is_voter(other))
-            .copied()
-            .collect();
-        for other in obsolete {
-            state.followers.remove(&other);
-        }
-        let new = ReplicaState { acknowledged_end: 0, last_fetch_at: now, last_progress_at: now };
-        let replica = state.followers.entry(voter).or_insert(new);
-        replica.last_fetch_at = now;
-        // Without the controller's log a follower cannot make progress.
-        if log_fails {
-            replica.last_progress_at = now;
-        }
-        if let Some(end) = acknowledged_end
-            && (end > replica.acknowledged_end || end == log_end)
-        {
-            replica.last_progress_at = now;
-            replica.acknowledged_end = replica.acknowledged_end.max(end);
-        }
-    }
-
-    fn pending_sets(&self) -> Vec<VoterSet> {
+    pub(super) fn pending_sets(&self) -> Vec<VoterSet> {
         self.storage.voter_sets().pending.iter().map(|set| set.voters.clone()).collect()
     }
 
@@ -222,13 +170,13 @@ impl<S: QuorumStorage> QuorumMember<S> {
         let Some(state) = self.controller_state() else { return };
         let completed: Vec<_> = state
             .delayed_fetches
-            .extract_if(.., |_, fetch| {
-                fetch.position.end < end || fetch.commit_end < commit_end.min(fetch.position.end) || fetch.until <= now
+            .extract_if(.., |_, DelayedFetch { fetch, until, .. }| {
+                fetch.position.end < end || fetch.commit_end < commit_end.min(fetch.position.end) || *until <= now
             })
             .collect();
-        for (broker, fetch) in completed {
-            let outcome = self.read_log_after(fetch.position);
-            self.respond_to_fetch(broker, fetch.request, outcome);
+        for (broker, delayed) in completed {
+            let outcome = self.read_log_after(&delayed.fetch);
+            self.respond_to_fetch(broker, delayed.request, outcome);
         }
     }
 
@@ -398,8 +346,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
             cordoned: cordoned(&self.voter),
         }];
         let silent = state.voters.iter().filter(|voter| !state.followers.contains_key(voter));
-        let silent_state =
-            ReplicaState { acknowledged_end: 0, last_fetch_at: state.started_at, last_progress_at: state.started_at };
+        let silent_state = ReplicaState::new(state.started_at);
         let silent = silent.filter(|voter| **voter != self.voter).map(|voter| (voter, &silent_state));
         let log_end = self.storage.position().end;
         for (voter, replica) in state.followers.iter().chain(silent) {

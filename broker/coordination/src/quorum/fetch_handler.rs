@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Handles fetches of other brokers: compares the logs, and sends the batches that follow, or the snapshot.
 
-use odradek_model::{BrokerId, BrokerIncarnation, LogPosition, Promise, Voter};
+use odradek_model::{BrokerId, BrokerIncarnation, Promise, Voter};
 
 use super::member::{QuorumMember, Role};
 use super::message::{
@@ -21,7 +21,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
         match fetch.purpose {
             FetchPurpose::CatchUp => {
                 let outcome = if self.has_promised(sender, &fetch.accepted) {
-                    self.read_log_after(fetch.position)
+                    self.read_log_after(fetch)
                 } else {
                     FetchOutcome::NotController
                 };
@@ -52,7 +52,8 @@ impl<S: QuorumStorage> QuorumMember<S> {
 
     /// Reads the batches after the position, if it is in this log. Each epoch has one controller, which only
     /// appends. So logs that have the same position have the same records below it.
-    pub(super) fn read_log_after(&mut self, position: LogPosition) -> FetchOutcome {
+    pub(super) fn read_log_after(&mut self, fetch: &FetchRequest) -> FetchOutcome {
+        let position = fetch.position;
         let start = self.storage.start();
         if position.end < start.end || position.epoch < start.epoch {
             return FetchOutcome::SnapshotRequired { position: start, bytes: self.storage.snapshot_bytes() };
@@ -64,9 +65,12 @@ impl<S: QuorumStorage> QuorumMember<S> {
         if position.end == self.storage.position().end {
             return FetchOutcome::Batches(Vec::new());
         }
-        let outcome = self.storage.read(position.end, self.settings.max_response_bytes);
-        if let Some(batches) = self.storage_result(outcome) {
-            return FetchOutcome::Batches(batches);
+        let outcome = match fetch.flow.max_bytes {
+            Some(max_bytes) => self.read_batches_or_part(position.end, fetch.at, max_bytes),
+            None => self.storage.read(position.end, self.settings.max_response_bytes).map(FetchOutcome::Batches),
+        };
+        if let Some(outcome) = self.storage_result(outcome) {
+            return outcome;
         }
         self.log_fails = true;
         FetchOutcome::NotController
@@ -75,6 +79,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
     pub(super) fn handle_snapshot_request(
         &mut self,
         sender: &BrokerIncarnation,
+        voter: Voter,
         request: RequestId,
         fetch: &SnapshotRequest,
     ) {
@@ -98,7 +103,11 @@ impl<S: QuorumStorage> QuorumMember<S> {
                 FetchOutcome::SnapshotRequired { position: start, bytes: bytes_total },
             );
         } else {
-            let outcome = self.storage.read_snapshot(fetch.at, self.settings.max_response_bytes);
+            if fetch.purpose == FetchPurpose::Follow {
+                self.record_snapshot_fetch(voter, fetch);
+            }
+            let max_bytes = self.settings.max_response_bytes.min(fetch.flow.max_bytes.unwrap_or(usize::MAX));
+            let outcome = self.storage.read_snapshot(fetch.at, max_bytes);
             let Some(bytes) = self.storage_result(outcome) else { return };
             let controller = self.known_controller.clone();
             let part = SnapshotResponse { controller, position: start, at: fetch.at, bytes };

@@ -3,16 +3,18 @@
 //! (docs/protocol/coordination.md, "Catching up"). There is one request at a time.
 //!
 //! Each fetch names the epoch and the end offset of the own log, and acknowledges all records below it if the logs
-//! match. A response is used only if it belongs to the request in flight, and nothing was promised or appended
-//! since.
+//! match. A response is used only if it belongs to the request in flight or to an earlier attempt of it, and nothing
+//! was promised or appended since. The size of responses follows the speed of the link ("Slow links").
 
 use odradek_model::{BrokerId, BrokerIncarnation, LogPosition, Offset, Promise};
 use tracing::{info, warn};
 
+use super::batch_parts::IncomingBatch;
 use super::effect::QuorumEffect;
 use super::member::{QuorumMember, Role};
 use super::message::{
-    FetchOutcome, FetchPurpose, FetchRequest, FetchResponse, MessageBody, RequestId, SnapshotRequest, SnapshotResponse,
+    FetchOutcome, FetchPurpose, FetchRequest, FetchResponse, FlowControl, MessageBody, RequestId, SnapshotRequest,
+    SnapshotResponse,
 };
 use super::planted::PlantedBug;
 use super::storage::{LogBatch, QuorumStorage, StorageError as _};
@@ -20,6 +22,8 @@ use super::storage::{LogBatch, QuorumStorage, StorageError as _};
 #[derive(Clone, Debug)]
 struct InFlightFetch {
     to: BrokerId,
+    /// The id of the first attempt. The retries ask for the same bytes, and their ids lie up to `request`.
+    first_request: RequestId,
     request: RequestId,
     accepted: Promise,
     position: LogPosition,
@@ -35,12 +39,17 @@ struct SnapshotDownload {
     bytes: Vec<u8>,
 }
 
-/// The request in flight, and the snapshot that is being fetched.
+/// The request in flight, and the snapshot or the batch that is being fetched in parts.
 #[derive(Debug, Default)]
 pub(super) struct Fetcher {
     in_flight: Option<InFlightFetch>,
     download: Option<SnapshotDownload>,
+    pub(super) batch: Option<IncomingBatch>,
     next_fetch_at: u64,
+    /// Bytes to ask for, unless [`super::QuorumSettings::min_response_bytes`] are more.
+    response_bytes: usize,
+    /// Whether the last request has got no response yet.
+    is_unanswered: bool,
 }
 
 impl Fetcher {
@@ -69,14 +78,17 @@ impl Fetcher {
 impl<S: QuorumStorage> QuorumMember<S> {
     /// Sends a fetch to the broker, unless one is in flight.
     pub(super) fn fetch_timers(&mut self, from: BrokerId, purpose: FetchPurpose) {
+        let mut timed_out = None;
         if let Some(in_flight) = &self.fetcher.in_flight {
             if in_flight.to == from {
                 let timeout_at = in_flight.sent_at + self.settings.request_timeout_ms;
                 if !self.poll_timer(timeout_at) {
                     return;
                 }
-                self.fetcher.in_flight = None;
+                timed_out = self.fetcher.in_flight.take();
                 self.fetcher.next_fetch_at = self.now;
+                // The response may still be on its way, and that to the retry has to pass the same link.
+                self.fetcher.response_bytes = 0;
                 self.mark_source_failed(from);
                 if purpose == FetchPurpose::CatchUp {
                     return;
@@ -91,28 +103,66 @@ impl<S: QuorumStorage> QuorumMember<S> {
         }
         let accepted = self.storage.promised().clone();
         let position = self.storage.position();
+        let drops_late_responses = self.planted.has(PlantedBug::LateResponseDropped);
+        let flow = FlowControl {
+            max_bytes: (!drops_late_responses).then_some(self.response_bytes()),
+            is_retry: std::mem::replace(&mut self.fetcher.is_unanswered, true),
+        };
         let body = match &self.fetcher.download {
             Some(download) if download.from == from => {
                 let at = download.bytes.len() as u64;
                 let position = download.position;
-                MessageBody::SnapshotRequest(SnapshotRequest { purpose, accepted: accepted.clone(), position, at })
+                MessageBody::SnapshotRequest(SnapshotRequest {
+                    purpose,
+                    accepted: accepted.clone(),
+                    position,
+                    at,
+                    flow,
+                })
             }
             _ => {
                 self.fetcher.download = None;
-                let commit_end = self.commit_end;
-                MessageBody::FetchRequest(FetchRequest { purpose, accepted: accepted.clone(), position, commit_end })
+                self.fetcher.batch.take_if(|batch| batch.base_offset != position.end);
+                let at = self.fetcher.batch.as_ref().map_or(0, |batch| batch.bytes.len() as u64);
+                let (accepted, commit_end) = (accepted.clone(), self.commit_end);
+                MessageBody::FetchRequest(FetchRequest { purpose, accepted, position, commit_end, at, flow })
             }
         };
         let request = self.send_request(from, body);
-        self.fetcher.in_flight = Some(InFlightFetch { to: from, request, accepted, position, sent_at: self.now });
+        let first_request = timed_out
+            .filter(|earlier| earlier.accepted == accepted && earlier.position == position && !drops_late_responses)
+            .map_or(request, |earlier| earlier.first_request);
+        self.fetcher.in_flight =
+            Some(InFlightFetch { to: from, first_request, request, accepted, position, sent_at: self.now });
         self.fetcher.next_fetch_at = self.now;
     }
 
-    /// Ends the request in flight and returns it, if the response belongs to it.
-    fn complete_in_flight(&mut self, sender: &BrokerIncarnation, request: RequestId) -> Option<InFlightFetch> {
-        let is_expected =
-            |in_flight: &mut InFlightFetch| in_flight.request == request && in_flight.to == sender.broker_id;
-        self.fetcher.in_flight.take_if(is_expected)
+    fn response_bytes(&self) -> usize {
+        self.fetcher.response_bytes.min(self.settings.max_response_bytes).max(self.settings.min_response_bytes)
+    }
+
+    /// Ends the request in flight and returns it, if the response belongs to it. The response has `bytes` of records.
+    fn complete_in_flight(
+        &mut self,
+        sender: &BrokerIncarnation,
+        request: RequestId,
+        bytes: usize,
+    ) -> Option<InFlightFetch> {
+        let in_flight =
+            self.fetcher.in_flight.take_if(|InFlightFetch { to, first_request, request: last, .. }| {
+                *to == sender.broker_id && request.wrapping_sub(*first_request) <= last.wrapping_sub(*first_request)
+            })?;
+        self.fetcher.is_unanswered = false;
+        // A response is to take a third to two thirds of the timeout at most.
+        let (asked, third_ms) = (self.response_bytes(), self.settings.request_timeout_ms / 3);
+        self.fetcher.response_bytes = match self.now - in_flight.sent_at {
+            // The link may be another by the time of the next records.
+            _ if bytes == 0 || request != in_flight.request => 0,
+            ms if ms > 2 * third_ms => asked / 2,
+            ms if ms < third_ms => asked.max(2 * bytes),
+            _ => asked,
+        };
+        Some(in_flight)
     }
 
     pub(super) fn handle_fetch_response(
@@ -123,13 +173,13 @@ impl<S: QuorumStorage> QuorumMember<S> {
     ) {
         if response.controller.epoch < self.known_controller.epoch {
             // Stale: it ends the request, but is not used.
-            if self.complete_in_flight(sender, request).is_some() {
+            if self.complete_in_flight(sender, request, 0).is_some() {
                 self.fetcher.next_fetch_at = self.now + self.settings.retry_backoff_ms;
             }
             return;
         }
         let is_from_controller = response.controller.holder.as_ref() == Some(sender);
-        let in_flight = self.complete_in_flight(sender, request);
+        let in_flight = self.complete_in_flight(sender, request, response.outcome.record_bytes());
         self.observe_controller(&response.controller);
         if is_from_controller && response.outcome != FetchOutcome::NotController {
             self.record_controller_contact(sender);
@@ -157,8 +207,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
                     return;
                 }
                 // Only if the logs match are the records below the commit point the same.
-                let matched =
-                    matches!(outcome, FetchOutcome::Batches(_)) || self.planted.has(PlantedBug::CommittedWithoutMatch);
+                let matched = outcome.is_match() || self.planted.has(PlantedBug::CommittedWithoutMatch);
                 let applied = self.apply_fetch_outcome(sender.broker_id, outcome);
                 if self.is_stopped() {
                     return;
@@ -189,8 +238,12 @@ impl<S: QuorumStorage> QuorumMember<S> {
 
     /// Applies the outcome of a fetch to the log. Returns whether that succeeded.
     fn apply_fetch_outcome(&mut self, from: BrokerId, outcome: FetchOutcome) -> bool {
+        let earlier_parts = self.fetcher.batch.take();
         match outcome {
             FetchOutcome::Batches(batches) => self.append_fetched_batches(&batches),
+            FetchOutcome::BatchPart { part, at, batch_bytes } => {
+                self.add_batch_part(earlier_parts, &part, at, batch_bytes)
+            }
             FetchOutcome::Diverging(theirs) => self.truncate_diverging_tail(theirs),
             FetchOutcome::SnapshotRequired { position, bytes } => {
                 if bytes == 0 || bytes > self.settings.max_snapshot_bytes {
@@ -216,7 +269,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
         }
     }
 
-    fn append_fetched_batches(&mut self, batches: &[LogBatch]) -> bool {
+    pub(super) fn append_fetched_batches(&mut self, batches: &[LogBatch]) -> bool {
         if batches.is_empty() {
             return true;
         }
@@ -288,7 +341,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
         request: RequestId,
         part: &SnapshotResponse,
     ) {
-        let Some(in_flight) = self.complete_in_flight(sender, request) else { return };
+        let Some(in_flight) = self.complete_in_flight(sender, request, part.bytes.len()) else { return };
         self.record_controller_contact(sender);
         let retry_at = self.now + self.settings.retry_backoff_ms;
         let is_from_source = self.is_from_source(sender, &in_flight);

@@ -7,6 +7,7 @@ use odradek_model::{BrokerId, BrokerIncarnation, ControllerEpoch, LogPosition, O
 use thiserror::Error;
 use tracing::{error, info, warn};
 
+use super::batch_parts::OutgoingBatches;
 use super::candidate::Candidate;
 use super::controller::ControllerState;
 use super::effect::{KnownBroker, QuorumEffect, QuorumInput};
@@ -14,9 +15,7 @@ use super::fetcher::Fetcher;
 use super::follower::Follower;
 use super::lease_tracker::LeaseTracker;
 use super::message::{FetchOutcome, Message, MessageBody, RequestId, StatusResponse};
-use super::planted::Planted;
-#[cfg(feature = "planted-bugs")]
-use super::planted::PlantedBug;
+use super::planted::{Planted, PlantedBug};
 use super::random::Random;
 use super::silence::SilenceCheck;
 use super::storage::{QuorumStorage, StorageError};
@@ -138,6 +137,7 @@ pub struct QuorumMember<S: QuorumStorage> {
     pub(super) commit_end: Offset,
     pub(super) lease: LeaseTracker,
     pub(super) fetcher: Fetcher,
+    pub(super) outgoing_batches: OutgoingBatches,
     pub(super) role: Role,
     pub(super) image_is_loaded: bool,
     pub(super) resignation: Resignation,
@@ -184,6 +184,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
             commit_end,
             lease: LeaseTracker::default(),
             fetcher: Fetcher::default(),
+            outgoing_batches: OutgoingBatches::default(),
             role: Role::Follower(Follower::default()),
             image_is_loaded: false,
             resignation: Resignation::None,
@@ -211,6 +212,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
             return Vec::new();
         }
         self.now = self.now.max(now_ms);
+        self.outgoing_batches.expire(self.now.saturating_sub(self.settings.session_timeout_ms));
         match input {
             QuorumInput::Tick => {}
             QuorumInput::Brokers(brokers) => {
@@ -465,7 +467,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
         match body {
             MessageBody::FetchRequest(fetch) => self.handle_fetch_request(&sender, voter, request, &fetch),
             MessageBody::FetchResponse(response) => self.handle_fetch_response(&sender, request, response),
-            MessageBody::SnapshotRequest(fetch) => self.handle_snapshot_request(&sender, request, &fetch),
+            MessageBody::SnapshotRequest(fetch) => self.handle_snapshot_request(&sender, voter, request, &fetch),
             MessageBody::SnapshotResponse(response) => self.handle_snapshot_response(&sender, request, &response),
             MessageBody::PromiseRequest(epoch) => self.handle_promise_request(&sender, request, epoch),
             MessageBody::PromiseResponse(response) => self.handle_promise_response(voter, &response),
@@ -483,7 +485,10 @@ impl<S: QuorumStorage> QuorumMember<S> {
             }
             MessageBody::BeginQuorumEpoch(epoch) => {
                 self.observe_controller(&Promise { epoch, holder: Some(sender.clone()) });
-                self.record_controller_contact(&sender);
+                // Only responses renew the contact: a controller that receives nothing still announces itself.
+                if self.planted.has(PlantedBug::AnnouncementRenewsContact) {
+                    self.record_controller_contact(&sender);
+                }
                 if self.known_controller.holder.as_ref() == Some(&sender) {
                     self.fetcher.epoch_began(self.now);
                 }

@@ -76,6 +76,15 @@ pub enum FetchPurpose {
     CatchUp,
 }
 
+/// How the link from the source of a fetch behaves, as the fetching broker sees it (coordination.md, "Slow links").
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct FlowControl {
+    /// Bytes that the sender wants in the response. `None` from a broker of an older version, which needs whole batches.
+    pub max_bytes: Option<usize>,
+    /// Whether the sender's previous request got no response.
+    pub is_retry: bool,
+}
+
 /// A fetch, and an acknowledgement of all records below its position.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchRequest {
@@ -88,6 +97,10 @@ pub struct FetchRequest {
     pub position: LogPosition,
     /// The end of the records that the sender knows to be committed.
     pub commit_end: Offset,
+    /// Bytes of the next batch that the sender has.
+    pub at: u64,
+    /// The size of the response.
+    pub flow: FlowControl,
 }
 
 /// The response to a fetch.
@@ -106,6 +119,15 @@ pub struct FetchResponse {
 pub enum FetchOutcome {
     /// The logs match up to the position. The batches that follow, perhaps none.
     Batches(Vec<LogBatch>),
+    /// The logs match up to the position, and the next batch is larger than [`FlowControl::max_bytes`].
+    BatchPart {
+        /// The batch, with a part of its bytes.
+        part: LogBatch,
+        /// The position of the part in the batch.
+        at: u64,
+        /// The length of the whole batch.
+        batch_bytes: u64,
+    },
     /// The logs diverge. The end of the requested epoch, or of the highest one below it, in the responder's log.
     Diverging(LogPosition),
     /// The position is below the log start: fetch the snapshot.
@@ -123,6 +145,22 @@ pub enum FetchOutcome {
     NotController,
 }
 
+impl FetchOutcome {
+    /// Whether the responder's log has the position of the fetch.
+    pub(super) fn is_match(&self) -> bool {
+        matches!(self, Self::Batches(_) | Self::BatchPart { .. })
+    }
+
+    /// The bytes of records in it.
+    pub fn record_bytes(&self) -> usize {
+        match self {
+            Self::Batches(batches) => batches.iter().map(|batch| batch.bytes.len()).sum(),
+            Self::BatchPart { part, .. } => part.bytes.len(),
+            _ => 0,
+        }
+    }
+}
+
 /// A request for a part of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SnapshotRequest {
@@ -134,6 +172,8 @@ pub struct SnapshotRequest {
     pub position: LogPosition,
     /// The first byte to send.
     pub at: u64,
+    /// As in [`FetchRequest`].
+    pub flow: FlowControl,
 }
 
 /// A part of a snapshot.

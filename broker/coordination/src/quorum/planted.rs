@@ -27,6 +27,14 @@ pub enum PlantedBug {
     RecoveryWithoutAll,
     /// The controller alone decides that a broker is silent.
     OneWitnessIsEnough,
+    /// A fetch asks for whole batches, and a response that arrives after the retry is dropped.
+    LateResponseDropped,
+    /// A voter that receives the parts of a batch or of a snapshot counts as one without progress.
+    PartsAreNoProgress,
+    /// The controller takes the metadata of every broker for current, so it never fences one for old metadata.
+    StalledBrokerNotFenced,
+    /// An announcement of the known controller counts as contact, although that controller may receive nothing.
+    AnnouncementRenewsContact,
 }
 
 #[cfg(not(feature = "planted-bugs"))]
@@ -48,6 +56,10 @@ mod absent {
         CommittedWithoutMatch,
         RecoveryWithoutAll,
         OneWitnessIsEnough,
+        LateResponseDropped,
+        PartsAreNoProgress,
+        StalledBrokerNotFenced,
+        AnnouncementRenewsContact,
     }
 }
 

@@ -32,8 +32,10 @@ pub struct QuorumSettings {
     /// Longest pause between failed reads of the Lease while in contact with the controller, when no decision
     /// depends on the Lease. The holder writes as often anyway.
     pub lease_read_backoff_max_ms: u64,
-    /// Bytes of batches or of a snapshot in one response; a single batch may be larger. 1 MiB takes far less than a
-    /// session timeout on a slow link.
+    /// Bytes that a fetch asks for at first, and on a slow link. 64 KiB arrive within a request timeout at 350 kbit/s.
+    pub min_response_bytes: usize,
+    /// Bytes of batches or of a snapshot in one response on a fast link. Only brokers of older versions send or get a
+    /// larger batch in one response.
     pub max_response_bytes: usize,
     /// Largest snapshot that is fetched; a larger one is an error of the sender. 100 bytes for each of 10 million
     /// partitions, the metadata log's own limit.
@@ -55,6 +57,7 @@ impl Default for QuorumSettings {
             request_timeout_ms: 1_500,
             retry_backoff_ms: 250,
             lease_read_backoff_max_ms: 2_000,
+            min_response_bytes: 64 << 10,
             max_response_bytes: 1 << 20,
             max_snapshot_bytes: 1 << 30,
         }

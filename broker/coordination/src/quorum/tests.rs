@@ -9,6 +9,7 @@ mod full_disk;
 mod lease_rollback;
 mod lost_lease;
 mod replaced_directory;
+mod slow_links;
 mod storage;
 mod voter_changes;
 
@@ -171,7 +172,14 @@ impl Harness {
     }
 
     fn fetch(&mut self, from: i32, accepted: Promise, position: LogPosition) -> &mut Self {
-        let fetch = FetchRequest { purpose: FetchPurpose::Follow, accepted, position, commit_end: 0 };
+        let fetch = FetchRequest {
+            purpose: FetchPurpose::Follow,
+            accepted,
+            position,
+            commit_end: 0,
+            at: 0,
+            flow: FlowControl::default(),
+        };
         self.receive(from, 9, MessageBody::FetchRequest(fetch))
     }
 
@@ -248,8 +256,14 @@ fn only_matching_acknowledgements_of_its_own_epoch_commit() {
     harness.fetch(3, promise(3, 2), at(4, 4));
     harness.fetch(3, promise(4, 3), at(4, 4));
     harness.acknowledge(3, at(3, 4));
-    let fetch =
-        FetchRequest { purpose: FetchPurpose::Follow, accepted: promise(4, 1), position: at(4, 4), commit_end: 0 };
+    let fetch = FetchRequest {
+        purpose: FetchPurpose::Follow,
+        accepted: promise(4, 1),
+        position: at(4, 4),
+        commit_end: 0,
+        at: 0,
+        flow: FlowControl::default(),
+    };
     let directory_id = voter(9).directory_id;
     let message = Message { sender: holder(3), directory_id, request: 1, body: MessageBody::FetchRequest(fetch) };
     harness.input(QuorumInput::Received(message));
@@ -276,7 +290,12 @@ fn the_survivor_of_two_voters_removes_the_dead_one_and_commits_alone() {
 fn only_an_unreachable_controller_loses_contact_before_its_session_expires() {
     let mut harness = Harness::new(2, TestStorage::with(promise(3, 2), &[1, 2]));
     harness.complete_lease_reads(Some(&view(3, 5, Some(2), &[1, 2])));
-    harness.receive(2, 1, MessageBody::BeginQuorumEpoch(3));
+    let outcome = FetchOutcome::Batches(Vec::new());
+    harness.receive(
+        2,
+        1,
+        MessageBody::FetchResponse(FetchResponse { controller: promise(3, 2), commit_end: 0, outcome }),
+    );
     let outcomes = [(ProbeOutcome::Alive, true), (ProbeOutcome::Silent, true), (ProbeOutcome::Unreachable, false)];
     for (outcome, in_contact) in outcomes {
         harness.input(QuorumInput::ConnectionLost(BrokerId(2))).input(QuorumInput::Probed(BrokerId(2), outcome));

@@ -80,6 +80,11 @@ pub enum ControllerEvent {
     BrokerSilent(BrokerId),
     /// A new process of the broker holds the lock of its data folder, so the registered process has ended.
     BrokerReplaced(BrokerId),
+    /// The broker has fetched the metadata log. To be reported before the response can reach it.
+    BrokerFetched(BrokerId),
+    /// The broker has received the committed metadata below the offset; `None` if the controller's responses do not
+    /// reach it. To be reported before each of its heartbeats.
+    MetadataReceived(BrokerId, Option<Offset>),
     /// Everything below the offset is committed.
     Committed(Offset),
     /// The time of [`ActiveController::next_tick`] is reached.
@@ -238,6 +243,10 @@ impl ActiveController {
             ControllerEvent::BrokerReplaced(broker) => {
                 self.sessions.mark_replaced(broker);
                 self.fence_expired(now, wall_ms, &mut effects);
+            }
+            ControllerEvent::BrokerFetched(broker) => self.sessions.mark_fetched(broker),
+            ControllerEvent::MetadataReceived(broker, end) => {
+                self.sessions.metadata_received(broker, end, self.committed, now);
             }
             ControllerEvent::Committed(offset) => {
                 assert!(offset <= self.image.end_offset(), "the commit point is beyond the end of the log");

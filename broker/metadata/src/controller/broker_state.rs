@@ -33,8 +33,8 @@ pub struct ChangeBrokerState {
     pub broker_epoch: BrokerEpoch,
     /// The new state.
     pub state: BrokerState,
-    /// The broker has sent no heartbeat to this controller. So it has applied none of the metadata by which this
-    /// controller made it a leader.
+    /// The broker has sent neither a heartbeat nor a fetch to this controller. So it has applied none of the metadata
+    /// by which this controller made it a leader.
     pub never_heard: bool,
 }
 

@@ -9,6 +9,7 @@
 //! A broker is fenced when its session expires, or at once when a connection was reset or refused and the following
 //! probe did not reach it, unless a heartbeat arrived in between. So the loss of a process does not wait for the
 //! session timeout. Nor does that of a broker from which several others get no response ([`BrokerSessions::mark_silent`]).
+//! A broker that sends heartbeats is fenced if the metadata does not reach it ([`BrokerSessions::metadata_received`]).
 
 use std::collections::BTreeMap;
 
@@ -24,6 +25,10 @@ use crate::{BrokerImage, Image};
 /// Default session timeout. Kafka's is 9 s. Heartbeats are sent every 2 s within one cluster, so a session spans
 /// three.
 pub const SESSION_TIMEOUT_MS: i64 = 6000;
+
+/// A broker is fenced if it lacks committed metadata for this many session timeouts. With the default that is 12 s,
+/// in which the largest batch (16 MiB) arrives at 11 Mbit/s.
+const MAX_METADATA_LAG_SESSIONS: i64 = 2;
 
 /// Monotonic time in milliseconds, with an arbitrary origin.
 pub type MonotonicMs = i64;
@@ -90,12 +95,29 @@ pub struct Probe {
     number: u64,
 }
 
+/// How far the committed metadata has reached a broker.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum MetadataState {
+    /// The broker has all of it, or has received in time what it lacked at an earlier heartbeat.
+    Current,
+    /// The broker stays fenced or unfenced, as it is.
+    Behind,
+    /// The broker has to be fenced.
+    Stalled,
+}
+
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Session {
     epoch: BrokerEpoch,
     last_heartbeat_at: MonotonicMs,
     /// `None` before the first heartbeat.
     metadata_end: Option<Offset>,
+    /// The broker has fetched from this controller, so it may have applied its decisions.
+    has_fetched: bool,
+    metadata: MetadataState,
+    /// The end of committed metadata that the broker lacks, and since when.
+    lacks: Option<(Offset, MonotonicMs)>,
     /// The number of the probe in flight.
     probe_in_flight: Option<u64>,
     /// A probe did not reach the broker, and no heartbeat arrived since.
@@ -106,6 +128,13 @@ struct Session {
     replaced: bool,
     /// The highest sequence of an `AlterPartition` request.
     last_proposal: Option<u64>,
+}
+
+impl Session {
+    /// See [`ChangeBrokerState::never_heard`].
+    fn never_heard(&self) -> bool {
+        self.metadata_end.is_none() && !self.has_fetched
+    }
 }
 
 /// The sessions of all registered brokers, one for each.
@@ -134,6 +163,9 @@ impl BrokerSessions {
                 epoch: broker.epoch,
                 last_heartbeat_at: now,
                 metadata_end: None,
+                has_fetched: false,
+                metadata: MetadataState::Current,
+                lacks: None,
                 probe_in_flight: None,
                 ended: false,
                 silent: false,
@@ -175,10 +207,41 @@ impl BrokerSessions {
         }
     }
 
+    /// Records that the broker has fetched the metadata log from this controller.
+    pub fn mark_fetched(&mut self, broker: BrokerId) {
+        if let Some(session) = self.by_broker.get_mut(&broker) {
+            session.has_fetched = true;
+        }
+    }
+
+    /// Records that the broker has received the committed metadata below `end`; `None` if the controller's responses
+    /// do not reach it. The broker's next heartbeat acts on this.
+    ///
+    /// The applied offset in a heartbeat cannot serve for that: all brokers may need a long time to create the
+    /// replicas of one large topic, and must not be fenced for it.
+    pub fn metadata_received(&mut self, broker: BrokerId, end: Option<Offset>, committed: Offset, now: MonotonicMs) {
+        let Some(session) = self.by_broker.get_mut(&broker) else { return };
+        let Some(end) = end else {
+            session.metadata = MetadataState::Stalled;
+            return;
+        };
+        let is_late = |since: MonotonicMs| now - since > MAX_METADATA_LAG_SESSIONS * self.timeout_ms;
+        (session.metadata, session.lacks) = match session.lacks {
+            _ if end >= committed => (MetadataState::Current, None),
+            Some((lacked, since)) if end < lacked && is_late(since) => (MetadataState::Stalled, session.lacks),
+            Some((lacked, _)) if end < lacked => (MetadataState::Behind, session.lacks),
+            Some((_, since)) if !is_late(since) => (MetadataState::Current, Some((committed, now))),
+            Some(_) | None => (MetadataState::Behind, Some((committed, now))),
+        };
+    }
+
     /// Extends all sessions by the time for which the controller itself was paused.
     pub fn extend_all(&mut self, by_ms: i64) {
         for session in self.by_broker.values_mut() {
             session.last_heartbeat_at += by_ms;
+            if let Some((_, since)) = &mut session.lacks {
+                *since += by_ms;
+            }
         }
     }
 
@@ -284,8 +347,7 @@ impl BrokerSessions {
         }
         session.ended = true;
         let broker = image.broker(probe.broker_id).filter(|broker| !broker.fenced)?;
-        let never_heard = session.metadata_end.is_none();
-        Some(state_change(broker, BrokerState::Fenced, never_heard, BrokerStateReason::Unreachable))
+        Some(state_change(broker, BrokerState::Fenced, session.never_heard(), BrokerStateReason::Unreachable))
     }
 
     /// Returns the change that fences one broker whose session has ended. Decide it before the next call, so that
@@ -300,7 +362,7 @@ impl BrokerSessions {
             Session { ended: true, .. } => BrokerStateReason::Unreachable,
             _ => BrokerStateReason::SessionExpired { for_ms: now - session.last_heartbeat_at },
         };
-        Some(state_change(broker, BrokerState::Fenced, session.metadata_end.is_none(), reason))
+        Some(state_change(broker, BrokerState::Fenced, session.never_heard(), reason))
     }
 
     /// The time at which the next session expires if no heartbeat arrives.
@@ -322,10 +384,11 @@ impl BrokerSessions {
 
     fn next_state(&self, image: &Image, broker: &BrokerImage, heartbeat: &Heartbeat, caught_up: bool) -> NextState {
         let stay = NextState { change: None, may_stop: false };
+        let metadata = self.by_broker.get(&broker.id).map(|session| session.metadata);
         if broker.fenced {
             return match (heartbeat.wants_shutdown, heartbeat.wants_fence) {
                 (true, _) => NextState { change: None, may_stop: true },
-                (false, false) if caught_up => {
+                (false, false) if caught_up && metadata == Some(MetadataState::Current) => {
                     NextState { change: Some((BrokerState::Unfenced, BrokerStateReason::CaughtUp)), may_stop: false }
                 }
                 _ => stay,
@@ -346,6 +409,9 @@ impl BrokerSessions {
                 may_stop: false,
             },
             (false, true) => fence_and_stop,
+            (false, false) if metadata == Some(MetadataState::Stalled) => {
+                NextState { change: Some((BrokerState::Fenced, BrokerStateReason::MetadataStalled)), may_stop: false }
+            }
             (false, false) => stay,
         }
     }

@@ -29,6 +29,8 @@ pub enum BrokerStateReason {
     Unreachable,
     /// Neither the controller nor another broker got a response from the broker.
     Silent,
+    /// The broker sends heartbeats, but the committed metadata does not reach it.
+    MetadataStalled,
     /// A new process of the broker holds the lock of its data folder.
     Replaced,
     /// The broker asked to be fenced: it has not recovered yet, or its disk failed.
@@ -47,6 +49,7 @@ impl fmt::Display for BrokerStateReason {
                 f.write_str("connection reset or refused, and the following probe did not reach the broker")
             }
             Self::Silent => f.write_str("neither the controller nor another broker gets a response from the broker"),
+            Self::MetadataStalled => f.write_str("the broker sends heartbeats, but does not receive the metadata"),
             Self::Replaced => f.write_str("a new process of the broker holds the lock of its data folder"),
             Self::CannotServe => f.write_str("requested by the broker: it is recovering, or its disk failed"),
             Self::ControlledShutdown => f.write_str("controlled shutdown"),

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use odradek_coordination::quorum::{
-    AppendError, KnownBroker, LeaseCallId, MemberStatus, Message, QuorumEffect, QuorumInput, QuorumMember,
+    AppendError, KnownBroker, LeaseCallId, MemberStatus, Message, MessageBody, QuorumEffect, QuorumInput, QuorumMember,
     QuorumSettings, QuorumStorage, StorageError, VoterSets,
 };
 use odradek_coordination::{LeaseChange, LeaseView};
@@ -219,9 +219,10 @@ impl MetadataNode {
         self.report_image();
         match input {
             _ if self.stopped => self.reject_input(&input),
-            NodeInput::Quorum(input) => self.step_quorum(input),
+            NodeInput::Quorum(input) => self.handle_quorum_input(input),
             NodeInput::Command(correlation_id, command) => self.handle_command(correlation_id, command),
             NodeInput::Heartbeat(correlation_id, heartbeat) => {
+                self.report_metadata_received(&heartbeat);
                 self.pending.insert(correlation_id, PendingRequest::Heartbeat);
                 if !self.step_controller(ControllerEvent::Heartbeat(correlation_id, heartbeat)) {
                     self.reject(correlation_id, None);
@@ -329,6 +330,23 @@ impl MetadataNode {
     fn step_quorum(&mut self, input: QuorumInput) {
         let effects = self.member.handle(self.context.now_ms, input);
         self.quorum_effects.extend(effects);
+    }
+
+    fn handle_quorum_input(&mut self, input: QuorumInput) {
+        if let QuorumInput::Received(Message { sender, body: MessageBody::FetchRequest(_), .. }) = &input {
+            self.step_controller(ControllerEvent::BrokerFetched(sender.broker_id));
+        }
+        self.step_quorum(input);
+    }
+
+    /// Tells the controller how much of the committed metadata the sender of a heartbeat has.
+    fn report_metadata_received(&mut self, heartbeat: &Heartbeat) {
+        let end = match self.member.follower_progress(heartbeat.broker_id) {
+            Some(progress) if progress.gets_no_responses => None,
+            // A heartbeat may overtake the fetch that reports the same offset.
+            progress => Some(heartbeat.metadata_end.max(progress.map_or(0, |progress| progress.commit_end))),
+        };
+        self.step_controller(ControllerEvent::MetadataReceived(heartbeat.broker_id, end));
     }
 
     /// Passes an event to the active controller; false if this broker is not the active controller.
@@ -569,6 +587,10 @@ impl MetadataNode {
             (self.image.end_offset(), self.settings.controller.clone(), self.settings.session_timeout_ms);
         let controller = ActiveController::new(epoch, image, committed, settings, timeout, self.now());
         self.active = Some(ActiveEpoch { epoch, controller });
+        let known = self.known_brokers.iter().map(|broker| broker.broker_id);
+        for broker in known.filter(|id| self.member.follower_progress(*id).is_some()).collect::<Vec<_>>() {
+            self.step_controller(ControllerEvent::BrokerFetched(broker));
+        }
         tracing::info!(epoch, end_offset = end, "became active controller");
     }
 

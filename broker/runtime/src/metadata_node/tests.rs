@@ -22,6 +22,7 @@ use super::storage::QuorumLog;
 mod cordoned;
 mod discovery;
 mod may_stop;
+mod sessions;
 
 const FOLDER: &str = "/data/metadata";
 
@@ -43,6 +44,8 @@ struct Cluster {
     heartbeats: BTreeMap<u64, Result<HeartbeatResult, ControllerError>>,
     next_correlation_id: u64,
     cut_off: BTreeSet<i32>,
+    /// A broker that sends messages, but receives none.
+    deaf: Option<i32>,
     /// Whether nodes know no other broker at their start.
     has_discovery: bool,
     /// Snapshots that tests write when they want.
@@ -88,6 +91,7 @@ impl Cluster {
             heartbeats: BTreeMap::new(),
             next_correlation_id: 0,
             cut_off: BTreeSet::new(),
+            deaf: None,
             has_discovery,
             snapshots: Vec::new(),
         };
@@ -182,7 +186,7 @@ impl Cluster {
                 self.schedule(2, id, NodeInput::Quorum(QuorumInput::LeaseWritten(call, outcome)));
             }
             NodeEffect::Send(to, message) => {
-                if !self.cut_off.contains(&id) && !self.cut_off.contains(&to.0) {
+                if !self.cut_off.contains(&id) && !self.cut_off.contains(&to.0) && self.deaf != Some(to.0) {
                     self.schedule(1, to.0, NodeInput::Quorum(QuorumInput::Received(message)));
                 }
             }

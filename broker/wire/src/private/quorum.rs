@@ -125,6 +125,15 @@ pub struct QuorumFetchRequest {
     pub position: QuorumPosition,
     /// End of the committed records that the sender knows.
     pub commit_end: i64,
+    /// Bytes that the sender wants in the response. 0 from an older broker, which needs whole batches.
+    #[wire(tag = 0, tagged = "0+")]
+    pub max_bytes: i64,
+    /// Whether the sender's previous request got no response.
+    #[wire(tag = 1, tagged = "0+")]
+    pub is_retry: bool,
+    /// Bytes of the next batch that the sender has.
+    #[wire(tag = 2, tagged = "0+")]
+    pub at: i64,
 }
 
 /// Response to a fetch.
@@ -134,14 +143,21 @@ pub struct QuorumFetchResponse {
     pub controller: QuorumPromise,
     /// End of the committed records that the responder knows.
     pub commit_end: i64,
-    /// 0 batches, 1 diverging, 2 snapshot required, 3 promise required, 4 not controller yet, 5 not controller.
+    /// 0 batches, 1 diverging, 2 snapshot required, 3 promise required, 4 not controller yet, 5 not controller,
+    /// 6 a part of a batch (only for a request with `max_bytes`).
     pub outcome: i8,
-    /// With outcome 0 the batches after the position.
+    /// With outcome 0 the batches after the position; with 6 the next batch, with a part of its bytes.
     pub batches: Vec<QuorumBatch>,
     /// With outcome 1 the end of the common epoch; with 2 the end of the snapshot.
     pub position: QuorumPosition,
     /// With outcome 2 the size of the snapshot.
     pub snapshot_bytes: i64,
+    /// With outcome 6 the position of the part in the batch.
+    #[wire(tag = 0, tagged = "0+")]
+    pub at: i64,
+    /// With outcome 6 the size of the whole batch.
+    #[wire(tag = 1, tagged = "0+")]
+    pub batch_bytes: i64,
 }
 
 /// A batch of metadata records, written by one append.
@@ -169,6 +185,12 @@ pub struct QuorumSnapshotRequest {
     pub position: QuorumPosition,
     /// Position of the part in the snapshot.
     pub at: i64,
+    /// As in a fetch.
+    #[wire(tag = 0, tagged = "0+")]
+    pub max_bytes: i64,
+    /// As in a fetch.
+    #[wire(tag = 1, tagged = "0+")]
+    pub is_retry: bool,
 }
 
 /// A part of a snapshot.

@@ -4,11 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use odradek_model::{BrokerId, BrokerIncarnation, ProbeOutcome};
 
 use super::storage::TestStorage;
 use super::{holder, known_brokers, view, voter};
-use crate::quorum::{AppendError, Message, QuorumEffect, QuorumInput, QuorumMember, QuorumSettings, QuorumStorage};
+use crate::quorum::{
+    AppendError, Message, MessageBody, QuorumEffect, QuorumInput, QuorumMember, QuorumSettings, QuorumStorage,
+};
 use crate::{LeaseChange, LeaseView, WriteOutcome};
 
 /// The delay of a message, and of a refused connection.
@@ -29,6 +32,10 @@ enum Event {
     Probe(i32, i32),
 }
 
+fn record_bytes(message: &Message) -> u64 {
+    if let MessageBody::FetchResponse(response) = &message.body { response.outcome.record_bytes() as u64 } else { 0 }
+}
+
 pub(super) struct Cluster {
     pub(super) now: u64,
     members: BTreeMap<i32, QuorumMember<TestStorage>>,
@@ -41,6 +48,14 @@ pub(super) struct Cluster {
     pub(super) cut: bool,
     /// Two brokers that get no messages of each other; the same one twice gets none at all, and sends none.
     pub(super) silent_link: Option<(i32, i32)>,
+    /// A broker that sends messages, but receives none.
+    pub(super) deaf: Option<i32>,
+    /// The speed of each link for records.
+    pub(super) bytes_per_ms: u64,
+    /// When each link has delivered the messages that were sent so far.
+    busy_until: BTreeMap<(i32, i32), u64>,
+    /// Whether fetches are handled as by an older version, which knows no parts of batches.
+    pub(super) sends_whole_batches: bool,
     /// The brokers that a controller has reported as silent.
     pub(super) silent: BTreeSet<i32>,
     /// Brokers that cannot reach the Lease.
@@ -63,6 +78,10 @@ impl Cluster {
             next_event: 0,
             cut: false,
             silent_link: None,
+            deaf: None,
+            bytes_per_ms: u64::MAX,
+            busy_until: BTreeMap::new(),
+            sends_whole_batches: false,
             silent: BTreeSet::new(),
             without_lease: BTreeSet::new(),
             resigned: BTreeSet::new(),
@@ -117,12 +136,13 @@ impl Cluster {
 
     pub(super) fn input(&mut self, id: i32, input: QuorumInput) {
         let Some(member) = self.members.get_mut(&id) else { return };
-        if !matches!(input, QuorumInput::Tick | QuorumInput::Brokers(_)) {
+        let is_large = matches!(&input, QuorumInput::Received(message) if record_bytes(message) > 1_000);
+        if !matches!(input, QuorumInput::Tick | QuorumInput::Brokers(_)) && !is_large {
             self.history.push(format!("{} {id} <- {input:?}", self.now));
         }
         for effect in member.handle(self.now, input) {
             match effect {
-                QuorumEffect::Send(to, message) => self.schedule(MESSAGE_MS, Event::Deliver(message, to.0)),
+                QuorumEffect::Send(to, message) => self.send(to.0, message),
                 QuorumEffect::Probe(broker) => self.schedule(MESSAGE_MS, Event::Probe(id, broker.0)),
                 QuorumEffect::ReadLease(_) | QuorumEffect::WriteLease { .. } => {
                     self.schedule(LEASE_MS / 2, Event::AtLease(id, effect));
@@ -145,6 +165,18 @@ impl Cluster {
         }
     }
 
+    fn send(&mut self, to: i32, mut message: Message) {
+        if self.sends_whole_batches
+            && let MessageBody::FetchRequest(fetch) = &mut message.body
+        {
+            fetch.flow.max_bytes = None;
+        }
+        let busy_until = self.busy_until.entry((message.sender.broker_id.0, to)).or_default();
+        *busy_until = self.now.max(*busy_until) + record_bytes(&message) / self.bytes_per_ms;
+        let after_ms = *busy_until - self.now + MESSAGE_MS;
+        self.schedule(after_ms, Event::Deliver(message, to));
+    }
+
     fn schedule(&mut self, after_ms: u64, event: Event) {
         self.next_event += 1;
         self.queue.insert((self.now + after_ms, self.next_event), event);
@@ -154,7 +186,7 @@ impl Cluster {
         let is_cut = |(one, other)| {
             (one == other && (from == one || to == one)) || (from, to) == (one, other) || (to, from) == (one, other)
         };
-        self.silent_link.is_some_and(is_cut)
+        self.silent_link.is_some_and(is_cut) || self.deaf == Some(to)
     }
 
     fn happen(&mut self, event: Event) {
@@ -260,10 +292,17 @@ impl Cluster {
         };
         for effect in effects {
             if let QuorumEffect::Send(to, message) = effect {
-                self.schedule(MESSAGE_MS, Event::Deliver(message, to.0));
+                self.send(to.0, message);
             }
         }
         Some(end)
+    }
+
+    /// As [`Self::append`], with a batch of these bytes.
+    pub(super) fn append_large(&mut self, id: i32, bytes: Bytes) -> Option<i64> {
+        let storage = self.members.get_mut(&id).expect("it runs").storage_mut();
+        storage.large_batches.insert(storage.position().end, bytes);
+        self.append(id)
     }
 
     pub(super) fn active_controller(&self) -> Option<i32> {

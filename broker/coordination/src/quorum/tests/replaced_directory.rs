@@ -29,7 +29,14 @@ fn registered(third: Voter) -> QuorumInput {
 
 fn fetch_from_replacement(harness: &mut Harness) {
     let accepted = promise(4, 1);
-    let fetch = FetchRequest { purpose: FetchPurpose::Follow, accepted, position: at(4, 4), commit_end: 0 };
+    let fetch = FetchRequest {
+        purpose: FetchPurpose::Follow,
+        accepted,
+        position: at(4, 4),
+        commit_end: 0,
+        at: 0,
+        flow: FlowControl::default(),
+    };
     let (sender, directory_id) = (holder(3), REPLACEMENT.directory_id);
     harness.input(QuorumInput::Received(Message {
         sender,

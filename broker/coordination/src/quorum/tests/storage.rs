@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Storage in memory, which stores only the epoch of each record.
+//! Storage in memory, which stores only the epoch of each record, and the size of large ones.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use odradek_model::{BrokerIncarnation, ControllerEpoch, LogPosition, Offset, Promise};
@@ -7,11 +9,15 @@ use thiserror::Error;
 
 use super::super::{LogBatch, QuorumStorage, StorageError, VoterSet, VoterSets};
 
+const SMALL_BATCH: &[u8] = b"batch";
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct TestStorage {
     promise: Promise,
     voter_sets: VoterSets,
     epochs: Vec<ControllerEpoch>,
+    /// The batches that are not [`SMALL_BATCH`], by offset.
+    pub(super) large_batches: BTreeMap<Offset, Bytes>,
     /// Whether all writes fail.
     pub(super) is_full: bool,
     /// Those of the newest epoch record.
@@ -42,7 +48,7 @@ impl TestStorage {
     }
 
     pub(super) fn batch(epoch: ControllerEpoch, base_offset: Offset, count: Offset) -> LogBatch {
-        LogBatch { epoch, base_offset, end_offset: base_offset + count, bytes: Bytes::from_static(b"batch") }
+        LogBatch { epoch, base_offset, end_offset: base_offset + count, bytes: Bytes::from_static(SMALL_BATCH) }
     }
 }
 
@@ -108,13 +114,20 @@ impl QuorumStorage for TestStorage {
     fn append_batches(&mut self, batches: &[LogBatch]) -> Result<(), DiskFull> {
         self.check_space()?;
         for batch in batches {
+            if batch.bytes != SMALL_BATCH {
+                self.large_batches.insert(batch.base_offset, batch.bytes.clone());
+            }
             self.epochs.extend((batch.base_offset..batch.end_offset).map(|_| batch.epoch));
         }
         Ok(())
     }
 
     fn read(&self, from: Offset, _: usize) -> Result<Vec<LogBatch>, DiskFull> {
+        if let Some(bytes) = self.large_batches.get(&from) {
+            return Ok(vec![LogBatch { bytes: bytes.clone(), ..Self::batch(self.epochs[from as usize], from, 1) }]);
+        }
         let epochs = self.epochs.iter().enumerate().skip(from as usize);
+        let epochs = epochs.take_while(|(offset, _)| !self.large_batches.contains_key(&(*offset as i64)));
         Ok(epochs.map(|(offset, epoch)| Self::batch(*epoch, offset as i64, 1)).collect())
     }
 

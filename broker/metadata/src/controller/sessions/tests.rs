@@ -248,3 +248,22 @@ fn a_pause_of_the_controller_extends_all_sessions() {
     let reason = BrokerStateReason::SessionExpired { for_ms: 6001 };
     assert_eq!(sessions.next_expired(&cluster.image, 26_001), change_to(&cluster, 1, BrokerState::Fenced, reason));
 }
+
+#[test]
+fn a_broker_is_fenced_while_it_lacks_metadata_that_was_committed_long_ago() {
+    let mut cluster = Cluster::of(2);
+    let mut sessions = sessions(&cluster);
+    let mut is_fenced = |received, committed, now| {
+        sessions.metadata_received(BrokerId(2), Some(received), committed, now);
+        let heartbeat = heartbeat(&cluster, 2);
+        send_heartbeat(&mut cluster, &mut sessions, &heartbeat, now).reply.fenced
+    };
+    for step in 0..20 {
+        assert!(!is_fenced(100 + step, 101 + step, 2_000 * step), "always behind, but never for long");
+    }
+    assert!(!is_fenced(119, 200, 50_000));
+    assert!(is_fenced(119, 200, 50_001));
+    assert!(is_fenced(119, 200, 52_000));
+    assert!(is_fenced(150, 200, 54_000), "it has received too late what it lacked");
+    assert!(!is_fenced(200, 201, 56_000));
+}
