@@ -14,6 +14,9 @@
 //! topics, among them the journals of the groups.
 //! Brokers stay away, and new replicas copy, for longer than `delete.retention.ms`.
 //!
+//! A broker whose metadata stands still has to be fenced. Runs with [`Emphasis::Links`] begin with faults of links
+//! alone, and have to recover while all links are slow (`links`).
+//!
 //! # The budget
 //!
 //! No record acknowledged with acks=all may be lost, and after the faults every partition has its leader and all its
@@ -41,6 +44,7 @@
 
 mod faults;
 mod folder;
+mod links;
 mod message;
 mod oracle;
 mod process;

@@ -8,6 +8,8 @@
 //! properties of `oracle` hold throughout, so no committed record is lost. After the faults a controller leads and
 //! commits, and no cordoned broker is a voter.
 //!
+//! Links are also slow, or cut in one direction for long. Some runs begin with slow links alone (`slow_links`).
+//!
 //! The budget of faults that the protocol must survive: at most one lost folder among the voters at a time, with
 //! another voter that has the same records; the Lease is deleted or restored only while all brokers know its present
 //! voters. It may return with an earlier epoch and earlier voters, but never without voters.
@@ -18,6 +20,7 @@ mod memory_storage;
 mod oracle;
 mod profile;
 mod run;
+mod slow_links;
 mod store;
 mod world;
 

@@ -32,6 +32,11 @@ happenings! {
         LinksCut,
         /// Links were cut in one direction.
         LinksCutOneWay,
+        LinksCutOneWayForLong,
+        /// Links had little bandwidth.
+        LinksSlow,
+        /// All brokers got metadata that took longer than all timeouts, without another fault.
+        SlowMetadataArrived,
         MessageLost,
         MessageLate,
         MessageRepeated,
@@ -82,6 +87,8 @@ happenings! {
         SnapshotWritten,
         /// A broker's log was replaced by another broker's snapshot.
         SnapshotInstalled,
+        /// A broker got a snapshot that took longer than all timeouts, without another fault.
+        SlowSnapshotArrived,
         BecameController,
         SteppedDown,
         RecordCommitted,
@@ -118,6 +125,10 @@ happenings! {
         LeaderMovedAndBack,
         /// A leader read a follower's fetch long after the follower had given it up.
         StaleFetch,
+        /// A follower gave up a fetch whose response was on a slow link.
+        SlowFetchTimedOut,
+        /// The cluster recovered while all its links were slow.
+        RecoveredOnSlowLinks,
         RecordAcknowledged,
         /// A client took the acknowledgement of a batch for that of an earlier one.
         AcknowledgedImplicitly,

@@ -7,6 +7,7 @@
 
 mod histories;
 
+use odradek_coordination::quorum::PlantedBug as QuorumBug;
 use odradek_coordinator_runtime::PlantedBug as CoordinatorBug;
 use odradek_groups::PlantedBug as GroupBug;
 use odradek_log::PlantedBug as LogBug;
@@ -104,6 +105,19 @@ fn every_mistake_about_refused_batches_is_found() {
         Planted::Partition(PartitionBug::RefusedVerificationForgotten),
         Emphasis::Network,
     )]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_about_links_is_found() {
+    let quorum = [
+        QuorumBug::LateResponseDropped,
+        QuorumBug::PartsAreNoProgress,
+        QuorumBug::StalledBrokerNotFenced,
+        QuorumBug::AnnouncementRenewsContact,
+    ];
+    let all = quorum.map(Planted::Quorum).into_iter().chain([Planted::SlowFetchesRepeated]);
+    find_mistakes(all.map(|planted| (planted, Emphasis::Links)));
 }
 
 #[test]

@@ -29,6 +29,8 @@ fn every_planted_mistake_is_found() {
         PlantedBug::CommittedWithoutMatch,
         PlantedBug::RecoveryWithoutAll,
         PlantedBug::OneWitnessIsEnough,
+        PlantedBug::LateResponseDropped,
+        PlantedBug::PartsAreNoProgress,
     ];
     let others = [Planted::LeaseWithoutCompareAndSet, Planted::LostFolderKeepsIdentity];
     let profile_of =

@@ -7,6 +7,7 @@ use odradek_disk::Outage;
 use odradek_metadata::PartitionImage;
 use odradek_model::{BrokerId, TopicIdPartition, Voter};
 
+use super::links::BYTES_PER_SECOND;
 use super::process::{Input, Process};
 use super::profile::Emphasis;
 use super::workload::Drain;
@@ -57,6 +58,8 @@ pub(super) enum Fault {
     Leave(usize),
     /// A broker stays away for longer than `delete.retention.ms`, and later the next one.
     Absence(usize, u32),
+    /// All links become slow, and stay so after the faults.
+    SlowDownForGood,
 }
 
 impl World {
@@ -67,6 +70,9 @@ impl World {
         self.schedule_fault(self.profile.pause_ms, Fault::Random);
         if self.profile.absences {
             self.schedule_absence(0);
+        }
+        if self.profile.emphasis == Emphasis::Links {
+            self.schedule_fault((duration_ms / 2, duration_ms * 3 / 4), Fault::SlowDownForGood);
         }
         if self.profile.leaving {
             self.schedule_fault((500, duration_ms / 3), Fault::Leave(self.profile.brokers - 1));
@@ -135,6 +141,7 @@ impl World {
             Fault::DamageLog(id, attempts) => self.damage_log(id, attempts),
             Fault::Leave(id) => self.leave(id),
             Fault::Absence(id, attempts) => self.begin_absence(id, attempts),
+            Fault::SlowDownForGood => self.sim.slow_down_all(BYTES_PER_SECOND, u64::MAX),
         }
     }
 
@@ -147,12 +154,16 @@ impl World {
             id = controller;
         }
         let emphasis = self.profile.emphasis;
+        if self.sim.random.per_mille(if emphasis == Emphasis::Links { 400 } else { 15 }) {
+            self.sim.degrade_links(id, BYTES_PER_SECOND);
+            return;
+        }
         let choice = match emphasis {
             _ if self.sim.random.per_mille(400) => self.sim.random.between(0, 99),
             Emphasis::Restarts => self.sim.random.between(0, 44),
             Emphasis::Elections => self.sim.random.between(0, 30),
             Emphasis::Stale => self.sim.random.pick(&[0, 0, 20, 45, 90, 90, 90]),
-            Emphasis::Network => self.sim.random.between(45, 74),
+            Emphasis::Network | Emphasis::Links => self.sim.random.between(45, 74),
             Emphasis::Disks | Emphasis::Beyond => self.sim.random.between(75, 99),
             Emphasis::Calm | Emphasis::Churn | Emphasis::Coordinators | Emphasis::Absences => {
                 self.sim.random.between(0, 99)

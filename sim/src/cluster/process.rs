@@ -46,7 +46,7 @@ use odradek_model::{
 use odradek_partition::{BrokerStatus, Brokers, Isolation, IsrChange, LocalBroker, WaitToken};
 use odradek_records::Batches;
 use odradek_replicas::folder::ReplicaFolder;
-use odradek_replication::{AlterPartitionManager, FetcherId, FetcherManager};
+use odradek_replication::{AlterPartitionManager, FetchSettings, FetcherId, FetcherManager};
 use odradek_runtime::lifecycle::{BrokerLifecycle, LifecycleInput};
 use odradek_runtime::metadata_node::{MetadataNode, NodeIdentity, NodeInput, NodeSettings, QuorumLog};
 use odradek_transactions::TransactionCoordinator;
@@ -63,7 +63,7 @@ use self::serving::DelayedOperation;
 use self::transactions::Questions;
 use super::folder::{DATA, METADATA};
 use super::message::{CallId, Request, Response, rack_name};
-use super::profile::{Planted, Profile};
+use super::profile::{Emphasis, Planted, Profile};
 use crate::Random;
 use crate::network::Endpoint;
 
@@ -258,8 +258,10 @@ fn node_settings(profile: &Profile) -> NodeSettings {
     if let Some(Planted::Controller(bug)) = profile.planted {
         controller.planted = Some(bug);
     }
+    let QuorumSettings { min_response_bytes, .. } = QuorumSettings::default();
     NodeSettings {
         quorum: QuorumSettings {
+            min_response_bytes: if profile.emphasis == Emphasis::Links { 128 } else { min_response_bytes },
             lease_poll_interval_ms: 2_000,
             replace_voter_after_ms: 10_000,
             lease_read_backoff_max_ms: QuorumSettings::default().retry_backoff_ms,
@@ -301,6 +303,7 @@ pub(super) struct Process {
     replicas: BTreeMap<TopicIdPartition, Replica>,
     fetchers: BTreeMap<FetcherId, RunningFetcher>,
     fetcher_manager: FetcherManager,
+    fetch_settings: FetchSettings,
     proposals: AlterPartitionManager,
     cleaner: LogCleaner,
     groups: Coordinators<GroupCoordinator>,
@@ -353,8 +356,7 @@ impl Process {
         let mut folder = ReplicaFolder::open(Arc::new(disk.clone()), DATA.into()).map_err(|error| text(&error))?;
         folder.set_boot_id(&boot_id).map_err(|error| text(&error))?;
         let incarnation = Uuid::from_u128((u128::from(number) << 32) | id.0 as u128);
-        let racks = profile.racks;
-        let rack_of = |broker: BrokerId| racks.then(|| rack_name((broker.0 % 3) as u8));
+        let rack_of = |broker: BrokerId| profile.racks.then(|| rack_name((broker.0 % 3) as u8));
         let known = |broker_id| KnownBroker::unregistered(broker_id, rack_of(broker_id));
         let node_identity = NodeIdentity {
             cluster_id: cluster_id(),
@@ -413,6 +415,7 @@ impl Process {
             replicas: BTreeMap::new(),
             fetchers: BTreeMap::new(),
             fetcher_manager: FetcherManager::default(),
+            fetch_settings: fetching::settings(profile),
             proposals: AlterPartitionManager::default(),
             cleaner,
             groups: Coordinators::default(),

@@ -37,6 +37,8 @@ pub enum Planted {
     Log(LogBug),
     /// A start does not complete the replacement of segments by a compacted one, which a crash has interrupted.
     ReplacementForgotten,
+    /// A follower asks for as many bytes after a timeout as before.
+    SlowFetchesRepeated,
     /// A broker does not report damaged logs to the controller.
     DamageNotReported,
     /// The next start takes a damaged log for intact, though the damage was not reported to the controller.
@@ -69,11 +71,13 @@ pub enum Emphasis {
     /// Brokers stay away for longer than `delete.retention.ms`, and replicas that catch up are slow. All topics are
     /// compacted, also the one with transactions.
     Absences,
+    /// Links have little bandwidth, also after the faults, or fail in one direction for long.
+    Links,
 }
 
 impl Emphasis {
     /// All.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Calm,
         Self::Restarts,
         Self::Network,
@@ -84,6 +88,7 @@ impl Emphasis {
         Self::Beyond,
         Self::Coordinators,
         Self::Absences,
+        Self::Links,
     ];
 }
 
@@ -286,6 +291,7 @@ impl Profile {
                 ..moving
             },
             Emphasis::Absences => calm.with_absences(&mut random),
+            Emphasis::Links => Self { brokers: calm.brokers.max(3), response_bytes: 8_192, ..calm },
             Emphasis::Churn if calm.leaving => Self { pause_ms: (500, 4_000), ..calm },
             Emphasis::Churn => Self { admin_ms: (100, 1_500), pause_ms: (500, 4_000), ..calm },
         };

@@ -11,7 +11,7 @@ use odradek_partition::Isolation;
 use super::folder::log_folder;
 use super::oracle::{Entry, entries, entries_on_disk};
 use super::process::Process;
-use super::profile::{DELETE_RETENTION, Profile, RETENTION, RETENTION_BYTES};
+use super::profile::{DELETE_RETENTION, Emphasis, Profile, RETENTION, RETENTION_BYTES};
 use super::workload::{
     Administrator, Client, Committer, Consumer, Deleter, OffsetReader, Plan, Producer, ProducerKind, SOLE,
     TRANSACTIONAL, TransactionalProducer,
@@ -61,6 +61,11 @@ impl World {
                 let states = self.states();
                 self.sim.violate(format!("not ready within {READY_MS} ms: {states}"));
             }
+        }
+        self.watch_metadata();
+        if self.profile.emphasis == Emphasis::Links {
+            self.check_slow_links();
+            self.check_one_way_links();
         }
         let kinds = [
             ProducerKind::Idempotent,
@@ -160,6 +165,9 @@ impl World {
 
     /// Waits until the cluster is whole again, then checks the disks.
     fn recover(&mut self) {
+        // On slow links the time for the recovery begins when the replicas have copied what they lack.
+        let is_slow = self.sim.network.has_slow_links(self.sim.now);
+        let (mut log_ends, mut copied_at) = (BTreeMap::new(), self.sim.faults_end);
         while self.sim.violation.is_none() {
             self.run_until(self.sim.now + 100);
             let waited = self.sim.now - self.sim.faults_end;
@@ -178,6 +186,7 @@ impl World {
                 }
             }
             let Some(missing) = self.missing() else {
+                self.sim.tally.add(Happening::RecoveredOnSlowLinks, is_slow.into());
                 self.check_disks();
                 self.check_compacted_replicas(self.may_have_open_transactions());
                 self.sim.check(self.oracle.security.check(&self.newest_image));
@@ -186,7 +195,10 @@ impl World {
                 }
                 return;
             };
-            if waited > RECOVERY_MS {
+            if is_slow && self.raise_log_ends(&mut log_ends) {
+                copied_at = self.sim.now;
+            }
+            if self.sim.now - copied_at > RECOVERY_MS {
                 let states = self.states();
                 self.sim.violate(format!("no recovery within {RECOVERY_MS} ms: {missing}; {states}"));
             }

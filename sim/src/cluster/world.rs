@@ -27,6 +27,7 @@ use self::deleted_records::DeletedRecords;
 use self::eligible::changed_partitions;
 use super::faults::Fault;
 use super::folder::{DATA, METADATA};
+use super::links::MetadataWatch;
 use super::message::{CallId, Message, Request};
 use super::oracle::Oracle;
 use super::process::{Exit, Identity, Input, Output, Process, ProcessObservation};
@@ -64,6 +65,7 @@ pub(super) enum Event {
     MessageArrives { from: Endpoint, to: Endpoint, message: Message },
     CallFails(CallId),
     WakeClient(usize),
+    WatchMetadata,
     Fault(Fault),
 }
 
@@ -87,6 +89,7 @@ pub(super) struct World {
     pub(super) quiet_until: u64,
     /// Brokers that wait for their next start.
     pub(super) restarting: BTreeSet<usize>,
+    pub(super) metadata_watch: MetadataWatch,
     damage: Damage,
     deleted_records: DeletedRecords,
     calls: BTreeMap<CallId, Calling>,
@@ -110,6 +113,7 @@ impl World {
             leaderless_since: BTreeMap::new(),
             quiet_until: 0,
             restarting: BTreeSet::new(),
+            metadata_watch: MetadataWatch::default(),
             damage: Damage::default(),
             deleted_records: DeletedRecords::default(),
             calls: BTreeMap::new(),
@@ -232,6 +236,7 @@ impl World {
                     let outputs = self.clients[client].wake(self.sim.now, self.machines.len());
                     self.apply_client_outputs(client, outputs);
                 }
+                SimulationEvent::Own(Event::WatchMetadata) => self.watch_metadata(),
                 SimulationEvent::Own(Event::Fault(fault)) => self.apply_fault(fault),
             }
         }

@@ -35,6 +35,12 @@ pub struct Profile {
     pub session_timeout_ms: u64,
     /// `replace_voter_after_ms` of the members.
     pub replace_voter_after_ms: u64,
+    /// `min_response_bytes` of the members. Larger batches are sent in parts.
+    pub min_response_bytes: usize,
+    /// Whether broker 0 has an older version, which neither sends nor gets batches in parts.
+    pub has_older_broker: bool,
+    /// Whether the run begins with slow links alone, and some batches take longer than all timeouts on a slow link.
+    pub large_batches: bool,
     /// `max_response_bytes` of the members.
     pub max_response_bytes: usize,
     /// Chance that a fault hits the holder right after an acquisition, or the writer of a change of voters.
@@ -67,6 +73,10 @@ impl Profile {
             lease_loss: 10,
             session_timeout_ms: random.pick(&[6_000, 6_000, 1_500]),
             replace_voter_after_ms: 10_000,
+            // A batch in memory has at most 48 bytes.
+            min_response_bytes: 48,
+            has_older_broker: false,
+            large_batches: false,
             max_response_bytes: random.pick(&[1, 64, 256]),
             targeted: random.pick(&[0, 0, 500, 900]),
             real_log: random.per_mille(300),
@@ -108,6 +118,20 @@ impl Profile {
         };
         // A snapshot of the real log has 10 kB, which no broker would fetch byte by byte within the time for recovery.
         let max_response_bytes = if profile.real_log { 256 } else { profile.max_response_bytes };
-        Self { cordons: random.per_mille(300), max_response_bytes, ..profile }
+        let profile = Self { cordons: random.per_mille(300), max_response_bytes, ..profile };
+        if seed % 8 == 3 {
+            return Self {
+                brokers: random.pick(&[2, 3, 3, 4, 5]),
+                large_batches: true,
+                real_log: true,
+                min_response_bytes: 128,
+                max_response_bytes: 4_096,
+                session_timeout_ms: 6_000,
+                replace_voter_after_ms: 10_000,
+                ..profile
+            };
+        }
+        let min_response_bytes = if max_response_bytes > 1 { random.pick(&[20, 48]) } else { 48 };
+        Self { min_response_bytes, has_older_broker: random.per_mille(200), ..profile }
     }
 }

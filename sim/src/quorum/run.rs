@@ -7,6 +7,7 @@ use odradek_coordination::quorum::QuorumInput;
 use odradek_model::{Offset, Voter};
 
 use super::Profile;
+use super::slow_links::{BYTES_PER_SECOND, LARGE_BATCH};
 use super::world::World;
 use crate::simulation::{Event as SimulationEvent, Outcome};
 
@@ -40,15 +41,19 @@ pub(super) enum Fault {
 /// Runs the seed's history. `has_trace` keeps it as text.
 pub fn run(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
     let mut world = World::new(seed, profile, has_trace);
+    if profile.large_batches {
+        world.check_slow_links();
+        world.sim.faults_end = world.sim.now + profile.faults_ms;
+    }
     world.sim.schedule(0, Event::Append);
     world.sim.schedule(3_000, Event::Fault(Fault::Random));
-    world.run_until(profile.faults_ms);
+    world.run_until(world.sim.faults_end);
     world.recover();
     world.sim.finish()
 }
 
 impl World {
-    fn run_until(&mut self, time: u64) {
+    pub(super) fn run_until(&mut self, time: u64) {
         while let Some(event) = self.sim.next_event(time) {
             match event {
                 SimulationEvent::Input(id, input) => self.handle_input(id, input),
@@ -58,8 +63,9 @@ impl World {
                 // Faults end with their time, and so does this.
                 SimulationEvent::Own(_) if self.sim.is_healed() => {}
                 SimulationEvent::Own(Event::Append) => {
+                    let is_large = self.profile.large_batches && self.sim.random.per_mille(10);
                     for id in 0..self.profile.brokers {
-                        self.append(id);
+                        self.append(id, if is_large { LARGE_BATCH } else { 1 });
                     }
                     let after = self.sim.random.between(20, 300);
                     self.sim.schedule(after, Event::Append);
@@ -120,6 +126,10 @@ impl World {
         }
         if self.profile.cordons && self.sim.random.per_mille(150) {
             self.change_cordon(id);
+            return;
+        }
+        if self.sim.random.per_mille(if self.profile.large_batches { 150 } else { 15 }) {
+            self.sim.degrade_links(id, BYTES_PER_SECOND);
             return;
         }
         match self.sim.random.between(0, 92) {
@@ -198,9 +208,9 @@ impl World {
         for waited in (0..=RECOVERY_MS).step_by(100) {
             for id in 0..self.profile.brokers {
                 self.start(id);
-                new_end = new_end.or_else(|| self.append(id));
+                new_end = new_end.or_else(|| self.append(id, 1));
             }
-            self.run_until(self.profile.faults_ms + waited + 100);
+            self.run_until(self.sim.faults_end + waited + 100);
             let has_reached = |end| {
                 (0..self.profile.brokers).all(|id| self.status(id).is_some_and(|status| status.commit_end >= end))
             };

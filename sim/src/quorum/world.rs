@@ -2,8 +2,8 @@
 //! The brokers of a run: their disks, their members of the quorum, and what follows from each effect of a member.
 
 use odradek_coordination::quorum::{
-    AppendError, KnownBroker, MemberRole, MemberStatus, QuorumEffect, QuorumInput, QuorumMember, QuorumSettings,
-    QuorumStorage, VoterSets,
+    AppendError, FlowControl, KnownBroker, MemberRole, MemberStatus, Message, MessageBody, QuorumEffect, QuorumInput,
+    QuorumMember, QuorumSettings, QuorumStorage, VoterSets,
 };
 use odradek_disk::Outage;
 use odradek_model::{BrokerId, BrokerIncarnation, Offset, Voter};
@@ -48,7 +48,6 @@ impl World {
     pub(super) fn new(seed: u64, profile: &Profile, has_trace: bool) -> Self {
         let network = Network::new(profile.loss, profile.delay, (1, 4));
         let mut sim = Simulation::new(seed, profile.brokers, network, has_trace);
-        sim.faults_end = profile.faults_ms;
         sim.api_server.loss = profile.lease_loss;
         sim.lease.without_compare_and_set = profile.planted == Some(Planted::LeaseWithoutCompareAndSet);
         let (profile, oracle) = (profile.clone(), Oracle::default());
@@ -57,6 +56,8 @@ impl World {
             let (voter, store) = (world.sim.new_folder(id), world.new_store());
             world.brokers.push(Broker { voter, store, process: None, is_stopping: false, is_cordoned: false });
         }
+        // Such a run has its first fault later.
+        world.sim.faults_end = if world.profile.large_batches { 0 } else { world.profile.faults_ms };
         for id in 0..world.profile.brokers {
             world.start(id);
         }
@@ -137,6 +138,7 @@ impl World {
         let settings = QuorumSettings {
             session_timeout_ms: self.profile.session_timeout_ms,
             replace_voter_after_ms: self.profile.replace_voter_after_ms,
+            min_response_bytes: self.profile.min_response_bytes,
             max_response_bytes: self.profile.max_response_bytes,
             // Histories are short: brokers are to notice soon that the API server is reachable again.
             lease_read_backoff_max_ms: QuorumSettings::default().retry_backoff_ms,
@@ -206,11 +208,12 @@ impl World {
         self.brokers[id].is_stopping
     }
 
-    /// Appends a record if the broker is the active controller; returns the end of its log.
-    pub(super) fn append(&mut self, id: usize) -> Option<Offset> {
-        self.next_record += 1;
+    /// Appends a batch of records if the broker is the active controller; returns the end of its log.
+    pub(super) fn append(&mut self, id: usize, count: u64) -> Option<Offset> {
+        let records: Vec<u64> = (self.next_record + 1..=self.next_record + count).collect();
+        self.next_record += count;
         let process = self.brokers[id].process.as_mut().filter(|_| self.sim.is_responsive(id))?;
-        match process.member.append(self.sim.now, &[self.next_record]) {
+        match process.member.append(self.sim.now, &records) {
             Ok((end, effects)) => {
                 self.apply_effects(id, effects);
                 Some(end)
@@ -264,7 +267,7 @@ impl World {
 
     fn apply_effect(&mut self, id: usize, effect: QuorumEffect) {
         match effect {
-            QuorumEffect::Send(to, message) => self.sim.send(id, to, message),
+            QuorumEffect::Send(to, message) => self.send(id, to, message),
             QuorumEffect::Probe(to) => {
                 let (after, outcome) = self.sim.probe(id, to);
                 self.sim.schedule_input(after, self.sim.process(id), QuorumInput::Probed(to, outcome));
@@ -300,6 +303,27 @@ impl World {
             QuorumEffect::Resigned => self.sim.tally.note(Happening::Resigned),
             QuorumEffect::Stop(reason) => self.sim.violate(format!("broker {id} stopped: {reason}")),
         }
+    }
+
+    /// A broker of an older version neither writes nor reads the newer fields of a request.
+    fn send(&mut self, id: usize, to: BrokerId, mut message: Message) {
+        if self.profile.has_older_broker && (id == 0 || to.0 == 0) {
+            match &mut message.body {
+                MessageBody::FetchRequest(fetch) => (fetch.at, fetch.flow) = (0, FlowControl::default()),
+                MessageBody::SnapshotRequest(fetch) => fetch.flow = FlowControl::default(),
+                _ => {}
+            }
+        }
+        self.sim.send(id, to, message);
+    }
+
+    /// The bytes that a broker with this log end has to fetch from the broker `id`.
+    pub(super) fn bytes_to_fetch(&self, id: usize, end: Offset) -> u64 {
+        let Some(process) = &self.brokers[id].process else { return 0 };
+        let storage = process.member.storage();
+        let snapshot = if end < storage.start().end { storage.snapshot_bytes() } else { 0 };
+        let batches = storage.read(end.max(storage.start().end), 1 << 20).expect("the log can be read");
+        snapshot + batches.iter().map(|batch| batch.bytes.len() as u64).sum::<u64>()
     }
 
     fn check_committed(&mut self, id: usize, end: Offset) {

@@ -57,6 +57,7 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
     pub(crate) fn is_connected(&self) -> bool {
         let is_throttled = self.api_server.throttling.is_some_and(|throttling| throttling.until > self.now);
         !self.network.has_cut_links(self.now)
+            && !self.network.has_slow_links(self.now)
             && !is_throttled
             && (0..self.brokers()).all(|id| self.is_api_server_reachable(id))
     }
@@ -205,14 +206,19 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
         let until = self.end_of_fault((100, 15_000));
         self.api_server.unreachable_until.resize(self.brokers(), 0);
         if is_for_all {
-            self.trace(|| format!("API server unreachable until {until}"));
-            self.tally.note(Happening::ApiServerUnreachable);
-            self.api_server.unreachable_until.fill(until);
+            self.cut_api_server(until);
         } else {
             self.trace(|| format!("API server unreachable from {broker} until {until}"));
             self.tally.note(Happening::ApiServerUnreachableFromOne);
             self.api_server.unreachable_until[broker] = until;
         }
+    }
+
+    /// No broker reaches the API server until then.
+    pub(crate) fn cut_api_server(&mut self, until: u64) {
+        self.trace(|| format!("API server unreachable until {until}"));
+        self.tally.note(Happening::ApiServerUnreachable);
+        self.api_server.unreachable_until = vec![until; self.brokers()];
     }
 
     /// The Lease is deleted, or restored from a backup. With `keeps_voters` it keeps the voters it has.

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What brokers send each other: messages are lost, late, repeated and out of order, and links are cut, in one or in
-//! both directions.
+//! What brokers send each other: messages are lost, late, repeated and out of order, and links are slow, or cut in one
+//! or in both directions.
 
-use odradek_coordination::quorum::{Message, QuorumInput};
+use odradek_coordination::quorum::{Message, MessageBody, QuorumInput};
 use odradek_model::{BrokerId, ProbeOutcome};
 
 use super::{Event, ProcessId, Scheduled, Simulation};
@@ -13,6 +13,8 @@ use crate::network::{Endpoint, Link};
 const PROBE_TIMEOUT_MS: u64 = 500;
 /// How long links are cut.
 const CUT_MS: (u64, u64) = (50, 15_000);
+/// How long links are slow, or fail in one direction for long: beyond all timeouts of the brokers.
+const LONG_MS: (u64, u64) = (5_000, 45_000);
 
 impl<I: From<QuorumInput>, E> Simulation<I, E> {
     pub(crate) fn is_cut(&self, from: impl Into<Endpoint>, to: impl Into<Endpoint>) -> bool {
@@ -37,6 +39,12 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
     pub(crate) fn send(&mut self, from: usize, to: BrokerId, message: Message) {
         let Some(after) = self.transit_ms() else { return };
         let (from, to) = (self.process(from), to.0 as usize);
+        let bytes = match &message.body {
+            MessageBody::FetchResponse(response) => response.outcome.record_bytes(),
+            MessageBody::SnapshotResponse(response) => response.bytes.len(),
+            _ => 0,
+        };
+        let after = after + self.network.enqueue((from.broker.into(), to.into()), bytes, self.now);
         if !self.is_healed() && self.random.per_mille(self.network.loss / 4) {
             self.tally.note(Happening::MessageRepeated);
             let again = after + self.random.between(1, 2_000);
@@ -110,6 +118,38 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
             let links = pairs.filter(|(from, to)| group[*from] != group[*to]);
             self.cut_links(links.map(|(from, to)| (from.into(), to.into())).collect(), CUT_MS);
         }
+    }
+
+    /// Makes the links of the broker slow, or cuts them in one direction, for long.
+    pub(crate) fn degrade_links(&mut self, broker: usize, bytes_per_second: u64) {
+        let until = self.end_of_fault(LONG_MS);
+        let mut links = self.links(broker, 0);
+        if self.random.per_mille(600) {
+            self.slow_down(links, bytes_per_second, until);
+        } else {
+            let is_inbound = self.random.per_mille(600);
+            links.retain(|(_, to)| (*to == broker.into()) == is_inbound);
+            self.cut_one_way(links, until);
+        }
+    }
+
+    /// Cuts the links until then. None of them is the reverse of another.
+    pub(crate) fn cut_one_way(&mut self, links: Vec<Link>, until: u64) {
+        self.tally.note(Happening::LinksCutOneWayForLong);
+        self.trace(|| format!("cut {links:?} until {until}"));
+        self.network.cut(links, self.now, until);
+    }
+
+    /// Makes all links between brokers slow until then.
+    pub(crate) fn slow_down_all(&mut self, bytes_per_second: u64, until: u64) {
+        let links = (0..self.brokers()).flat_map(|broker| self.links(broker, 0)).collect();
+        self.slow_down(links, bytes_per_second, until);
+    }
+
+    fn slow_down(&mut self, links: Vec<Link>, bytes_per_second: u64, until: u64) {
+        self.tally.note(Happening::LinksSlow);
+        self.trace(|| format!("{bytes_per_second} bytes a second on {links:?} until {until}"));
+        self.network.slow_down(links, bytes_per_second, until);
     }
 
     /// Cuts the broker off from all others, in both directions.

@@ -257,6 +257,8 @@ impl Process {
                     self.handle_node_input(NodeInput::Command(correlation_id, command));
                 }
                 ControllerRequest::Heartbeat(heartbeat) => {
+                    // The reply waits for a commit, and the next heartbeat must not.
+                    self.out.push(Output::After(CONTROLLER_TIMEOUT_MS, Input::CallFailed(correlation_id)));
                     self.handle_node_input(NodeInput::Heartbeat(correlation_id, heartbeat));
                 }
             }
@@ -379,7 +381,11 @@ impl Process {
             Some(Purpose::Confirmation(request)) => self.handle_confirmation(&request, None),
             Some(Purpose::Questions(lane)) => self.handle_answers(lane, None),
             Some(Purpose::Markers(broker)) => self.handle_markers_response(broker, None),
-            None => {}
+            None => {
+                if let Some(Requester::Own(own)) = self.requesters.remove(&call) {
+                    self.handle_controller_response(own, ControllerResponse::Heartbeat(None));
+                }
+            }
         }
     }
 

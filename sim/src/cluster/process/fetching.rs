@@ -14,12 +14,22 @@ use super::Process;
 use super::control::Purpose;
 use super::log_jobs::LogJob;
 use crate::cluster::message::{CallId, ReplicaFetch, Request, Response};
+use crate::cluster::profile::{Emphasis, Planted, Profile};
 
 /// `num.replica.fetchers`.
 pub(super) const FETCHERS_PER_LEADER: u8 = 1;
 /// The timeout of a request, besides the time that the leader may wait. The server has 30 s; with less, more
 /// happens in a run.
 const TIMEOUT_MS: u64 = 4_000;
+
+/// The settings of all fetchers. The largest response takes several timeouts on a slow link.
+pub(super) fn settings(profile: &Profile) -> FetchSettings {
+    let defaults = FetchSettings::default();
+    // Such a fetcher takes no response for slow.
+    let timeout_ms = if profile.planted == Some(Planted::SlowFetchesRepeated) { i64::MAX } else { TIMEOUT_MS as i64 };
+    let request_bytes = if profile.emphasis == Emphasis::Links { 32 << 10 } else { defaults.request_bytes };
+    FetchSettings { request_bytes, timeout_ms, ..defaults }
+}
 
 /// A request of a fetcher.
 #[derive(Clone, Debug)]
@@ -58,16 +68,21 @@ impl RunningFetcher {
 
 impl Process {
     /// Assigns a partition to a fetcher, or to none, after its replica has applied the metadata.
-    pub(super) fn assign_fetcher(&mut self, key: TopicIdPartition, fetcher: Option<FetcherId>, is_changed: bool) {
+    pub(super) fn assign_fetcher(
+        &mut self,
+        key: TopicIdPartition,
+        fetcher: Option<FetcherId>,
+        has_new_leader_epoch: bool,
+    ) {
         let now = self.monotonic();
-        for change in self.fetcher_manager.assign(key, fetcher, is_changed) {
+        for change in self.fetcher_manager.assign(key, fetcher, has_new_leader_epoch) {
             let (FetcherChange::Start { id, .. }
             | FetcherChange::Add { id, .. }
             | FetcherChange::Remove { id, .. }
             | FetcherChange::Throttle { id, .. }
             | FetcherChange::Stop(id)) = change;
             if let FetcherChange::Start { rate, .. } = change {
-                let fetcher = Fetcher::new(id, FetchSettings::default(), rate.map(|rate| Throttle::new(rate, now)));
+                let fetcher = Fetcher::new(id, self.fetch_settings, rate.map(|rate| Throttle::new(rate, now)));
                 let calls = [BTreeSet::new(), BTreeSet::new()];
                 self.fetchers.insert(id, RunningFetcher { fetcher, calls, due: [None, None] });
             }

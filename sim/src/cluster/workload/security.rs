@@ -45,6 +45,11 @@ fn replace_credential(number: u32) -> ControllerCommand {
     ControllerCommand::AlterScramCredentials(AlterScramCredentials { changes: vec![change] })
 }
 
+/// Creates an ACL for a topic with a name of this length, which no checker looks for.
+pub(in crate::cluster) fn padding(bytes: usize) -> ControllerCommand {
+    ControllerCommand::CreateAcls(CreateAcls { acls: vec![Acl { name: "x".repeat(bytes), ..acl(0) }] })
+}
+
 fn acl(number: u32) -> Acl {
     Acl {
         resource: ResourceType::Topic,

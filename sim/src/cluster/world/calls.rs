@@ -3,6 +3,7 @@
 //! deadline.
 
 use odradek_groups::GroupRequest;
+use odradek_partition::LeaderFetchResponse;
 
 use super::{Event, World};
 use crate::Happening;
@@ -18,6 +19,16 @@ pub(super) struct Calling {
     /// That of a calling broker's process.
     incarnation: u64,
     to: usize,
+}
+
+/// The bytes of records in a response to a follower.
+fn replicated_bytes(message: &Message) -> usize {
+    let Message::Response(_, Response::ReplicaFetch(partitions)) = message else { return 0 };
+    let bytes = partitions.iter().map(|(_, response)| match response {
+        Some(LeaderFetchResponse::Records { records, .. }) => records.len(),
+        _ => 0,
+    });
+    bytes.sum()
 }
 
 impl World {
@@ -69,7 +80,10 @@ impl World {
 
     pub(super) fn send(&mut self, from: Endpoint, to: Endpoint, message: Message) {
         match self.sim.transit_ms() {
-            Some(after) => self.sim.schedule(after, Event::MessageArrives { from, to, message }),
+            Some(after) => {
+                let transfer_ms = self.sim.network.transfer_ms((from, to), replicated_bytes(&message), self.sim.now);
+                self.sim.schedule(after + transfer_ms, Event::MessageArrives { from, to, message });
+            }
             None => self.lose(&message),
         }
     }
@@ -97,6 +111,12 @@ impl World {
             (Endpoint::Broker(id), Message::Response(call, response)) => {
                 let incarnation = match self.calls.remove(&call) {
                     Some(calling) => calling.incarnation,
+                    // The follower has closed the connection in the middle of the response.
+                    None if matches!(response, Response::ReplicaFetch(_))
+                        && self.sim.network.is_slow((from, to), self.sim.now) =>
+                    {
+                        return self.sim.tally.note(Happening::SlowFetchTimedOut);
+                    }
                     // Nothing waits for a late response to a fetch, but replicas must be able to tell that it is
                     // late.
                     None if matches!(response, Response::ReplicaFetch(_)) => call >> 40,
