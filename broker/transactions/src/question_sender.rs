@@ -23,6 +23,9 @@ pub const QUESTION_TIMEOUT_MS: i64 = 5_000;
 /// Lanes to each coordinator. Each is a connection.
 const LANES: i32 = 4;
 
+/// A prime number. The hash of an id is first reduced by it, so that the lane does not depend on the journal.
+const LANE_PRIME: i32 = 1_009;
+
 /// Maximum number of questions in a request. Together they have at most some 100 KiB.
 const MAX_QUESTIONS: usize = 1_000;
 
@@ -83,7 +86,7 @@ impl<W> QuestionSender<W> {
         let Some(coordinator) = coordinator else {
             return self.answered.push((waiter, Err(TransactionRefusal::CoordinatorUnavailable)));
         };
-        let lane = (coordinator, journal_partition(&check.transactional_id, LANES) as u8);
+        let lane = (coordinator, (journal_partition(&check.transactional_id, LANE_PRIME) % LANES) as u8);
         let lane = self.lanes.entry(lane).or_insert_with(|| Lane { queued: VecDeque::new(), in_flight: Vec::new() });
         lane.queued.push_back(Question { waiter, check, topic, partition });
     }

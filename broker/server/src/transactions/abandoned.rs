@@ -151,7 +151,8 @@ pub(crate) async fn find(broker: &Broker, request: &FindTransactionsRequest) -> 
     for journal in &request.journals {
         let coordinators = &broker.transactions.coordinators;
         let Some(producers) = coordinators.producers_in(*journal, &request.topic, request.partition).await else {
-            continue;
+            // The sender needs all journals, and each further read barrier could take its full timeout.
+            break;
         };
         response.journals.push(*journal);
         response.producer_ids.extend(producers.iter().filter(|id| requested.contains(id)));

@@ -10,7 +10,6 @@ use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_server::broker::Broker;
 use odradek_server::transactions::{LateTransactions, late_after_ms, spawn_tasks};
 use odradek_transactions::{InitProducerId, TransactionRequest, TransactionResponse};
-use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction, EndTxnRequest,
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
@@ -18,6 +17,7 @@ use odradek_wire::messages::{
     TxnOffsetCommitRequestTopic, WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
 use odradek_wire::private::FindTransactionsRequest;
+use odradek_wire::{ApiKey, ErrorCode};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -216,4 +216,12 @@ async fn a_partition_that_commits_nothing_does_not_hold_up_the_markers_of_others
     timeout(TEST_TIMEOUT, retries).await.expect("the healthy partition gets its markers");
     assert_eq!(cluster.log_end(0), Some(3), "retries append no further marker");
     cluster.stop().await;
+}
+
+/// InitProducerId aborts a transaction and fences its producer, which later requests of the connection must see.
+#[test]
+fn no_request_overtakes_init_producer_id() {
+    for later in [ApiKey::Produce, ApiKey::EndTxn, ApiKey::DescribeTransactions] {
+        assert!(!later.effect().may_start_during(ApiKey::InitProducerId.effect()), "{later:?}");
+    }
 }

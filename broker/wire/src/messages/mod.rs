@@ -257,8 +257,7 @@ macro_rules! apis {
     };
 }
 
-// Name, key, effect, module, request, response. Requests that only start a change in the background, or take a new id
-// that no other request can know, count as reads.
+// Name, key, effect, module, request, response. Requests that only start a change in the background count as reads.
 apis! {
     Produce = 0, Appends, produce, ProduceRequest, ProduceResponse;
     Fetch = 1, Reads, fetch, FetchRequest, FetchResponse;
@@ -278,7 +277,7 @@ apis! {
     CreateTopics = 19, Modifies, create_topics, CreateTopicsRequest, CreateTopicsResponse;
     DeleteTopics = 20, Modifies, delete_topics, DeleteTopicsRequest, DeleteTopicsResponse;
     DeleteRecords = 21, Modifies, delete_records, DeleteRecordsRequest, DeleteRecordsResponse;
-    InitProducerId = 22, Reads, init_producer_id, InitProducerIdRequest, InitProducerIdResponse;
+    InitProducerId = 22, Modifies, init_producer_id, InitProducerIdRequest, InitProducerIdResponse;
     OffsetForLeaderEpoch = 23, Reads, offset_for_leader_epoch, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse;
     AddPartitionsToTxn = 24, Modifies, add_partitions_to_txn, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse;
     AddOffsetsToTxn = 25, Modifies, add_offsets_to_txn, AddOffsetsToTxnRequest, AddOffsetsToTxnResponse;
