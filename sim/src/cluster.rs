@@ -36,6 +36,9 @@
 //! without a controller takes the answers of all voters. Bits are flipped only where log recovery looks: above the
 //! recovery point of a log that was not closed. Elsewhere the next reader finds the damage, as in Kafka.
 //!
+//! Runs with [`Emphasis::Faultless`] have none of these faults. There no transaction may fail, and none may stand still
+//! unless a partition that it needs is stalled.
+//!
 //! # What is not the product's own code
 //!
 //! `process.rs` and its modules connect the state machines as the runtime and the server do, whose own connections

@@ -156,6 +156,10 @@ happenings! {
         TransactionCommitted,
         /// Another instance or a timeout had ended the transaction.
         CommitRefused,
+        /// The followers of one partition got nothing for seconds.
+        PartitionStalled,
+        /// A request reached a transaction coordinator that did not know of its successor.
+        ReplacedCoordinatorAsked,
         ProducedWithLeaderAcks,
         ProducedWithoutAcks,
         /// A partition had no leader at the end, as a log that it needs was lost.

@@ -166,6 +166,10 @@ fn every_mistake_about_transactions_is_found() {
         (Planted::Log(LogBug::AbortedIndexTruncated), Emphasis::Stale),
         (Planted::Groups(GroupBug::TransactionalOffsetsVisibleAtOnce), Emphasis::Calm),
         (Planted::Transactions(TransactionBug::VerifiedWithoutBarrier), Emphasis::Coordinators),
+        (Planted::Transactions(TransactionBug::RefusedWithoutBarrier), Emphasis::Coordinators),
+        (Planted::Transactions(TransactionBug::AbortAfterRefusedAddFails), Emphasis::Faultless),
+        (Planted::Transactions(TransactionBug::ResponseAwaitsStuckPartition), Emphasis::Faultless),
+        (Planted::Partition(PartitionBug::VoidAnswerEndsTransaction), Emphasis::Faultless),
     ]);
 }
 

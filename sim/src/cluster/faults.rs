@@ -146,6 +146,12 @@ impl World {
     }
 
     fn apply_random_fault(&mut self) {
+        if self.profile.emphasis == Emphasis::Faultless {
+            if self.profile.stalls {
+                self.stall_partition();
+            }
+            return;
+        }
         let members = self.members().count();
         let mut id = self.sim.random.between(0, members as u64 - 1) as usize;
         if self.sim.random.per_mille(250)
@@ -165,7 +171,7 @@ impl World {
             Emphasis::Stale => self.sim.random.pick(&[0, 0, 20, 45, 90, 90, 90]),
             Emphasis::Network | Emphasis::Links => self.sim.random.between(45, 74),
             Emphasis::Disks | Emphasis::Beyond => self.sim.random.between(75, 99),
-            Emphasis::Calm | Emphasis::Churn | Emphasis::Coordinators | Emphasis::Absences => {
+            Emphasis::Faultless | Emphasis::Calm | Emphasis::Churn | Emphasis::Coordinators | Emphasis::Absences => {
                 self.sim.random.between(0, 99)
             }
         };

@@ -11,14 +11,18 @@
 //! - `groups`: committed offsets do not fall.
 //! - `security`: acknowledged changes of ACLs, credentials and quotas last.
 //! - `transactions`: clients with `read_committed` see whole committed transactions, and no others.
+//! - `progress`: transactions neither fail nor stand still without a cause.
+//! - `successors`: a replaced transaction coordinator acknowledges nothing.
 //! - `proposals`: a partition has one ISR proposal in flight.
 
 mod groups;
 mod metadata;
+mod progress;
 mod proposals;
 mod records;
 mod removals;
 mod security;
+mod successors;
 mod transactions;
 
 use std::collections::BTreeSet;
@@ -27,11 +31,13 @@ use odradek_model::{TopicId, TopicIdPartition};
 
 use self::groups::Groups;
 use self::metadata::Metadata;
+use self::progress::Progress;
 use self::proposals::Proposals;
 pub(super) use self::records::{Entry, Records, entries, entries_on_disk, segments_on_disk};
 pub(super) use self::removals::CommittedLog;
 use self::removals::Removals;
 use self::security::SecurityChanges;
+use self::successors::Successors;
 use self::transactions::Transactions;
 use super::process::ProcessObservation;
 use super::workload::{AdminCommand, Observation};
@@ -44,6 +50,8 @@ pub(super) struct Oracle {
     pub(super) groups: Groups,
     pub(super) security: SecurityChanges,
     pub(super) transactions: Transactions,
+    pub(super) progress: Progress,
+    pub(super) successors: Successors,
     /// The topics that transactions need.
     transaction_topics: BTreeSet<TopicId>,
     metadata: Metadata,

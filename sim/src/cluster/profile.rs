@@ -45,7 +45,7 @@ pub enum Planted {
     DamageForgotten,
 }
 
-/// The faults that are most frequent. Each profile has all the others too.
+/// The faults that are most frequent. Each profile but [`Self::Faultless`] has all the others too.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Emphasis {
     /// None.
@@ -65,6 +65,8 @@ pub enum Emphasis {
     Stale,
     /// Losses beyond the budget. They must show.
     Beyond,
+    /// No process, disk or link fails, so no transaction may. Either leaders move, or single partitions are stalled.
+    Faultless,
     /// Transaction coordinators move often, while the old ones do not know it for seconds. Batches and markers of
     /// transactions arrive late.
     Coordinators,
@@ -77,7 +79,7 @@ pub enum Emphasis {
 
 impl Emphasis {
     /// All.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Calm,
         Self::Restarts,
         Self::Network,
@@ -86,6 +88,7 @@ impl Emphasis {
         Self::Elections,
         Self::Stale,
         Self::Beyond,
+        Self::Faultless,
         Self::Coordinators,
         Self::Absences,
         Self::Links,
@@ -182,6 +185,8 @@ pub struct Profile {
     pub moves_leaders: bool,
     /// Whether the administrator only moves transaction coordinators.
     pub moves_coordinators: bool,
+    /// Whether one partition after another commits nothing for seconds, while the administrator does nothing.
+    pub stalls: bool,
     /// Whether the administrator cordons brokers that stay.
     pub cordons: bool,
     /// Whether there are producers with transactions.
@@ -239,6 +244,7 @@ impl Profile {
             coordinator_lag: 0,
             moves_leaders: false,
             moves_coordinators: false,
+            stalls: false,
             cordons: false,
             transactions: false,
             producer_restarts: 15,
@@ -260,6 +266,7 @@ impl Profile {
         };
         let profile = match emphasis {
             Emphasis::Calm => calm,
+            Emphasis::Faultless => moving.without_faults(random.per_mille(500)),
             Emphasis::Restarts => Self { pause_ms: (200, 2_500), ..calm },
             Emphasis::Network => Self { pause_ms: (300, 3_000), loss: 10, delay: 30, lease_loss: 100, ..calm },
             Emphasis::Disks | Emphasis::Beyond => Self { pause_ms: (300, 3_000), ..calm },
@@ -323,6 +330,34 @@ impl Profile {
             transactions: true,
             producer_restarts: 2,
             ..self
+        }
+    }
+
+    /// See [`Emphasis::Faultless`].
+    fn without_faults(self, stalls: bool) -> Self {
+        let lag = if stalls { 0 } else { 150 };
+        // With two brokers many transactions share their requests, and markers are appended to a stalled partition
+        // until its ISR shrinks.
+        let profile =
+            if stalls { Self { brokers: 2, replicas: 2, min_in_sync: 2, lag_ms: 10_000, ..self } } else { self };
+        Self {
+            topics: 1,
+            compacted: 0,
+            sole: false,
+            faults_ms: 20_000,
+            response_bytes: 16_384,
+            late_transaction_writes: (0, 300),
+            loss: 0,
+            delay: 0,
+            stale_fetches: 0,
+            lease_loss: 0,
+            image_lag: lag,
+            coordinator_lag: 2 * lag,
+            admin_ms: (100, 1_000),
+            stalls,
+            transactions: true,
+            producer_restarts: 5,
+            ..profile
         }
     }
 }

@@ -13,7 +13,7 @@ use super::oracle::{Entry, entries, entries_on_disk};
 use super::process::Process;
 use super::profile::{DELETE_RETENTION, Emphasis, Profile, RETENTION, RETENTION_BYTES};
 use super::workload::{
-    Administrator, Client, Committer, Consumer, Deleter, OffsetReader, Plan, Producer, ProducerKind, SOLE,
+    Administrator, Client, Committer, Consumer, Deleter, Habits, OffsetReader, Plan, Producer, ProducerKind, SOLE,
     TRANSACTIONAL, TransactionalProducer,
 };
 use super::world::World;
@@ -33,7 +33,7 @@ pub fn run(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
     let mut world = World::new(seed, profile, has_trace);
     world.create_cluster();
     world.begin_faults();
-    world.administrator().is_active = true;
+    world.administrator().is_active = !profile.stalls;
     world.run_until(world.sim.faults_end);
     world.administrator().stop();
     world.end_faults();
@@ -74,7 +74,9 @@ impl World {
             ProducerKind::Leader,
             ProducerKind::None,
         ];
-        for kind in kinds {
+        // They would take most of the time of a run that has no faults for them.
+        let count = if self.profile.emphasis == Emphasis::Faultless { 1 } else { kinds.len() };
+        for kind in kinds.into_iter().take(count) {
             self.add_client(|id, seed| Client::Producer(Box::new(Producer::new(id, kind, seed))));
         }
         for rack in 0..2 {
@@ -84,14 +86,25 @@ impl World {
             });
         }
         if self.profile.transactions {
-            for id in ["shared", "shared", "single"] {
-                let restarts = self.profile.producer_restarts;
+            // Producers that share an id fence each other, which is a cause for failures. Each of the four ids shares
+            // its connection to the coordinator with an id of the other journal.
+            let ids: &[&str] = match self.profile.emphasis {
+                Emphasis::Faultless => &["shared", "single", "alone", "other"],
+                _ => &["shared", "shared", "single"],
+            };
+            for id in ids {
+                let (restarts, habits) =
+                    (self.profile.producer_restarts, Habits::of(&self.profile, self.clients.len()));
                 self.add_client(|client, seed| {
-                    Client::Transactional(Box::new(TransactionalProducer::new(client, id, restarts, seed)))
+                    let mut producer = TransactionalProducer::new(client, id, restarts, seed);
+                    producer.habits = habits;
+                    Client::Transactional(Box::new(producer))
                 });
             }
+            let habits = Habits::of(&self.profile, self.clients.len());
             self.add_client(|client, seed| {
                 let mut producer = TransactionalProducer::new(client, "", 0, seed);
+                producer.habits = habits;
                 producer.changes_id = true;
                 Client::Transactional(Box::new(producer))
             });
@@ -153,7 +166,8 @@ impl World {
         let transactions = transactions.into_iter().filter(|_| profile.transactions);
         Plan {
             topics: topics.chain(sole).chain([journal(OFFSETS_TOPIC)]).chain(transactions).collect(),
-            partitions: 2,
+            // A stalled partition needs a healthy one with the same leader.
+            partitions: if profile.stalls { 4 } else { 2 },
             replicas: profile.replicas as i16,
             moves_leaders: profile.moves_leaders,
             moves_coordinators: profile.moves_coordinators,

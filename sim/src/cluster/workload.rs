@@ -6,6 +6,7 @@ mod administrator;
 mod committer;
 mod consumer;
 mod deleter;
+mod habits;
 mod membership;
 mod offset_reader;
 mod pipeline;
@@ -25,10 +26,11 @@ pub(super) use self::administrator::{AdminCommand, Administrator, Drain, Plan, S
 pub(super) use self::committer::Committer;
 pub(super) use self::consumer::Consumer;
 pub(super) use self::deleter::Deleter;
+pub(super) use self::habits::Habits;
 pub(super) use self::offset_reader::OffsetReader;
 pub(super) use self::producer::{Producer, ProducerKind};
 pub(super) use self::read_committed::visible_records;
-pub(super) use self::transactions::{TRANSACTIONAL, TransactionalProducer};
+pub(super) use self::transactions::{TIMEOUT_MS as TRANSACTION_TIMEOUT_MS, TRANSACTIONAL, TransactionalProducer};
 use super::message::{CallId, PartitionMetadata, Request, Response};
 use crate::Random;
 
@@ -42,6 +44,21 @@ pub(super) enum ClientOutput {
     Call { to: usize, call: CallId, request: Request, deadline_ms: u64 },
     Wake(u64),
     Observed(Observation),
+}
+
+/// How far a producer has got with its transaction.
+#[derive(Clone, Debug)]
+pub(super) enum TransactionEvent {
+    /// With the partitions that it may need, also the journals.
+    Begun(Vec<TopicIdPartition>),
+    /// The coordinator has ended the transaction, or has started the producer.
+    Settled,
+    /// An error after which the producer has to abort, or is fenced.
+    Failed {
+        error: String,
+        /// Whether a transaction that has exceeded its timeout gets this error.
+        may_be_timeout: bool,
+    },
 }
 
 /// A client's report to the checkers.
@@ -85,6 +102,7 @@ pub(super) enum Observation {
         group: Arc<str>,
         offset: Offset,
     },
+    Transaction(TransactionEvent),
     /// The transaction may be committed from now on.
     CommitSent(u64),
     CommitAcknowledged(u64),
@@ -166,6 +184,7 @@ impl Observation {
                 | Self::RecordsDeleted { .. }
                 | Self::SentInTransaction { .. }
                 | Self::OffsetInTransaction { .. }
+                | Self::Transaction(_)
                 | Self::CommitSent(_)
                 | Self::CommitAcknowledged(_)
                 | Self::CommitRefused(_)
@@ -196,6 +215,7 @@ impl Observation {
             Self::ReadCommitted { to, records, .. } => *to as u64 ^ (records.len() as u64) << 32,
             Self::SecurityChangeSent(number) => u64::from(*number),
             Self::OutOfOrder { .. }
+            | Self::Transaction(_)
             | Self::AdminCommand(_)
             | Self::DeletionSent(_)
             | Self::ProcessedOffsetFetchSent { .. } => 7,

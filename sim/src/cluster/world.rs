@@ -5,10 +5,12 @@
 mod calls;
 mod compaction;
 mod connections;
+mod coordinators;
 mod damage;
 mod deleted_records;
 mod eligible;
 mod removals;
+mod stalls;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -90,6 +92,9 @@ pub(super) struct World {
     /// Brokers that wait for their next start.
     pub(super) restarting: BTreeSet<usize>,
     pub(super) metadata_watch: MetadataWatch,
+    /// The partition that was stalled last, and until when.
+    stall: Option<(TopicIdPartition, u64)>,
+    last_requests: coordinators::LastRequests,
     damage: Damage,
     deleted_records: DeletedRecords,
     calls: BTreeMap<CallId, Calling>,
@@ -114,6 +119,8 @@ impl World {
             quiet_until: 0,
             restarting: BTreeSet::new(),
             metadata_watch: MetadataWatch::default(),
+            stall: None,
+            last_requests: BTreeMap::new(),
             damage: Damage::default(),
             deleted_records: DeletedRecords::default(),
             calls: BTreeMap::new(),
@@ -251,6 +258,7 @@ impl World {
 
     fn handle_input(&mut self, id: usize, input: Input) {
         self.note_late_commit(&input);
+        self.note_coordinator_request(id, &input);
         self.sim.add_to_hash(id as u64);
         let Some(process) = &mut self.machines[id].process else { return };
         let outputs = process.handle(self.sim.now, input);
@@ -277,7 +285,10 @@ impl World {
         let process = self.sim.process(id);
         match output {
             Output::SendToMember(to, message) => self.sim.send(id, to, message),
-            Output::Respond(to, call, response) => self.send(id.into(), to, Message::Response(call, response)),
+            Output::Respond(to, call, response) => {
+                self.check_coordinator_response(call, &response);
+                self.send(id.into(), to, Message::Response(call, response));
+            }
             Output::Call { to, call, request, deadline_ms } => {
                 self.call(id.into(), to.0 as usize, call, request, deadline_ms);
             }
@@ -409,6 +420,7 @@ impl World {
                         }
                         _ => {}
                     }
+                    let to = self.find_coordinator(&request).unwrap_or(to);
                     self.call(Endpoint::Client(client), to, call, request, deadline_ms);
                 }
                 ClientOutput::Wake(after) => self.sim.schedule(after.max(1), Event::WakeClient(client)),
@@ -424,6 +436,7 @@ impl World {
         }
         self.sim.check(self.oracle.observe_client(client, observation));
         self.observe_deletion(observation);
+        self.check_progress(client, observation);
         let happening = match observation {
             Observation::OffsetCommitted { .. } => Some(Happening::OffsetCommitted),
             Observation::CommitAcknowledged(_) => Some(Happening::TransactionCommitted),

@@ -255,6 +255,7 @@ impl Records {
             | Observation::OffsetInTransaction { .. }
             | Observation::ProcessedOffsetFetchSent { .. }
             | Observation::ProcessedOffsetFetched { .. }
+            | Observation::Transaction(_)
             | Observation::CommitSent(_)
             | Observation::CommitAcknowledged(_)
             | Observation::CommitRefused(_)

@@ -94,6 +94,12 @@ impl Hosted for TransactionCoordinator {
 impl Process {
     // === coordinators ===
 
+    /// The journal and the leader epoch in which this broker believes that it coordinates the transactional id.
+    pub(in crate::cluster) fn coordinator_of(&self, transactional_id: &str) -> Option<(TopicIdPartition, LeaderEpoch)> {
+        let journal = journal_of::<TransactionCoordinator>(&self.applied, transactional_id)?;
+        Some((journal, self.transactions.get(journal)?.leader_epoch()))
+    }
+
     /// Hands a request of a client or a partition to the coordinator of the transactional id.
     pub(super) fn handle_transaction_request(&mut self, waiting: Waiting, mut request: TransactionRequest) {
         // The server gets one only when the coordinator asks for it.

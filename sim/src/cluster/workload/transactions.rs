@@ -5,6 +5,7 @@
 //! transactional id, and fence it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,7 +22,7 @@ use odradek_transactions::{
 
 use super::offset_reader::{OFFSET_TOPIC, group_of};
 use super::pipeline::{MAX_IN_FLIGHT, Pipeline};
-use super::{ClientMetadata, ClientOutput, Observation};
+use super::{ClientMetadata, ClientOutput, Habits, Observation, TransactionEvent};
 use crate::cluster::message::{CallId, ClientError, Request, Response, TransactionalOffsets};
 use crate::cluster::record;
 
@@ -30,16 +31,12 @@ pub(in crate::cluster) const TRANSACTIONAL: &str = "transactional";
 /// `retry.backoff.ms`.
 const RETRY_MS: u64 = 60;
 /// `transaction.timeout.ms`, far shorter than the default.
-const TIMEOUT_MS: i32 = 3_000;
+pub(in crate::cluster) const TIMEOUT_MS: i32 = 3_000;
 /// `delivery.timeout.ms`: then the transaction is aborted.
 const DELIVERY_TIMEOUT_MS: u64 = 12_000;
 const TIMESTAMP_MS: i64 = 1_700_000_000_000;
 /// Chance per mille that a transaction is aborted.
 const ABORTS: u64 = 250;
-/// Chance per mille that it does not wait for its last batches, each time it looks for them.
-const ABORTS_WITH_BATCHES: u64 = 15;
-/// Chance per mille of a pause before a batch, which may exceed the timeout.
-const PAUSES: u64 = 15;
 /// Chance per mille that one more batch follows at once, for the same partition.
 const BURSTS: u64 = 500;
 /// Chance per mille that it looks for its coordinator again after a batch, as after a lost connection.
@@ -83,6 +80,7 @@ pub(in crate::cluster) struct TransactionalProducer {
     version: TransactionVersion,
     /// Chance per mille that a new instance begins before a transaction or in it.
     restarts: u64,
+    pub(in crate::cluster) habits: Habits,
     metadata: ClientMetadata,
     phase: Phase,
     producer: Option<ProducerIdAndEpoch>,
@@ -117,6 +115,7 @@ impl TransactionalProducer {
             transactional_id: transactional_id.into(),
             version: TransactionVersion::V2,
             restarts,
+            habits: Habits::default(),
             metadata: ClientMetadata::with_journals(client, seed),
             phase: Phase::Fenced,
             producer: None,
@@ -144,6 +143,14 @@ impl TransactionalProducer {
         self.metadata.journal(TRANSACTIONS_TOPIC, &self.transactional_id)
     }
 
+    /// The partitions to which it writes records.
+    fn partitions(&self) -> impl Iterator<Item = TopicIdPartition> {
+        let topic = self.metadata.partitions.values().filter(|partition| partition.topic.as_str() == TRANSACTIONAL);
+        topic
+            .map(|partition| partition.key)
+            .filter(|key| self.habits.partition.is_none_or(|only| only == key.partition))
+    }
+
     /// The journal of the group whose offsets it commits.
     fn offsets_journal(&self) -> Option<TopicIdPartition> {
         self.metadata.journal(OFFSETS_TOPIC, &group_of(&self.transactional_id))
@@ -156,7 +163,8 @@ impl TransactionalProducer {
 
     /// A new instance begins, which knows nothing of the earlier one.
     fn restart(&mut self) {
-        self.version = self.metadata.random.pick(&[TransactionVersion::V1, TransactionVersion::V2]);
+        let is_first = self.metadata.random.per_mille(self.habits.first_protocol);
+        self.version = if is_first { TransactionVersion::V1 } else { TransactionVersion::V2 };
         if self.changes_id {
             // With the second protocol, a transaction begins with sequence number 0 in any case.
             self.version = TransactionVersion::V1;
@@ -182,6 +190,7 @@ impl TransactionalProducer {
 
     pub(super) fn wake(&mut self, now: u64, brokers: usize) -> Vec<ClientOutput> {
         let mut outputs = Vec::new();
+        self.metadata.is_stale |= self.habits.always_looks_up;
         self.metadata.refresh(now, brokers, &mut outputs);
         if now >= self.due && self.pending.is_none() {
             self.continue_transaction(now, &mut outputs);
@@ -215,6 +224,8 @@ impl TransactionalProducer {
             }
             Phase::Idle if self.is_active => {
                 self.transactions += 1;
+                let needs = self.partitions().chain(self.journal()).chain(self.offsets_journal()).collect();
+                outputs.push(ClientOutput::Observed(Observation::Transaction(TransactionEvent::Begun(needs))));
                 self.phase = Phase::Open(self.metadata.random.between(1, 5));
             }
             Phase::Fenced | Phase::Idle => {}
@@ -242,7 +253,7 @@ impl TransactionalProducer {
             return self.abort();
         }
         if left == 0 {
-            let aborts = if self.batches.is_empty() { ABORTS } else { ABORTS_WITH_BATCHES };
+            let aborts = if self.batches.is_empty() { ABORTS } else { self.habits.aborts_with_batches };
             if self.metadata.random.per_mille(aborts) {
                 if !self.batches.is_empty() {
                     // A batch without a response makes it look for leaders and coordinator again.
@@ -254,8 +265,7 @@ impl TransactionalProducer {
             }
             return;
         }
-        let topic = self.metadata.partitions.values().filter(|partition| partition.topic.as_str() == TRANSACTIONAL);
-        let mut keys: Vec<_> = topic.map(|partition| partition.key).collect();
+        let mut keys: Vec<_> = self.partitions().collect();
         if keys.is_empty() {
             self.metadata.is_stale = true;
             return;
@@ -292,8 +302,13 @@ impl TransactionalProducer {
         }
         self.phase = Phase::Open(left - 1);
         self.metadata.is_stale |= self.metadata.random.per_mille(COORDINATOR_LOOKUPS);
-        let is_long = self.is_active && self.metadata.random.per_mille(PAUSES);
+        let is_long = self.is_active && self.metadata.random.per_mille(self.habits.pauses);
         self.due = now + self.metadata.random.between(1, if is_long { 6_000 } else { 60 });
+    }
+
+    fn abort_after(&mut self, error: &dyn Debug, outputs: &mut Vec<ClientOutput>) {
+        outputs.push(failure(error, true));
+        self.abort();
     }
 
     fn abort(&mut self) {
@@ -385,7 +400,7 @@ impl TransactionalProducer {
                     }
                     Err(ClientError::Retriable) => self.retry_batch(now, key, call),
                     Err(ClientError::OutOfOrderSequence { .. }) if !was_oldest => self.retry_batch(now, key, call),
-                    Err(_) => self.abort(),
+                    Err(error) => self.abort_after(&error, &mut outputs),
                 }
             }
             Response::Group(response) => {
@@ -397,7 +412,7 @@ impl TransactionalProducer {
                         | GroupError::CoordinatorLoadInProgress
                         | GroupError::NotCoordinator,
                     ) => self.retry_batch(now, key, call),
-                    Some(_) => self.abort(),
+                    Some(error) => self.abort_after(&error, &mut outputs),
                 }
             }
             Response::Transaction(response) => {
@@ -421,6 +436,7 @@ impl TransactionalProducer {
                 if let Phase::Ending { is_commit: true, .. } = phase {
                     outputs.push(ClientOutput::Observed(Observation::CommitAcknowledged(self.transaction())));
                 }
+                outputs.push(ClientOutput::Observed(Observation::Transaction(TransactionEvent::Settled)));
                 if self.producer.replace(*producer) != Some(*producer) {
                     self.next_sequences.clear();
                 }
@@ -433,6 +449,13 @@ impl TransactionalProducer {
             }
             (TransactionResponse::Added(Ok(())), _) => {
                 self.added.extend(self.adding);
+                return;
+            }
+            (TransactionResponse::Added(Err(TransactionError::ConcurrentTransactions)), _)
+                if self.metadata.random.per_mille(self.habits.aborts_behind_adds) =>
+            {
+                self.abort();
+                self.phase = Phase::Ending { is_commit: false, is_uncertain: false };
                 return;
             }
             (TransactionResponse::Producer(Err(error)) | TransactionResponse::Added(Err(error)), _) => *error,
@@ -456,6 +479,8 @@ impl TransactionalProducer {
                 if let Phase::Ending { is_commit: true, is_uncertain: false } = self.phase {
                     outputs.push(ClientOutput::Observed(Observation::CommitRefused(self.transaction())));
                 }
+                let is_abort = matches!(self.phase, Phase::Ending { is_commit: false, .. });
+                outputs.push(failure(&error, !(is_abort && error == TransactionError::InvalidTransactionState)));
                 self.fence(now);
             }
             _ => self.retry(now),
@@ -496,6 +521,11 @@ impl TransactionalProducer {
             batches.retry(now, call);
         }
     }
+}
+
+fn failure(error: &dyn Debug, may_be_timeout: bool) -> ClientOutput {
+    let failed = TransactionEvent::Failed { error: format!("{error:?}"), may_be_timeout };
+    ClientOutput::Observed(Observation::Transaction(failed))
 }
 
 fn offset_commit(producer: ProducerIdAndEpoch, transactional_id: &str, transaction: u64) -> TxnOffsetCommit {

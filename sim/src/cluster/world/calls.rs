@@ -9,6 +9,7 @@ use super::{Event, World};
 use crate::Happening;
 use crate::cluster::message::{CallId, Message, Request, Response};
 use crate::cluster::process::Input;
+use crate::cluster::profile::Emphasis;
 use crate::network::Endpoint;
 use crate::simulation::ProcessId;
 
@@ -55,8 +56,9 @@ impl World {
         }
         self.sim.schedule(deadline_ms, Event::CallFails(call));
         if late > 0 && !self.sim.is_healed() && self.sim.random.per_mille(late) {
-            // Long enough for another coordinator to end the transaction.
-            let arrives = self.sim.random.between(100, 2_000);
+            // As on a busy broker, or long enough for another coordinator to end the transaction.
+            let (soonest, latest) = if self.profile.emphasis == Emphasis::Faultless { (10, 200) } else { (100, 2_000) };
+            let arrives = self.sim.random.between(soonest, latest);
             self.sim.schedule(arrives, Event::MessageArrives { from: caller, to: to.into(), message });
             return;
         }
@@ -95,7 +97,8 @@ impl World {
         self.sim.schedule(after, Event::CallFails(*call));
     }
 
-    pub(super) fn deliver(&mut self, from: Endpoint, to: Endpoint, message: Message) {
+    pub(super) fn deliver(&mut self, from: Endpoint, to: Endpoint, mut message: Message) {
+        self.withhold_records(&mut message);
         if self.sim.is_cut(from, to) {
             self.lose(&message);
             return;
@@ -162,6 +165,7 @@ impl World {
                 self.give(ProcessId { broker, incarnation: calling.incarnation }, Input::CallFailed(call));
             }
             Endpoint::Client(client) => {
+                self.oracle.progress.gave_up(client, self.sim.now);
                 let outputs = self.clients[client].handle_failure(self.sim.now, call);
                 self.apply_client_outputs(client, outputs);
                 for other in self.connections.close(calling.caller, calling.to, call) {
