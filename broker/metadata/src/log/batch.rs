@@ -132,9 +132,23 @@ impl<'a> Batch<'a> {
 
 /// Whether a valid batch after the damage at byte 0 proves that the batch at offset `damaged` had been fsynced.
 pub(super) fn proves_durable(bytes: &[u8], damaged: Offset) -> bool {
-    (1..bytes.len().saturating_sub(HEADER)).any(|at| {
+    (damaged_len(bytes)..bytes.len().saturating_sub(HEADER)).any(|at| {
         bytes[at..at + 4] == MAGIC && Batch::parse(&bytes[at..]).is_ok_and(|batch| batch.durable_end > damaged)
     })
+}
+
+/// How many bytes belong to the damaged batch at the front of `bytes`, at least. Clients choose the content of some records,
+/// so a batch within these bytes proves nothing. The length field and the framing of the records both say where the batch
+/// ends. The earlier end counts, since one of them may be the damage.
+fn damaged_len(bytes: &[u8]) -> usize {
+    let Some(mut records) = bytes.get(HEADER + FIXED_BODY..).filter(|_| bytes[..4] == MAGIC) else { return 1 };
+    let claimed = HEADER + u32::from_be_bytes(take(bytes, 4)) as usize;
+    if claimed > MAX_WRITE_BYTES {
+        return 1;
+    }
+    let count = u32::from_be_bytes(take(bytes, HEADER + 24));
+    let has_all_records = (0..count).all(|_| Record::decode(&mut records).is_ok());
+    if has_all_records { claimed.min(bytes.len() - records.len()) } else { claimed }
 }
 
 fn take<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {

@@ -203,6 +203,16 @@ fn a_torn_last_write_is_truncated() {
 }
 
 #[test]
+fn a_batch_inside_a_torn_record_proves_nothing() {
+    let (disk, _, mut bytes) = three_batches();
+    let salt = batch::encode(1, 1_000, &records(0, 1)).into();
+    let credential = crate::records::ScramCredentialRecord { salt, iterations: 4_096, ..Default::default() };
+    bytes.extend(batch::encode(1, 3, &[credential.into()]));
+    put(&disk, &bytes[..bytes.len() - 1]);
+    assert_eq!(open(&disk).0.position().end, 3);
+}
+
+#[test]
 fn damage_before_the_last_write_is_corruption_and_changes_no_file() {
     let (disk, starts, bytes) = three_batches();
     for at in 0..starts[2] {
