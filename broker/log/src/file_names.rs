@@ -14,6 +14,10 @@ pub(crate) const REMOVAL_CHECKPOINT: &str = "removal-offset-checkpoint";
 /// Topic id.
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 
+/// No log reaches this offset: it takes 146 years at 10^9 records a second. A file with a higher one in its name is not the
+/// log's, so sums of a base offset and a relative one cannot overflow.
+const MAX_NAMED_OFFSET: Offset = 1 << 62;
+
 /// Kinds of files whose names contain an offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FileKind {
@@ -63,7 +67,7 @@ impl FileKind {
         if digits.len() != 20 || !digits.bytes().all(|b| b.is_ascii_digit()) {
             return None;
         }
-        let offset = digits.parse().ok()?;
+        let offset = digits.parse().ok().filter(|offset| *offset <= MAX_NAMED_OFFSET)?;
         [Self::Log, Self::OffsetIndex, Self::TimeIndex, Self::AbortedIndex, Self::ProducerSnapshot]
             .into_iter()
             .find(|kind| &name[20..] == kind.suffix())
@@ -84,7 +88,7 @@ pub(crate) fn swap_path(dir: &Path, base: Offset, end: Offset) -> PathBuf {
 /// The offsets in such a name.
 pub(crate) fn parse_swap(name: &str) -> Option<(Offset, Offset)> {
     let (base, end) = name.strip_suffix(".swap")?.split_once('-')?;
-    let parse = |digits: &str| digits.parse().ok().filter(|offset: &Offset| *offset >= 0);
+    let parse = |digits: &str| digits.parse().ok().filter(|offset: &Offset| (0..=MAX_NAMED_OFFSET).contains(offset));
     Some((parse(base)?, parse(end)?)).filter(|(base, end)| base < end)
 }
 
@@ -103,6 +107,7 @@ mod tests {
         let swap = swap_path(Path::new(""), 42, 50);
         assert_eq!(parse_swap(swap.to_str().expect("text")), Some((42, 50)));
         assert_eq!(parse_swap("00000000000000000000.log.swap"), None);
+        assert_eq!(FileKind::parse("09223372036854775807.log"), None);
         for name in ["42.log", "leader-epoch-checkpoint", "00000000000000000042.txt", "99999999999999999999.log", ""] {
             assert_eq!(FileKind::parse(name), None, "{name}");
         }
