@@ -13,6 +13,7 @@ mod secured;
 mod simulation;
 mod single;
 mod steady;
+mod warm_up;
 
 use anyhow::{Context, Result};
 use clap::{Parser, ValueEnum};
@@ -35,7 +36,7 @@ enum Output {
 enum Part {
     /// Three brokers: kills and clean stops; about 6 minutes.
     Failover,
-    /// Three brokers: processor time and latency with three replicas; about 3 minutes.
+    /// Three brokers: processor time and latency with three replicas; about 20 minutes.
     Replication,
     /// Three brokers: a restarted follower catches up; about 2 minutes.
     CatchUp,
@@ -49,7 +50,7 @@ enum Part {
     Transactions,
     /// Failover with 30 brokers and 100,000 partitions, in one process without network; half a minute.
     Simulation,
-    /// One broker: start, memory and processor time; about 5 minutes.
+    /// One broker: start, memory and processor time; about 18 minutes.
     Single,
     /// One broker: compaction; about 3 minutes.
     Cleaner,
@@ -59,7 +60,7 @@ enum Part {
 
 const EXAMPLES: &str = "\
 Examples:
-  make bench                                    all parts, about 60 minutes on 2 cores
+  make bench                                    all parts, about 90 minutes on 2 cores
   make bench ARGS='--only failover,catch-up'    some parts
   make bench ARGS=--quick                       a short test of the benchmark itself
   make bench ARGS='--only single --runs 9'      more runs, for a busy machine

@@ -3,9 +3,10 @@
 
 use crate::figures::{Goal, Measure};
 use crate::machine::pin_this_thread;
+use crate::warm_up::{self, WarmUp};
 use crate::{floor, load};
 use anyhow::{Context, Result};
-use odradek_client_tests::{Broker, Flavor, StartOptions};
+use odradek_client_tests::{Broker, Flavor, StartOptions, native};
 use serde::Serialize;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -18,8 +19,9 @@ const PARTITIONS: i32 = 4;
 pub(crate) struct SingleBrokerPlan {
     pub(crate) runs: u32,
     pub(crate) megabytes: u32,
-    /// Written and read before the measurement, so that a JVM has compiled its hot code.
+    /// Written and read in each round of the warm-up.
     pub(crate) warm_up_megabytes: u32,
+    pub(crate) quick: bool,
     /// Idle time before the memory is measured.
     pub(crate) idle_seconds: u64,
     /// The processors of the broker and those of the client; `None` if there is only one.
@@ -34,6 +36,7 @@ impl SingleBrokerPlan {
             runs,
             megabytes,
             warm_up_megabytes: if quick { 50 } else { 300 },
+            quick,
             idle_seconds: if quick { 2 } else { 10 },
             pinning: (processors > 1).then_some((0..half, half..processors)),
         }
@@ -64,6 +67,8 @@ struct Run {
     produce_megabytes_per_second: f64,
     consume_megabytes_per_second: f64,
     peak_megabytes: f64,
+    /// Its cost is the processor time for 10^9 bytes that are written and read.
+    warm_up: WarmUp,
 }
 
 pub(crate) fn measure(plan: &SingleBrokerPlan, alone: bool) -> Result<Vec<Measure>> {
@@ -95,6 +100,8 @@ fn measures(odradek: &[Run], kafka: &[Run]) -> Vec<Measure> {
         measure("one broker: produce throughput", "MB/s", |run| run.produce_megabytes_per_second),
         measure("one broker: consume throughput", "MB/s", |run| run.consume_megabytes_per_second),
         measure("one broker: resident memory, peak", "MB", |run| run.peak_megabytes),
+        measure("one broker, cold: CPU per GB produced and consumed", "s", |run| run.warm_up.cold),
+        measure("one broker: duration of the warm-up", "s", |run| run.warm_up.seconds),
     ]
 }
 
@@ -109,10 +116,10 @@ pub(crate) fn settings(plan: &SingleBrokerPlan) -> Vec<String> {
     vec![
         format!(
             "one broker: `odradek dev` or one combined node; {} runs of each in alternating order, each with a new \
-             process and an empty folder; {} MB written and read after a warm-up of {} MB; idle memory after {} s; \
-             {pinning}",
-            plan.runs, plan.megabytes, plan.warm_up_megabytes, plan.idle_seconds
+             process and an empty folder; {} MB written and read; idle memory after {} s; {pinning}",
+            plan.runs, plan.megabytes, plan.idle_seconds
         ),
+        format!("warm-up of one broker: rounds of {} MB; {}", plan.warm_up_megabytes, warm_up::description(plan.quick)),
         format!(
             "load of one broker: values of {} bytes, {PARTITIONS} partitions, acks=all {}; a consumer with default \
              settings, which reads from the page cache",
@@ -126,7 +133,12 @@ fn one(plan: &SingleBrokerPlan, flavor: Flavor) -> Result<Run> {
     let broker_processors = plan.pinning.as_ref().map(|(broker, _)| broker);
     let mut broker = Broker::prepare(
         flavor,
-        StartOptions { processors: broker_processors.map(list), without_waiting: true, ..StartOptions::default() },
+        StartOptions {
+            processors: broker_processors.map(list),
+            without_waiting: true,
+            settings: warm_up::BROKER_SETTINGS,
+            ..StartOptions::default()
+        },
     )?;
     let bootstrap = broker.bootstrap();
     broker.launch()?;
@@ -138,12 +150,19 @@ fn one(plan: &SingleBrokerPlan, flavor: Flavor) -> Result<Run> {
     std::thread::sleep(Duration::from_secs(plan.idle_seconds));
     let idle_megabytes = broker.usage()?.resident_bytes as f64 / 1e6;
 
-    odradek_client_tests::native::create_topic(&bootstrap, "warm-up", PARTITIONS, &[])?;
-    let warm_up = SingleBrokerPlan::records(plan.warm_up_megabytes);
-    load::produce(&bootstrap, "warm-up", PARTITIONS, warm_up)?;
-    load::consume(&bootstrap, "warm-up", PARTITIONS, warm_up)?;
+    let warm_up = warm_up::until_stable(flavor, plan.quick, |round| {
+        let (topic, records) = (format!("warm-up-{round}"), SingleBrokerPlan::records(plan.warm_up_megabytes));
+        native::create_topic(&bootstrap, &topic, PARTITIONS, &[])?;
+        let (cpu, _) = measure_time(&broker, || {
+            load::produce(&bootstrap, &topic, PARTITIONS, records)?;
+            load::consume(&bootstrap, &topic, PARTITIONS, records)
+        })?;
+        native::delete_topic(&bootstrap, &topic)?;
+        Ok(cpu * 1e3 / f64::from(plan.warm_up_megabytes))
+    })?;
+    std::thread::sleep(warm_up::DELETION_DURATION);
 
-    odradek_client_tests::native::create_topic(&bootstrap, "measured", PARTITIONS, &[])?;
+    native::create_topic(&bootstrap, "measured", PARTITIONS, &[])?;
     let records = SingleBrokerPlan::records(plan.megabytes);
     let gigabytes = records as f64 * load::VALUE_BYTES as f64 / 1e9;
     let (produce_cpu, produce_wall) =
@@ -164,6 +183,7 @@ fn one(plan: &SingleBrokerPlan, flavor: Flavor) -> Result<Run> {
         produce_megabytes_per_second: gigabytes * 1e3 / produce_wall,
         consume_megabytes_per_second: gigabytes * 1e3 / consume_wall,
         peak_megabytes: broker.usage()?.peak_resident_bytes as f64 / 1e6,
+        warm_up,
     };
     broker.kill()?;
     Ok(run)
@@ -194,10 +214,11 @@ mod tests {
             produce_megabytes_per_second: 1.0,
             consume_megabytes_per_second: 1.0,
             peak_megabytes: 1.0,
+            warm_up: WarmUp::default(),
         };
         let lines: Vec<Line> = measures(&[run(1.0)], &[run(1.8)]).into_iter().map(Line::new).collect();
         let met: Vec<bool> = lines.iter().map(Line::all_met).collect();
-        assert_eq!(met, [false, true, false, true, true, true, true, true, true]);
+        assert_eq!(met, [false, true, false, true, true, true, true, true, true, true, true]);
         assert!(lines[0].row().contains("| ≤ 0.15 s | **no** |"));
     }
 }

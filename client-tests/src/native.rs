@@ -70,6 +70,18 @@ pub fn create_replicated_topic(
     Admin::new(bootstrap)?.create_replicated_topic(topic, partitions, replicas, settings)
 }
 
+/// Deletes a topic.
+///
+/// # Errors
+/// The broker refuses, or does not respond.
+pub fn delete_topic(bootstrap: &str, topic: &str) -> Result<()> {
+    let options = AdminOptions::new().request_timeout(Some(LIMIT)).operation_timeout(Some(LIMIT));
+    for result in block_on(Admin::new(bootstrap)?.0.delete_topics(&[topic], &options))? {
+        result.map_err(|(name, code)| anyhow::anyhow!("deleting {name}: {code}"))?;
+    }
+    Ok(())
+}
+
 /// A client that creates topics. Dropping it takes up to 100 ms, until rdkafka's thread returns from its poll.
 pub struct Admin(AdminClient<DefaultClientContext>);
 
