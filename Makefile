@@ -39,6 +39,10 @@ sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every 
 sim-mistakes: setup-base ## Looks for every planted mistake of replicas and controller in histories of clusters; ODRADEK_MISTAKE=part of a name.
 	cargo test --locked --release -p odradek-sim --test cluster -- --ignored --nocapture
 
+.PHONY: fuzz
+fuzz: setup-base ## Runs each fuzz target for FUZZ_SECONDS (default 60); ARGS=names of targets, or --help.
+	setup/fuzz $(ARGS)
+
 # The images that `make images` builds. Only consoles need the image `odradek`, whose release build takes minutes.
 SERVER_IMAGES = odradek-broker odradek-operator
 IMAGES = $(SERVER_IMAGES) odradek

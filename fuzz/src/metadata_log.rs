@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The files of the metadata log, with any damage, and batches and snapshots from another broker. Opening returns an image
+//! or an error. The snapshot of an image that was accepted can be read again, and gives the same image.
+
+use std::path::Path;
+use std::sync::{Arc, LazyLock};
+
+use arbitrary::{Result, Unstructured};
+use bytes::Bytes;
+use odradek_disk::{Outage, SimulatedDisk};
+use odradek_metadata::records::{
+    AclRecord, BrokerChangeRecord, BrokerSettingRecord, ClientQuotaRecord, ControllerChangeRecord, EndpointRecord,
+    FeatureLevelRecord, LastKnownReplicaRecord, PartitionRecord, ProducerIdsRecord, QuotaEntityRecord,
+    RegisterBrokerRecord, RemoveTopicRecord, ScramCredentialRecord, TopicRecord, TopicSettingRecord,
+    UnregisterBrokerRecord,
+};
+use odradek_metadata::{Image, MetadataBatch, MetadataLog, Record, SUPPORTED_FEATURE_LEVEL, bootstrap};
+use odradek_model::{ClusterId, Promise};
+
+use crate::edits::{Files, checksum, edit};
+
+const FOLDER: &str = "/data/metadata";
+
+/// The target.
+pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
+    static VALID: LazyLock<Files> = LazyLock::new(valid_files);
+    let mut files = VALID.clone();
+    let is_from_peer: bool = input.arbitrary()?;
+    if !is_from_peer {
+        files.edit(input, repair)?;
+    }
+    let disk = files.to_disk(Path::new(FOLDER));
+    let Some((mut log, mut image)) = open(&disk) else { return Ok(()) };
+    if is_from_peer {
+        let (name, bytes) = files.0.iter_mut().nth(input.choose_index(VALID.0.len())?).expect("a valid index");
+        edit(input, bytes)?;
+        repair(name, bytes);
+        drop(MetadataBatch::parse(Bytes::copy_from_slice(bytes)).and_then(|batch| batch.records()));
+        let Ok(installed) = log.install_snapshot(bytes) else { return Ok(()) };
+        image = installed;
+    }
+    drop(log.read(log.start().end, 1 << 10));
+    log.write_snapshot(&image).expect("the disk has no faults");
+    drop(log);
+    disk.restart(Outage::ProcessDeath);
+    let (_, again) = open(&disk).expect("a broker reads the snapshot that it has written");
+    assert_eq!((encoded(&again), again.end_offset()), (encoded(&image), image.end_offset()));
+    Ok(())
+}
+
+fn open(disk: &SimulatedDisk) -> Option<(MetadataLog, Image)> {
+    MetadataLog::open(Arc::new(disk.clone()), Path::new(FOLDER)).ok().map(|(log, image, _)| (log, image))
+}
+
+fn encoded(image: &Image) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    image.to_records().iter().for_each(|record| record.encode(&mut bytes));
+    bytes
+}
+
+/// A snapshot and a log that continues it. Both have most kinds of records.
+fn valid_files() -> Files {
+    let disk = Files::default().to_disk(Path::new("/data"));
+    MetadataLog::format(&disk, Path::new(FOLDER)).expect("the disk has no faults");
+    let (mut log, _) = open(&disk).expect("a new log");
+    for epoch in 1..=2 {
+        let holder = Some(format!("{epoch}/1").parse().expect("a broker and its incarnation"));
+        log.promise(Promise { epoch: epoch.into(), holder }).expect("the disk has no faults");
+        let mut first = bootstrap(&log.image().expect("valid records"), &ClusterId::new("c").expect("a valid id"));
+        first.push(FeatureLevelRecord { level: SUPPORTED_FEATURE_LEVEL }.into());
+        for batch in first.chunks(3).chain(records(epoch).chunks(4)) {
+            log.append(epoch.into(), batch).expect("the disk has no faults");
+        }
+        let image = log.image().expect("valid records");
+        if epoch == 1 {
+            log.write_snapshot(&image).expect("the disk has no faults");
+        }
+    }
+    Files::read(&disk, Path::new(FOLDER))
+}
+
+/// What the controller of this epoch writes. The broker and the topic have the epoch as their id.
+fn records(epoch: u8) -> Vec<Record> {
+    let (id, broker_id, broker_epoch) = (Bytes::from(vec![epoch; 16]), i32::from(epoch), i64::from(epoch));
+    let endpoints = vec![EndpointRecord { listener: "A".into(), host: "h".into(), port: 1, ..Default::default() }];
+    let (incarnation, directory_id, key) = (id.clone(), id.clone(), Bytes::from(vec![epoch; 32]));
+    let last_known_isr = vec![LastKnownReplicaRecord { broker_id, was_leader: true, left_at_epoch: 1, left_at_end: 1 }];
+    let (replicas, isr, topic_id) = (vec![broker_id, 9], vec![broker_id], id.clone());
+    let partition = PartitionRecord { topic_id, replicas, isr, leader: broker_id, ..Default::default() };
+    let entity = vec![QuotaEntityRecord { kind: "user".into(), name: Some(format!("user-{epoch}")) }];
+    let (name, principal, host) = (format!("topic-{epoch}"), "User:a".into(), "*".into());
+    let (user, salt, stored_key) = (format!("user-{epoch}"), id.clone(), key.clone());
+    let mut records: Vec<Record> = vec![
+        ControllerChangeRecord {
+            controller_epoch: epoch.into(),
+            broker_id,
+            incarnation: "1".into(),
+            ..Default::default()
+        }
+        .into(),
+        RegisterBrokerRecord { broker_id, broker_epoch, incarnation, directory_id, endpoints, ..Default::default() }
+            .into(),
+        BrokerChangeRecord { broker_id, broker_epoch, fenced: Some(false), ..Default::default() }.into(),
+        BrokerSettingRecord { broker_id: -1, name: "log.retention.ms".into(), value: Some("5".into()) }.into(),
+        TopicRecord { id: id.clone(), name: name.clone(), ..Default::default() }.into(),
+        TopicSettingRecord { topic_id: id, name: "retention.ms".into(), value: Some("5".into()) }.into(),
+        partition.clone().into(),
+        PartitionRecord { partition: 1, leader: -1, isr: Vec::new(), elr: vec![9], last_known_isr, ..partition }.into(),
+        ProducerIdsRecord { broker_id, broker_epoch, next_producer_id: 1_000 * broker_epoch }.into(),
+        AclRecord { resource: 2, pattern: 3, name, principal, host, operation: 3, permission: 3, deleted: false }
+            .into(),
+        ScramCredentialRecord { user, mechanism: 1, salt, stored_key, server_key: key, iterations: 4_096 }.into(),
+        ClientQuotaRecord { entity, key: "producer_byte_rate".into(), value: Some(1e6) }.into(),
+    ];
+    if epoch > 1 {
+        records.push(RemoveTopicRecord { id: vec![1; 16].into() }.into());
+        records.push(UnregisterBrokerRecord { broker_id: 1, broker_epoch: 1 }.into());
+    }
+    records
+}
+
+/// The formats are described in `broker/metadata/src/log`.
+fn repair(name: &str, mut bytes: &mut [u8]) {
+    const BATCH_HEADER_BYTES: usize = 12;
+    if name.rsplit('.').next() != Some("log") {
+        if bytes.len() >= 8 {
+            let checksum = checksum(&bytes[8..]);
+            bytes[4..8].copy_from_slice(&checksum);
+        }
+        return;
+    }
+    while let Some(&[_, _, _, _, a, b, c, d, ..]) = bytes.first_chunk::<BATCH_HEADER_BYTES>() {
+        let size = BATCH_HEADER_BYTES + u32::from_be_bytes([a, b, c, d]) as usize;
+        let Some((batch, rest)) = bytes.split_at_mut_checked(size) else { return };
+        let checksum = checksum(&[&batch[4..8], &batch[BATCH_HEADER_BYTES..]].concat());
+        batch[8..BATCH_HEADER_BYTES].copy_from_slice(&checksum);
+        bytes = rest;
+    }
+}

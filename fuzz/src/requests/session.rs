@@ -1,0 +1,279 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Chooses requests. Each is random, with names and numbers from a small vocabulary. Most are then made plausible: they get
+//! valid batches and settings, and the ids that earlier responses have assigned.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use arbitrary::{Result, Unstructured};
+use bytes::Bytes;
+use odradek_model::{BROKER_SETTINGS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicSettings, dynamic_broker_setting};
+use odradek_records::{BatchBuilder, BatchOptions, Compression};
+use odradek_wire::generate::{Source, Vocabulary};
+use odradek_wire::messages::{
+    AddPartitionsToTxnTopic, AlterConfigsResource, AlterableConfig, CreatableTopicConfig, JoinGroupRequestProtocol,
+    PartitionProduceData, ProduceRequest, TopicProduceData,
+};
+use odradek_wire::{AnyRequest, AnyResponse, ApiKey, RequestEffect, Text, api_versions};
+use uuid::Uuid;
+
+use crate::edits::{BOUNDARIES, short_bytes};
+
+/// The first two exist at the start. The first is also the group and the transactional id of plausible requests.
+pub(super) const TOPICS: [&str; 4] = ["a", "b", "c.d", "c_d"];
+/// Other strings that have a meaning in some request.
+const WORDS: [&str; 9] =
+    ["", "0", "*", "consumer", "range", "user", "User:a", "producer_byte_rate", "metadata.version"];
+const SETTING_VALUES: [&str; 16] = [
+    "0",
+    "1",
+    "-1",
+    "2",
+    "0.5",
+    "1048576",
+    "2147483647",
+    "9223372036854775807",
+    "true",
+    "",
+    "*",
+    "0:0",
+    "compact",
+    "compact,delete",
+    "zstd",
+    "LogAppendTime",
+];
+/// The requests that build up state. Half of all requests are among them.
+const STATEFUL: [ApiKey; 13] = [
+    ApiKey::Produce,
+    ApiKey::Fetch,
+    ApiKey::InitProducerId,
+    ApiKey::AddPartitionsToTxn,
+    ApiKey::AddOffsetsToTxn,
+    ApiKey::TxnOffsetCommit,
+    ApiKey::EndTxn,
+    ApiKey::JoinGroup,
+    ApiKey::SyncGroup,
+    ApiKey::OffsetCommit,
+    ApiKey::DeleteRecords,
+    ApiKey::CreateTopics,
+    ApiKey::IncrementalAlterConfigs,
+];
+/// Types of resources with settings.
+const TOPIC_RESOURCE: i8 = 2;
+const BROKER_RESOURCE: i8 = 4;
+
+/// What a client knows about the broker before the first request.
+pub(super) struct Known {
+    /// The ids of the topics.
+    pub(super) ids: Vec<Uuid>,
+    /// The names of all settings of topics.
+    pub(super) topic_settings: Vec<Text>,
+}
+
+/// The state of a client.
+pub(super) struct Session {
+    known: Known,
+    /// The member id and the generation of the last JoinGroup.
+    member: (Text, i32),
+    /// The id and the epoch of the last InitProducerId or EndTxn.
+    producer: (i64, i16),
+    /// The next sequence of that producer in the first two topics.
+    sequences: [i32; 2],
+    /// The topic of the last request, if it has a batch with the next sequence.
+    sequenced_topic: Option<usize>,
+    may_have_changed_journals: bool,
+}
+
+impl Session {
+    pub(super) fn new(known: Known) -> Self {
+        let (member, producer) = (("".into(), -1), (-1, -1));
+        Self { known, member, producer, sequences: [0; 2], sequenced_topic: None, may_have_changed_journals: false }
+    }
+
+    /// Whether a request may have deleted an internal topic, or changed its settings.
+    pub(super) fn may_have_changed_journals(&self) -> bool {
+        self.may_have_changed_journals
+    }
+
+    /// The next request, and its version.
+    pub(super) fn next_request(&mut self, input: &mut Unstructured<'_>) -> Result<(AnyRequest, i16)> {
+        self.sequenced_topic = None;
+        let all: Vec<ApiKey> = api_versions::advertised().collect();
+        let keys = if input.arbitrary()? { &all[..] } else { &STATEFUL };
+        let key = *input.choose(keys)?;
+        let version = input.int_in_range(key.min_version()..=key.max_version())?;
+        let vocabulary = self.vocabulary(input, key)?;
+        let mut source = Source::with_vocabulary(input.arbitrary::<u16>()?.into(), Arc::new(vocabulary));
+        let mut request = AnyRequest::generate(&mut source, key, version);
+        if input.ratio(7, 8)? {
+            self.make_plausible(input, &mut request, version)?;
+        }
+        // Waits and throttling are correct, but take the fuzzer's time.
+        match &mut request {
+            AnyRequest::Fetch(fetch) => fetch.max_wait_ms = fetch.max_wait_ms.min(2),
+            AnyRequest::AlterClientQuotas(alter) => {
+                alter.entries.iter_mut().flat_map(|entry| &mut entry.ops).for_each(|change| change.value += 1e9);
+            }
+            _ => {}
+        }
+        Ok((request, version))
+    }
+
+    fn vocabulary(&mut self, input: &mut Unstructured<'_>, key: ApiKey) -> Result<Vocabulary> {
+        let mut texts: Vec<Text> = vec![TOPICS[0].into(), TOPICS[1].into()];
+        let mut numbers = vec![0, 0, 1, -1];
+        let mut ids = self.known.ids.clone();
+        match input.int_in_range(0..=7)? {
+            0..=2 => {}
+            3..=4 => {
+                texts.extend(TOPICS.iter().chain(&WORDS).map(|text| Text::from(*text)));
+                texts.push(self.member.0.clone());
+                numbers.extend([2, 3, 4, -2, -3, self.producer.0]);
+                ids.push(Uuid::nil());
+            }
+            5..=6 => numbers.extend(BOUNDARIES),
+            _ => {
+                texts.extend([OFFSETS_TOPIC.into(), TRANSACTIONS_TOPIC.into(), "x".repeat(32_767).into()]);
+                numbers.push(TOPIC_RESOURCE.into());
+                self.may_have_changed_journals |= key.effect() != RequestEffect::Reads;
+            }
+        }
+        Ok(Vocabulary { texts, ids, numbers, longest_array: 3 })
+    }
+
+    fn make_plausible(&mut self, input: &mut Unstructured<'_>, request: &mut AnyRequest, version: i16) -> Result<()> {
+        let (name, (member_id, generation), (id, epoch)) = (Text::from(TOPICS[0]), self.member.clone(), self.producer);
+        match request {
+            AnyRequest::Produce(produce) => *produce = self.produce(input)?,
+            AnyRequest::Fetch(fetch) => (fetch.replica_id, fetch.replica_state) = (-1, Default::default()),
+            AnyRequest::CreateTopics(create) => {
+                for topic in &mut create.topics {
+                    let (name, value) = (input.choose(&self.known.topic_settings)?.clone(), setting_value(input)?);
+                    topic.configs = vec![CreatableTopicConfig { name, value }];
+                    (topic.num_partitions, topic.replication_factor, topic.assignments) = (2, 1, Vec::new());
+                }
+            }
+            AnyRequest::IncrementalAlterConfigs(alter) => alter.resources = vec![self.setting_change(input)?],
+            AnyRequest::InitProducerId(init) => {
+                init.transactional_id = input.ratio(3, 4)?.then_some(name);
+                init.transaction_timeout_ms = *input.choose(&[60_000, 1])?;
+                (init.producer_id, init.producer_epoch) = if version >= 3 { self.producer } else { (-1, -1) };
+            }
+            AnyRequest::AddPartitionsToTxn(add) if version <= 3 => {
+                let topic = |name: &&str| AddPartitionsToTxnTopic { name: (*name).into(), partitions: vec![0] };
+                add.v3_and_below_topics = TOPICS[..2].iter().map(topic).collect();
+                add.v3_and_below_transactional_id = name;
+                (add.v3_and_below_producer_id, add.v3_and_below_producer_epoch) = (id, epoch);
+            }
+            AnyRequest::AddOffsetsToTxn(add) => {
+                (add.transactional_id, add.producer_id, add.producer_epoch) = (name, id, epoch)
+            }
+            AnyRequest::EndTxn(end) => (end.transactional_id, end.producer_id, end.producer_epoch) = (name, id, epoch),
+            AnyRequest::TxnOffsetCommit(commit) => {
+                (commit.transactional_id, commit.producer_id, commit.producer_epoch) = (name, id, epoch);
+                (commit.member_id, commit.generation_id_or_member_epoch, commit.group_instance_id) =
+                    ("".into(), -1, None);
+            }
+            AnyRequest::JoinGroup(join) => {
+                (join.group_id, join.protocol_type) = (name, "consumer".into());
+                join.member_id = if input.arbitrary()? { member_id } else { "".into() };
+                (join.session_timeout_ms, join.rebalance_timeout_ms) = (*input.choose(&[60_000, 10])?, 5);
+                let metadata = Bytes::copy_from_slice(short_bytes(input, 16)?);
+                join.protocols = vec![JoinGroupRequestProtocol { name: "range".into(), metadata }];
+            }
+            AnyRequest::SyncGroup(sync) => {
+                sync.assignments.iter_mut().for_each(|assignment| assignment.member_id = member_id.clone());
+                (sync.protocol_type, sync.protocol_name, sync.group_instance_id) = (None, None, None);
+                (sync.group_id, sync.member_id, sync.generation_id) = (name, member_id, generation);
+            }
+            AnyRequest::Heartbeat(heartbeat) => {
+                (heartbeat.group_id, heartbeat.member_id, heartbeat.generation_id) = (name, member_id, generation);
+            }
+            AnyRequest::OffsetCommit(commit) => {
+                (commit.member_id, commit.generation_id_or_member_epoch) = (member_id, generation);
+                commit.group_instance_id = None;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn produce(&mut self, input: &mut Unstructured<'_>) -> Result<ProduceRequest> {
+        let topic = input.int_in_range(0..=1)?;
+        let compression = Compression::from_id(input.int_in_range(0..=4)?).expect("Kafka has five codecs");
+        let plain = BatchOptions { compression, ..BatchOptions::default() };
+        let next = self.sequences[topic];
+        let base_sequence = *input.choose(&[next, next, next, next - 1, next + 1, i32::MAX])?;
+        let idempotent =
+            BatchOptions { producer_id: self.producer.0, producer_epoch: self.producer.1, base_sequence, ..plain };
+        let options = *input.choose(&[BatchOptions { transactional: true, ..idempotent }, idempotent, plain])?;
+        self.sequenced_topic = (options.base_sequence == next).then_some(topic);
+        let now_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_millis() as i64);
+        let value = Some(short_bytes(input, 4)?).filter(|value| !value.is_empty());
+        let mut batch = BatchBuilder::new(options);
+        batch.append(
+            *input.choose(&[now_ms, now_ms, 0, -1, i64::MAX])?,
+            Some(&[input.int_in_range(0..=2)?]),
+            value,
+            &[],
+        );
+        let topic_data = TopicProduceData {
+            name: TOPICS[topic].into(),
+            topic_id: self.known.ids[topic],
+            partition_data: vec![PartitionProduceData { index: 0, records: Some(batch.build()) }],
+        };
+        Ok(ProduceRequest {
+            transactional_id: options.transactional.then(|| TOPICS[0].into()),
+            acks: *input.choose(&[-1, -1, 1, 0])?,
+            timeout_ms: 100,
+            topic_data: vec![topic_data],
+        })
+    }
+
+    fn setting_change(&mut self, input: &mut Unstructured<'_>) -> Result<AlterConfigsResource> {
+        let (resource_type, resource_name, name) = if input.ratio(3, 4)? {
+            (TOPIC_RESOURCE, *input.choose(&TOPICS)?, input.choose(&self.known.topic_settings)?.clone())
+        } else {
+            self.may_have_changed_journals = true;
+            // Limits of connections would lock the checks out, and a cordoned broker gets no new topic.
+            let is_usable = |name: &&str| !name.contains("connection") && !name.contains("cordoned");
+            let defaults = TopicSettings::descriptions().iter().filter_map(|topic| topic.broker_settings.first());
+            let names = BROKER_SETTINGS.iter().map(|setting| setting.name).chain(defaults.map(|default| default.name));
+            let names = names.filter(is_usable);
+            let dynamic: Vec<&str> = names.filter(|name| dynamic_broker_setting(name).is_some()).collect();
+            (BROKER_RESOURCE, *input.choose(&["", "0"])?, Text::from(*input.choose(&dynamic)?))
+        };
+        let config_operation = *input.choose(&[0, 0, 0, 1, 2, 3])?;
+        let configs = vec![AlterableConfig { name, config_operation, value: setting_value(input)? }];
+        Ok(AlterConfigsResource { resource_type, resource_name: resource_name.into(), configs })
+    }
+
+    /// Keeps the ids and the sequences that later requests need.
+    pub(super) fn learn(&mut self, response: &AnyResponse) {
+        let mut producer = self.producer;
+        match response {
+            AnyResponse::JoinGroup(joined) if !joined.member_id.is_empty() => {
+                self.member = (joined.member_id.clone(), joined.generation_id);
+            }
+            AnyResponse::InitProducerId(init) if init.error_code == 0 => {
+                producer = (init.producer_id, init.producer_epoch)
+            }
+            AnyResponse::EndTxn(ended) if ended.producer_id >= 0 => {
+                producer = (ended.producer_id, ended.producer_epoch)
+            }
+            AnyResponse::Produce(produced) => {
+                if let Some(topic) = self.sequenced_topic {
+                    self.sequences[topic] += i32::from(produced.responses[0].partition_responses[0].error_code == 0);
+                }
+            }
+            _ => {}
+        }
+        if producer != self.producer {
+            (self.producer, self.sequences) = (producer, [0; 2]);
+        }
+    }
+}
+
+fn setting_value(input: &mut Unstructured<'_>) -> Result<Option<Text>> {
+    Ok(Some((*input.choose(&SETTING_VALUES)?).into()))
+}
