@@ -90,7 +90,8 @@ pub(crate) struct TransactionMetadata {
     /// the transaction among those with the same producer epoch.
     pub(crate) updated_ms: Timestamp,
     pub(crate) timeout_ms: i32,
-    /// The epoch before the last one, which identifies repeated requests; -1 if a repetition must be refused. Not stored.
+    /// The epoch before the last one, which identifies repeated requests; -1 if a repetition must be refused. Kafka does not
+    /// store it, and so fences a producer whose InitProducerId is retried at another coordinator.
     pub(crate) last_epoch: ProducerEpoch,
     pub(crate) state: TransactionState,
     /// The protocol by which the last transaction ended.

@@ -29,6 +29,8 @@ const NEWEST: i16 = 1;
 const PREVIOUS_PRODUCER_ID: u32 = 0;
 const NEXT_PRODUCER_ID: u32 = 1;
 const CLIENT_VERSION: u32 = 2;
+/// Our own tag, far above those of Kafka. Kafka's readers and earlier versions of Odradek skip it.
+const LAST_EPOCH: u32 = 10_000;
 
 /// Why a record of the journal cannot be read.
 #[derive(Debug, Error, Clone, PartialEq, Eq)]
@@ -99,7 +101,8 @@ fn encode_tags(writer: &mut RecordWriter, metadata: &TransactionMetadata) {
     let ids = [(PREVIOUS_PRODUCER_ID, metadata.previous_producer_id), (NEXT_PRODUCER_ID, metadata.next_producer_id)];
     let ids = ids.into_iter().filter(|(_, id)| *id != NO_PRODUCER_ID);
     let is_v2 = metadata.version == TransactionVersion::V2;
-    writer.unsigned_varint(ids.clone().count() as u32 + u32::from(is_v2));
+    let has_last_epoch = metadata.last_epoch != NO_PRODUCER_EPOCH;
+    writer.unsigned_varint(ids.clone().count() as u32 + u32::from(is_v2) + u32::from(has_last_epoch));
     for (tag, id) in ids {
         writer.unsigned_varint(tag);
         writer.unsigned_varint(8);
@@ -109,6 +112,11 @@ fn encode_tags(writer: &mut RecordWriter, metadata: &TransactionMetadata) {
         writer.unsigned_varint(CLIENT_VERSION);
         writer.unsigned_varint(2);
         writer.i16(2);
+    }
+    if has_last_epoch {
+        writer.unsigned_varint(LAST_EPOCH);
+        writer.unsigned_varint(2);
+        writer.i16(metadata.last_epoch);
     }
 }
 
@@ -147,6 +155,7 @@ pub(crate) fn decode_value(bytes: &[u8]) -> Result<TransactionMetadata, RecordEr
                 PREVIOUS_PRODUCER_ID => metadata.previous_producer_id = field.i64()?,
                 NEXT_PRODUCER_ID => metadata.next_producer_id = field.i64()?,
                 CLIENT_VERSION if field.i16()? >= 2 => metadata.version = TransactionVersion::V2,
+                LAST_EPOCH => metadata.last_epoch = field.i16()?,
                 _ => {}
             }
             Ok(())

@@ -82,6 +82,7 @@ proptest! {
     fn values_survive_encoding_and_decoding(
         ids in [-1i64.., -1i64.., -1i64..],
         epoch in 0i16..,
+        last_epoch in -1i16..,
         times in [any::<i64>(), any::<i64>()],
         state in 1..6i8,
         is_v2: bool,
@@ -94,6 +95,7 @@ proptest! {
             partitions: partitions.into_iter().map(|(topic, indexes)| (Arc::from(topic), indexes)).collect(),
             started_ms: times[0],
             updated_ms: times[1],
+            last_epoch,
             state: TransactionState::from_number(state).expect("a state"),
             version: if is_v2 { TransactionVersion::V2 } else { TransactionVersion::V1 },
             ..metadata()

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use odradek_coordinator_runtime::{AppendError, JournalRecord};
-use odradek_model::{NO_PRODUCER_EPOCH, ProducerIdAndEpoch, TransactionVersion};
+use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
@@ -186,10 +186,12 @@ impl World {
                 }
             }
         }
-        let stored = self.driver.coordinator.transactions.iter().filter_map(|(id, value)| {
-            let stored = TransactionMetadata { last_epoch: NO_PRODUCER_EPOCH, ..value.committed()?.clone() };
-            Some((Arc::clone(id), stored))
-        });
+        let stored = self
+            .driver
+            .coordinator
+            .transactions
+            .iter()
+            .filter_map(|(id, value)| Some((Arc::clone(id), value.committed()?.clone())));
         if stored.collect::<BTreeMap<_, _>>() != journal {
             return Err("a reload of the journal would change the state".to_owned());
         }
