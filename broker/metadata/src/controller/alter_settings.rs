@@ -20,7 +20,7 @@ use thiserror::Error;
 
 use super::capacity::{CapacityError, Headroom};
 use super::partition_change::leave_elr;
-use super::topic_settings::{MAX_VALUE_BYTES, check_length, is_replica_list, validate_topic_settings};
+use super::topic_settings::{MAX_VALUE_BYTES, is_replica_list, stored_value, validate_topic_settings};
 use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, cordoning};
 use crate::image::partition_record;
 use crate::records::TopicSettingRecord;
@@ -196,11 +196,9 @@ fn alter_topic(
         if value.as_deref() == present {
             continue;
         }
+        let value = value.map(|value| stored_value(name, &value).map(str::to_owned)).transpose()?;
         match &value {
-            Some(value) => {
-                check_length(name, value)?;
-                overrides.insert(name.clone(), value.clone())
-            }
+            Some(value) => overrides.insert(name.clone(), value.clone()),
             None => overrides.remove(name),
         };
         records.push(TopicSettingRecord { topic_id: topic_id.clone(), name: name.clone(), value }.into());

@@ -14,7 +14,7 @@ use super::capacity::{CapacityError, Headroom};
 use super::create_partitions::{first_record, placement_message};
 use super::min_isr::default_min_isr_for_replicas;
 use super::placement::{self, Placer};
-use super::topic_settings::{check_length, validate_topic_settings};
+use super::topic_settings::{stored_value, validate_topic_settings};
 use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, PlantedBug, manual_assignment};
 use crate::image::{FLUSH_EACH, FLUSH_MESSAGES};
 use crate::records::{TopicRecord, TopicSettingRecord};
@@ -272,8 +272,7 @@ impl Request<'_> {
             let Some(value) = value else {
                 return Err(CreateTopicError::NullSetting(name.chars().take(100).collect()));
             };
-            check_length(name, value)?;
-            overrides.insert(name.clone(), value.clone());
+            overrides.insert(name.clone(), stored_value(name, value)?.to_owned());
         }
         let settings = validate_topic_settings(self.image, &self.settings.topic_defaults, &overrides)?;
         Ok((overrides, settings))

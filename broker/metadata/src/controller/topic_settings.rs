@@ -39,16 +39,18 @@ pub(super) fn is_replica_list(name: &str) -> bool {
     TopicSettings::description(name).is_some_and(|description| description.kind == SettingKind::Replicas)
 }
 
-/// Refuses a new value of a topic setting that is too long. An unknown setting is refused later.
-pub(super) fn check_length(name: &str, value: &str) -> Result<(), SettingError> {
+/// What is stored of a new value of a topic setting. A value that is too long loses the spaces around it, which Kafka ignores
+/// too, or is refused. An unknown setting is refused later.
+pub(super) fn stored_value<'a>(name: &str, value: &'a str) -> Result<&'a str, SettingError> {
     let limit = if is_replica_list(name) { MAX_VALUE_BYTES } else { MAX_SHORT_VALUE_BYTES };
+    let value = if value.len() > limit { value.trim() } else { value };
     match TopicSettings::description(name) {
         Some(description) if value.len() > limit => Err(SettingError::Value {
             name: description.name,
             value: value.chars().take(100).collect(),
             allowed: format!("must have at most {limit} bytes"),
         }),
-        _ => Ok(()),
+        _ => Ok(value),
     }
 }
 
@@ -103,6 +105,13 @@ mod tests {
     use super::*;
     use crate::apply;
     use crate::records::FeatureLevelRecord;
+
+    #[test]
+    fn a_long_value_is_stored_without_its_spaces_or_refused() {
+        assert_eq!(stored_value("retention.ms", " 5"), Ok(" 5"));
+        assert_eq!(stored_value("retention.ms", &format!("5{}", " ".repeat(32_000))), Ok("5"));
+        assert!(stored_value("retention.ms", &format!("{}5", "0".repeat(MAX_SHORT_VALUE_BYTES))).is_err());
+    }
 
     #[test]
     fn settings_need_the_feature_level_at_which_all_brokers_know_them() {
