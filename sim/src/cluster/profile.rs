@@ -282,21 +282,7 @@ impl Profile {
                 admin_ms: (50, 800),
                 ..moving
             },
-            Emphasis::Coordinators => Self {
-                lag_ms: 300,
-                delay: 1,
-                late_transaction_writes: (100, 60),
-                image_lag: 0,
-                coordinator_lag: 700,
-                producer_restarts: 2,
-                topics: 1,
-                compacted: 0,
-                moves_coordinators: true,
-                admin_ms: (300, 1_500),
-                pause_ms: (5_000, 20_000),
-                transactions: true,
-                ..moving
-            },
+            Emphasis::Coordinators => moving.with_moving_coordinators(),
             Emphasis::Absences => calm.with_absences(&mut random),
             Emphasis::Links => Self { brokers: calm.brokers.max(3), response_bytes: 8_192, ..calm },
             Emphasis::Churn if calm.leaving => Self { pause_ms: (500, 4_000), ..calm },
@@ -306,6 +292,25 @@ impl Profile {
         let cordons = !profile.moves_leaders && !profile.leaving && random.per_mille(300);
         let transactions = random.per_mille(250) || profile.transactions;
         Self { cordons, transactions, first_producer_epoch: random.pick(&[0, 32_760]), ..profile }
+    }
+
+    /// See [`Emphasis::Coordinators`].
+    fn with_moving_coordinators(self) -> Self {
+        Self {
+            lag_ms: 300,
+            delay: 1,
+            late_transaction_writes: (100, 60),
+            image_lag: 0,
+            coordinator_lag: 700,
+            producer_restarts: 2,
+            topics: 1,
+            compacted: 0,
+            moves_coordinators: true,
+            admin_ms: (300, 1_500),
+            pause_ms: (5_000, 20_000),
+            transactions: true,
+            ..self
+        }
     }
 
     /// See [`Emphasis::Absences`]. With a fourth broker, replicas leave an absent one and return to it.
