@@ -232,7 +232,13 @@ fn start_dirtiest(
     }
     let Some((_, replica)) = dirtiest else { return (None, survey) };
     match replica.start_cleaning(now_ms, options) {
-        Ok(pass) => (pass.map(|pass| (replica, pass)), survey),
+        Ok(pass) => {
+            // After a crash and an unclean election, the high watermark tells which records may have replaced earlier ones.
+            if let Err(error) = replicas.folder.checkpoint_high_watermarks(replicas) {
+                tracing::warn!(%error, "cannot write the high watermark checkpoint before a compaction");
+            }
+            (pass.map(|pass| (replica, pass)), survey)
+        }
         Err(error) => {
             survey.failures.push((replica, error));
             (None, survey)

@@ -69,6 +69,12 @@ impl Log {
         self.shared.removal_offset.load(Ordering::Acquire)
     }
 
+    /// Whether compaction may have removed records, here or on a leader from which this log was copied. Unlike the first dirty
+    /// offset, that is stored before the log lacks a record.
+    pub fn may_have_gaps(&self) -> bool {
+        self.removals.stored.is_some() || self.first_dirty_offset > 0
+    }
+
     /// Sets whether passes that start from now on keep expired tombstones and markers, since another replica may lack
     /// them. A log in which a pass has kept one is due for another pass once the hold has ended.
     pub fn hold_removals(&mut self, is_held: bool) {

@@ -94,7 +94,7 @@ impl FollowerJob {
                 }
             }
             FollowerWork::Truncate { to, diverging_epoch } => {
-                let to = if is_compacted_beyond(&log, to) { 0 } else { to };
+                let to = if is_compacted_beyond(&log, to, high_watermark) { 0 } else { to };
                 let end = end_after_truncation(&log, to);
                 if checkpointed > end {
                     changes.plan_truncation(end);
@@ -191,8 +191,11 @@ fn advance_log_start(log: &mut Log, start: Offset) -> Result<(), FollowError> {
 
 /// Whether records from `offset` on may have replaced or deleted earlier ones. Only an unclean election truncates such
 /// records. The leader may still have the earlier ones, so this replica has to copy its whole log.
-fn is_compacted_beyond(log: &Log, offset: Offset) -> bool {
-    let compacted_end = log.first_dirty_offset().max(log.removal_offset()).min(log.log_end_offset());
+///
+/// Any committed record counts: the first dirty offset rises only at the end of a pass, and a crash lowers it again.
+fn is_compacted_beyond(log: &Log, offset: Offset, high_watermark: Offset) -> bool {
+    let committed = if log.may_have_gaps() { high_watermark } else { 0 };
+    let compacted_end = committed.max(log.first_dirty_offset()).max(log.removal_offset()).min(log.log_end_offset());
     log.log_start_offset() < offset && offset < compacted_end
 }
 

@@ -229,6 +229,10 @@ impl MemoryLog {
         0
     }
 
+    pub fn may_have_gaps(&self) -> bool {
+        false
+    }
+
     pub fn hold_removals(&mut self, _is_held: bool) {}
 
     pub fn record_gaps(&mut self, _gap_end: Offset, _committed: Offset) -> Result<(), LogError> {

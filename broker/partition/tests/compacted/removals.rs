@@ -296,6 +296,23 @@ fn a_replica_that_has_compacted_what_an_unclean_leader_lacks_copies_the_log_agai
 }
 
 #[test]
+fn it_also_does_so_if_a_crash_has_lost_its_first_dirty_offset() {
+    let mut replicas = with_record();
+    // The truncation ends after this record, and not in a gap.
+    write(&mut replicas, "last", Some(b"-"));
+    sync(&mut replicas, 2, 0);
+    replicas.elect(0, 1, 2, &[0, 1]);
+    write(&mut replicas, "key", None);
+    expire(&mut replicas, &[0]);
+    assert_eq!(records(&mut replicas, 0), ["tombstone"]);
+    let high_watermark = replicas.high_watermark(0);
+    replicas.restart(0, high_watermark);
+    replicas.elect(2, 2, 3, &[2]);
+    sync(&mut replicas, 0, 2);
+    assert_eq!(records(&mut replicas, 0), ["value"]);
+}
+
+#[test]
 fn a_stored_removal_offset_covers_all_gaps_but_no_uncommitted_record() {
     let with_ten_records = |prepare: fn(&mut Log)| {
         let disk = SimulatedDisk::new(1);
