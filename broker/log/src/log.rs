@@ -33,6 +33,7 @@ use crate::settings::LogSettings;
 use crate::volume_reserve::VolumeReserve;
 use odradek_disk::{Disk, DiskFile, OpenMode};
 use odradek_model::{Offset, ProducerIdAndEpoch, Timestamp, TopicId, TopicSettings};
+use odradek_records::ValidatedBatch;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -364,6 +365,12 @@ impl Log {
     /// The first sequence number of the producer's next batch. `None` without state: then an append accepts any.
     pub fn next_sequence(&self, producer: ProducerIdAndEpoch) -> Option<i32> {
         self.producers.next_sequence(producer)
+    }
+
+    /// Whether an append accepts the batch although its sequence number is after [`Self::next_sequence`]: the batches between
+    /// may have been removed by compaction. The producer then counts as one without state.
+    pub fn may_follow_gap(&self, batch: &ValidatedBatch) -> bool {
+        self.producers.may_follow_gap(batch.origin(), batch.header(), self.removal_offset())
     }
 
     /// `producer.id.expiration.ms`.

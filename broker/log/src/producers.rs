@@ -85,6 +85,25 @@ impl ProducerStateManager {
         Some(state.next_sequence(producer.epoch))
     }
 
+    /// Whether a client's batch skips sequence numbers whose batches compaction may have removed below `gap_end`. It removes
+    /// the last batch of a producer that has expired, and a replica that copies the log gets the state of an earlier one.
+    pub(crate) fn may_follow_gap(&self, origin: BatchOrigin, header: &BatchHeader, gap_end: Offset) -> bool {
+        // Each transaction of version 2 has its own epoch, and begins with 0.
+        let continues = match origin {
+            BatchOrigin::Client(version) => !header.is_transactional() || version != TransactionVersion::V2,
+            BatchOrigin::Coordinator | BatchOrigin::Marker(_) => false,
+        };
+        if gap_end == 0 || !continues {
+            return false;
+        }
+        let Some(state) = self.states.get(&header.producer_id) else { return false };
+        let skipped = header.base_sequence.wrapping_sub(state.next_sequence(header.producer_epoch)) & i32::MAX;
+        state.batches().last().is_none_or(|last| last.last_offset + 1 < gap_end)
+            && !state.has_open_transaction()
+            && header.producer_epoch >= state.epoch
+            && (1..1 << 30).contains(&skipped)
+    }
+
     pub(crate) fn unstable(&self) -> &UnstableTransactions {
         &self.unstable
     }

@@ -197,7 +197,7 @@ impl Refusals {
         });
     }
 
-    /// Checks a batch right before its append. `admitted` has the producers without state whose batches precede it in the
+    /// Checks a batch right before its append. `admitted` has the producers whose batches precede it in the
     /// same write.
     pub(crate) fn admit(
         &mut self,
@@ -210,9 +210,14 @@ impl Refusals {
         // The log itself requires that such a transaction begins with 0.
         let has_own_epoch =
             batch.header().is_transactional() && batch.origin() == BatchOrigin::Client(TransactionVersion::V2);
-        if has_own_epoch || log.next_sequence(producer).is_some() || admitted.contains(&producer.id) {
+        let has_state = log.next_sequence(producer).is_some() && !log.may_follow_gap(batch);
+        if has_own_epoch || has_state || admitted.contains(&producer.id) {
             if self.table.lowest.get(&producer).is_some_and(|lowest| !is_after(first, lowest.sequence)) {
                 self.table.lowest.remove(&producer);
+            }
+            // The batches behind it in this write skip nothing.
+            if log.next_sequence(producer) == Some(first) {
+                admitted.insert(producer.id);
             }
             return Ok(());
         }

@@ -144,7 +144,9 @@ impl Log {
         now_ms: Timestamp,
     ) -> Result<LogAppendInfo, AppendError> {
         let log_append_time = self.settings.timestamp_type == TimestampType::LogAppendTime;
-        if let Some(duplicate) = self.producers.check(batch.origin(), batch.header(), self.planted)? {
+        if !self.may_follow_gap(&batch)
+            && let Some(duplicate) = self.producers.check(batch.origin(), batch.header(), self.planted)?
+        {
             return Ok(LogAppendInfo {
                 base_offset: duplicate.first_offset(),
                 last_offset: duplicate.last_offset,

@@ -205,6 +205,10 @@ impl MemoryLog {
         None
     }
 
+    pub fn may_follow_gap(&self, _batch: &ValidatedBatch) -> bool {
+        false
+    }
+
     pub fn producer_id_expiration_ms(&self) -> i64 {
         i64::MAX
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use odradek_disk::{Disk, Outage, SimulatedDisk};
 use odradek_log::{CleaningState, CleaningStep, CompactionSettings, Log, LogSettings};
 use odradek_model::{LeaderEpoch, ProducerIdAndEpoch, Timestamp, TransactionVersion};
-use odradek_partition::{Acks, FollowerFetch, FollowerFetchOutcome, Followership, Leadership, WaitToken};
+use odradek_partition::{Acks, AppendError, FollowerFetch, FollowerFetchOutcome, Followership, Leadership, WaitToken};
 use odradek_records::{BatchBuilder, BatchOptions, Batches, TransactionMarker};
 
 use crate::harness::{LAG, LOG_DIR, NOW, Replicas, batch, id, open_log, plain};
@@ -310,6 +310,34 @@ fn it_also_does_so_if_a_crash_has_lost_its_first_dirty_offset() {
     replicas.elect(2, 2, 3, &[2]);
     sync(&mut replicas, 0, 2);
     assert_eq!(records(&mut replicas, 0), ["value"]);
+}
+
+#[test]
+fn an_expired_producer_continues_at_a_replica_that_has_copied_the_log_without_its_last_batch() {
+    let produce = |replicas: &mut Replicas, broker: i32, base_sequence: i32| {
+        let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchOptions::default() };
+        let mut batch = BatchBuilder::new(options);
+        batch.append(NOW, Some(format!("key {base_sequence}").as_bytes()), Some(b"value"), &[]);
+        let appended = replicas.on(broker).append(batch.build_validated(), Acks::Leader, None, NOW);
+        appended.map(|(appended, _)| appended.duplicate)
+    };
+    let mut replicas = with_record();
+    replicas.elect(0, 1, 2, &[0, 1]);
+    for sequence in [0, 1] {
+        produce(&mut replicas, 0, sequence).expect("appended");
+    }
+    write(&mut replicas, "key 1", Some(b"later"));
+    replicas.on(0).apply_retention(NOW + TWO_DAYS_MS).expect("applied");
+    expire(&mut replicas, &[0]);
+    sync(&mut replicas, 2, 0);
+    replicas.elect(2, 2, 3, &[0, 1, 2]);
+    assert!(produce(&mut replicas, 2, 0).expect("a repetition"));
+    for sequence in [2, 3] {
+        let refused = produce(&mut replicas, 2, sequence);
+        assert!(matches!(refused, Err(AppendError::FirstSequenceUnconfirmed { .. })), "{refused:?}");
+    }
+    assert!(!produce(&mut replicas, 2, 2).expect("the oldest batch in flight"));
+    produce(&mut replicas, 2, 4).expect_err("batch 3 is missing");
 }
 
 #[test]
