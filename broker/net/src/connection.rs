@@ -6,7 +6,7 @@
 //! A connection has at most [`IN_FLIGHT_REQUESTS`] and [`IN_FLIGHT_BYTES`] of unanswered requests, and only the newest
 //! may wait for its start. At the limit the broker stops reading from the socket, so TCP slows the client down. A
 //! connection whose client does not read a response is closed after a deadline. It does not delay other connections:
-//! they share only the memory budgets.
+//! they share only the memory budgets, and its started requests continue during the write.
 //!
 //! A throttled connection ([`super::throttle`]) reads no further frame, so it holds no memory for requests.
 use std::collections::VecDeque;
@@ -184,10 +184,9 @@ impl Pipeline {
         self.requests.push_back(InFlight { bytes, effect, state });
     }
 
-    /// Polls all pending requests. Ready when the oldest is complete, or with `None` when the received request may
-    /// start. Takes at most [`IN_FLIGHT_REQUESTS`] polls per wake-up, usually one or two: clients rarely have several
-    /// pending requests.
-    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<RequestOutcome>> {
+    /// Polls all pending requests. Takes at most [`IN_FLIGHT_REQUESTS`] polls per wake-up, usually one or two: clients
+    /// rarely have several pending requests.
+    fn advance(&mut self, context: &mut Context<'_>) {
         for request in &mut self.requests {
             let was_complete = matches!(request.state, State::Complete(_));
             request.state.advance(context);
@@ -197,6 +196,11 @@ impl Pipeline {
                 self.bytes += bytes;
             }
         }
+    }
+
+    /// Ready when the oldest request is complete, or with `None` when the received request may start.
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<RequestOutcome>> {
+        self.advance(context);
         match self.requests.pop_front() {
             Some(InFlight { bytes, state: State::Complete(outcome), .. }) => {
                 self.bytes -= bytes;
@@ -224,6 +228,19 @@ impl Pipeline {
 
     async fn next(&mut self) -> Option<RequestOutcome> {
         std::future::poll_fn(|context| self.poll_next(context)).await
+    }
+
+    /// Continues the started requests until a write is complete. A request that is not polled keeps what it is given
+    /// meanwhile, such as the turn on a thread that all clients share.
+    async fn advance_during<T>(&mut self, mut write: Pin<&mut impl Future<Output = T>>) -> T {
+        std::future::poll_fn(|context| {
+            let written = write.as_mut().poll(context);
+            if written.is_pending() {
+                self.advance(context);
+            }
+            written
+        })
+        .await
     }
 }
 
@@ -318,7 +335,8 @@ async fn serve_requests<S: Service>(
             biased;
             outcome = pipeline.next(), if has_unanswered => {
                 let Some(outcome) = outcome else { continue };
-                if let Some(reason) = write_response(transport, outcome, limits, connection).await {
+                let write = pin!(write_response(transport, outcome, limits, connection));
+                if let Some(reason) = pipeline.advance_during(write).await {
                     return reason;
                 }
                 last_request = Instant::now();

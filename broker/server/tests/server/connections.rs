@@ -23,10 +23,13 @@ use tokio_util::task::TaskTracker;
 
 /// Responds according to the first byte of a request: `e` echoes it, `w` echoes it after 300 ms, `b` responds with 64
 /// MiB, `h` never responds, `x` panics, `t` echoes it and throttles the connection for its second byte in tenths of a
-/// second. `r`, `p` and `m` read, append and modify; they are echoed after [`Self::finish`].
+/// second. `r`, `p` and `m` read, append and modify; they are echoed after [`Self::finish`]. `R` is like `r`, with a
+/// response of 64 MiB.
 #[derive(Default)]
 struct ByFirstByte {
     started: AtomicUsize,
+    /// Number of the requests that have continued after [`Self::finish`].
+    finished: Arc<AtomicUsize>,
     /// The second bytes of the started requests that read, append or modify.
     order: Mutex<Vec<u8>>,
     unfinished: Mutex<HashMap<u8, oneshot::Sender<()>>>,
@@ -69,13 +72,15 @@ impl Service for ByFirstByte {
                 StartedRequest::Complete(reply(bytes))
             }
             b'x' => panic!("panic of the test"),
-            b'r' | b'p' | b'm' => {
+            b'r' | b'R' | b'p' | b'm' => {
                 let (finish, finished) = oneshot::channel();
                 self.unfinished.lock().unwrap().insert(bytes[1], finish);
                 self.order.lock().unwrap().push(bytes[1]);
+                let count = Arc::clone(&self.finished);
                 StartedRequest::Pending(Box::pin(async move {
                     finished.await.unwrap();
-                    reply(bytes)
+                    count.fetch_add(1, Ordering::SeqCst);
+                    reply(if bytes[0] == b'R' { Bytes::from(vec![0; 64 << 20]) } else { bytes })
                 }))
             }
             _ => StartedRequest::Pending(Box::pin(std::future::pending())),
@@ -338,6 +343,26 @@ async fn a_slow_reader_is_closed_and_its_memory_released() {
     stream.write_all(&frame(b'b', 0, 8)).await.unwrap();
     server.wait_for(CloseReason::SlowReader).await;
     assert_eq!((server.requests.used(), responses.used()), (0, 0));
+}
+
+async fn until(what: &str, is_true: impl Fn() -> bool) {
+    let begun = Instant::now();
+    while !is_true() {
+        assert!(begun.elapsed() < Duration::from_secs(20), "{what}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_continue_while_a_write_is_blocked() {
+    let server = Server::start(|_| {}, 100).await;
+    let mut stream = server.connect().await;
+    stream.write_all(&[frame(b'R', 1, 8), frame(b'r', 2, 8)].concat()).await.unwrap();
+    until("both requests start", || server.service.order().len() == 2).await;
+    server.service.finish(1);
+    assert_eq!(stream.read_u32().await.unwrap(), 64 << 20);
+    server.service.finish(2);
+    until("the second request continues", || server.service.finished.load(Ordering::SeqCst) == 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
