@@ -254,6 +254,11 @@ impl Budget {
         shares.get(flow).and_then(Weak::upgrade).map_or(0, |share| share.bytes.load(Ordering::Relaxed))
     }
 
+    /// Whether the unread responses of a flow take more than half of the budget. Its expensive requests then wait.
+    pub fn has_too_much_unread(&self, flow: &Flow) -> bool {
+        self.unread_of(flow) > self.total / 2
+    }
+
     /// Whether more is charged than the budget has.
     pub fn is_exceeded(&self) -> bool {
         self.used() > self.total

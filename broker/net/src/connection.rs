@@ -9,6 +9,8 @@
 //! they share only the memory budgets, and its started requests continue during the write.
 //!
 //! A throttled connection ([`super::throttle`]) reads no further frame, so it holds no memory for requests.
+mod held_responses;
+
 use std::collections::VecDeque;
 use std::future::Future;
 use std::io;
@@ -23,6 +25,7 @@ use odradek_wire::RequestEffect;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use self::held_responses::HeldResponses;
 use super::budget::Budget;
 use super::connection_quota::ConnectionPermit;
 use super::frame::{FrameError, FrameReader};
@@ -91,6 +94,12 @@ impl ConnectionLimits {
             slowest_bytes_per_second: SLOWEST_BYTES_PER_SECOND,
         }
     }
+
+    /// How long responses may stay unread while others need their memory: 5 s. A client with 2 Mbit/s reads a third of
+    /// the socket's buffer in that time, after which the kernel takes more.
+    fn stall_timeout(&self) -> Duration {
+        (self.write_time / 6).max(Duration::from_millis(100))
+    }
 }
 
 /// A started request whose response is not written yet.
@@ -148,16 +157,20 @@ impl From<StartedRequest> for State {
 }
 
 /// The unanswered requests.
-#[derive(Default)]
-struct Pipeline {
+struct Pipeline<'a> {
     /// The started ones, oldest first.
     requests: VecDeque<InFlight>,
     bytes: usize,
     /// The newest one, until it may start.
     received: Option<(RequestEffect, Bytes)>,
+    held: HeldResponses<'a>,
 }
 
-impl Pipeline {
+impl<'a> Pipeline<'a> {
+    fn new(limits: &'a ConnectionLimits, connection: &'a ConnectionContext) -> Self {
+        Self { requests: VecDeque::new(), bytes: 0, received: None, held: HeldResponses::new(limits, connection) }
+    }
+
     fn has_room(&self) -> bool {
         self.received.is_none()
             && (self.requests.is_empty() || (self.requests.len() < IN_FLIGHT_REQUESTS && self.bytes < IN_FLIGHT_BYTES))
@@ -204,12 +217,27 @@ impl Pipeline {
         match self.requests.pop_front() {
             Some(InFlight { bytes, state: State::Complete(outcome), .. }) => {
                 self.bytes -= bytes;
-                return Poll::Ready(Some(self.join_responses(outcome)));
+                let outcome = self.join_responses(outcome);
+                self.charge_held_responses();
+                return Poll::Ready(Some(outcome));
             }
             Some(pending) => self.requests.push_front(pending),
             None => {}
         }
+        self.charge_held_responses();
+        if self.held.poll_must_close(context).is_ready() {
+            return Poll::Ready(Some(RequestOutcome::Close(CloseReason::SlowReader)));
+        }
         if self.may_start() { Poll::Ready(None) } else { Poll::Pending }
+    }
+
+    /// Also those with a charge of their own, such as records: that one does not count towards the client's share.
+    fn charge_held_responses(&mut self) {
+        let held = |request: &InFlight| match &request.state {
+            State::Complete(outcome) => outcome.bytes_in_memory(),
+            State::Starting(_) | State::Pending(_) => 0,
+        };
+        self.held.set_bytes(self.requests.iter().map(held).sum());
     }
 
     /// Adds the next complete responses, so that they take one write: a follower's fetch commits several batches. Those
@@ -237,6 +265,7 @@ impl Pipeline {
             let written = write.as_mut().poll(context);
             if written.is_pending() {
                 self.advance(context);
+                self.charge_held_responses();
             }
             written
         })
@@ -306,7 +335,7 @@ async fn serve_requests<S: Service>(
     let mut reader = FrameReader::new(charged(budget));
     // After a TLS handshake.
     permit.wait_for_client();
-    let mut pipeline = Pipeline::default();
+    let mut pipeline = Pipeline::new(limits, connection);
     let mut last_request = Instant::now();
     let first_alarm = if must_authenticate { AUTHENTICATION_TIME } else { limits.idle };
     let mut alarm = pin!(sleep_until(last_request + first_alarm));
@@ -421,9 +450,7 @@ async fn write_response(
         Ok(false) => {}
         Err(_) => return Some(CloseReason::Io),
     }
-    // 5 s. A client with 2 Mbit/s reads a third of the socket's buffer in that time, after which the kernel takes more.
-    let after = (limits.write_time / 6).max(Duration::from_millis(100));
-    let stalled = Stalled { after, memory: &limits.responses };
+    let stalled = Stalled { after: limits.stall_timeout(), memory: &limits.responses };
     let unread = writer.bytes_in_memory();
     let is_charged = charge.is_some() || unread <= UNCHARGED_RESPONSE;
     let unread = (!is_charged).then(|| limits.responses.charge_unread(connection.flow(), unread));

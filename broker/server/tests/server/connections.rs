@@ -366,6 +366,28 @@ async fn requests_continue_while_a_write_is_blocked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn responses_behind_a_waiting_request_count_as_unread() {
+    let responses = Budget::new(200 << 20);
+    let limit = |limits: &mut ConnectionLimits| {
+        limits.write_time = Duration::ZERO;
+        limits.responses = Arc::clone(&responses);
+    };
+    let server = Server::start(limit, 100).await;
+    let flow = Flow::Address(server.address.ip());
+    let requests = [frame(b'h', 0, 8), frame(b'b', 1, 8)].concat();
+    let mut first = server.connect().await;
+    first.write_all(&requests).await.unwrap();
+    until("the response is charged", || responses.unread_of(&flow) == 4 + (64 << 20)).await;
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    assert!(server.seen.0.lock().unwrap().is_empty());
+    // Two of them are more than half of the budget.
+    let mut second = server.connect().await;
+    second.write_all(&requests).await.unwrap();
+    server.wait_for(CloseReason::SlowReader).await;
+    until("the closed connection is released", || !responses.has_too_much_unread(&flow)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_large_response_has_more_time() {
     let server = Server::start(|limits| limits.write_time = Duration::ZERO, 100).await;
     // The deadline for 64 MiB at 256 KiB/s is 256 s, so the connection is still open after 300 ms.
