@@ -42,12 +42,17 @@ pub(crate) fn handle(
         producer_ids: request.producer_id_filters.into_iter().collect(),
         states: (!request.state_filters.is_empty()).then_some(states),
         min_duration_ms: Some(request.duration_filter).filter(|duration| *duration >= 0),
-        id_pattern,
     };
-    let transactions = match broker.transactions.coordinators.list(&filter) {
+    let mut transactions = match broker.transactions.coordinators.list(&filter) {
         Ok(transactions) => transactions,
         Err(error) => return failed(transaction_code(Some(error), true)),
     };
+    if let Some(pattern) = id_pattern {
+        transactions = match pattern.select(transactions, || broker.clock.monotonic()) {
+            Ok(selected) => selected,
+            Err(_) => return failed(ErrorCode::InvalidRegularExpression),
+        };
+    }
     let listed = transactions.iter().map(|transaction| ListedTransaction {
         transactional_id: (&*transaction.transactional_id).into(),
         producer_id: transaction.producer_id,

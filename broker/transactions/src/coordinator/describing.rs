@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use odradek_coordinator_runtime::JournalValue;
-use odradek_model::{ProducerId, ProducerIdAndEpoch, Timestamp};
+use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch, Timestamp};
 use regex::{Regex, RegexBuilder};
 use thiserror::Error;
 
@@ -13,8 +13,12 @@ use super::TransactionCoordinator;
 use crate::TransactionError;
 use crate::metadata::{TopicPartitions, TransactionState};
 
-/// Maximum size of a compiled pattern. Enough for thousands of characters; the memory of a search is proportional to it.
+/// Maximum length of a pattern. The parser has no limit of its own: `\W` takes 15 KB, and `(?i)[\s\S]` milliseconds.
+const MAX_PATTERN_TEXT_BYTES: usize = 1024;
+/// Maximum size of a compiled pattern. The memory of a search is proportional to it.
 const MAX_PATTERN_BYTES: usize = 1 << 20;
+/// Time to match a pattern against all ids. A usual pattern needs a tenth of it for a million ids.
+const MATCH_TIMEOUT_MS: i64 = 2_000;
 
 /// Which transactional ids are listed: those that match all conditions.
 #[derive(Clone, Default, Debug)]
@@ -26,15 +30,13 @@ pub struct TransactionFilter {
     /// Ids whose last transaction began more than this number of milliseconds ago. As in Kafka, ids that have not had a
     /// transaction match, too.
     pub min_duration_ms: Option<i64>,
-    /// Ids that match the pattern.
-    pub id_pattern: Option<IdPattern>,
 }
 
 /// A regular expression with the syntax of RE2 for a whole transactional id.
 #[derive(Clone, Debug)]
 pub struct IdPattern(Regex);
 
-/// The pattern is invalid or too large (`INVALID_REGULAR_EXPRESSION`).
+/// The pattern is invalid, too large or too slow (`INVALID_REGULAR_EXPRESSION`).
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("invalid pattern of transactional ids: {0}")]
 pub struct InvalidIdPattern(String);
@@ -45,9 +47,34 @@ impl IdPattern {
     /// # Errors
     /// [`InvalidIdPattern`].
     pub fn new(pattern: &str) -> Result<Self, InvalidIdPattern> {
+        if pattern.len() > MAX_PATTERN_TEXT_BYTES {
+            return Err(InvalidIdPattern(format!("longer than {MAX_PATTERN_TEXT_BYTES} bytes")));
+        }
         let whole_id = format!(r"\A(?:{pattern})\z");
         let regex = RegexBuilder::new(&whole_id).size_limit(MAX_PATTERN_BYTES).build();
         regex.map(Self).map_err(|error| InvalidIdPattern(error.to_string()))
+    }
+
+    /// Keeps the ids of a listing that match. That can take seconds, so no coordinator may be locked meanwhile.
+    ///
+    /// # Errors
+    /// [`InvalidIdPattern`] if it takes too long, as measured with `now`.
+    pub fn select(
+        &self,
+        listed: Vec<TransactionSummary>,
+        mut now: impl FnMut() -> MonotonicTime,
+    ) -> Result<Vec<TransactionSummary>, InvalidIdPattern> {
+        let begun = now();
+        let mut selected = Vec::new();
+        for transaction in listed {
+            if now().millis_since(begun) > MATCH_TIMEOUT_MS {
+                return Err(InvalidIdPattern(format!("matching takes more than {MATCH_TIMEOUT_MS} ms")));
+            }
+            if self.0.is_match(&transaction.transactional_id) {
+                selected.push(transaction);
+            }
+        }
+        Ok(selected)
     }
 }
 
@@ -89,8 +116,7 @@ impl TransactionCoordinator {
             let duration_ms = wall_ms.saturating_sub(metadata.started_ms);
             let matches = (filter.producer_ids.is_empty() || filter.producer_ids.contains(&metadata.producer.id))
                 && filter.states.as_ref().is_none_or(|states| states.contains(&metadata.state))
-                && filter.min_duration_ms.is_none_or(|min| duration_ms > min)
-                && filter.id_pattern.as_ref().is_none_or(|pattern| pattern.0.is_match(id));
+                && filter.min_duration_ms.is_none_or(|min| duration_ms > min);
             matches.then(|| TransactionSummary {
                 transactional_id: Arc::clone(id),
                 producer_id: metadata.producer.id,
@@ -121,5 +147,29 @@ impl TransactionCoordinator {
             started_ms: metadata.started_ms,
             partitions: metadata.partitions.clone(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_pattern_is_not_parsed() {
+        assert!(IdPattern::new(&"a".repeat(1024)).is_ok());
+        assert!(IdPattern::new(&"a".repeat(1025)).is_err());
+    }
+
+    #[test]
+    fn a_slow_pattern_is_given_up() {
+        let summary =
+            TransactionSummary { transactional_id: Arc::from("a"), producer_id: 1, state: TransactionState::Empty };
+        let pattern = IdPattern::new("a").expect("a pattern");
+        let select = |ids: usize| {
+            let mut times = (0..).step_by(100).map(MonotonicTime);
+            pattern.select(vec![summary.clone(); ids], || times.next().expect("a time")).map(|selected| selected.len())
+        };
+        assert_eq!(select(20), Ok(20));
+        assert!(select(21).is_err());
     }
 }

@@ -141,9 +141,11 @@ impl Script {
             producer_ids: named("pid=").map(|id| id.parse().expect("a number")).into_iter().collect(),
             states: named("state=").map(|name| TransactionState::from_name(name).into_iter().collect()),
             min_duration_ms: named("duration=").map(|ms| ms.parse().expect("a time")),
-            id_pattern: named("pattern=").map(|pattern| IdPattern::new(pattern).expect("a pattern")),
         };
-        for summary in self.driver.coordinator.list(&filter, self.driver.time().1) {
+        let (now, wall_ms) = self.driver.time();
+        let listed = self.driver.coordinator.list(&filter, wall_ms).collect();
+        let pattern = IdPattern::new(named("pattern=").unwrap_or(".*")).expect("a pattern");
+        for summary in pattern.select(listed, || now).expect("no time passes") {
             let (id, producer_id, state) = (summary.transactional_id, summary.producer_id, summary.state.name());
             writeln!(self.out, "  {id} {producer_id} {state}").expect("text");
         }
