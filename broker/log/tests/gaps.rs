@@ -6,7 +6,7 @@ mod harness;
 
 use harness::{DIR, NOW_MS, batch, new_disk, new_log, open, options, produced, read_all, small_settings, try_open};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
-use odradek_log::{AppendError, ExpectedLog, Log, LogOptions};
+use odradek_log::{AppendError, ExpectedLog, Log, LogOptions, LogSettings};
 use odradek_model::{Offset, TimestampType};
 use odradek_records::{Batch, BatchBuilder, BatchHeader, BatchOptions, Batches, HEADER_BYTES};
 use std::collections::{BTreeMap, BTreeSet};
