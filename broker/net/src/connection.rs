@@ -337,8 +337,7 @@ async fn serve_requests<S: Service>(
     permit.wait_for_client();
     let mut pipeline = Pipeline::new(limits, connection);
     let mut last_request = Instant::now();
-    let first_alarm = if must_authenticate { AUTHENTICATION_TIME } else { limits.idle };
-    let mut alarm = pin!(sleep_until(last_request + first_alarm));
+    let mut alarm = pin!(sleep_until(last_request + if must_authenticate { AUTHENTICATION_TIME } else { limits.idle }));
     // Registered once per connection: all connections share the token's list of waiters.
     let mut stopping = pin!(connection.stopping.cancelled());
     let mut reconnect = pin!(service.must_reconnect(connection));

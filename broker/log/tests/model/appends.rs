@@ -73,6 +73,7 @@ impl History<'_> {
             next: base + 1,
             leader_epoch,
             timestamp: self.now_ms + self.random.between(0, 50),
+            appended_ms: self.now_ms,
             kind: Kind::Plain,
             producer: NO_PRODUCER,
             producer_epoch: -1,

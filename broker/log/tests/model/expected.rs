@@ -43,6 +43,8 @@ pub(crate) struct Batch {
     pub(crate) next: Offset,
     pub(crate) leader_epoch: i32,
     pub(crate) timestamp: i64,
+    /// Producers expire by this time, not by the timestamp.
+    pub(crate) appended_ms: i64,
     pub(crate) kind: Kind,
     pub(crate) producer: i64,
     pub(crate) producer_epoch: i16,
@@ -127,7 +129,7 @@ impl ExpectedLog {
     pub(crate) fn retire_idle_producers(&mut self, now_ms: i64) {
         for producer in self.producers() {
             let last = self.batches_of(producer).rfind(|last| !last.is_marker() || last.presence == Presence::Required);
-            let is_idle = last.is_some_and(|last| now_ms - last.timestamp >= PRODUCER_EXPIRATION_MS);
+            let is_idle = last.is_some_and(|last| now_ms - last.appended_ms >= PRODUCER_EXPIRATION_MS);
             if is_idle && self.open_transaction(producer).next().is_none() {
                 self.retired.insert(producer);
             }

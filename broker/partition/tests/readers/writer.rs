@@ -235,6 +235,8 @@ impl Writer {
         while self.offsets().2 > end_offset {
             self.respond(|epoch| LeaderFetchResponse::Diverging { epoch: epoch.expect("of records"), end_offset });
         }
+        // A compacted log that loses committed records starts again at 0.
+        self.cleaned_end = self.cleaned_end.min(self.offsets().2);
     }
 
     fn restart_log(&mut self) {
