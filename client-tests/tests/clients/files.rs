@@ -6,6 +6,7 @@ use odradek_client_tests::native::{self, RecordingProducer};
 use odradek_client_tests::tools::DUMP_LOG;
 use odradek_client_tests::{Broker, CODECS, Flavor, JavaTools, RecordPlan};
 use rdkafka::consumer::{CommitMode, Consumer};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -125,8 +126,10 @@ fn kafkas_dump_tool_reads_every_file() -> Result<()> {
     let snapshots = files(&folder, "snapshot")?;
     let newest = snapshots.last().context("a clean stop writes a producer snapshot")?;
     let printed = dump(&mut tools, std::slice::from_ref(newest), &[])?;
-    let found = printed.lines().filter(|line| line.starts_with("producerId:")).count();
-    ensure!(found == producers as usize, "{found} producers in {printed}");
+    // A producer has an entry for each of its last five batches. Kafka keeps the last entry.
+    let entries = printed.lines().filter_map(|line| number(line, "producerId:").zip(number(line, "lastSequence:")));
+    let last_sequences: Vec<i64> = entries.collect::<BTreeMap<_, _>>().into_values().collect();
+    ensure!(last_sequences == vec![i64::from(RECORDS_PER_CODEC) - 1; producers as usize], "{printed}");
 
     dump_consumer_offsets(&mut tools, &broker)
 }
