@@ -9,6 +9,7 @@ use crate::{DirEntry, DiskError, DiskOperation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
+use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -220,9 +221,7 @@ impl State {
         if !self.is_dir(dir) {
             return None;
         }
-        let mut entries: Vec<DirEntry> = self
-            .names
-            .iter()
+        let mut entries: Vec<DirEntry> = subtree(&self.names, dir)
             .filter(|(path, _)| path.parent() == Some(dir))
             .filter_map(|(path, node)| {
                 let name = path.file_name()?.to_str()?.to_owned();
@@ -270,7 +269,8 @@ impl State {
 
     /// All entries below `path`, and `path` itself, deepest first.
     pub(super) fn tree_below(&self, path: &Path) -> Vec<PathBuf> {
-        self.names.keys().filter(|name| name.starts_with(path)).rev().cloned().collect()
+        let names: Vec<&PathBuf> = subtree(&self.names, path).map(|(name, _)| name).collect();
+        names.into_iter().rev().cloned().collect()
     }
 
     /// Makes the name changes in a directory durable. Earlier changes in other directories may still be lost.
@@ -293,6 +293,13 @@ impl State {
     }
 }
 
+/// The entry at `root` and those below it. Paths are ordered by their components, so these are adjacent.
+fn subtree<'a>(names: &'a BTreeMap<PathBuf, Node>, root: &'a Path) -> impl Iterator<Item = (&'a PathBuf, &'a Node)> {
+    names
+        .range::<Path, _>((Bound::Included(root), Bound::Unbounded))
+        .take_while(move |(name, _)| name.starts_with(root))
+}
+
 fn apply_change(names: &mut BTreeMap<PathBuf, Node>, change: &NameChange) {
     match change {
         NameChange::Set(path, node) => {
@@ -302,7 +309,7 @@ fn apply_change(names: &mut BTreeMap<PathBuf, Node>, change: &NameChange) {
             names.remove(path);
         }
         NameChange::Rename(from, to) => {
-            let moved: Vec<PathBuf> = names.keys().filter(|name| name.starts_with(from)).cloned().collect();
+            let moved: Vec<PathBuf> = subtree(names, from).map(|(name, _)| name.clone()).collect();
             for name in moved {
                 let Some(node) = names.remove(&name) else { continue };
                 names.insert(renamed(&name, from, to), node);
