@@ -66,6 +66,8 @@ disable_services() {
 }
 
 install_from_debian() {
+  # After an installation that was killed, apt refuses all others until it is completed.
+  [ -z "$(ls -A /var/lib/dpkg/updates)" ] || DEBIAN_FRONTEND=noninteractive timeout "$apt_patience" dpkg --configure -a
   update_lists
   DEBIAN_FRONTEND=noninteractive timeout "$apt_patience" \
     apt-get "${apt_options[@]}" install -y --no-install-recommends "$@" && disable_services "$@"
