@@ -234,8 +234,9 @@ impl MetadataLog {
     /// Appends bytes to the active segment and fsyncs it. After a non-fatal error the segment is unchanged.
     fn write_and_sync(&mut self, bytes: &[u8]) -> Result<(), MetadataLogError> {
         if let Err(error) = self.file.write_at(bytes, self.file_len) {
-            // Truncation undoes the partial write.
-            if self.file.truncate(self.file_len).is_err() {
+            // Truncation undoes the partial write. It must be durable, since a later segment may follow this one.
+            if self.file.truncate(self.file_len).is_err() || sync_segment(&*self.disk, &self.dir, &*self.file).is_err()
+            {
                 self.stopped = true;
             }
             return Err(error.into());

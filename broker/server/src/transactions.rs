@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 pub(crate) use self::abandoned::find;
 pub use self::abandoned::{LateTransactions, late_after_ms};
 pub(crate) use self::answers::{answer_brokers, partitions, refuse_unknown, results};
-pub(crate) use self::markers::{WrittenMarker, write_markers};
+pub(crate) use self::markers::write_markers;
 use crate::broker::{Broker, TransactionInbox};
 
 /// Starts the tasks of a broker's transactions, until `stopping`. Further calls have no effect.

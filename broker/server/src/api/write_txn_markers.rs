@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! WriteTxnMarkers (27): ends transactions in the partitions that this broker leads. Sent by transaction coordinators, and
 //! by `kafka-transactions abort` for a transaction that no coordinator knows.
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
@@ -16,7 +17,7 @@ use odradek_wire::messages::{
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
-use crate::transactions::{WrittenMarker, write_markers};
+use crate::transactions::write_markers;
 
 impl Authorize for WriteTxnMarkersRequest {
     fn authorize(&mut self, access: &Access, _version: i16) -> Authorization<WriteTxnMarkersResponse> {
@@ -36,13 +37,14 @@ pub(crate) fn handle(
     let broker = Arc::clone(broker);
     HandlerOutcome::pending(async move {
         let written = write_markers(&broker, request.markers.iter().map(from_wire).collect()).await;
+        // The first result counts if the request has several markers for one producer and partition.
+        let codes: BTreeMap<_, _> = written
+            .iter()
+            .rev()
+            .map(|written| ((written.marker.producer.id, &*written.topic, written.partition), written.code))
+            .collect();
         respond(&request.markers, |marker, topic, partition| {
-            let is_same = |written: &&WrittenMarker| {
-                written.marker.producer.id == marker.producer_id
-                    && *written.topic == *topic
-                    && written.partition == partition
-            };
-            written.iter().find(is_same).map_or(ErrorCode::UnknownServerError, |written| written.code)
+            codes.get(&(marker.producer_id, topic, partition)).copied().unwrap_or(ErrorCode::UnknownServerError)
         })
         .into()
     })
