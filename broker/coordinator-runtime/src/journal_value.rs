@@ -59,11 +59,20 @@ impl<T> JournalValue<T> {
             let (_, value) = self.pending.pop_front().expect("there is one");
             self.committed = value;
         }
+        self.free_pending();
     }
 
     /// Discards the value of a failed append.
     pub fn revert(&mut self, token: AppendToken) {
         self.pending.retain(|(t, _)| *t != token);
+        self.free_pending();
+    }
+
+    /// The queue has space for four values, and most keys are idle.
+    fn free_pending(&mut self) {
+        if self.pending.is_empty() {
+            self.pending = VecDeque::new();
+        }
     }
 
     /// Whether there is neither a committed value nor an append in flight, so the key can be dropped.

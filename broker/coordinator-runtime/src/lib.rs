@@ -27,6 +27,7 @@ mod journal_value;
 mod limits;
 mod loading;
 mod machine;
+mod memory;
 mod planted;
 mod record_codec;
 mod timers;
@@ -37,6 +38,7 @@ pub use journal_value::JournalValue;
 pub use limits::{BytesInFlight, RewriteLimit};
 pub use loading::{LoadError, load};
 pub use machine::{AppendToken, CoordinatorMachine, Effect, JournalRecord, RequestToken, journal_partition};
+pub use memory::{Growth, MemoryBudget, StateMemory};
 #[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;
 pub use record_codec::{MalformedRecord, RecordReader, RecordWriter};

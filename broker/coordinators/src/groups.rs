@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_coordinator_runtime::CoordinatorMachine;
+use odradek_coordinator_runtime::{CoordinatorMachine, MemoryBudget};
 use odradek_groups::{
     GroupCoordinator, GroupDescription, GroupError, GroupRequest, GroupResponse, GroupSettings, GroupSummary,
     TypedRequest,
@@ -19,8 +19,8 @@ use super::Coordinators;
 /// The group coordinators of this broker.
 pub type GroupCoordinators = Coordinators<GroupCoordinator>;
 
-/// The settings of the group coordinators.
-pub fn group_settings(settings: &BrokerSettings) -> GroupSettings {
+/// The settings of the group coordinators, which share `memory_bytes`.
+pub fn group_settings(settings: &BrokerSettings, memory_bytes: usize) -> GroupSettings {
     let number = |name: &str| settings.number(name);
     GroupSettings {
         min_session_timeout_ms: number("group.min.session.timeout.ms") as i32,
@@ -31,6 +31,7 @@ pub fn group_settings(settings: &BrokerSettings) -> GroupSettings {
         offsets_commit_timeout_ms: number("offsets.commit.timeout.ms"),
         offsets_retention_ms: number("offsets.retention.minutes") * 60_000,
         offsets_retention_check_interval_ms: number("offsets.retention.check.interval.ms"),
+        memory: MemoryBudget::new(memory_bytes),
         ..GroupSettings::default()
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_coordinator_runtime::CoordinatorMachine;
+use odradek_coordinator_runtime::{CoordinatorMachine, MemoryBudget};
 use odradek_metadata::BrokerSettings;
 use odradek_model::{ProducerId, TopicId};
 use odradek_replication::LeadershipCheck;
@@ -22,14 +22,15 @@ pub type TransactionCoordinators = Coordinators<TransactionCoordinator>;
 /// `request.timeout.ms`, 30 s.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// The settings of the transaction coordinators.
-pub fn transaction_settings(settings: &BrokerSettings) -> TransactionSettings {
+/// The settings of the transaction coordinators, which share `memory_bytes`.
+pub fn transaction_settings(settings: &BrokerSettings, memory_bytes: usize) -> TransactionSettings {
     let number = |name: &str| settings.number(name);
     TransactionSettings {
         max_timeout_ms: number("transaction.max.timeout.ms") as i32,
         id_expiration_ms: number("transactional.id.expiration.ms"),
         abort_interval_ms: number("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
         expiration_interval_ms: number("transaction.remove.expired.transaction.cleanup.interval.ms"),
+        memory: MemoryBudget::new(memory_bytes),
         ..TransactionSettings::default()
     }
 }

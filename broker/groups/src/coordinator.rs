@@ -13,6 +13,7 @@ mod group_record;
 mod join;
 mod journalling;
 mod member;
+mod memory;
 mod offset_value;
 mod rebalance;
 mod statistics;
@@ -28,7 +29,8 @@ pub use describing::{GroupDescription, GroupSummary, MemberDescription};
 use expiry::Cleanups;
 use journalling::InFlightAppend;
 use odradek_coordinator_runtime::{
-    AppendError, AppendToken, BytesInFlight, CoordinatorMachine, JournalValue, RequestToken, RewriteLimit, Timers,
+    AppendError, AppendToken, BytesInFlight, CoordinatorMachine, JournalValue, RequestToken, RewriteLimit, StateMemory,
+    Timers,
 };
 use odradek_model::{MonotonicTime, OFFSETS_TOPIC, ProducerId, Timestamp, TopicId};
 use offset_value::OffsetValue;
@@ -72,6 +74,8 @@ pub(crate) enum Timer {
     Record(Arc<str>),
     /// End the wait of the oldest request that waits for appends.
     Waiting,
+    /// Measure the memory of the state.
+    Measurement,
 }
 
 /// Offsets of a group by topic and partition.
@@ -102,6 +106,7 @@ pub struct GroupCoordinator {
     in_flight: BTreeMap<AppendToken, InFlightAppend>,
     bytes_in_flight: BytesInFlight,
     rewrite_limit: RewriteLimit,
+    memory: StateMemory,
     /// The groups whose record waits for an append in flight, each once.
     queued_groups: VecDeque<Arc<str>>,
     /// In the order of their appends and deadlines. Bounded by the requests that arrive within their timeout.
@@ -123,6 +128,7 @@ impl CoordinatorMachine for GroupCoordinator {
 
     fn new(settings: GroupSettings) -> Self {
         Self {
+            memory: StateMemory::new(settings.memory.clone(), Self::TOPIC),
             settings,
             phase: Phase::Loading,
             now: MonotonicTime(0),
@@ -156,6 +162,7 @@ impl CoordinatorMachine for GroupCoordinator {
     fn loaded(&mut self, now: MonotonicTime, wall_ms: Timestamp) -> Vec<GroupEffect> {
         (self.now, self.wall_ms) = (now, wall_ms);
         self.restore_groups();
+        self.measure_memory();
         self.take_effects()
     }
 
@@ -191,7 +198,10 @@ impl CoordinatorMachine for GroupCoordinator {
                 self.reply(token, request.error_response(GroupError::RebalanceInProgress));
             }
             (Some(error), request) => self.reply(token, request.error_response(error)),
-            (None, request) => self.serve(token, request),
+            (None, request) => {
+                self.serve(token, request);
+                self.plan_measurement();
+            }
         }
         self.take_effects()
     }
@@ -205,6 +215,9 @@ impl CoordinatorMachine for GroupCoordinator {
     ) -> Vec<GroupEffect> {
         (self.now, self.wall_ms) = (now, wall_ms);
         self.complete_append(token, outcome);
+        if self.phase == Phase::Active {
+            self.plan_measurement();
+        }
         self.take_effects()
     }
 
@@ -216,6 +229,9 @@ impl CoordinatorMachine for GroupCoordinator {
         (self.now, self.wall_ms) = (now, wall_ms);
         if self.phase == Phase::Active {
             while let Some(timer) = self.timers.pop_due(now) {
+                if timer != Timer::Measurement {
+                    self.plan_measurement();
+                }
                 match timer {
                     Timer::Join(group) => self.handle_join_timeout(&group),
                     Timer::Sync(group) => self.handle_sync_timeout(&group),
@@ -225,6 +241,7 @@ impl CoordinatorMachine for GroupCoordinator {
                     Timer::Rewrite(group) => _ = self.with_group(&group, Self::store_group),
                     Timer::Record(group) => _ = self.with_group(&group, Self::handle_record_timeout),
                     Timer::Waiting => self.handle_waiting_timeout(),
+                    Timer::Measurement => self.measure_memory(),
                 }
             }
         }
@@ -253,6 +270,7 @@ impl CoordinatorMachine for GroupCoordinator {
         self.transactions.clear();
         self.queued_groups.clear();
         self.cleanups = Cleanups::default();
+        self.memory.set_measured(0);
         self.take_effects()
     }
 }

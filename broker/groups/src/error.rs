@@ -64,6 +64,9 @@ pub enum GroupError {
     /// same coordinator).
     #[error("the journal has reached its limit of bytes in flight")]
     JournalBusy,
+    /// The broker's coordinators have no memory for more groups, members or offsets (`POLICY_VIOLATION`).
+    #[error("the coordinators have reached their memory limit")]
+    MemoryLimitReached,
     /// The journal cannot be written now (`COORDINATOR_NOT_AVAILABLE`).
     #[error("the coordinator is not available")]
     CoordinatorNotAvailable,

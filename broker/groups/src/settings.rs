@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The coordinator's settings with Kafka's defaults (`GroupCoordinatorConfig`).
 
+use odradek_coordinator_runtime::MemoryBudget;
+
 /// Settings of a [`GroupCoordinator`](crate::GroupCoordinator).
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub struct GroupSettings {
     /// `group.min.session.timeout.ms`: minimum session timeout of a member.
     pub min_session_timeout_ms: i32,
@@ -26,6 +28,8 @@ pub struct GroupSettings {
     /// Session timeout of a new member whose first JoinGroup waits: it cannot send heartbeats yet. Kafka fixes it at
     /// 5 minutes.
     pub new_member_join_timeout_ms: i64,
+    /// The memory for groups and offsets, which all group coordinators of a broker share.
+    pub memory: MemoryBudget,
 }
 
 impl Default for GroupSettings {
@@ -40,6 +44,7 @@ impl Default for GroupSettings {
             offsets_retention_ms: 7 * 24 * 3_600_000,
             offsets_retention_check_interval_ms: 600_000,
             new_member_join_timeout_ms: 5 * 60_000,
+            memory: MemoryBudget::default(),
         }
     }
 }

@@ -150,6 +150,7 @@ fn new_broker(
         controller,
         peers,
         reads: Budget::new(process.memory.reads),
+        coordinator_memory: process.memory.coordinators,
         folder: Arc::new(folder),
         runtime: process.runtime.clone(),
         health: Arc::clone(&process.health),

@@ -13,6 +13,8 @@ pub struct MemoryPlan {
     pub private_requests: usize,
     /// For records that are read for clients.
     pub reads: usize,
+    /// For groups with their offsets, and as much again for transactional ids.
+    pub coordinators: usize,
     /// Maximum number of connections whose clients have not authenticated themselves.
     pub new_connections: usize,
 }
@@ -23,7 +25,7 @@ const HANDSHAKE_BYTES: u64 = 64 << 10;
 
 impl MemoryPlan {
     /// Gives an eighth of the limit to requests of clients and an eighth to reads. The rest is for the broker itself
-    /// (20 MB), one request and one batch of maximum size that exceed the budgets, indexes, producer state, groups, and
+    /// (20 MB), one request and one batch of maximum size that exceed the budgets, indexes, producer state, coordinators, and
     /// the page cache, which counts towards the same cgroup limit.
     ///
     /// A request needs its memory only while it is received and appended: 128 MiB are 100 ms at 10 Gbit/s, so more
@@ -34,7 +36,10 @@ impl MemoryPlan {
         let part = (limit / 8).clamp(MIN, MAX) as usize;
         // An eighth too, if all clients send as much as they can in their handshakes.
         let new_connections = (limit / 8 / HANDSHAKE_BYTES).clamp(256, 4096) as usize;
-        Self { requests: part, private_requests: 16 << 20, reads: part, new_connections }
+        // A quarter: a broker of three takes over half of another one's journals, and all that is loaded must still fit.
+        // At least enough for one group of maximum size.
+        let coordinators = usize::try_from(limit / 4).unwrap_or(usize::MAX).max(64 << 20);
+        Self { requests: part, private_requests: 16 << 20, reads: part, coordinators, new_connections }
     }
 }
 

@@ -155,6 +155,8 @@ pub struct BrokerParts {
     pub controller: ControllerHandle,
     pub peers: Arc<Peers>,
     pub reads: Arc<Budget>,
+    /// Bytes of memory for all groups, and as many for all transactional ids.
+    pub coordinator_memory: usize,
     pub folder: Arc<ReplicaFolder>,
     pub runtime: Handle,
     pub health: Arc<Health>,
@@ -164,10 +166,14 @@ pub struct BrokerParts {
 impl Broker {
     /// A broker with an empty image.
     pub fn new(parts: BrokerParts) -> Arc<Self> {
-        let (coordinators, _) =
-            GroupCoordinators::new(group_settings(&parts.settings), Arc::clone(&parts.clock), parts.runtime.clone());
-        let (transactions, transaction_questions) =
-            Transactions::new(&parts.settings, Arc::clone(&parts.clock), parts.runtime.clone());
+        let group_settings = group_settings(&parts.settings, parts.coordinator_memory);
+        let (coordinators, _) = GroupCoordinators::new(group_settings, Arc::clone(&parts.clock), parts.runtime.clone());
+        let (transactions, transaction_questions) = Transactions::new(
+            &parts.settings,
+            parts.coordinator_memory,
+            Arc::clone(&parts.clock),
+            parts.runtime.clone(),
+        );
         let replica_manager = ReplicaManager::new(ReplicaManagerParts {
             id: parts.id,
             settings: parts.settings.clone(),

@@ -16,6 +16,7 @@ mod init;
 mod journalling;
 mod limits;
 mod markers;
+mod memory;
 mod partitions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +25,9 @@ use std::sync::Arc;
 pub use describing::{IdPattern, InvalidIdPattern, TransactionDescription, TransactionFilter, TransactionSummary};
 use journalling::{Completion, InFlightAppend};
 use limits::Limits;
-use odradek_coordinator_runtime::{AppendError, AppendToken, CoordinatorMachine, JournalValue, RequestToken, Timers};
+use odradek_coordinator_runtime::{
+    AppendError, AppendToken, CoordinatorMachine, JournalValue, RequestToken, StateMemory, Timers,
+};
 use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch, TRANSACTIONS_TOPIC, Timestamp};
 
 use crate::messages::{SendMarkers, TransactionEffect, TransactionRequest, TransactionResponse};
@@ -53,6 +56,8 @@ enum Timer {
     Resume(Arc<str>),
     /// Refuse a waiting request about the transactional id.
     Refuse(Arc<str>, RequestToken),
+    /// Measure the memory of the state.
+    Measurement,
 }
 
 /// A request that has no response yet.
@@ -84,8 +89,6 @@ enum Decision {
 }
 
 /// The transactional ids of one partition of `__transaction_state`.
-///
-/// An id that is not in use takes about 250 bytes: 128 in the map, which is two thirds full, and about 50 for its name.
 #[derive(Debug)]
 pub struct TransactionCoordinator {
     settings: TransactionSettings,
@@ -109,6 +112,7 @@ pub struct TransactionCoordinator {
     /// At most one for each transactional id.
     in_flight: BTreeMap<AppendToken, InFlightAppend>,
     limits: Limits,
+    memory: StateMemory,
     effects: Vec<TransactionEffect>,
 }
 
@@ -122,6 +126,7 @@ impl CoordinatorMachine for TransactionCoordinator {
 
     fn new(settings: TransactionSettings) -> Self {
         Self {
+            memory: StateMemory::new(settings.memory.clone(), Self::TOPIC),
             settings,
             phase: Phase::Loading,
             now: MonotonicTime(0),
@@ -146,6 +151,7 @@ impl CoordinatorMachine for TransactionCoordinator {
     fn loaded(&mut self, now: MonotonicTime, wall_ms: Timestamp) -> Vec<TransactionEffect> {
         (self.now, self.wall_ms) = (now, wall_ms);
         self.resume_transactions();
+        self.measure_memory();
         self.take_effects()
     }
 
@@ -173,6 +179,7 @@ impl CoordinatorMachine for TransactionCoordinator {
                     self.note_begin(add);
                 }
                 self.handle_request(WaitingRequest { token, request, deadline });
+                self.plan_measurement();
             }
             Err(error) => self.reply(token, request.error_response(error)),
         }
@@ -188,6 +195,9 @@ impl CoordinatorMachine for TransactionCoordinator {
     ) -> Vec<TransactionEffect> {
         (self.now, self.wall_ms) = (now, wall_ms);
         self.complete_append(token, outcome);
+        if self.phase == Phase::Active {
+            self.plan_measurement();
+        }
         self.take_effects()
     }
 
@@ -198,12 +208,16 @@ impl CoordinatorMachine for TransactionCoordinator {
     fn tick(&mut self, now: MonotonicTime, wall_ms: Timestamp) -> Vec<TransactionEffect> {
         (self.now, self.wall_ms) = (now, wall_ms);
         while let Some(timer) = self.timers.pop_due(now) {
+            if timer != Timer::Measurement {
+                self.plan_measurement();
+            }
             match timer {
                 Timer::AbortTimedOut => self.abort_timed_out_transactions(),
                 Timer::RemoveExpired => self.remove_expired_ids(),
                 Timer::Complete(id) => self.append_complete(&id),
                 Timer::Resume(id) => self.resume(&id),
                 Timer::Refuse(id, token) => self.refuse(&id, token),
+                Timer::Measurement => self.measure_memory(),
             }
         }
         self.take_effects()
@@ -227,6 +241,7 @@ impl CoordinatorMachine for TransactionCoordinator {
         self.open_since.clear();
         self.unmarked.clear();
         self.begun.clear();
+        self.memory.set_measured(0);
         self.take_effects()
     }
 }
@@ -267,7 +282,7 @@ impl TransactionCoordinator {
         };
         let WaitingRequest { token, request, .. } = &waiting;
         let id = Arc::clone(request.transactional_id());
-        match decision {
+        match decision.and_then(|decision| self.reserve_memory(&id, decision)) {
             Ok(Decision::Reply(response)) => self.reply_from_memory(*token, response),
             Ok(Decision::Change(metadata, response)) => {
                 self.charge_rewrite(request, &metadata);

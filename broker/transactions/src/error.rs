@@ -33,6 +33,9 @@ pub enum TransactionError {
     /// answers if a record exceeds `max.message.bytes`).
     #[error("the transaction has too many partitions")]
     TooManyPartitions,
+    /// The broker's coordinators have no memory for another transactional id (`POLICY_VIOLATION`).
+    #[error("the coordinators have reached their memory limit")]
+    MemoryLimitReached,
     /// No such transactional id (`TRANSACTIONAL_ID_NOT_FOUND`).
     #[error("the transactional id does not exist")]
     TransactionalIdNotFound,

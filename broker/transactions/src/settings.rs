@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The coordinator's settings (`TransactionStateManagerConfig`).
 
+use odradek_coordinator_runtime::MemoryBudget;
 use odradek_model::ProducerEpoch;
 
 use crate::planted::PlantedBug;
 
 /// Settings of a [`TransactionCoordinator`](crate::TransactionCoordinator). Except for the maximum timeout, the defaults
 /// are Kafka's.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub struct TransactionSettings {
     /// `transaction.max.timeout.ms`: maximum timeout that a producer may ask for. Kafka's default is 15 minutes; here it is
     /// 1 hour, which Flink asks for by default.
@@ -22,6 +23,8 @@ pub struct TransactionSettings {
     /// How long a request waits for another change of its transactional id before it is refused with
     /// `CONCURRENT_TRANSACTIONS`. Kafka refuses it at once, and its clients wait for 20 ms or more before they repeat it.
     pub concurrent_wait_ms: i64,
+    /// The memory for transactional ids, which all transaction coordinators of a broker share.
+    pub memory: MemoryBudget,
     /// A bug that the coordinator has. In the settings, since each load of a journal creates a new coordinator.
     #[cfg(any(test, feature = "planted-bugs"))]
     pub planted_bug: Option<PlantedBug>,
@@ -38,6 +41,7 @@ impl Default for TransactionSettings {
             abort_interval_ms: 10_000,
             expiration_interval_ms: 3_600_000,
             concurrent_wait_ms: 100,
+            memory: MemoryBudget::default(),
             #[cfg(any(test, feature = "planted-bugs"))]
             planted_bug: None,
             #[cfg(any(test, feature = "planted-bugs"))]

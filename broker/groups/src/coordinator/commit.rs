@@ -110,6 +110,9 @@ impl GroupCoordinator {
         if !self.bytes_in_flight.admits(bytes) {
             return self.reply(token, response_of(error_response(request.topics, GroupError::JournalBusy)));
         }
+        if !self.reserve_for_offsets(request.group_id, &changes, request.producer.is_some()) {
+            return self.reply(token, response_of(error_response(request.topics, GroupError::MemoryLimitReached)));
+        }
         if !self.groups.contains_key(request.group_id) {
             // A consumer without group management: its first offset creates the group.
             let group = Group::new(Arc::clone(request.group_id), self.wall_ms);

@@ -47,6 +47,9 @@ impl GroupCoordinator {
             if !request.member_id.is_empty() {
                 return self.refuse_join(token, GroupError::UnknownMemberId, &request.member_id);
             }
+            if !self.reserve_for_group(&id) {
+                return self.refuse_join(token, GroupError::MemoryLimitReached, &request.member_id);
+            }
             self.groups.insert(Arc::clone(&id), Box::new(Group::new(Arc::clone(&id), self.wall_ms)));
         }
         let first_append = self.next_append;
@@ -101,6 +104,9 @@ impl GroupCoordinator {
             let limit_bytes = MAX_MEMBERS_BYTES;
             warn!(group = %group.id, limit_bytes, "metadata of the members exceeds the limit; refusing the join");
             return self.refuse_join(token, GroupError::GroupMaxSizeReached, &Arc::from(""));
+        }
+        if !self.reserve_for_member(present.is_none(), growth) {
+            return self.refuse_join(token, GroupError::MemoryLimitReached, &request.member_id);
         }
         group.received_bytes = group.received_bytes.saturating_add(bytes);
         if !request.member_id.is_empty() {

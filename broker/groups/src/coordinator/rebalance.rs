@@ -201,6 +201,8 @@ impl GroupCoordinator {
         let value = group.to_value(|member| assignments.get(&member.id).cloned().unwrap_or_default());
         if !has_allowed_size(group, &value) {
             self.fail_assignment(group, GroupError::UnknownServerError);
+        } else if !self.reserve_for_record(&group.id, value.encoded_len()) {
+            self.fail_assignment(group, GroupError::MemoryLimitReached);
         } else if is_first {
             group.unstored.proposal = Proposal::Queued(assignments);
             self.store_group(group);

@@ -39,12 +39,14 @@ impl Transactions {
     /// Without coordinators. Partitions send their questions to the returned channel.
     pub(super) fn new(
         settings: &BrokerSettings,
+        memory_bytes: usize,
         clock: Arc<dyn Clock>,
         runtime: Handle,
     ) -> (Self, TransactionQuestions) {
         let marker_writes = SharedRequests::new(SharedResponses::for_markers(), Arc::clone(&clock));
         let answers = SharedRequests::new(SharedResponses::for_questions(), Arc::clone(&clock));
-        let (coordinators, markers) = TransactionCoordinators::new(transaction_settings(settings), clock, runtime);
+        let (coordinators, markers) =
+            TransactionCoordinators::new(transaction_settings(settings, memory_bytes), clock, runtime);
         let (asking, questions) = mpsc::unbounded_channel();
         let inbox = Mutex::new(Some(TransactionInbox { markers, questions }));
         (Self { coordinators, marker_writes, answers, inbox }, asking)

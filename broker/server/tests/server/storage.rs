@@ -190,6 +190,7 @@ impl Rig {
                 self.runtime.handle().clone(),
             ),
             reads: Budget::new(1 << 20),
+            coordinator_memory: usize::MAX,
             folder: Arc::new(folder),
             runtime: self.runtime.handle().clone(),
             health: Arc::default(),

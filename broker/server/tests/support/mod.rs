@@ -211,6 +211,7 @@ impl Folder {
             controller,
             peers,
             reads: Budget::new(64 << 20),
+            coordinator_memory: usize::MAX,
             folder: Arc::clone(&self.replicas),
             runtime: Handle::current(),
             health: Arc::new(Health::default()),

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{AppendToken, CoordinatorMachine, RequestToken};
+use odradek_coordinator_runtime::{AppendToken, CoordinatorMachine, MemoryBudget, RequestToken};
 use odradek_model::{MonotonicTime, TopicId};
 
 use crate::coordinator::GroupCoordinator;
@@ -26,7 +26,11 @@ struct Rig {
 
 impl Rig {
     fn new(group: &str) -> Self {
-        let mut coordinator = GroupCoordinator::new(GroupSettings::default());
+        Self::with_budget(group, MemoryBudget::default())
+    }
+
+    fn with_budget(group: &str, memory: MemoryBudget) -> Self {
+        let mut coordinator = GroupCoordinator::new(GroupSettings { memory, ..GroupSettings::default() });
         coordinator.loaded(MonotonicTime(0), 0);
         Self {
             coordinator,
@@ -221,4 +225,35 @@ fn a_group_has_a_maximum_size_in_bytes() {
     rig.join("j", 9 * MIB);
     rig.join("k", 9 * MIB);
     assert_eq!(rig.errors(), [Some(GroupError::GroupMaxSizeReached)]);
+}
+
+#[test]
+fn a_full_budget_refuses_new_groups_before_new_offsets_and_no_replaced_offset() {
+    const REFUSED: [Option<GroupError>; 1] = [Some(GroupError::MemoryLimitReached)];
+    fn commit(rig: &mut Rig, group: &str, partition: i32) -> Vec<Option<GroupError>> {
+        rig.group = group.into();
+        rig.commit(partition..=partition);
+        rig.commit_appends();
+        rig.errors()
+    }
+    let budget = MemoryBudget::new(MIB);
+    let (mut rig, mut other) = (Rig::with_budget("", budget.clone()), Rig::with_budget("", budget));
+    let groups = (0..1_000).take_while(|group| commit(&mut rig, &group.to_string(), 0) == [None]).count();
+    assert_eq!(groups, 132, "three quarters of the budget");
+    assert_eq!(commit(&mut other, "other", 0), REFUSED);
+    other.join("i", 0);
+    assert_eq!(other.errors(), REFUSED);
+
+    let offsets = (1..1_000).take_while(|partition| commit(&mut rig, "0", *partition) == [None]).count();
+    assert_eq!(offsets, 820, "the last quarter");
+    assert_eq!(commit(&mut rig, "1", 0), [None]);
+    rig.join("i", 1_000);
+    assert_eq!(rig.errors(), REFUSED);
+
+    for group in ["0", "1"] {
+        rig.send(DeleteGroup { group_id: group.into() });
+        rig.commit_appends();
+    }
+    rig.pass(1_000);
+    assert_eq!(commit(&mut other, "other", 0), [None]);
 }

@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use odradek_coordinator_runtime::MemoryBudget;
 use odradek_model::ProducerIdAndEpoch;
 
 use super::driver::{Driver, Event};
@@ -15,7 +16,11 @@ const MANY: Range<i32> = 0..100_000;
 
 /// Transactional ids whose names and producer ids are the numbers below `count`.
 fn with_ids(count: i64) -> Driver {
-    let mut driver = Driver::new(TransactionSettings::default(), Vec::new());
+    with_ids_in_budget(count, MemoryBudget::default())
+}
+
+fn with_ids_in_budget(count: i64, memory: MemoryBudget) -> Driver {
+    let mut driver = Driver::new(TransactionSettings { memory, ..TransactionSettings::default() }, Vec::new());
     for id in 0..count {
         driver.request(TransactionRequest::InitProducerId(InitProducerId {
             transactional_id: id.to_string().into(),
@@ -56,4 +61,14 @@ fn a_stalled_journal_refuses_large_records_before_small_ones() {
     assert!(add(&mut driver, 12, 0..1));
     driver.answer(Ok(()));
     assert!(add(&mut driver, 11, MANY));
+}
+
+#[test]
+fn a_full_budget_refuses_new_ids_before_transactions() {
+    let mut driver = with_ids_in_budget(1_000, MemoryBudget::new(100_000));
+    let ids = driver.events.iter().filter(|event| matches!(event, Event::Append(..))).count();
+    assert_eq!(ids, 258, "three quarters of the budget");
+    assert!(add(&mut driver, 0, 0..2_000));
+    assert!(!add(&mut driver, 1, 0..2_000));
+    assert!(add(&mut driver, 1, 0..1));
 }
