@@ -43,7 +43,7 @@ sim-mistakes: setup-base ## Looks for every planted mistake of replicas and cont
 fuzz: setup-base ## Runs each fuzz target for FUZZ_SECONDS (default 60); ARGS=names of targets, or --help.
 	setup/fuzz $(ARGS)
 
-# The images that `make images` builds. Only consoles need the image `odradek`, whose release build takes minutes.
+# The images that `make images` builds. Only consoles need the image `odradek`.
 SERVER_IMAGES = odradek-broker odradek-operator
 IMAGES = $(SERVER_IMAGES) odradek
 E2E_IMAGES = $(SERVER_IMAGES) $(if $(filter --include-ignored,$(ARGS))$(findstring console,$(ARGS)),odradek)
@@ -58,9 +58,13 @@ E2E_TESTS = cargo test --locked --workspace --exclude odradek-sim --features odr
 
 .PHONY: e2e
 e2e: setup-e2e ## Scenarios on a real multi-node Kubernetes with real pods; ARGS=name, or --include-ignored for the long ones too.
-	for version in $(LATER_VERSIONS); do ODRADEK_VERSION=$$version $(MAKE) --no-print-directory images IMAGES="$(SERVER_IMAGES)"; done
-	$(MAKE) --no-print-directory images IMAGES="$(E2E_IMAGES)"
-	ODRADEK_BROKER_BIN=$(CARGO_TARGET_DIR)/release/odradek-broker \
+	for version in $(LATER_VERSIONS); do \
+		ODRADEK_VERSION=$$version setup/test-programs; \
+		ODRADEK_VERSION=$$version ODRADEK_PROFILE=debug setup/images $(SERVER_IMAGES); \
+	done
+	setup/test-programs
+	ODRADEK_PROFILE=debug setup/images $(E2E_IMAGES)
+	ODRADEK_BROKER_BIN=$(CARGO_TARGET_DIR)/debug/odradek-broker \
 	$(E2E_TESTS) --test site --test teardown --test brokers --test cluster -- --test-threads=1 $(ARGS)
 
 .PHONY: check-outages
@@ -116,12 +120,16 @@ check-exactly-once-frameworks: setup-frameworks ## Transactions of Apache Flink,
 check-upgrade: setup-clients ## Upgrades three brokers of an earlier version under load, and raises the feature level; FROM=commit.
 	setup/check-upgrade $(FROM)
 
+# The build that is shipped, for what compares a speed with a goal. One selection of packages, so that each is compiled once.
+DIST_BUILD = cargo build --quiet --locked --profile dist --features odradek/jemalloc \
+	-p odradek -p odradek-broker -p odradek-broker-loss -p odradek-bench -p odradek-isolation --bin odradek --bin odradek-broker
+
 .PHONY: check-isolation
 check-isolation: setup-base ## Attacks a broker with every request, with and without an account, while other clients are measured; ARGS=--help for more.
-	cargo build --quiet --locked --release -p odradek -p odradek-broker -p odradek-isolation
-	ODRADEK_BIN=$(or $(ODRADEK_BIN),$(CARGO_TARGET_DIR)/release/odradek) \
-	ODRADEK_BROKER_BIN=$(or $(ODRADEK_BROKER_BIN),$(CARGO_TARGET_DIR)/release/odradek-broker) \
-	$(CARGO_TARGET_DIR)/release/odradek-isolation $(ARGS)
+	$(DIST_BUILD) --bin odradek-isolation
+	ODRADEK_BIN=$(or $(ODRADEK_BIN),$(CARGO_TARGET_DIR)/dist/odradek) \
+	ODRADEK_BROKER_BIN=$(or $(ODRADEK_BROKER_BIN),$(CARGO_TARGET_DIR)/dist/odradek-broker) \
+	$(CARGO_TARGET_DIR)/dist/odradek-isolation $(ARGS)
 
 .PHONY: check-monitoring
 check-monitoring: setup-test ## A real Prometheus scrapes brokers and operator: dashboards, alerts with real faults, the cost of a scrape; ARGS=name.
@@ -137,8 +145,7 @@ check-console: setup-console ## The console in Chromium: keyboard, hostile recor
 
 .PHONY: bench
 bench: setup-bench ## Measures Odradek beside Apache Kafka in one run and prints the ratios; ARGS=--help for more.
-	cargo build --quiet --locked --profile dist --features odradek/jemalloc \
-		-p odradek -p odradek-broker -p odradek-broker-loss -p odradek-bench
+	$(DIST_BUILD) --bin odradek-bench --bin odradek-broker-loss
 	ODRADEK_BIN=$(or $(ODRADEK_BIN),$(CARGO_TARGET_DIR)/dist/odradek) \
 	ODRADEK_BROKER_BIN=$(or $(ODRADEK_BROKER_BIN),$(CARGO_TARGET_DIR)/dist/odradek-broker) \
 	ODRADEK_BROKER_LOSS_BIN=$(or $(ODRADEK_BROKER_LOSS_BIN),$(CARGO_TARGET_DIR)/dist/odradek-broker-loss) \

@@ -30,7 +30,7 @@ pub fn later_version(minors: u32) -> String {
 /// Time limit until a broker is ready, which takes seconds on an idle machine.
 pub const READY_LIMIT: Duration = Duration::from_mins(3);
 
-/// The archive of an image of a version, written by `make images`.
+/// The archive of an image of a version, written by `make e2e` or `make images`.
 pub fn image_archive(name: &str, version: &str) -> Result<PathBuf> {
     let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| tools::project_root().join("target"), PathBuf::from);
     let archive = target.join(format!("images/{name}-{version}.tar"));
