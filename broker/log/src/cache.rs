@@ -14,6 +14,9 @@ const SEGMENTS_MAX: usize = 1024;
 /// Default limit of index memory. A full 1-GiB segment has a 2-MiB offset index (8 bytes per 4 KiB) and a time
 /// index of at most 3 MiB, so a few readers of old data fit.
 const INDEX_BYTES_MAX: usize = 16 << 20;
+/// Limit of the files that all logs keep open for their next flush. A flush opens files too, so these must never use up
+/// those of the process.
+const MAX_OPEN_UNFLUSHED: usize = 64;
 
 /// The open file and the indexes of a sealed segment.
 #[derive(Debug)]
@@ -28,6 +31,8 @@ pub struct SegmentCache {
     segments_max: usize,
     index_bytes_max: usize,
     next_id: AtomicU64,
+    /// Each file that stays open for a flush has a reference.
+    unflushed: Arc<()>,
     state: Mutex<CacheState>,
 }
 
@@ -46,9 +51,11 @@ impl Default for SegmentCache {
 }
 
 impl SegmentCache {
-    /// Limits the number of open segments and the memory of their indexes. The last used segment always stays.
+    /// Limits the number of open segments and the memory of their indexes. The last used segment always stays. At most as
+    /// many files stay open for a flush.
     pub fn new(segments_max: usize, index_bytes_max: usize) -> Self {
-        Self { segments_max, index_bytes_max, next_id: AtomicU64::new(0), state: Mutex::default() }
+        let (next_id, unflushed, state) = (AtomicU64::new(0), Arc::new(()), Mutex::default());
+        Self { segments_max, index_bytes_max, next_id, unflushed, state }
     }
 
     /// Number of open sealed segments.
@@ -58,6 +65,12 @@ impl SegmentCache {
 
     pub(crate) fn next_id(&self) -> u64 {
         self.next_id.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Permits a file to stay open until its flush, for as long as the result exists. `None` if too many do.
+    pub(crate) fn permit_unflushed(&self) -> Option<Arc<()>> {
+        (Arc::strong_count(&self.unflushed) <= MAX_OPEN_UNFLUSHED.min(self.segments_max))
+            .then(|| Arc::clone(&self.unflushed))
     }
 
     /// The segment with this id, if it is loaded.
@@ -74,6 +87,11 @@ impl SegmentCache {
             state.insert(id, loaded);
             state.evict(self.segments_max, self.index_bytes_max);
         }
+    }
+
+    /// The default cache, with at most this many open segments.
+    pub fn with_at_most(segments: usize) -> Self {
+        Self::new(segments.min(SEGMENTS_MAX), INDEX_BYTES_MAX)
     }
 
     /// Removes the segment with this id.

@@ -2,14 +2,44 @@
 //! Fsync of a log without blocking its writer. A [`FlushHandle`] has the open files and runs on any thread; the
 //! log then records the result. One run covers all earlier appends (group commit).
 
+use crate::cache::SegmentCache;
 use crate::epochs::LeaderEpochCache;
 use crate::error::FlushError;
-use odradek_disk::{Disk, DiskError, DiskFile, DiskOperation, mark_failed_sync};
+use odradek_disk::{Disk, DiskError, DiskFile, DiskOperation, OpenMode, mark_failed_sync};
 use odradek_model::Offset;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+
+/// A file that a flush has to fsync.
+#[derive(Debug, Clone)]
+pub(crate) enum FileToSync {
+    /// Preferred: the kernel may forget a failed write of a closed file.
+    Open { file: Arc<dyn DiskFile>, _permit: Option<Arc<()>> },
+    /// Too many files of the broker wait for a flush.
+    Closed(PathBuf),
+}
+
+impl FileToSync {
+    pub(crate) fn new(file: Arc<dyn DiskFile>, path: PathBuf, cache: &SegmentCache) -> Self {
+        match cache.permit_unflushed() {
+            Some(permit) => Self::Open { file, _permit: Some(permit) },
+            None => Self::Closed(path),
+        }
+    }
+
+    fn sync(&self, disk: &dyn Disk) -> Result<(), DiskError> {
+        match self {
+            Self::Open { file, .. } => file.sync(),
+            Self::Closed(path) => match disk.open(path, OpenMode::ReadWrite) {
+                // It was deleted meanwhile, which the fsync of the directory makes durable.
+                Err(error) if error.is_not_found() => Ok(()),
+                opened => opened?.sync(),
+            },
+        }
+    }
+}
 
 /// The files to fsync so that all records below an offset survive a power loss.
 #[derive(Debug)]
@@ -17,7 +47,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 pub struct FlushHandle {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
-    pub(crate) files: Vec<Arc<dyn DiskFile>>,
+    pub(crate) files: Vec<FileToSync>,
     pub(crate) sync_dir: bool,
     pub(crate) dir_version: u64,
     pub(crate) up_to: Offset,
@@ -57,7 +87,7 @@ impl FlushHandle {
         let synced = self
             .files
             .iter()
-            .try_for_each(|file| file.sync())
+            .try_for_each(|file| file.sync(&*self.disk))
             .and_then(|()| if self.sync_dir { self.sync_dir() } else { Ok(()) });
         match synced.map_err(FlushError) {
             Ok(()) => {

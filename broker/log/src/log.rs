@@ -18,8 +18,8 @@ use crate::cache::SegmentCache;
 use crate::damage::ExpectedLog;
 use crate::epochs::{LeaderEpochCache, LeaderEpochs};
 use crate::error::{FlushError, LogError};
-use crate::file_names::INDEX_CHECKSUM;
-use crate::flush::{CompletedFlush, FlushHandle};
+use crate::file_names::{INDEX_CHECKSUM, PARTITION_METADATA};
+use crate::flush::{CompletedFlush, FileToSync, FlushHandle};
 use crate::partition_files::{write_aborted_index, write_indexes};
 use crate::partition_metadata;
 use crate::planted::Planted;
@@ -91,7 +91,7 @@ pub(crate) struct UnflushedFile {
     pub(crate) base_offset: Offset,
     /// `dir_version` when the file was written. A flush handle with a lower version does not include the file.
     pub(crate) dir_version: u64,
-    pub(crate) file: Arc<dyn DiskFile>,
+    pub(crate) file: FileToSync,
 }
 
 /// The single writer of a log. Dropping it without [`close_clean`](Self::close_clean) is an unclean shutdown.
@@ -227,7 +227,7 @@ impl Log {
         if let [.., sealed, active] = &recovered.segments[..]
             && active.base_offset > recovery_point
         {
-            let file = disk.open(&sealed.path, OpenMode::ReadWrite)?;
+            let file = FileToSync::new(disk.open(&sealed.path, OpenMode::ReadWrite)?, sealed.path.clone(), &cache);
             unflushed_files.push(UnflushedFile { base_offset: sealed.base_offset, dir_version: 1, file });
         }
         let removals = Removals::load(&*disk, &dir)?;
@@ -397,6 +397,16 @@ impl Log {
         self.segments.last().expect("a log always has an active segment")
     }
 
+    /// Fails unless the process can open `count` more files. To be called before a change that leaves the log read-only
+    /// if it is interrupted. Other threads may still take the files afterwards.
+    pub(crate) fn check_free_files(&self, count: usize) -> Result<(), LogError> {
+        let path = self.dir.join(PARTITION_METADATA);
+        match (0..count).map(|_| self.disk.open(&path, OpenMode::Read)).collect::<Result<Vec<_>, _>>() {
+            Err(error) if error.is_lack_of_resources() => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
     pub(crate) fn check_writable(&self) -> Result<(), LogError> {
         if self.has_failed() {
             return Err(LogError::Failed { dir: self.dir.clone() });
@@ -422,7 +432,7 @@ impl Log {
     /// A handle that flushes all records appended so far. Pass its result to [`record_flush`](Self::record_flush).
     pub fn flush_handle(&self) -> FlushHandle {
         let mut files: Vec<_> = self.unflushed_files.iter().map(|unflushed| unflushed.file.clone()).collect();
-        files.push(self.active_file.clone());
+        files.push(FileToSync::Open { file: self.active_file.clone(), _permit: None });
         FlushHandle {
             disk: self.disk.clone(),
             dir: self.dir.clone(),

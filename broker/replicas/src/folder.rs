@@ -196,6 +196,11 @@ impl ReplicaFolder {
         })
     }
 
+    /// Limits the sealed segments that stay open after a read. To be called before a log is opened.
+    pub fn limit_open_segments(&mut self, segments: usize) {
+        self.cache = Arc::new(SegmentCache::with_at_most(segments));
+    }
+
     /// Sets the boot id of the running kernel (empty if unknown) and stores it for the next start. If the writes of
     /// the last run did not all survive, it is stored only by [`store_boot_id`](Self::store_boot_id): a log that no
     /// start has recovered yet may be incomplete after a loss of power, which is not damage.

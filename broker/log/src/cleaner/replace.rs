@@ -71,6 +71,8 @@ impl Log {
         let first = self.segments.iter().position(|segment| Arc::ptr_eq(segment, &sources[0].0));
         // Retention deletes only the oldest segments, so all others are there if the first one is.
         let Some(first) = first else { return Ok(false) };
+        // The fsyncs of the directory open it.
+        self.check_free_files(2)?;
         let replaced = first..first + sources.len();
         let (base, end) = (cleaned.base_offset, cleaned.end_offset);
         let swap = swap_path(&self.dir, base, end);

@@ -4,6 +4,7 @@
 use crate::aborted::AbortedTransaction;
 use crate::error::{AppendError, LogError};
 use crate::file_names::FileKind;
+use crate::flush::FileToSync;
 use crate::index::{IndexBuilder, SegmentIndexes};
 use crate::log::{Log, UnflushedFile};
 use crate::partition_files::{remove_indexes, write_aborted_index, write_indexes, write_producer_snapshot};
@@ -19,7 +20,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// With this many open files of unflushed segments, a roll flushes first. A roll adds at most five, so the writer waits for
+/// With this many files of unflushed segments, a roll flushes first. A roll adds at most five, so the writer waits for
 /// the disk only if the background flush is four segments behind, and a log has at most 20 such files.
 const MAX_UNFLUSHED_FILES: usize = 16;
 
@@ -398,10 +399,11 @@ impl Log {
         // Readers use the in-memory indexes until both files are complete; they would load and cache old or
         // partial files.
         let indexes = sealed.with_active(|parts| parts.builder.clone().seal()).expect("the last segment is active");
-        let mut files = vec![self.active_file.clone()];
-        files.extend(write_aborted_index(&*self.disk, &self.dir, sealed.base_offset, &indexes)?);
+        let mut files = vec![(FileKind::Log, self.active_file.clone())];
+        let aborted = write_aborted_index(&*self.disk, &self.dir, sealed.base_offset, &indexes)?;
+        files.extend(aborted.map(|file| (FileKind::AbortedIndex, file)));
         match write_indexes(&*self.disk, &self.dir, sealed.base_offset, &indexes) {
-            Ok(index_files) => files.extend(index_files),
+            Ok([offsets, times]) => files.extend([(FileKind::OffsetIndex, offsets), (FileKind::TimeIndex, times)]),
             // The log continues: indexes can be rebuilt from the batches.
             Err(error) => {
                 tracing::warn!(
@@ -416,11 +418,14 @@ impl Log {
         let file = self.disk.open(&path, OpenMode::Create)?;
         sealed.seal(!indexes.aborted.is_empty());
         let (base, dir_version) = (sealed.base_offset, self.dir_version);
-        self.unflushed_files.extend(files.into_iter().map(|file| UnflushedFile {
-            base_offset: base,
-            dir_version,
-            file,
-        }));
+        for (kind, file) in files {
+            let file = if self.planted.has(PlantedBug::UnflushedFilesUnbounded) {
+                FileToSync::Open { file, _permit: None }
+            } else {
+                FileToSync::new(file, kind.path(&self.dir, base), &self.cache)
+            };
+            self.unflushed_files.push(UnflushedFile { base_offset: base, dir_version, file });
+        }
         self.try_write_snapshot();
         let parts = ActiveParts { file: file.clone(), builder: IndexBuilder::new(base_offset) };
         let id = self.cache.next_id();
@@ -448,6 +453,7 @@ impl Log {
         match self.write_snapshot() {
             Ok(Some(file)) => {
                 let (base_offset, dir_version) = (self.active().base_offset, self.dir_version);
+                let file = FileToSync::new(file, FileKind::ProducerSnapshot.path(&self.dir, self.end), &self.cache);
                 self.unflushed_files.push(UnflushedFile { base_offset, dir_version, file });
             }
             Ok(None) => {}

@@ -20,6 +20,8 @@ use std::sync::atomic::Ordering;
 
 /// Maximum number of segments that one call deletes: their files stay open ([`Log::take_deleted_files`]).
 const DELETED_SEGMENTS_MAX: usize = 256;
+/// Files that a truncation opens at a time, with a margin: segment, copy, directory, snapshot and index.
+const TRUNCATION_FILES: usize = 8;
 
 /// Result of retention or of a deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -222,6 +224,7 @@ impl Log {
     }
 
     fn run_truncation<T>(&mut self, truncate: impl FnOnce(&mut Self) -> Result<T, LogError>) -> Result<T, LogError> {
+        self.check_free_files(TRUNCATION_FILES)?;
         mark_truncation(&*self.disk, &self.dir)?;
         let outcome = truncate(self);
         if outcome.is_ok() {

@@ -18,7 +18,7 @@ const EXPIRATION_MS: i64 = 10_000;
 const DAY_MS: i64 = 86_400_000;
 const CACHED_SEGMENTS: usize = 2;
 /// The active segment, the unflushed files and the cache.
-const MAX_OPEN_FILES: u64 = 1 + 20 + CACHED_SEGMENTS as u64;
+const MAX_OPEN_FILES: u64 = 1 + 2 * CACHED_SEGMENTS as u64;
 
 #[derive(Debug, Clone)]
 enum Step {

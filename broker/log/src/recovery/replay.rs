@@ -136,7 +136,7 @@ impl LogLoader<'_> {
         match write_producer_snapshot(self.disk, self.dir, base, &replay.producers) {
             Ok(_) => drop(snapshots.insert(base)),
             Err(error) => {
-                tracing::warn!(%error, "failed to write producer state snapshot; recovery will replay batches")
+                tracing::warn!(%error, "failed to write producer state snapshot; recovery will replay batches");
             }
         }
     }

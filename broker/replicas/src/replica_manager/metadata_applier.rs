@@ -98,9 +98,9 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
     /// durable writes take 20 ms on a usual disk.
     fn write_checkpoints(&mut self, reason: CheckpointReason) {
         if let Err(error) = self.manager.replicas.write_checkpoints() {
-            // On a full disk deletions free space, and an entry of a deleted topic affects only a topic with the same
+            // Deletions free space and open files, and an entry of a deleted topic affects only a topic with the same
             // name.
-            if error.is_no_space() && reason == CheckpointReason::ClosedReplicas {
+            if error.is_lack_of_resources() && reason == CheckpointReason::ClosedReplicas {
                 tracing::warn!(%error, "cannot write checkpoints after topics were deleted; retrying later");
             } else {
                 let failure = &self.manager.replica_context.failure;

@@ -96,7 +96,10 @@ impl ReplicaManager {
         match self.shortages().postponed.len() {
             0 => tracing::info!(replicas = postponed.len(), "no replica waits for resources any more"),
             replicas => {
-                tracing::warn!(replicas, "replicas are offline for lack of space, open files or memory; retrying later")
+                tracing::warn!(
+                    replicas,
+                    "replicas are offline for lack of space, open files or memory; retrying later"
+                );
             }
         }
         postponed.into_keys().collect()
