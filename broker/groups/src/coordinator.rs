@@ -270,7 +270,7 @@ impl CoordinatorMachine for GroupCoordinator {
         self.transactions.clear();
         self.queued_groups.clear();
         self.cleanups = Cleanups::default();
-        self.memory.set_measured(0);
+        self.memory.set_measured(0, 0);
         self.take_effects()
     }
 }

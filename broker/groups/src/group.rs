@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{RecordReader, RequestToken};
+use odradek_coordinator_runtime::RequestToken;
 use odradek_model::{MonotonicTime, Timestamp};
 
 use crate::records::{CommittedOffset, GroupValue, MemberValue};
+use crate::subscription::Subscription;
 use crate::unstored::Unstored;
 use crate::{GroupError, JoinGroupResponse, JoinedMember, Protocol};
 
@@ -114,7 +115,7 @@ pub(crate) struct Group {
     /// Number of members that support a protocol.
     supported: BTreeMap<Arc<str>, usize>,
     /// Subscribed topics of protocol type `consumer`; `None` if unknown.
-    pub(crate) subscribed: Option<BTreeSet<Arc<str>>>,
+    pub(crate) subscribed: Option<Subscription>,
     /// Whether a member joined during the initial rebalance delay.
     pub(crate) new_member_added: bool,
     /// The current initial rebalance delay and the remaining time after it, in milliseconds. `None` if the join
@@ -439,29 +440,15 @@ impl Group {
         }
     }
 
-    fn compute_subscribed(&self) -> Option<BTreeSet<Arc<str>>> {
+    fn compute_subscribed(&self) -> Option<Subscription> {
         if !self.is_of_consumers() {
             return None;
         }
         if self.members.is_empty() {
-            return Some(BTreeSet::new());
+            return Some(Subscription::default());
         }
         let protocol = self.protocol.as_deref()?;
-        let mut topics = BTreeSet::new();
-        for member in self.members.values() {
-            topics.extend(subscription_topics(&member.metadata(Some(protocol)))?);
-        }
-        Some(topics)
+        let metadata: Vec<Bytes> = self.members.values().map(|member| member.metadata(Some(protocol))).collect();
+        Subscription::of_members(&metadata)
     }
-}
-
-/// The topics of a `ConsumerProtocolSubscription`: all its versions begin with the version and the topics. `None` if
-/// the bytes are malformed.
-fn subscription_topics(metadata: &[u8]) -> Option<Vec<Arc<str>>> {
-    let mut reader = RecordReader::new("subscription", metadata);
-    if reader.i16().ok()? < 0 {
-        return None;
-    }
-    let count = reader.count(false).ok()?;
-    (0..count).map(|_| reader.text(false).ok().map(Arc::from)).collect()
 }

@@ -16,6 +16,7 @@ mod messages;
 mod planted;
 mod records;
 mod settings;
+mod subscription;
 mod unstored;
 
 pub use coordinator::{CommittedTopic, GroupCoordinator, GroupDescription, GroupSize, GroupSummary, MemberDescription};

@@ -39,6 +39,8 @@ pub struct Budget {
     total: usize,
     /// Charged bytes, with those of the large request. Written under the lock, read without it by metrics.
     used: AtomicUsize,
+    /// The part of them that is for unread responses.
+    unread: AtomicUsize,
     state: Mutex<BudgetState>,
     shares: Mutex<HashMap<Flow, Weak<FlowShare>>>,
 }
@@ -188,7 +190,13 @@ impl BudgetState {
 impl Budget {
     /// A budget of `total` bytes.
     pub fn new(total: usize) -> Arc<Self> {
-        Arc::new(Self { total, used: AtomicUsize::new(0), state: Mutex::default(), shares: Mutex::default() })
+        Arc::new(Self {
+            total,
+            used: AtomicUsize::new(0),
+            unread: AtomicUsize::new(0),
+            state: Mutex::default(),
+            shares: Mutex::default(),
+        })
     }
 
     /// Charged bytes.
@@ -244,6 +252,7 @@ impl Budget {
     pub fn charge_unread(self: &Arc<Self>, flow: Flow, bytes: usize) -> Charge {
         let share = self.share(flow);
         share.bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.unread.fetch_add(bytes, Ordering::Relaxed);
         self.used.fetch_add(bytes, Ordering::Relaxed);
         Charge { budget: Arc::clone(self), bytes, request: None, unread: Some(share) }
     }
@@ -257,6 +266,12 @@ impl Budget {
     /// Whether the unread responses of a flow take more than half of the budget. Its expensive requests then wait.
     pub fn has_too_much_unread(&self, flow: &Flow) -> bool {
         self.unread_of(flow) > self.total / 2
+    }
+
+    /// Whether the unread responses of all flows take more than twice the budget. All expensive requests then wait, until
+    /// these responses are read or their connections closed.
+    pub fn is_flooded_with_unread(&self) -> bool {
+        self.unread.load(Ordering::Relaxed) > self.total.saturating_mul(2)
     }
 
     /// Whether more is charged than the budget has.
@@ -393,6 +408,7 @@ impl Charge {
         let mut state = self.budget.lock();
         self.budget.used.fetch_sub(surplus, Ordering::Relaxed);
         if let Some(share) = &self.unread {
+            self.budget.unread.fetch_sub(surplus, Ordering::Relaxed);
             share.bytes.fetch_sub(surplus, Ordering::Relaxed);
         }
         if let Some(request) = &self.request {

@@ -52,7 +52,7 @@ impl RequestThreads {
     /// Does the work of a client's request when it is this client's turn.
     pub(crate) async fn run<T: Send + 'static>(&self, flow: &Flow, work: impl FnOnce() -> T + Send + 'static) -> T {
         // Its unread responses are written, or its connections closed, within a limited time.
-        let has_unread = || self.responses.has_too_much_unread(flow);
+        let has_unread = || self.responses.has_too_much_unread(flow) || self.responses.is_flooded_with_unread();
         let permit = loop {
             while has_unread() {
                 sleep(UNREAD_CHECK).await;

@@ -241,7 +241,7 @@ impl CoordinatorMachine for TransactionCoordinator {
         self.open_since.clear();
         self.unmarked.clear();
         self.begun.clear();
-        self.memory.set_measured(0);
+        self.memory.set_measured(0, 0);
         self.take_effects()
     }
 }

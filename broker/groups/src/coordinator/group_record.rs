@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use odradek_coordinator_runtime::JournalValue;
 use odradek_model::MonotonicTime;
 use tracing::warn;
 
@@ -56,7 +57,7 @@ impl GroupCoordinator {
         if is_stable && let Some(next) = self.rewrite_delay(group) {
             return self.timers.schedule(Timer::Rewrite(Arc::clone(&group.id)), next);
         }
-        let is_in_flight = self.values.get(&group.id).is_some_and(|value| value.is_changing());
+        let is_in_flight = self.values.get(&group.id).is_some_and(JournalValue::is_changing);
         let skips_queue = is_stable && self.planted.has(PlantedBug::RecordForEachStaticJoin);
         if (is_in_flight || !self.bytes_in_flight.admits_any()) && !skips_queue {
             if !std::mem::replace(&mut group.is_queued, true) {

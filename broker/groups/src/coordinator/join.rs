@@ -41,6 +41,8 @@ impl GroupCoordinator {
         if request.protocols.len() > MAX_PROTOCOLS {
             return self.refuse_join(token, GroupError::InconsistentGroupProtocol, &request.member_id);
         }
+        // The member keeps the list.
+        request.protocols.shrink_to_fit();
         let id = Arc::clone(&request.group_id);
         let is_new_group = !self.groups.contains_key(&id);
         if is_new_group {
@@ -105,7 +107,10 @@ impl GroupCoordinator {
             warn!(group = %group.id, limit_bytes, "metadata of the members exceeds the limit; refusing the join");
             return self.refuse_join(token, GroupError::GroupMaxSizeReached, &Arc::from(""));
         }
-        if !self.reserve_for_member(present.is_none(), growth) {
+        let new_protocols = request.protocols.len().saturating_sub(present.map_or(0, |member| member.protocols.len()));
+        if !self.reserve_for_protocol_type(group, &request.protocol_type)
+            || !self.reserve_for_member(present.is_none(), new_protocols, growth)
+        {
             return self.refuse_join(token, GroupError::MemoryLimitReached, &request.member_id);
         }
         group.received_bytes = group.received_bytes.saturating_add(bytes);

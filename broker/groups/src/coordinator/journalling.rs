@@ -128,12 +128,13 @@ impl GroupCoordinator {
             RecordKey::Offset { group, topic, partition } => {
                 let value = value.map(decode_offset_value).transpose()?;
                 let transaction = self.transaction_of(producer);
-                if let Some(producer) = transaction.filter(|_| value.is_some()) {
-                    self.add_to_transaction(producer, &key);
-                }
+                let writer = transaction.filter(|_| value.is_some());
                 let topics = self.offsets.entry(Arc::clone(group)).or_default();
                 let partitions = topics.entry(Arc::clone(topic)).or_default();
                 partitions.entry(*partition).or_default().replay(position, transaction, value);
+                if let Some(producer) = writer {
+                    self.add_to_transaction(producer, &key);
+                }
             }
             RecordKey::Group { group } => {
                 if let Some(value) = value {

@@ -3,21 +3,25 @@
 //! nodes of maps, which have space for eleven entries.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use odradek_coordinator_runtime::Growth;
 
 use super::journalling::JournalChange;
 use super::offset_value::OffsetValue;
 use super::{GroupCoordinator, Timer};
-use crate::group::Group;
+use crate::group::{Group, GroupState};
+use crate::records::RecordKey;
+use crate::subscription::Subscription;
 use crate::unstored::Proposal;
 
 /// A group, its record, and the first nodes of its maps of members, protocols and topics.
 const BYTES_PER_GROUP: usize = 4_096;
 /// A member or a pending one, with its timer, beside its strings.
 const BYTES_PER_MEMBER: usize = 512;
-/// A topic in a group's subscription, beside its name.
-const BYTES_PER_SUBSCRIPTION: usize = 64;
+/// A protocol of a member, beside its name and metadata: its entries in the member and in the group, and two allocations.
+const BYTES_PER_PROTOCOL: usize = 160;
 /// The first node of the offsets of a topic.
 const BYTES_PER_TOPIC: usize = 1_536;
 /// An offset, committed or in a transaction, beside its metadata.
@@ -53,39 +57,49 @@ impl GroupCoordinator {
         self.memory.reserve(new_group(id, 0), self.now)
     }
 
-    /// Reserves memory for a member whose strings and protocols grow by `bytes`.
-    pub(super) fn reserve_for_member(&mut self, is_new: bool, bytes: usize) -> bool {
-        self.memory.reserve(Growth::ExistingKey(usize::from(is_new) * BYTES_PER_MEMBER + bytes), self.now)
+    /// Reserves memory for a member that gets more protocols, and whose strings and metadata grow by `bytes`.
+    pub(super) fn reserve_for_member(&mut self, is_new: bool, new_protocols: usize, bytes: usize) -> bool {
+        let entries = usize::from(is_new) * BYTES_PER_MEMBER + new_protocols * BYTES_PER_PROTOCOL;
+        self.memory.reserve(Growth::Transient(entries + bytes), self.now)
+    }
+
+    /// Reserves memory for a protocol type, which stays with the group when its members have left.
+    pub(super) fn reserve_for_protocol_type(&mut self, group: &Group, protocol_type: &str) -> bool {
+        let present = group.protocol_type.as_deref().map_or(0, protocol_type_bytes);
+        self.memory.reserve(Growth::ExistingKey(protocol_type_bytes(protocol_type).saturating_sub(present)), self.now)
     }
 
     /// Reserves memory for the next record of a group, which has `bytes`.
     pub(super) fn reserve_for_record(&mut self, id: &str, bytes: usize) -> bool {
         let growth = bytes.saturating_sub(self.record_bytes(id));
-        self.memory.reserve(Growth::ExistingKey(COPIES_OF_RECORD * growth), self.now)
+        self.memory.reserve(Growth::Transient(COPIES_OF_RECORD * growth), self.now)
     }
 
     /// Measures the state now or soon, if that is necessary after an event.
     pub(super) fn plan_measurement(&mut self) {
-        if self.memory.needs_measurement() {
+        if self.memory.plan_measurement(&mut self.timers, Timer::Measurement, self.now) {
             self.measure_memory();
-        } else if let Some(deadline) = self.memory.measurement_deadline(self.now)
-            && !self.timers.is_scheduled(&Timer::Measurement)
-        {
-            self.timers.schedule(Timer::Measurement, deadline);
         }
     }
 
     /// Takes time in proportion to the number of groups and offsets.
     pub(super) fn measure_memory(&mut self) {
-        let groups =
-            self.groups.values().map(|group| group_bytes(group) + COPIES_OF_RECORD * self.record_bytes(&group.id));
+        let (mut groups, mut transient) = (0, 0);
+        for group in self.groups.values() {
+            let bytes = group_bytes(group) + COPIES_OF_RECORD * self.record_bytes(&group.id);
+            groups += bytes;
+            if !group.members.is_empty() || !group.pending_join.is_empty() {
+                transient += bytes - BYTES_PER_GROUP;
+            }
+        }
         let topics = self.offsets.values().flatten().map(|(topic, partitions)| topic_bytes(topic, partitions));
-        let bytes = groups.chain(topics).sum();
-        self.memory.set_measured(bytes);
+        let keys = self.transactions.values().flatten().map(key_bytes);
+        let bytes = groups + topics.chain(keys).sum::<usize>();
+        self.memory.set_measured(bytes, transient);
     }
 
     fn record_bytes(&self, id: &str) -> usize {
-        self.values.get(id).and_then(|value| value.latest()).map_or(0, |record| record.len())
+        self.values.get(id).and_then(|value| value.latest()).map_or(0, Bytes::len)
     }
 }
 
@@ -93,15 +107,31 @@ fn new_group(id: &str, content_bytes: usize) -> Growth {
     Growth::NewKey(BYTES_PER_GROUP + id.len() + content_bytes)
 }
 
+/// The types of Kafka's clients, such as `consumer`, are part of [`BYTES_PER_GROUP`].
+fn protocol_type_bytes(protocol_type: &str) -> usize {
+    COPIES_OF_RECORD * protocol_type.len().saturating_sub(32)
+}
+
 fn group_bytes(group: &Group) -> usize {
-    let members = group.bytes + BYTES_PER_MEMBER * group.members.len();
+    let protocols: usize = group.members.values().map(|member| BYTES_PER_PROTOCOL * member.protocols.len()).sum();
+    let protocol_type = group.protocol_type.as_deref().map_or(0, protocol_type_bytes);
+    let members = group.bytes + BYTES_PER_MEMBER * group.members.len() + protocols;
     let pending: usize = group.pending_join.iter().map(|id| BYTES_PER_MEMBER + id.len()).sum();
-    let subscribed: usize = group.subscribed.iter().flatten().map(|topic| BYTES_PER_SUBSCRIPTION + topic.len()).sum();
+    // The end of the join phase builds the subscription from the members' metadata, and is never refused.
+    let will_subscribe = group.state == GroupState::PreparingRebalance && group.is_of_consumers();
+    let expected = if will_subscribe { group.bytes } else { 0 };
+    let subscribed = group.subscribed.as_ref().map_or(0, Subscription::bytes).max(expected);
     let proposed = match &group.unstored.proposal {
-        Proposal::Queued(assignments) => assignments.values().map(|assignment| assignment.len()).sum(),
+        Proposal::Queued(assignments) => assignments.values().map(Bytes::len).sum(),
         Proposal::Missing | Proposal::Appended => 0,
     };
-    BYTES_PER_GROUP + group.id.len() + members + pending + subscribed + COPIES_OF_RECORD * proposed
+    BYTES_PER_GROUP + group.id.len() + protocol_type + members + pending + subscribed + COPIES_OF_RECORD * proposed
+}
+
+/// A key of an open transaction, with its share of the group's name. It stays if its offset is deleted.
+fn key_bytes(key: &RecordKey) -> usize {
+    let (RecordKey::Offset { group, .. } | RecordKey::Group { group }) = key;
+    BYTES_PER_OFFSET + group.len() / Arc::strong_count(group)
 }
 
 fn topic_bytes(topic: &str, partitions: &BTreeMap<i32, OffsetValue>) -> usize {

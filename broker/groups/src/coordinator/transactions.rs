@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Offsets in transactions: TxnOffsetCommit, and the markers that end transactions (KIP-98).
 
+use std::sync::Arc;
+
 use odradek_coordinator_runtime::RequestToken;
 use odradek_model::ProducerId;
 use odradek_records::TransactionMarker;
@@ -70,7 +72,13 @@ impl GroupCoordinator {
 
     /// Remembers that the producer's transaction has a committed record with this key.
     pub(super) fn add_to_transaction(&mut self, producer: ProducerId, key: &RecordKey) {
-        self.transactions.entry(producer).or_default().insert(key.clone());
+        let RecordKey::Offset { group, topic, partition } = key else { return };
+        // The names of the stored offset: each request, and each loaded record, has copies of its own.
+        let stored = self.offsets.get_key_value(group);
+        let stored = stored.and_then(|(group, topics)| Some((group, topics.get_key_value(topic)?.0)));
+        let (group, topic) = stored.unwrap_or((group, topic));
+        let key = RecordKey::Offset { group: Arc::clone(group), topic: Arc::clone(topic), partition: *partition };
+        self.transactions.entry(producer).or_default().insert(key);
     }
 
     /// The transaction that decides about a record.

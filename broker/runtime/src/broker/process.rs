@@ -62,10 +62,12 @@ impl Process {
         let runtime = Handle::current();
         let (open_files, memory) = (raise_open_files(), config.memory_limit_bytes.unwrap_or_else(memory::limit));
         let brokers = u64::from(other_brokers) + 1;
+        // The state of all brokers of a process is loaded at the same time.
+        let coordinators = MemoryPlan::from_limit(memory / brokers).coordinators;
         Self {
             open_files: usize::try_from(open_files).unwrap_or(usize::MAX),
             capacity: capacity::of_broker(open_files / brokers, memory / brokers),
-            memory: MemoryPlan::from_limit(memory),
+            memory: MemoryPlan { coordinators, ..MemoryPlan::from_limit(memory) },
             config: Arc::new(config),
             disk,
             gate,

@@ -22,7 +22,7 @@ impl TransactionCoordinator {
             None => (Growth::NewKey(BYTES_PER_ID + id.len()), TransactionError::MemoryLimitReached),
             // Clients retry, and other transactions end.
             Some(present) => (
-                Growth::ExistingKey(partitions_memory(changed).saturating_sub(partitions_memory(present))),
+                Growth::Transient(partitions_memory(changed).saturating_sub(partitions_memory(present))),
                 TransactionError::CoordinatorLoadInProgress,
             ),
         };
@@ -31,20 +31,19 @@ impl TransactionCoordinator {
 
     /// Measures the state now or soon, if that is necessary after an event.
     pub(super) fn plan_measurement(&mut self) {
-        if self.memory.needs_measurement() {
+        if self.memory.plan_measurement(&mut self.timers, Timer::Measurement, self.now) {
             self.measure_memory();
-        } else if let Some(deadline) = self.memory.measurement_deadline(self.now)
-            && !self.timers.is_scheduled(&Timer::Measurement)
-        {
-            self.timers.schedule(Timer::Measurement, deadline);
         }
     }
 
     /// Takes time in proportion to the number of ids.
     pub(super) fn measure_memory(&mut self) {
-        let ids = self.transactions.iter();
-        let bytes = ids.map(|(id, value)| BYTES_PER_ID + id.len() + value.latest().map_or(0, partitions_memory)).sum();
-        self.memory.set_measured(bytes);
+        let (mut ids, mut partitions) = (0, 0);
+        for (id, value) in &self.transactions {
+            ids += BYTES_PER_ID + id.len();
+            partitions += value.latest().map_or(0, partitions_memory);
+        }
+        self.memory.set_measured(ids + partitions, partitions);
     }
 }
 

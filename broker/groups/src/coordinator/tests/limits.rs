@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{AppendToken, CoordinatorMachine, MemoryBudget, RequestToken};
+use odradek_coordinator_runtime::{AppendToken, CoordinatorMachine, MemoryBudget, RequestToken, StateMemory};
 use odradek_model::{MonotonicTime, TopicId};
 
 use crate::coordinator::GroupCoordinator;
@@ -172,7 +172,7 @@ fn a_repeated_partition_is_written_once() {
 fn each_large_deletion_has_one_small_batch_in_flight() {
     let deletions: [fn(&mut Rig); 4] = [
         |rig| {
-            rig.send(OffsetDelete { group_id: Arc::clone(&rig.group), topics: vec![("t".into(), (0..400).collect())] })
+            rig.send(OffsetDelete { group_id: Arc::clone(&rig.group), topics: vec![("t".into(), (0..400).collect())] });
         },
         |rig| rig.send(DeleteGroup { group_id: Arc::clone(&rig.group) }),
         |rig| rig.pass(GroupSettings::default().offsets_retention_ms),
@@ -247,7 +247,7 @@ fn a_full_budget_refuses_new_groups_before_new_offsets_and_no_replaced_offset() 
     let offsets = (1..1_000).take_while(|partition| commit(&mut rig, "0", *partition) == [None]).count();
     assert_eq!(offsets, 820, "the last quarter");
     assert_eq!(commit(&mut rig, "1", 0), [None]);
-    rig.join("i", 1_000);
+    rig.join("i", MIB / 4);
     assert_eq!(rig.errors(), REFUSED);
 
     for group in ["0", "1"] {
@@ -256,4 +256,37 @@ fn a_full_budget_refuses_new_groups_before_new_offsets_and_no_replaced_offset() 
     }
     rig.pass(1_000);
     assert_eq!(commit(&mut other, "other", 0), [None]);
+}
+
+#[test]
+fn a_member_keeps_no_space_for_repeated_protocols() {
+    let mut rig = Rig::new("g");
+    rig.send(JoinGroup {
+        group_id: "g".into(),
+        member_id: "".into(),
+        group_instance_id: Some("i".into()),
+        session_timeout_ms: 60_000,
+        rebalance_timeout_ms: 60_000,
+        protocol_type: "test".into(),
+        protocols: vec![Protocol { name: "p".into(), metadata: Bytes::new() }; 1_000],
+        client_id: "c".into(),
+        client_host: "/h".into(),
+        requires_known_member_id: true,
+        supports_skipping_assignment: true,
+        new_member_suffix: "0".into(),
+    });
+    assert_eq!(rig.coordinator.groups["g"].members["i-0"].protocols.capacity(), 1);
+}
+
+#[test]
+fn a_member_joins_although_loaded_journals_exceed_the_budget() {
+    let budget = MemoryBudget::new(MIB);
+    let mut rig = Rig::with_budget("g", budget.clone());
+    rig.commit(0..1);
+    rig.commit_appends();
+    let mut loaded = StateMemory::new(budget, "journal");
+    loaded.set_measured(2 * MIB, 0);
+    rig.join("i", 1_000);
+    rig.pass(3_000);
+    assert_eq!(rig.errors(), [None, None]);
 }

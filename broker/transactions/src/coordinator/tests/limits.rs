@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use odradek_coordinator_runtime::MemoryBudget;
+use odradek_coordinator_runtime::{MemoryBudget, StateMemory};
 use odradek_model::ProducerIdAndEpoch;
 
 use super::driver::{Driver, Event};
@@ -71,4 +71,13 @@ fn a_full_budget_refuses_new_ids_before_transactions() {
     assert!(add(&mut driver, 0, 0..2_000));
     assert!(!add(&mut driver, 1, 0..2_000));
     assert!(add(&mut driver, 1, 0..1));
+}
+
+#[test]
+fn a_transaction_begins_although_loaded_journals_exceed_the_budget() {
+    let budget = MemoryBudget::new(100_000);
+    let mut driver = with_ids_in_budget(1, budget.clone());
+    let mut loaded = StateMemory::new(budget, "journal");
+    loaded.set_measured(150_000, 0);
+    assert!(add(&mut driver, 0, 0..1));
 }
