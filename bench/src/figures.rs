@@ -25,7 +25,7 @@ pub(crate) enum Goal {
 /// Median and extremes of the values of one figure.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Spread {
-    median: f64,
+    pub(crate) median: f64,
     /// Nine of ten values are at most this one.
     ninetieth: f64,
     min: f64,
@@ -34,7 +34,7 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
-    fn of(values: &[f64]) -> Option<Self> {
+    pub(crate) fn of(values: &[f64]) -> Option<Self> {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
         let (first, last) = (*sorted.first()?, *sorted.last()?);

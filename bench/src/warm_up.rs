@@ -2,6 +2,7 @@
 //! Repeats a load until its cost is stable. A JVM compiles its hot code for minutes, and meanwhile needs several times the
 //! processor time that it needs later.
 
+use crate::figures::Spread;
 use crate::say;
 use anyhow::Result;
 use odradek_client_tests::Flavor;
@@ -61,11 +62,7 @@ pub(crate) fn until_stable(flavor: Flavor, quick: bool, mut round: impl FnMut(us
 }
 
 fn is_stable(costs: &[f64]) -> bool {
-    let median = |costs: &[f64]| {
-        let mut sorted = costs.to_vec();
-        sorted.sort_by(f64::total_cmp);
-        sorted[sorted.len() / 2]
-    };
+    let median = |costs: &[f64]| Spread::of(costs).map_or(0.0, |spread| spread.median);
     let (end, third) = (costs.len(), costs.len() / 3);
     end >= MIN_ROUNDS
         && median(&costs[end - third..]) >= (1.0 - TOLERANCE) * median(&costs[end - 2 * third..end - third])

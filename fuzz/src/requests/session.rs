@@ -12,7 +12,7 @@ use odradek_records::{BatchBuilder, BatchOptions, Compression};
 use odradek_wire::generate::{Source, Vocabulary};
 use odradek_wire::messages::{
     AddPartitionsToTxnTopic, AlterConfigsResource, AlterableConfig, CreatableTopicConfig, JoinGroupRequestProtocol,
-    PartitionProduceData, ProduceRequest, TopicProduceData,
+    PartitionProduceData, ProduceRequest, ReplicaState, TopicProduceData,
 };
 use odradek_wire::{AnyRequest, AnyResponse, ApiKey, RequestEffect, Text, api_versions};
 use uuid::Uuid;
@@ -145,7 +145,7 @@ impl Session {
         let (name, (member_id, generation), (id, epoch)) = (Text::from(TOPICS[0]), self.member.clone(), self.producer);
         match request {
             AnyRequest::Produce(produce) => *produce = self.produce(input)?,
-            AnyRequest::Fetch(fetch) => (fetch.replica_id, fetch.replica_state) = (-1, Default::default()),
+            AnyRequest::Fetch(fetch) => (fetch.replica_id, fetch.replica_state) = (-1, ReplicaState::default()),
             AnyRequest::CreateTopics(create) => {
                 for topic in &mut create.topics {
                     let (name, value) = (input.choose(&self.known.topic_settings)?.clone(), setting_value(input)?);
@@ -166,7 +166,7 @@ impl Session {
                 (add.v3_and_below_producer_id, add.v3_and_below_producer_epoch) = (id, epoch);
             }
             AnyRequest::AddOffsetsToTxn(add) => {
-                (add.transactional_id, add.producer_id, add.producer_epoch) = (name, id, epoch)
+                (add.transactional_id, add.producer_id, add.producer_epoch) = (name, id, epoch);
             }
             AnyRequest::EndTxn(end) => (end.transactional_id, end.producer_id, end.producer_epoch) = (name, id, epoch),
             AnyRequest::TxnOffsetCommit(commit) => {
@@ -256,10 +256,10 @@ impl Session {
                 self.member = (joined.member_id.clone(), joined.generation_id);
             }
             AnyResponse::InitProducerId(init) if init.error_code == 0 => {
-                producer = (init.producer_id, init.producer_epoch)
+                producer = (init.producer_id, init.producer_epoch);
             }
             AnyResponse::EndTxn(ended) if ended.producer_id >= 0 => {
-                producer = (ended.producer_id, ended.producer_epoch)
+                producer = (ended.producer_id, ended.producer_epoch);
             }
             AnyResponse::Produce(produced) => {
                 if let Some(topic) = self.sequenced_topic {

@@ -23,6 +23,8 @@ pub(super) fn rack_name(rack: u8) -> String {
 
 /// The id of a request and its response, unique in a run.
 pub(super) type CallId = u64;
+/// Where the response to a request goes.
+pub(super) type Caller = (crate::network::Endpoint, CallId);
 
 #[derive(Debug)]
 pub(super) enum Message {

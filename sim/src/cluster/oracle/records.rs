@@ -141,9 +141,9 @@ impl Records {
             }
         }
         history.passes.truncate(log.last().map_or(0, |entry| entry.offset + 1));
-        for (offset, _) in &lost {
-            history.committed.remove(offset);
-            history.epochs.remove(offset);
+        // Below the start, records may have been deleted or lost.
+        for (offset, _) in history.committed.extract_if(.., |offset, value| !found.contains(&(*offset, *value))) {
+            history.epochs.remove(&offset);
         }
         Ok(())
     }

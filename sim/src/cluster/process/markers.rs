@@ -18,14 +18,14 @@ use super::control::Purpose;
 use super::coordinators::{Waiting, journal_of};
 use super::serving::DelayedOperation;
 use super::{Input, Output, Process};
-use crate::cluster::message::{CallId, Request, Response};
+use crate::cluster::message::{CallId, Caller, Request, Response};
 use crate::cluster::profile::Planted;
 use crate::network::Endpoint;
 
 #[derive(Debug)]
 pub(super) struct Markers {
     sender: MarkerSender,
-    responses: SharedResponses<(Endpoint, CallId), MarkerResponse>,
+    responses: SharedResponses<Caller, MarkerResponse>,
 }
 
 /// A marker on its way into one partition.
@@ -133,7 +133,7 @@ impl Process {
         self.respond_to_markers(response);
     }
 
-    fn respond_to_markers(&mut self, response: Option<((Endpoint, CallId), Vec<Option<MarkerResponse>>)>) {
+    fn respond_to_markers(&mut self, response: Option<(Caller, Vec<Option<MarkerResponse>>)>) {
         if let Some(((from, call), outcomes)) = response {
             self.respond(from, call, Response::MarkersWritten(outcomes.into_iter().flatten().collect()));
         }

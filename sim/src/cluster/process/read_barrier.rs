@@ -113,7 +113,7 @@ impl Process {
     fn finish_read(&mut self, read: BarrierRead) {
         match read {
             BarrierRead::Offsets((from, call), group, request) => {
-                self.call_group_coordinator(from, call, &group, request)
+                self.call_group_coordinator(from, call, &group, request);
             }
             BarrierRead::Transaction(to, response) => self.respond_about_transaction(to, response.after_barrier(true)),
         }

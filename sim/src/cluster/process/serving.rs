@@ -108,7 +108,7 @@ impl Process {
             Request::Group(group, request) => self.handle_group_request(from, call, &group, request),
             Request::TransactionalOffsets(offsets) => self.commit_in_transaction((from, call), offsets),
             Request::Transaction(request) => {
-                self.handle_transaction_request(coordinators::Waiting::Call(from, call), request)
+                self.handle_transaction_request(coordinators::Waiting::Call(from, call), request);
             }
             Request::Questions(requests) => self.handle_questions(from, call, &requests),
             Request::WriteMarkers(markers) => self.write_markers(from, call, markers),

@@ -18,7 +18,7 @@ use super::control::Purpose;
 use super::coordinators::{Coordinators, Hosted, Waiting, journal_of};
 use super::read_barrier::BarrierRead;
 use super::{Input, Output, Process};
-use crate::cluster::message::{CallId, Request, Response, TransactionalOffsets};
+use crate::cluster::message::{CallId, Caller, Request, Response, TransactionalOffsets};
 use crate::cluster::profile::Planted;
 use crate::network::Endpoint;
 
@@ -34,7 +34,7 @@ type WaitingOffsets = ((Endpoint, CallId), TxnOffsetCommit);
 #[derive(Debug)]
 pub(super) struct Questions {
     sender: QuestionSender<TransactionQuestion>,
-    responses: SharedResponses<(Endpoint, CallId), Answer>,
+    responses: SharedResponses<Caller, Answer>,
 }
 
 impl Questions {
@@ -155,7 +155,7 @@ impl Process {
         self.send_answers(answers);
     }
 
-    fn send_answers(&mut self, answers: Option<((Endpoint, CallId), Vec<Option<Answer>>)>) {
+    fn send_answers(&mut self, answers: Option<(Caller, Vec<Option<Answer>>)>) {
         if let Some(((from, call), answers)) = answers {
             self.respond(from, call, Response::Answers(answers.into_iter().flatten().collect()));
         }

@@ -22,7 +22,8 @@ pub(super) struct Batch<T> {
     pub(super) content: T,
     /// The request without a response, and its broker.
     call: Option<(CallId, usize)>,
-    was_sent: bool,
+    /// The last request and its broker.
+    last_call: Option<(CallId, usize)>,
     /// Whether all earlier batches were acknowledged when it was last sent.
     pub(super) was_oldest: bool,
     due: u64,
@@ -52,19 +53,24 @@ impl<T> Pipeline<T> {
     }
 
     pub(super) fn push(&mut self, values: Vec<u64>, content: T) {
-        self.0.push_back(Batch { values, content, call: None, was_sent: false, was_oldest: false, due: 0 });
+        self.0.push_back(Batch { values, content, call: None, last_call: None, was_oldest: false, due: 0 });
     }
 
-    /// Sends the batches that are due, in their order. A retry follows only batches on the same connection.
+    /// Sends the batches that are due, in their order. A retry follows only batches on the same connection. It also waits for
+    /// the responses that precede its error there: this network reorders and loses them, which a connection does not.
     pub(super) fn send(&mut self, now: u64, leader: usize, mut send: impl FnMut(&T) -> CallId) {
-        let mut is_same_connection = true;
+        let (mut is_same_connection, mut first_call) = (true, CallId::MAX);
         for (index, batch) in self.0.iter_mut().enumerate() {
+            let has_to_wait = |(call, broker)| !is_same_connection || (broker == leader && first_call < call);
             match batch.call {
-                Some((_, broker)) => is_same_connection &= broker == leader,
-                None if batch.due > now || batch.was_sent && !is_same_connection => return,
+                Some((call, broker)) => {
+                    is_same_connection &= broker == leader;
+                    first_call = first_call.min(call);
+                }
+                None if batch.due > now || batch.last_call.is_some_and(has_to_wait) => return,
                 None => {
-                    (batch.was_sent, batch.was_oldest) = (true, index == 0);
                     batch.call = Some((send(&batch.content), leader));
+                    (batch.last_call, batch.was_oldest) = (batch.call, index == 0);
                 }
             }
         }
@@ -81,7 +87,7 @@ impl<T> Pipeline<T> {
 
     /// Whether a batch after the oldest one was sent.
     pub(super) fn has_sent_later_batch(&self) -> bool {
-        self.0.get(1).is_some_and(|batch| batch.was_sent)
+        self.0.get(1).is_some_and(|batch| batch.last_call.is_some())
     }
 
     /// Sends the batch of this request again after a pause.
