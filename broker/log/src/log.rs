@@ -215,6 +215,9 @@ impl Log {
             // Last: if the id exists, later starts assume that the names of the directory and of the first segment are
             // durable. Otherwise a log that a loss of power removed would count as damaged.
             partition_metadata::write_topic_id(&*disk, &dir, topic_id)?;
+        } else if expected.is_some_and(|expected| !expected.existed) {
+            // An earlier attempt may have ended between the id and the fsync of the directory.
+            disk.sync_dir(&dir)?;
         }
         let mut producers = recovered.producers;
         producers.expire(now_ms, settings.producer_id_expiration_ms);

@@ -176,7 +176,8 @@ fn compare_producers(log: &Log, model: &mut ExpectedLog) -> Verdict {
             let forgettable = model.batches_of(producer).filter(|batch| batch.next <= model.forgettable_below).count();
             let is_explained = (model.retired.contains(&producer)
                 && found.map(|found| found.0) <= expected.map(|state| state.0))
-                || (1..=forgettable).any(|forgotten| model.producer_state(producer, forgotten) == found);
+                || (1..=forgettable).any(|forgotten| model.producer_state(producer, forgotten) == found)
+                || (found.is_none() && model.has_only_removed_markers(producer, forgettable));
             ensure!(is_explained, "producer {producer} has epoch and sequence {found:?}, expected {expected:?}");
             model.retired.insert(producer);
         }

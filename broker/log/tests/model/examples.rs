@@ -2,6 +2,7 @@
 //! Short histories with their right results: faults that the log once had, and files that earlier versions have left.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use odradek_disk::{Disk, DiskOperation, Fault, OpenMode, Outage, SimulatedDisk, write_file_durably};
 use odradek_log::{
@@ -11,7 +12,7 @@ use odradek_log::{
 use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
 use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker, ValidatedBatch};
 
-use crate::harness::{DIR, NOW_MS, batch, new_log, open, options, read_all, small_settings};
+use crate::harness::{DIR, NOW_MS, batch, cache, new_disk, new_log, open, options, read_all, small_settings};
 
 /// More than half of a segment.
 const LARGE: [u8; 900] = [b'x'; 900];
@@ -250,5 +251,22 @@ fn truncated_records_do_not_return_after_a_kill_and_a_later_power_loss() {
         if is_complete {
             break;
         }
+    }
+}
+
+#[test]
+fn a_log_whose_creation_was_interrupted_survives_a_later_power_loss() {
+    let with = |existed| {
+        let expected = ExpectedLog { existed, end_offset: 0, writes_survived: !existed, is_fsynced: false };
+        LogOptions { expected: Some(expected), ..options(small_settings(), false, 0, 0) }
+    };
+    for call in 0..12 {
+        let disk = new_disk(1);
+        disk.crash_at(Some(call));
+        drop(Log::open(Arc::new(disk.clone()), cache(), with(false), NOW_MS, &mut |_| {}));
+        disk.restart(Outage::ProcessDeath);
+        drop(open(&disk, with(false)));
+        disk.restart(Outage::PowerLossOfAllUnsynced);
+        assert_eq!(open(&disk, with(true)).1.damage, None, "killed at call {call}");
     }
 }

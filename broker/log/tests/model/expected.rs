@@ -125,6 +125,16 @@ impl ExpectedLog {
         })
     }
 
+    /// Whether the first `forgotten` batches of a producer are followed only by markers of their epoch that compaction has
+    /// removed. Such markers fence nothing.
+    pub(crate) fn has_only_removed_markers(&self, producer: i64, forgotten: usize) -> bool {
+        let mut batches = self.batches_of(producer);
+        let Some(last) = batches.by_ref().take(forgotten).last() else { return false };
+        batches.all(|batch| {
+            batch.is_marker() && batch.presence == Presence::Gone && batch.producer_epoch == last.producer_epoch
+        })
+    }
+
     /// Retires the producers that may have expired. A replay cannot count a marker that compaction has removed.
     pub(crate) fn retire_idle_producers(&mut self, now_ms: i64) {
         for producer in self.producers() {
