@@ -80,7 +80,10 @@ impl Reading<'_> {
 
     fn fetch(&self, from: Offset, max_bytes: usize) -> Result<Outcome, String> {
         match self.view.read(from, max_bytes, self.isolation, true) {
-            Ok(fetched) if fetched.next_offset <= from => Err(format!("a read at {from} has no records")),
+            // A later compaction may have removed all that the view has left.
+            Ok(fetched) if fetched.next_offset <= from => {
+                self.model.check_batches(&[], from..self.visible().end).map(|_| Outcome::Read)
+            }
             Ok(fetched) => {
                 let aborted = fetched.aborted_transactions.as_deref();
                 self.check_response(&fetched.records, from..fetched.next_offset, aborted)?;

@@ -43,12 +43,12 @@ impl Model {
         })
     }
 
-    /// The records in a range that compaction never removes.
+    /// The records in a range that compaction never removes. An open transaction may still be aborted.
     fn permanent(&self, range: Range<Offset>) -> impl Iterator<Item = (Offset, &Record)> {
         let records = self.0.range(range.start..range.end.max(range.start)).map(|(offset, record)| (*offset, record));
         records.filter(|(offset, record)| {
             matches!(record.content, Content::Data { has_own_key: true, .. })
-                && self.marker_of(*offset).is_none_or(|(_, is_commit)| is_commit)
+                && (record.producer.is_none() || self.marker_of(*offset).is_some_and(|(_, is_commit)| is_commit))
         })
     }
 
