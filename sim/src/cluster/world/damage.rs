@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_model::TopicIdPartition;
+use odradek_model::{BrokerId, TopicIdPartition};
 
 use super::World;
 use crate::Happening;
@@ -23,11 +23,14 @@ struct DamagedLog {
     boot_id: String,
     /// A start has found the damage, and truncated the log to its valid part.
     was_found: bool,
+    /// The replica was moved away. A start may have deleted the log before the replica was assigned again.
+    may_be_deleted: bool,
 }
 
 impl World {
     pub(in crate::cluster) fn add_damage(&mut self, id: usize, key: TopicIdPartition) {
-        let damaged = DamagedLog { boot_id: self.machines[id].boot_id.clone(), was_found: false };
+        let damaged =
+            DamagedLog { boot_id: self.machines[id].boot_id.clone(), was_found: false, may_be_deleted: false };
         self.damage.unreported.insert((id, key), damaged);
         self.damage.all.insert((id, key));
     }
@@ -35,6 +38,13 @@ impl World {
     /// The broker's folder is lost.
     pub(super) fn forget_damage(&mut self, id: usize) {
         self.damage.unreported.retain(|(broker, _), _| *broker != id);
+    }
+
+    /// The partition has only these replicas now.
+    pub(super) fn note_moved_damage(&mut self, key: TopicIdPartition, replicas: &[BrokerId]) {
+        for ((broker, of), damaged) in &mut self.damage.unreported {
+            damaged.may_be_deleted |= *of == key && !replicas.contains(&BrokerId(*broker as i32));
+        }
     }
 
     /// A process has opened its replicas, and has found some of them damaged.
@@ -48,7 +58,7 @@ impl World {
         let boot_id = &self.machines[id].boot_id;
         for ((_, key), damaged) in self.damage.unreported.iter_mut().filter(|((broker, _), _)| *broker == id) {
             let is_found = found.contains(key);
-            if !is_found && (damaged.was_found || damaged.boot_id == *boot_id) {
+            if !is_found && !damaged.may_be_deleted && (damaged.was_found || damaged.boot_id == *boot_id) {
                 self.sim.violate(format!("broker {id} did not find the damage to its log of {key:?}"));
             }
             damaged.was_found |= is_found;

@@ -42,6 +42,7 @@ impl World {
         for (key, earlier, partition) in changed_partitions(before, &image) {
             self.check_eligible(key, partition);
             self.forget_removed_replicas(key, &partition.replicas);
+            self.note_moved_damage(key, &partition.replicas);
             // The folder was lost, and the controller does not know yet. To it, the new log will be a lost one.
             let lost_folder = |leader: BrokerId| {
                 let registered = self.registered(leader);
