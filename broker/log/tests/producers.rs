@@ -116,3 +116,15 @@ fn old_records_make_neither_their_producer_idle_nor_their_transaction_late() {
     assert!(log.append(old(1, false), 0, NOW_MS + 2_000).expect("duplicate").duplicate);
     assert_eq!(log.oldest_transaction_timestamp(), Some(NOW_MS));
 }
+
+#[test]
+fn a_follower_goes_on_after_a_retry_that_its_leader_has_appended_again() {
+    let (_disk, mut log) = new_log(small_settings());
+    for (offset, sequence) in (0..).zip([5, 6, 7, 5]) {
+        let mut batch = produced(1, 0, sequence, 1, b"x");
+        batch.assign(offset, 0, None);
+        log.append_replicated(&batch.to_vec(), NOW_MS).expect("appended");
+    }
+    let retries = (5..9).map(|sequence| log.append(produced(1, 0, sequence, 1, b"x"), 1, NOW_MS).expect("accepted"));
+    assert_eq!(retries.map(|info| info.base_offset).collect::<Vec<_>>(), [3, 4, 5, 6]);
+}

@@ -65,7 +65,14 @@ impl ProducerStateEntry {
         &self.batches[..usize::from(self.count)]
     }
 
+    /// Adds the latest batch. If it goes back in the sequence, a leader without the producer's state has appended a retry again.
+    /// The earlier batches are then forgotten, as on that leader: otherwise their retries would count as duplicates, and the
+    /// batch after them as a gap.
     pub(super) fn push(&mut self, batch: BatchMetadata) {
+        let repeated = self.next_sequence(self.epoch).wrapping_sub(batch.first_sequence()) & i32::MAX;
+        if (1..1 << 30).contains(&repeated) {
+            self.count = 0;
+        }
         if usize::from(self.count) == BATCHES_KEPT {
             self.batches.rotate_left(1);
             self.batches[BATCHES_KEPT - 1] = batch;
