@@ -312,7 +312,7 @@ impl World {
     fn lose_power(&mut self, id: usize, attempts: u32) {
         if self.survives_data_loss(id) {
             self.sim.tally.note(Happening::PowerLoss);
-            self.quiet_until = self.sim.now + QUIET_MS;
+            self.begin_quiet_time(id);
         } else if attempts == 0 {
             self.sim.tally.note(Happening::PowerLossBeyondBudget);
             self.may_lose_records.extend(self.partitions_on(id, |_| true));
@@ -347,7 +347,7 @@ impl World {
             && self.sim.lease.object().is_some_and(|lease| has_other(&lease.voters));
         if has_metadata && self.survives_data_loss(id) {
             self.sim.tally.note(Happening::FolderLost);
-            self.quiet_until = self.sim.now + QUIET_MS;
+            self.begin_quiet_time(id);
             self.may_stay_leaderless.extend(self.partitions_on(id, is_sole_replica));
         } else if has_metadata && self.profile.emphasis == Emphasis::Beyond {
             self.sim.tally.note(Happening::FolderLostBeyondBudget);
@@ -426,6 +426,14 @@ impl World {
             && image
                 .partitions_on(broker)
                 .all(|(_, _, p)| p.replicas.len() == 1 || p.leader.is_some() && has_another(&p.isr))
+    }
+
+    /// Keeps other faults away while the cluster learns that a broker has lost data. That includes crashes that were planned before.
+    fn begin_quiet_time(&mut self, id: usize) {
+        self.quiet_until = self.sim.now + QUIET_MS;
+        for (_, machine) in self.members().filter(|(other, _)| *other != id) {
+            machine.disk.crash_at(None);
+        }
     }
 
     /// The partitions of the broker that meet the condition.

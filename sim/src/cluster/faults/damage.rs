@@ -13,7 +13,7 @@ use odradek_log::{
 use odradek_model::{BrokerId, Offset, TopicIdPartition, TopicPartition};
 use odradek_records::Batches;
 
-use super::{Fault, QUIET_MS, is_sole_replica};
+use super::{Fault, is_sole_replica};
 use crate::cluster::folder::{self, DATA, log_folder};
 use crate::cluster::profile::Emphasis;
 use crate::cluster::world::World;
@@ -80,7 +80,7 @@ impl World {
         self.add_damage(id, key);
         if is_survived {
             self.sim.tally.note(Happening::LogDamaged);
-            self.quiet_until = self.sim.now + QUIET_MS;
+            self.begin_quiet_time(id);
         } else {
             self.sim.tally.note(Happening::LogDamagedBeyondBudget);
         }
