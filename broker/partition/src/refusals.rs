@@ -18,6 +18,9 @@ use crate::error::AppendError;
 /// How long a refusal is remembered, and how long a leader reckons with refusals that it has missed. Java's producer may
 /// send a batch to an old leader for 5 minutes (`metadata.max.age.ms`), and gives it up after 2 (`delivery.timeout.ms`).
 const REFUSAL_TIMEOUT_MS: i64 = 10 * 60_000;
+/// How long a leader waits for the retry that it has asked for. Clients retry within a second (`retry.backoff.max.ms`). Without
+/// a retry, the batch came from a closed connection, and may have been acknowledged long ago.
+const PROBE_TIMEOUT_MS: i64 = 10_000;
 /// Refusals of one partition, some 60 KB. Beyond that, producers without state need one more retry.
 const MAX_PARTITION_REFUSALS: usize = 1_024;
 /// Refusals of one broker before a partition is reached, some 1.3 MB. The same follows beyond that.
@@ -226,6 +229,7 @@ impl Refusals {
             None => first == 0 || self.table.missed_at.is_none(),
             Some(lowest) if !is_after(first, lowest.sequence) => true,
             Some(lowest) if self.may_be_appended(lowest, log, now) => false,
+            Some(lowest) if lowest.is_probe && now.millis_since(lowest.at) >= PROBE_TIMEOUT_MS => false,
             // After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka would abort its transaction.
             Some(lowest) if lowest.is_probe => return Err(retry),
             Some(lowest) => {

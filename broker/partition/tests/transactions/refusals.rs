@@ -112,3 +112,14 @@ fn a_refusal_from_before_the_leadership_does_not_stop_a_producer_whose_batches_a
     replicas.elect(1, 1, 1, &[1]);
     assert_eq!(produce_all(replicas.on(1), [1, 1]), [Err(19), Ok(1)]);
 }
+
+#[test]
+fn a_batch_from_a_closed_connection_does_not_stop_its_producer() {
+    let mut replicas = new_partition(1);
+    replicas.elect(1, 1, 1, &[1]);
+    assert_eq!(produce_all(replicas.on(1), [7, 50, 50]), [Err(19); 3]);
+    replicas.pass(10_000);
+    let now = replicas.now;
+    replicas.on(1).tick(now);
+    assert_eq!(produce_all(replicas.on(1), [50, 51, 50, 51]), [Err(19), Err(19), Ok(0), Ok(1)]);
+}
