@@ -14,7 +14,9 @@
 //! - `progress`: transactions neither fail nor stand still without a cause.
 //! - `successors`: a replaced transaction coordinator acknowledges nothing.
 //! - `proposals`: a partition has one ISR proposal in flight.
+//! - `fetches`: high watermark and ISR follow from fetches of the current leader epoch.
 
+mod fetches;
 mod groups;
 mod metadata;
 mod progress;
@@ -29,6 +31,8 @@ use std::collections::BTreeSet;
 
 use odradek_model::{TopicId, TopicIdPartition};
 
+pub(super) use self::fetches::AcceptedFetch;
+use self::fetches::Fetches;
 use self::groups::Groups;
 use self::metadata::Metadata;
 use self::progress::Progress;
@@ -56,6 +60,7 @@ pub(super) struct Oracle {
     transaction_topics: BTreeSet<TopicId>,
     metadata: Metadata,
     proposals: Proposals,
+    fetches: Fetches,
 }
 
 impl Oracle {
@@ -68,6 +73,7 @@ impl Oracle {
         match observation {
             ProcessObservation::Image(image) => self.metadata.check_image(broker, incarnation, image),
             ProcessObservation::Proposed(key, change) => self.proposals.check(broker, incarnation, *key, change),
+            ProcessObservation::FetchAccepted(accepted) => self.fetches.check(broker, accepted),
             ProcessObservation::Refused(key, change) => {
                 self.proposals.remove(broker, incarnation, *key, change);
                 Ok(())

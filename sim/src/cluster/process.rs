@@ -63,6 +63,7 @@ use self::serving::DelayedOperation;
 use self::transactions::Questions;
 use super::folder::{DATA, METADATA};
 use super::message::{CallId, Request, Response, rack_name};
+use super::oracle::AcceptedFetch;
 use super::profile::{Emphasis, Planted, Profile};
 use crate::Random;
 use crate::network::Endpoint;
@@ -152,6 +153,7 @@ pub(super) enum ProcessObservation {
     Proposed(TopicIdPartition, IsrChange),
     /// An ISR proposal that the controller has certainly refused.
     Refused(TopicIdPartition, IsrChange),
+    FetchAccepted(AcceptedFetch),
     BecameController,
     /// Retention has deleted the beginning of a log.
     LogStartRaised {
@@ -196,6 +198,7 @@ impl ProcessObservation {
     /// For the trace.
     pub(super) fn line(&self) -> String {
         match self {
+            Self::FetchAccepted(accepted) => format!("{accepted:?}"),
             Self::Image(image) => format!("publishes metadata up to {}", image.end_offset()),
             Self::Proposed(key, change) => {
                 let in_sync: Vec<_> = change.in_sync.iter().map(|member| member.broker.0).collect();

@@ -343,9 +343,11 @@ impl World {
     /// Checks that the logs on the disks hold all committed records, and are the same everywhere.
     fn check_disks(&mut self) {
         let image = Arc::clone(&self.newest_image);
+        // If a marker or the coordinator's record is lost, a late batch of an earlier instance is not fenced.
+        let is_fenced = !self.oracle.may_have_lost_transactions();
         let is_idempotent = |client: u64| match self.clients.get(client as usize) {
             Some(Client::Producer(producer)) => producer.is_idempotent(),
-            Some(Client::Transactional(_)) => true,
+            Some(Client::Transactional(_)) => is_fenced,
             _ => false,
         };
         for key in self.oracle.records.keys().collect::<Vec<_>>() {

@@ -316,7 +316,10 @@ impl World {
     }
 
     fn observe_process(&mut self, id: usize, observation: &ProcessObservation) {
-        self.sim.trace(|| format!("{id} {}", observation.line()));
+        // Fetches would be most lines of a trace.
+        if !matches!(observation, ProcessObservation::FetchAccepted(_)) {
+            self.sim.trace(|| format!("{id} {}", observation.line()));
+        }
         match observation {
             ProcessObservation::Image(image) if image.end_offset() > self.newest_image.end_offset() => {
                 let before = std::mem::replace(&mut self.newest_image, Arc::clone(image));
@@ -366,7 +369,10 @@ impl World {
         let changed = changed_partitions(before, &image);
         let doubtful = changed.filter(|(_, earlier, partition)| {
             let is_new = |broker: &&BrokerId| !earlier.is_some_and(|earlier| earlier.replicas.contains(broker));
+            // One image may have two changes: the complete replica leaves the ISR, and the other one is fenced.
+            let has_only_elr = partition.isr.is_empty() && !partition.elr.is_empty();
             partition.isr.iter().any(|broker| lost_power(&image, broker))
+                || (has_only_elr && partition.elr.iter().all(|broker| lost_power(&image, broker)))
                 || partition
                     .replicas
                     .iter()

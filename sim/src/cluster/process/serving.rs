@@ -7,7 +7,7 @@ use std::sync::Arc;
 use odradek_model::{BrokerId, Offset, TopicIdPartition, TransactionVersion};
 use odradek_partition::{
     Acks, BatchSequence, FetchPlan, FollowerFetch, FollowerFetchError, FollowerFetchOutcome, LeaderFetchResponse,
-    LeaderOffsets, LeadershipError, OffsetSpec, ProduceOutcome, ReadError, WaitToken, Waiting,
+    LeaderOffsets, LeadershipError, OffsetSpec, PartitionEffect, ProduceOutcome, ReadError, WaitToken, Waiting,
 };
 use odradek_records::{BatchHeader, ProduceRules, validate_produced};
 use odradek_replication::PartitionRequest;
@@ -15,10 +15,11 @@ use odradek_replication::PartitionRequest;
 use super::control::Requester;
 use super::coordinators::{self, JournalWait};
 use super::markers::MarkerWrite;
-use super::{Input, Output, Process};
+use super::{Input, Output, Process, ProcessObservation};
 use crate::cluster::message::{
     CallId, ClientError, ConsumerFetch, FetchedRecords, PartitionMetadata, ReplicaFetch, Request, Response, rack_name,
 };
+use crate::cluster::oracle::AcceptedFetch;
 use crate::network::Endpoint;
 
 /// `request.timeout.ms` of producers.
@@ -227,8 +228,34 @@ impl Process {
         self.respond(from, call, Response::ReplicaFetch(read.partitions));
     }
 
-    fn read_for_follower(&mut self, fetch: &ReplicaFetch, is_first: bool) -> FollowerRead {
+    /// Lets the partition record the follower's progress. `None` without a replica.
+    fn record_fetch(
+        &mut self,
+        key: TopicIdPartition,
+        fetch: FollowerFetch,
+    ) -> Option<Result<FollowerFetchOutcome, FollowerFetchError>> {
         let now = self.monotonic();
+        let partition = &mut self.replicas.get_mut(&key)?.partition;
+        let before = partition.high_watermark();
+        let (fetched, effects) = match partition.follower_fetch(&fetch, now) {
+            Ok(accepted) => accepted,
+            Err(error) => return Some(Err(error)),
+        };
+        if let (FollowerFetchOutcome::Read(_), Some(leadership)) = (&fetched, partition.leadership()) {
+            let high_watermark = partition.high_watermark();
+            let committed = (high_watermark > before).then(|| (high_watermark, leadership.in_sync.clone()));
+            let proposed = effects.iter().find_map(|effect| match effect {
+                PartitionEffect::ProposeIsr(change) => Some(change.clone()),
+                _ => None,
+            });
+            let accepted = AcceptedFetch { key, fetch, leader_epoch: leadership.leader_epoch, committed, proposed };
+            self.out.push(Output::Observed(ProcessObservation::FetchAccepted(accepted)));
+        }
+        self.apply_effects(key, effects);
+        Some(Ok(fetched))
+    }
+
+    fn read_for_follower(&mut self, fetch: &ReplicaFetch, is_first: bool) -> FollowerRead {
         let mut read = FollowerRead { partitions: Vec::new(), log_ends: Vec::new(), is_complete: false };
         let mut left = fetch.request_bytes;
         for asked in &fetch.partitions {
@@ -242,13 +269,7 @@ impl Process {
                 log_start_offset: plan.log_start_offset,
             };
             let fetched = match self.replicas.get_mut(&asked.key) {
-                Some(replica) if is_first => match replica.partition.follower_fetch(&request, now) {
-                    Ok((fetched, effects)) => {
-                        self.apply_effects(asked.key, effects);
-                        Some(Ok(fetched))
-                    }
-                    Err(error) => Some(Err(error)),
-                },
+                Some(_) if is_first => self.record_fetch(asked.key, request),
                 Some(replica) => Some(replica.partition.follower_view(&request)),
                 None => None,
             };

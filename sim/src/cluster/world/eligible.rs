@@ -77,6 +77,9 @@ impl World {
             let was_led = partition.leader_epoch > earlier.leader_epoch + 1;
             let last = partition.last_known_isr.iter().find(|replica| replica.was_leader && was_led);
             let Some(leader) = partition.leader.or(last.map(|replica| replica.broker)) else { continue };
+            if partition.recovering && earlier.lost_logs.contains(&leader) {
+                self.sim.violate(format!("{key:?} has elected {leader}, whose log is lost: {earlier:?}"));
+            }
             let was_eligible = earlier.isr.contains(&leader) || earlier.elr.contains(&leader);
             // A leader that has lost power again since is elected again.
             if !partition.recovering || was_eligible || !self.is_as_registered(leader) {
