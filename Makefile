@@ -192,11 +192,12 @@ generate: ## Generates the CRDs, the CRD chart and manifests/install.yaml from t
 	cargo run --quiet --locked -p odradek-monitoring --example generate_monitoring
 
 .PHONY: lint
-lint: setup-lint ## Format, clippy with warnings denied, licences and sources of dependencies, spelling, TOML.
+lint: setup-lint ## Format, clippy with warnings denied, licences and sources of dependencies, spelling, TOML, shell scripts.
 	cargo fmt --all --check
 	cargo clippy --quiet --locked --workspace --all-targets -- -D warnings
 	setup/deny
 	setup/check-text
+	setup/check-shell
 
 .PHONY: format
 format: ## Formats the code.

@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Building images without a container engine and without a network. To be sourced after cache.sh.
+# shellcheck shell=bash # a sourced file has no shebang
+: "${cache:?source cache.sh first}"
 
 # image_archive CONTEXT DOCKERFILE TARGET NAME ARCHIVE: build the image and write it as a docker archive.
 # An empty TARGET means the last stage. With SOURCE_DATE_EPOCH, the image and all of its files have this time.

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The one folder in which everything that set-up builds or downloads is kept.
 # To be sourced; sets `cache`, `setup` and `root`, and defines the functions below.
+# shellcheck shell=bash # a sourced file has no shebang
 
 setup="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
 root="$(dirname "$setup")"

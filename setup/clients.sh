@@ -70,7 +70,7 @@ install_clients() {
   need "openjdk-$java_minimum-jdk-headless" java
   need "openjdk-$java_minimum-jdk-headless" javac
   need kcat kcat
-  [ -d "$clients" ] && [ -d "$connect" ] || need maven mvn
+  [[ -d "$clients" && -d "$connect" ]] || need maven mvn
   packages_present
   java_present
   [ -d "$clients" ] || locked jars fetch_jars "$clients" "Apache Kafka (about 65 MB)" kafka clients
@@ -91,7 +91,7 @@ install_frameworks() {
   local flink spring
   flink="$(flink_folder)"
   spring="$(spring_folder)"
-  [ -d "$flink" ] && [ -d "$spring" ] || need maven mvn
+  [[ -d "$flink" && -d "$spring" ]] || need maven mvn
   packages_present
   [ -d "$flink" ] || locked jars fetch_jars "$flink" "Apache Flink (about 85 MB)" flink
   [ -d "$spring" ] || locked jars fetch_jars "$spring" "Spring Boot (about 30 MB)" spring

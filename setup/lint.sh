@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
-# The checkers of licences, spelling and TOML. To be sourced after cache.sh, packages.sh and toolchains.sh.
-# `lint_tools` prints the folder that holds them, once `install_lint` has run.
+# The checkers of licences, spelling, TOML and shell scripts. To be sourced after cache.sh, packages.sh and toolchains.sh.
+# `lint_tools` prints their folder, once `install_lint` has run. shellcheck is a package of the system instead.
+# shellcheck shell=bash # a sourced file has no shebang
+: "${cache:?source cache.sh first}" "${setup:?source cache.sh first}"
 
 cargo_deny_version=0.20.2
 
@@ -26,6 +28,7 @@ build_lint() {
 }
 
 install_lint() {
+  need shellcheck shellcheck
   need python3 python3
   if ! python3 -c 'import ensurepip' 2>/dev/null; then
     missing+=(python3-venv)

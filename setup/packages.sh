@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # What has to come from the operating system. To be sourced after cache.sh.
+# shellcheck shell=bash # a sourced file has no shebang
+: "${cache:?source cache.sh first}"
 
 missing=()
 

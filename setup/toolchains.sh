@@ -3,6 +3,8 @@
 #
 # Each minimum stands in one place: Rust's in Cargo.toml, Go's in the go.mod files beside this file, the others here.
 # They are never installed or changed by us, only named, with the next step.
+# shellcheck shell=bash # a sourced file has no shebang
+: "${root:?source cache.sh first}" "${setup:?source cache.sh first}"
 
 java_minimum=17
 node_minimum=18.19
@@ -22,7 +24,7 @@ rust_present() {
   local minimum how version
   minimum="$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' "$root/Cargo.toml")"
   how="install Rust $minimum or newer with rustup (https://rustup.rs), or run: rustup update stable"
-  command -v cargo >/dev/null && command -v rustc >/dev/null || fail "cargo is missing: $how"
+  if ! command -v cargo >/dev/null || ! command -v rustc >/dev/null; then fail "cargo is missing: $how"; fi
   version="$(cd "$root" && rustc --version 2>/dev/null | sed -n 's/^rustc \([0-9.]*\).*/\1/p')"
   new_enough Rust "$version" "$minimum" "$how"
 }
