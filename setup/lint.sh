@@ -5,21 +5,46 @@
 : "${cache:?source cache.sh first}" "${setup:?source cache.sh first}"
 
 cargo_deny_version=0.20.2
+# The build from conda-forge is older. deny.toml must suit both versions.
+cargo_deny_conda_version=0.19.0
+# The download has about 10 MB and takes seconds; after this time, compiling is the better choice.
+micromamba_timeout_s=300
 
 lint_tools() {
-  echo "$cache/lint-$(key "$cargo_deny_version" "$setup/lint-requirements.txt")"
+  echo "$cache/lint-$(key "$cargo_deny_version $cargo_deny_conda_version" "$setup/lint-requirements.txt")"
+}
+
+# download_cargo_deny FOLDER: link conda-forge's build into FOLDER/bin, if that build runs on this machine.
+download_cargo_deny() {
+  local folder="$1"
+  rm -rf "$folder/conda"
+  timeout "$micromamba_timeout_s" micromamba create --yes --root-prefix "$cache/micromamba" --prefix "$folder/conda" \
+    --override-channels -c conda-forge "cargo-deny==$cargo_deny_conda_version" </dev/null &&
+    "$folder/conda/bin/cargo-deny" --version &&
+    ln -sf ../conda/bin/cargo-deny "$folder/bin/cargo-deny"
+}
+
+# install_cargo_deny FOLDER LOG: download cargo-deny if there is micromamba; compile it otherwise, or if that fails.
+install_cargo_deny() {
+  local folder="$1" log="$2"
+  if command -v micromamba >/dev/null; then
+    download_cargo_deny "$folder" >>"$log" 2>&1 && return
+    say "cargo-deny could not be installed from conda-forge; the reason is in $log"
+  fi
+  say "compiling cargo-deny (about 6 minutes on 2 cores)"
+  CARGO_TARGET_DIR="$cache/lint-build" \
+    cargo install --locked --root "$folder" --version "$cargo_deny_version" cargo-deny >>"$log" 2>&1
 }
 
 build_lint() {
   local folder="$1" log="$cache/logs/lint.log" started=$SECONDS
   [ -x "$folder/bin/cargo-deny" ] && return
   mkdir -p "$cache/logs"
-  say "installing cargo-deny, typos and taplo, once (about 6 minutes on 2 cores)"
+  say "installing cargo-deny, typos and taplo, once"
   if ! {
     python3 -m venv "$folder" &&
-      "$folder/bin/pip" install --disable-pip-version-check -r "$setup/lint-requirements.txt" &&
-      CARGO_TARGET_DIR="$cache/lint-build" cargo install --locked --root "$folder" --version "$cargo_deny_version" cargo-deny
-  } >"$log" 2>&1; then
+      "$folder/bin/pip" install --disable-pip-version-check -r "$setup/lint-requirements.txt"
+  } >"$log" 2>&1 || ! install_cargo_deny "$folder" "$log"; then
     tail -n 20 "$log" >&2
     fail "the checkers could not be installed; the whole log is $log"
   fi
