@@ -9,10 +9,6 @@ export ODRADEK_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/odradek
 export CARGO_TARGET_DIR ?= $(ODRADEK_CACHE)/target
 export CARGO_TERM_PROGRESS_WHEN ?= never
 
-.PHONY: help
-help: ## Lists these targets.
-	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | awk -F'\t' '{printf "  make %-18s %s\n", $$1, $$2}'
-
 .PHONY: run
 run: setup-base ## Builds and starts a broker on this machine (odradek dev); ends with Ctrl-C.
 	cargo build --release --locked -p odradek
@@ -21,6 +17,8 @@ run: setup-base ## Builds and starts a broker on this machine (odradek dev); end
 .PHONY: test
 test: setup-test ## All quick tests: unit, property, codec, crash, real clients, the console in Chromium, operator on a real API server.
 	setup/test
+
+##@ Models, simulation and fuzzing
 
 .PHONY: model
 model: setup-base ## Searches the states of the coordination model, up to ODRADEK_STATES for each of its bounds.
@@ -42,6 +40,8 @@ sim-mistakes: setup-base ## Looks for every planted mistake of replicas and cont
 .PHONY: fuzz
 fuzz: setup-base ## Runs each fuzz target for FUZZ_SECONDS (default 60); ARGS=names of targets, or --help.
 	setup/fuzz $(ARGS)
+
+##@ Scenarios with the operator
 
 # The images that `make images` builds. Only consoles need the image `odradek`.
 SERVER_IMAGES = odradek-broker odradek-operator
@@ -82,6 +82,8 @@ demo: setup-e2e ## Three brokers on a real Kubernetes are changed, killed and dr
 demo-down: ## Removes what KEEP=1 make demo left up, also when that was killed.
 	cargo run --quiet --locked -p odradek-e2e --bin odradek-demo -- --down
 
+##@ Checks with Kafka's clients and tools
+
 .PHONY: check-clients
 check-clients: setup-clients ## 10,000 records with Java's console tools, kcat and librdkafka, each codec; franz-go, if there is Go.
 	setup/check-clients
@@ -120,6 +122,8 @@ check-exactly-once-frameworks: setup-frameworks ## Transactions of Apache Flink,
 check-upgrade: setup-clients ## Upgrades three brokers of an earlier version under load, and raises the feature level; FROM=commit.
 	setup/check-upgrade $(FROM)
 
+##@ Other checks, and benchmarks
+
 # The build that is shipped, for what compares a speed with a goal. One selection of packages, so that each is compiled once.
 DIST_BUILD = cargo build --quiet --locked --profile dist --features odradek/jemalloc \
 	-p odradek -p odradek-broker -p odradek-broker-loss -p odradek-bench -p odradek-isolation --bin odradek --bin odradek-broker
@@ -150,6 +154,8 @@ bench: setup-bench ## Measures Odradek beside Apache Kafka in one run and prints
 	ODRADEK_BROKER_BIN=$(or $(ODRADEK_BROKER_BIN),$(CARGO_TARGET_DIR)/dist/odradek-broker) \
 	ODRADEK_BROKER_LOSS_BIN=$(or $(ODRADEK_BROKER_LOSS_BIN),$(CARGO_TARGET_DIR)/dist/odradek-broker-loss) \
 	$(CARGO_TARGET_DIR)/dist/odradek-bench $(ARGS)
+
+##@ Images and releases
 
 # `odradek` is built by itself, as by `make run`, so that the features of its dependencies do not change the other programs.
 .PHONY: image-programs
@@ -185,6 +191,8 @@ check-release-on-kubernetes: setup-e2e
 	E2E_CLUSTER=own E2E_KUBECONFIG= ODRADEK_RELEASE="$(abspath $(RELEASE))" \
 	$(E2E_TESTS) --test cluster -- a_release_is_installed_from_a_registry
 
+##@ Source tree
+
 .PHONY: generate
 generate: ## Generates the CRDs, the CRD chart and manifests/install.yaml from the Rust types; files for GitOps; dashboards and manifests/monitoring.yaml.
 	cargo run --quiet --locked -p odradek-crds --example generate
@@ -202,6 +210,21 @@ lint: setup-lint ## Format, clippy with warnings denied, licences and sources of
 .PHONY: format
 format: ## Formats the code.
 	cargo fmt --all
+
+# `make help` lists these targets first. Every other target with a `##` comment is listed under the `##@` heading above it.
+EVERYDAY_TARGETS = run test e2e lint format
+
+.PHONY: help
+help: ## Lists these targets.
+	@awk -F ':.*## ' -v everyday='$(EVERYDAY_TARGETS)' ' \
+		BEGIN { count = split(everyday, names, " "); for (i = 1; i <= count; i++) first[names[i]] = "" } \
+		/^##@ / { rest = rest "\n" substr($$0, 5) "\n" } \
+		/^[a-z0-9-]+:.*## / { \
+			line = sprintf("  make %-23s %s\n", $$1, $$2); \
+			if ($$1 in first) first[$$1] = line; else rest = rest line \
+		} \
+		END { print "Every day"; for (i = 1; i <= count; i++) printf "%s", first[names[i]]; printf "%s", rest } \
+	' $(MAKEFILE_LIST)
 
 .PHONY: setup-base setup-test setup-clients setup-ecosystem setup-migration setup-exactly-once setup-frameworks setup-console setup-bench setup-images setup-release setup-e2e setup-lint
 setup-base:
