@@ -94,7 +94,7 @@ impl LogReader {
         }
         let mut len = 0;
         let mut next_offset = from;
-        while len + header.size_bytes() <= max_bytes && header.next_offset() <= up_to {
+        while len + header.size_bytes() <= max_bytes && (next_offset..up_to).contains(&header.last_offset()) {
             len += header.size_bytes();
             next_offset = header.next_offset();
             if begin + len as u64 >= end {

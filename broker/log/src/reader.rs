@@ -354,6 +354,10 @@ impl LogReader {
         let mut bytes = Vec::new();
         file.read_append(&mut bytes, wanted, position)?;
         let first = BatchHeader::parse(&bytes).map_err(|error| segment.damaged(position, ScanError::Batch(error)))?;
+        if first.last_offset() < from {
+            // The offsets go back here. A consumer would get this batch again and again.
+            return Err(segment.misplaced(position, &first));
+        }
         if first.size_bytes() > bytes.len() || first.size_bytes() > max_bytes {
             if first.size_bytes() > left {
                 let error = BatchError::Incomplete { needed: first.size_bytes(), available: left };
@@ -372,7 +376,7 @@ impl LogReader {
         while let Ok(header) = BatchHeader::parse(&bytes[kept..]) {
             let fits = kept + header.size_bytes() <= bytes.len()
                 && (kept + header.size_bytes() <= max_bytes || (kept == 0 && min_one_batch));
-            if !fits || header.next_offset() > up_to {
+            if !fits || !(next_offset..up_to).contains(&header.last_offset()) {
                 break;
             }
             kept += header.size_bytes();

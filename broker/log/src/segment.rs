@@ -323,6 +323,12 @@ impl Segment {
         }
     }
 
+    /// The error for a batch whose base offset, which no checksum covers, contradicts the batches before it.
+    pub(crate) fn misplaced(&self, position: u64, header: &BatchHeader) -> ReadError {
+        let BatchHeader { base_offset, last_offset_delta, record_count, .. } = *header;
+        self.damaged(position, ScanError::Batch(BatchError::Offsets { base_offset, last_offset_delta, record_count }))
+    }
+
     pub(crate) fn damaged(&self, position: u64, error: ScanError) -> ReadError {
         match error {
             ScanError::Disk(error) => ReadError::Disk(error),

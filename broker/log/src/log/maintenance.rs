@@ -2,7 +2,7 @@
 //! Retention, deletion of records, truncation, and expiration of producer state. Must not depend on when these
 //! run.
 
-use crate::error::{LogError, ReadError};
+use crate::error::LogError;
 use crate::file_names::FileKind;
 use crate::index::IndexBuilder;
 use crate::log::Log;
@@ -12,6 +12,7 @@ use crate::planted::PlantedBug;
 use crate::producers::{ProducerReplay, ProducerStateManager};
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::{ActiveParts, Segment};
+use crate::segment_check::is_next_batch;
 use crate::truncation_marker::{mark_truncation, unmark_truncation};
 use odradek_disk::{DiskFile, OpenMode, mark_failed_sync};
 use odradek_model::{Offset, Timestamp};
@@ -363,6 +364,10 @@ impl Log {
         let mut first_timestamp = None;
         loop {
             match scanner.peek() {
+                // The next recovery would truncate the log here, with all that is appended until then.
+                Ok(Some(header)) if header.last_offset() < offset && !is_next_batch(&header, base, end) => {
+                    return Err(last.misplaced(scanner.position(), &header).into());
+                }
                 Ok(Some(header)) if header.last_offset() < offset => {
                     first_timestamp.get_or_insert(header.max_timestamp);
                     builder.add(&header, scanner.position() as u32, self.settings.index_interval_bytes);
@@ -371,10 +376,7 @@ impl Log {
                 }
                 Ok(_) => break,
                 Err(ScanError::Disk(error)) => return Err(error.into()),
-                Err(ScanError::Batch(error)) => {
-                    let (path, position) = (last.path.clone(), scanner.position());
-                    return Err(ReadError::CorruptBatch { path, position, error }.into());
-                }
+                Err(error) => return Err(last.damaged(scanner.position(), error).into()),
             }
         }
         let size = scanner.position();
