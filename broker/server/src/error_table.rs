@@ -172,6 +172,7 @@ pub(crate) fn broker_state_code(error: &BrokerStateError) -> ErrorCode {
     match error {
         BrokerStateError::UnknownBroker(_) => ErrorCode::BrokerIdNotRegistered,
         BrokerStateError::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
+        BrokerStateError::OnlyInSyncReplica { .. } => ErrorCode::InvalidRequest,
     }
 }
 

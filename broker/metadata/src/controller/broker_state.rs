@@ -5,7 +5,7 @@
 //! [`BrokerSessions`](super::BrokerSessions) request fencing, unfencing and controlled shutdown. These commands
 //! carry the broker epoch, so that they do not affect a later registration.
 
-use odradek_model::{BrokerEpoch, BrokerId, LogPosition};
+use odradek_model::{BrokerEpoch, BrokerId, LogPosition, TopicName};
 use thiserror::Error;
 
 use super::partition_updates::{self, PartitionUpdates};
@@ -59,6 +59,20 @@ pub enum BrokerStateError {
         given: BrokerEpoch,
         /// The current epoch.
         present: BrokerEpoch,
+    },
+    /// A running broker was to be unregistered, which would give up a log that no other broker can replace
+    /// (`INVALID_REQUEST`, 42).
+    #[error(
+        "broker {broker} is running, and has the only in-sync replica of {topic}-{partition}: move its replicas to other \
+         brokers, or stop it to give them up"
+    )]
+    OnlyInSyncReplica {
+        /// The broker.
+        broker: BrokerId,
+        /// The topic of the first such partition.
+        topic: TopicName,
+        /// Its index.
+        partition: i32,
     },
 }
 
@@ -119,6 +133,12 @@ pub(super) fn unregister(
         Ok(broker) => broker,
         Err(error) => return refuse(error),
     };
+    // A fenced broker is in no ISR.
+    if let Some((key, topic, _)) = image.partitions_on(broker.id).find(|(.., partition)| *partition.isr == [broker.id])
+    {
+        let (topic, partition) = (topic.name.clone(), key.partition);
+        return refuse(BrokerStateError::OnlyInSyncReplica { broker: broker.id, topic, partition });
+    }
     let newly_lost = |key| image.partition(key).is_some_and(|partition| !partition.lost_logs.contains(&broker.id));
     let changes = partition_updates::leave_isr_and_elr(image, settings, broker.id, newly_lost, None);
     finish(changes, || UnregisterBrokerRecord { broker_id: broker.id.0, broker_epoch: broker.epoch }.into())

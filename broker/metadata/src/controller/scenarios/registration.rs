@@ -170,16 +170,21 @@ fn the_logs_of_an_unregistered_broker_count_as_lost() {
     cluster.topic("alone", &[&[1]], &[]);
     let epoch = cluster.epoch(1);
     let unregister = ControllerCommand::UnregisterBroker(UnregisterBroker { broker_id: BrokerId(1) });
+    let ControllerReply::BrokerState(Err(refusal)) = cluster.decide(&unregister) else { panic!("the broker runs") };
+    assert!(refusal.to_string().starts_with("broker 1 is running, and has the only in-sync replica of alone-0"));
+    assert_eq!(cluster.show("alone"), "1 | 1 @ 0.0 | 1 | ");
+
+    cluster.set(1, BrokerState::Fenced);
     assert_eq!(cluster.decide(&unregister), ControllerReply::BrokerState(Ok(CommandProgress::Complete)));
     assert!(cluster.image.broker(BrokerId(1)).is_none());
-    assert_eq!(cluster.show("t"), "1,2 | 2 @ 1.1 | 2 |  | lost 1");
+    assert_eq!(cluster.show("t"), "1,2 | 2 @ 1.2 | 2 |  | lost 1");
     assert_eq!(
         cluster.decide(&unregister),
         ControllerReply::BrokerState(Err(BrokerStateError::UnknownBroker(BrokerId(1))))
     );
     cluster.join(1);
     assert!(cluster.epoch(1) > epoch);
-    assert_eq!(cluster.show("alone"), "1 | none @ 1.1 |  |  | lost 1");
+    assert_eq!(cluster.show("alone"), "1 | none @ 1.2 |  |  | lost 1");
 }
 
 #[test]
