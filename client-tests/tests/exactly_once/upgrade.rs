@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A cluster of an earlier version, which had no transactions, is upgraded under load, and gets the feature level that has them.
+//! A cluster of an earlier version is upgraded under load. If it had no transactions, it gets the feature level that has them.
 
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::{BrokerProcesses, ClusterOptions, Flavor, JavaTools, native};
@@ -29,24 +29,28 @@ fn upgrade(brokers: &mut BrokerProcesses) -> Result<()> {
     Ok(())
 }
 
+fn has_transactions(tools: &mut JavaTools, bootstrap: &str) -> Result<bool> {
+    let described = tools.expect_success(FEATURES, &["--bootstrap-server", bootstrap, "describe"], "")?.stdout;
+    Ok(described.lines().any(|line| line.contains("transaction.version") && line.contains("FinalizedVersionLevel: 2")))
+}
+
 /// Transactions of running producers, from the first feature level that has them.
-fn check_features(tools: &mut JavaTools, bootstrap: &str) -> Result<()> {
+fn check_features(tools: &mut JavaTools, bootstrap: &str, had_transactions: bool) -> Result<()> {
     let transactions = [bootstrap, TRANSACTIONAL, &PARTITIONS.to_string(), "2", "0", "3"];
-    let before = tools.run("TransactionalLoad", &transactions, "")?;
-    ensure!(before.status != 0, "there were transactions at the old feature level: {before:?}");
-    let server = ["--bootstrap-server", bootstrap];
-    let raise = [&server[..], &["upgrade", "--feature", "odradek.level=5"]].concat();
-    tools.expect_success(FEATURES, &raise, "")?;
-    let described = tools.expect_success(FEATURES, &[&server[..], &["describe"]].concat(), "")?.stdout;
-    let line = described.lines().find(|line| line.contains("transaction.version")).context("no transaction.version")?;
-    ensure!(line.contains("FinalizedVersionLevel: 2"), "{line}");
+    if !had_transactions {
+        let before = tools.run("TransactionalLoad", &transactions, "")?;
+        ensure!(before.status != 0, "there were transactions at the old feature level: {before:?}");
+        let raise = ["--bootstrap-server", bootstrap, "upgrade", "--feature", "odradek.level=5"];
+        tools.expect_success(FEATURES, &raise, "")?;
+    }
+    ensure!(has_transactions(tools, bootstrap)?, "transaction.version is not 2");
     tools.expect_success("TransactionalLoad", &transactions, "").map(drop)
 }
 
 #[test]
 #[ignore = "needs an earlier version: make check-upgrade"]
 #[expect(clippy::print_stdout, reason = "what the clients have done")]
-fn a_cluster_without_transactions_gets_them_by_an_upgrade_under_load() -> Result<()> {
+fn a_cluster_has_its_records_and_transactions_after_an_upgrade_under_load() -> Result<()> {
     let earlier = std::env::var_os("ODRADEK_EARLIER_BROKER_BIN").context("ODRADEK_EARLIER_BROKER_BIN is not set")?;
     ensure!(Path::new(&earlier).is_file(), "ODRADEK_EARLIER_BROKER_BIN is not a file");
     // Runs the earlier program instead of the one in the first argument.
@@ -58,6 +62,7 @@ fn a_cluster_without_transactions_gets_them_by_an_upgrade_under_load() -> Result
     for topic in [TOPIC, TRANSACTIONAL] {
         native::create_replicated_topic(&bootstrap, topic, PARTITIONS, 3, &[("min.insync.replicas", "2")])?;
     }
+    let had_transactions = has_transactions(&mut JavaTools::start()?, &bootstrap)?;
     let folder = tempfile::tempdir()?;
     let stop = folder.path().join("stop");
     std::thread::scope(|scope| {
@@ -67,7 +72,8 @@ fn a_cluster_without_transactions_gets_them_by_an_upgrade_under_load() -> Result
             let run = JavaTools::start()?.run_within(CLIENTS_LIMIT, "FailoverChecks", &arguments, "")?;
             Ok(run.succeeded("FailoverChecks")?.stdout)
         });
-        let upgraded = upgrade(&mut brokers).and_then(|()| check_features(&mut JavaTools::start()?, &bootstrap));
+        let upgraded =
+            upgrade(&mut brokers).and_then(|()| check_features(&mut JavaTools::start()?, &bootstrap, had_transactions));
         std::fs::write(&stop, "")?;
         let clients = clients.join().map_err(|_| anyhow::anyhow!("the thread of the clients panicked"))?;
         upgraded?;
