@@ -127,6 +127,12 @@ spec:
     )
 }
 
+/// Like [`cluster_manifest`], but each volume is a file system of its own, for scenarios that move replicas. The operator
+/// leaves a tenth of a file system free, which the disk of this machine may not have.
+pub fn cluster_manifest_with_file_systems(namespace: &str, name: &str, replicas: u32) -> String {
+    cluster_manifest(namespace, name, replicas).replace("size: 1Gi", "size: 1024Mi")
+}
+
 /// A Topic of a Cluster in the same namespace.
 pub fn topic_manifest(namespace: &str, name: &str, cluster: &str, partitions: u32) -> String {
     format!(

@@ -23,7 +23,7 @@ const STEP_LIMIT: Duration = Duration::from_mins(4);
 
 pub(crate) async fn an_interrupted_scale_in_loses_nothing(cluster: &Cluster) -> Result<()> {
     cluster.apply(&product::namespace_manifest(NAMESPACE)).await?;
-    cluster.apply(&product::cluster_manifest(NAMESPACE, NAME, 3)).await?;
+    cluster.apply(&product::cluster_manifest_with_file_systems(NAMESPACE, NAME, 3)).await?;
     // All brokers are to have a share of the topic.
     product::wait_for_condition(cluster, NAMESPACE, KIND, NAME, "Ready", "True").await?;
     let topic = product::topic_manifest(NAMESPACE, TOPIC, NAME, 6);

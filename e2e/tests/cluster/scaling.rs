@@ -25,7 +25,11 @@ const STEP_LIMIT: Duration = Duration::from_mins(4);
 type Replicas = BTreeMap<i64, BTreeSet<i64>>;
 
 pub(crate) async fn brokers_come_and_go_while_clients_work(cluster: &Cluster) -> Result<()> {
-    product::apply_cluster_and_topic(cluster, NAMESPACE, NAME, TOPIC, PARTITIONS).await?;
+    cluster.apply(&product::namespace_manifest(NAMESPACE)).await?;
+    cluster.apply(&product::cluster_manifest_with_file_systems(NAMESPACE, NAME, 1)).await?;
+    cluster.apply(&product::topic_manifest(NAMESPACE, TOPIC, NAME, PARTITIONS)).await?;
+    product::wait_for_condition(cluster, NAMESPACE, "clusters.odradek.dev", NAME, "Ready", "True").await?;
+    product::wait_for_condition(cluster, NAMESPACE, "topics.odradek.dev", TOPIC, "Ready", "True").await?;
     let clients = Clients::new(cluster, &product::bootstrap(NAMESPACE, NAME)).await?;
     let mut load = Load::start(&clients, TOPIC, RECORDS_PER_SECOND).await?;
     load.wait_for(RECORDS_PER_SECOND as usize).await?;

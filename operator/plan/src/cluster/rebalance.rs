@@ -14,7 +14,7 @@ use odradek_crds::{Cluster, names};
 
 use super::status::{PhaseFailure, count};
 use super::validate::ValidatedCluster;
-use crate::placement::{self, Layout, Move, Obstacle, Plan, Wish};
+use crate::placement::{self, Layout, Move, Obstacle, Plan, SPACE_RULE, Wish};
 
 /// The states of a rebalance in the status.
 pub mod state {
@@ -264,7 +264,7 @@ fn blocked(leaving: &BTreeSet<i32>, obstacles: &[Obstacle]) -> Option<PhaseFailu
         ),
         Obstacle::TooLittleSpace { partition, bytes } => (
             "TooLittleSpace",
-            format!("no remaining broker has space for {partition} with {}", size(*bytes)),
+            format!("no remaining broker has space for {partition} with {}, {SPACE_RULE}", size(*bytes)),
             "enlarge spec.storage.volumes[0].size, or keep more brokers",
         ),
     };

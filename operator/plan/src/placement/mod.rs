@@ -50,6 +50,9 @@ pub struct Space {
     pub free: u64,
 }
 
+/// Explains [`Space::reserve`] in messages: a volume that is a folder of its node can look empty and have no space.
+pub(crate) const SPACE_RULE: &str = "since a tenth of each volume's file system must stay free";
+
 impl Space {
     /// The space that reassignments leave free: a tenth. Clients go on writing, and a full volume stops its broker.
     pub fn reserve(self) -> u64 {

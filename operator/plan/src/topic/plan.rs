@@ -7,7 +7,7 @@ use super::status::{TopicOutcome, WAITING_FOR_BROKERS};
 use super::validate::ValidatedTopic;
 use crate::cluster::reference::ReferencedCluster;
 use crate::kafka::{NewTopic, TopicView};
-use crate::placement::{self, Layout, Move, Obstacle, Wish};
+use crate::placement::{self, Layout, Move, Obstacle, SPACE_RULE, Wish};
 
 /// Replication factor of a topic without `spec.replicas`, if the Cluster does not configure one and has enough brokers.
 const DEFAULT_REPLICAS: i32 = 3;
@@ -116,9 +116,9 @@ pub fn change_replication(topic: &str, replicas: i32, layout: &Layout) -> Replic
         partitions_left: plan.moves.len() + being_copied.len(),
         bytes_left: plan.bytes() + being_copied.iter().sum::<u64>(),
         obstacle: plan.obstacles.first().map(|obstacle| match obstacle {
-            Obstacle::TooLittleSpace { partition, .. } => {
-                format!("spec.replicas: no broker has space for another replica of {partition}; enlarge the volumes")
-            }
+            Obstacle::TooLittleSpace { partition, .. } => format!(
+                "spec.replicas: no broker has space for another replica of {partition}, {SPACE_RULE}; enlarge the volumes"
+            ),
             Obstacle::TooFewBrokers { .. } | Obstacle::TooFewRacks { .. } => {
                 format!("spec.replicas: {replicas} brokers have to accept new replicas; reduce it, or add brokers")
             }
