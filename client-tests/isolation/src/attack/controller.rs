@@ -84,7 +84,7 @@ pub(super) fn build_and_repeat(sources: Vec<Ipv4Addr>, attack: ControllerAttack)
     Box::new(move |endpoints, has_effect| {
         let mut connection = Connection::scram(Ipv4Addr::LOCALHOST, endpoints.scram, Account::Member, STEP_TIMEOUT)?;
         let requests = attack.build(&mut connection).with_context(|| format!("building the state of {attack:?}"))?;
-        logged_in::send_requests_on(CONNECTIONS, sources, Account::Member, vec![requests])(endpoints, has_effect)
+        logged_in::keep_requests_in_flight(CONNECTIONS, sources, Account::Member, requests)(endpoints, has_effect)
     })
 }
 

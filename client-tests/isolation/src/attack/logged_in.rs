@@ -16,6 +16,8 @@ use std::time::Duration;
 const CONNECTIONS: usize = 8;
 /// Connections that do not read their responses. More than of the others: each needs some memory of the broker.
 const UNREAD_CONNECTIONS: usize = 64;
+/// Twice the number of unanswered requests that a broker reads from a connection.
+const IN_FLIGHT: usize = 128;
 /// Pause before a connection is opened again, so that refused clients do not use up the ports.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(20);
 /// Time limit of each step of a login.
@@ -66,17 +68,7 @@ fn without_time_limits(stream: &TcpStream) -> io::Result<()> {
 
 /// Sends each of the requests on a connection of its own, as fast as the broker reads them, and reads the responses.
 pub(super) fn send_requests(sources: Vec<Ipv4Addr>, account: Account, requests: Vec<EncodedRequests>) -> Start {
-    send_requests_on(CONNECTIONS, sources, account, requests)
-}
-
-/// As [`send_requests`], with this number of connections.
-pub(super) fn send_requests_on(
-    connections: usize,
-    sources: Vec<Ipv4Addr>,
-    account: Account,
-    requests: Vec<EncodedRequests>,
-) -> Start {
-    connect_repeatedly(sources, account, connections, move |number, mut stream| {
+    connect_repeatedly(sources, account, CONNECTIONS, move |number, mut stream| {
         without_time_limits(&stream)?;
         let responses = stream.try_clone()?;
         let reader = std::thread::spawn(move || read_responses(responses));
@@ -89,14 +81,41 @@ pub(super) fn send_requests_on(
     })
 }
 
+/// Keeps more requests in flight on each connection than the broker reads ahead, but does not fill the sockets: hundreds of
+/// threads that do so take the processors from the broker for seconds, even with the lowest priority.
+pub(super) fn keep_requests_in_flight(
+    connections: usize,
+    sources: Vec<Ipv4Addr>,
+    account: Account,
+    requests: EncodedRequests,
+) -> Start {
+    connect_repeatedly(sources, account, connections, move |_, mut stream| {
+        without_time_limits(&stream)?;
+        let EncodedRequests { bytes, count, .. } = &requests;
+        let mut responses = BufReader::new(stream.try_clone()?);
+        stream.write_all(&bytes.repeat(IN_FLIGHT))?;
+        Counters::add(&COUNTERS.requests, (IN_FLIGHT * count) as u64);
+        loop {
+            (0..*count).try_for_each(|_| skip_response(&mut responses))?;
+            stream.write_all(bytes)?;
+            Counters::add(&COUNTERS.requests, *count as u64);
+        }
+    })
+}
+
 fn read_responses(stream: TcpStream) -> Result<()> {
     let mut stream = BufReader::with_capacity(READ_BUFFER, stream);
     loop {
-        let mut size = [0; frame::SIZE_LENGTH];
-        stream.read_exact(&mut size)?;
-        io::copy(&mut stream.by_ref().take(u64::from(u32::from_be_bytes(size))), &mut io::sink())?;
-        Counters::add(&COUNTERS.responses, 1);
+        skip_response(&mut stream)?;
     }
+}
+
+fn skip_response(stream: &mut impl Read) -> Result<()> {
+    let mut size = [0; frame::SIZE_LENGTH];
+    stream.read_exact(&mut size)?;
+    io::copy(&mut stream.take(u64::from(u32::from_be_bytes(size))), &mut io::sink())?;
+    Counters::add(&COUNTERS.responses, 1);
+    Ok(())
 }
 
 /// See [`super::Attack::StalledRequests`].
