@@ -130,7 +130,8 @@ spec:
 /// Like [`cluster_manifest`], but each volume is a file system of its own, for scenarios that move replicas. The operator
 /// leaves a tenth of a file system free, which the disk of this machine may not have.
 pub fn cluster_manifest_with_file_systems(namespace: &str, name: &str, replicas: u32) -> String {
-    cluster_manifest(namespace, name, replicas).replace("size: 1Gi", "size: 1024Mi")
+    // The API server would write 1024Mi as 1Gi, for which the provisioner creates a folder.
+    cluster_manifest(namespace, name, replicas).replace("size: 1Gi", "size: 1000Mi")
 }
 
 /// A Topic of a Cluster in the same namespace.
