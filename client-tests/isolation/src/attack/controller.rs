@@ -9,12 +9,12 @@ use crate::requests::EncodedRequests;
 use anyhow::{Context, Result, bail, ensure};
 use odradek_wire::messages::{
     AlterConfigsResource, AlterableConfig, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-    IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsRequest, MetadataRequest, MetadataRequestTopic,
 };
 use odradek_wire::{ErrorCode, Text};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Time limit of each request that builds the state.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,6 +27,7 @@ const TOPICS_PER_REQUEST: usize = 50;
 const MAX_REQUESTS: usize = 200;
 /// A version of CreateTopics whose response does not repeat the settings.
 const CREATE_VERSION: i16 = 4;
+const METADATA_VERSION: i16 = 9;
 
 /// The state, and what is then repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +59,7 @@ impl ControllerAttack {
             Self::SettingsTimesPartitions => {
                 let created = create(connection, vec![topic(0, WIDE_PARTITIONS)])?;
                 ensure!(!created.is_empty(), "the topic is refused; the broker may open too few files");
+                wait_until_applied(connection, &created[0])?;
                 Ok(EncodedRequests {
                     bytes: [alter(&created, "1", false)?, alter(&created, "2", false)?].concat(),
                     count: 2,
@@ -111,6 +113,19 @@ fn create(connection: &mut Connection, topics: Vec<CreatableTopic>) -> Result<Ve
     let failed = results.iter().find(|topic| topic.error_code != 0);
     ensure!(failed.is_none(), "CreateTopics: {failed:?}");
     Ok(results.into_iter().map(|topic| topic.name).collect())
+}
+
+/// CreateTopics may respond while the broker still creates the logs. Until it has them, all responses of the controller wait
+/// for some seconds, with or without an attack.
+fn wait_until_applied(connection: &mut Connection, topic: &Text) -> Result<()> {
+    let topics = vec![MetadataRequestTopic { name: Some(topic.clone()), ..MetadataRequestTopic::default() }];
+    let request = MetadataRequest { topics: Some(topics), allow_auto_topic_creation: false, ..Default::default() };
+    let deadline = Instant::now() + STEP_TIMEOUT;
+    while connection.call(&request, METADATA_VERSION)?.topics.iter().any(|topic| topic.error_code != 0) {
+        ensure!(Instant::now() < deadline, "the broker does not list the topic {topic}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    Ok(())
 }
 
 /// The frame of a request that sets `retention.ms` of the topics.
