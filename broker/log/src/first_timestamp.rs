@@ -24,10 +24,10 @@ impl LogReader {
             let is_wanted =
                 |header: &BatchHeader| header.last_offset() >= from && header.record_count > 0 && !header.is_control();
             for segment in segments[first..].iter().take_while(|segment| segment.base_offset < up_to) {
-                let end = segment.size();
+                let mut order = self.shared.order(segments, segment);
                 let (file, position) =
-                    segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_of(from))?;
-                if let Some((_, header)) = segment.find_batch(&*file, position, end, is_wanted)? {
+                    segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_before(from))?;
+                if let Some((_, header)) = segment.find_batch(&*file, position, &mut order, is_wanted)? {
                     return Ok((header.base_offset < up_to).then_some(header.max_timestamp));
                 }
             }

@@ -92,21 +92,32 @@ impl SegmentIndexes {
         after.checked_sub(1).map_or(0, |at| self.offsets[at].1)
     }
 
+    /// Position of an indexed batch that ends before `offset`, or 0. A scan from there passes the predecessor of the batch
+    /// with `offset`.
+    pub(crate) fn position_before(&self, offset: Offset) -> u32 {
+        self.position_of(offset - 1)
+    }
+
+    /// Offset in the last offset index entry, or the base offset.
+    pub(crate) fn last_offset(&self) -> Offset {
+        self.base_offset + self.offsets.last().map_or(0, |entry| i64::from(entry.0))
+    }
+
     /// Position in the last offset index entry, or 0.
     pub(crate) fn last_position(&self) -> u32 {
         self.offsets.last().map_or(0, |entry| entry.1)
     }
 
-    /// Position of an indexed batch at or before the first one with a timestamp of at least `timestamp`.
+    /// Position of an indexed batch before the first one with a timestamp of at least `timestamp`, or 0.
     pub(crate) fn position_of_timestamp(&self, timestamp: Timestamp) -> u32 {
         let after = self.times.partition_point(|entry| entry.0 <= timestamp);
-        after.checked_sub(1).map_or(0, |at| self.position_of(self.base_offset + i64::from(self.times[at].1)))
+        after.checked_sub(1).map_or(0, |at| self.position_before(self.base_offset + i64::from(self.times[at].1)))
     }
 
-    /// Position of an indexed batch at or before the one with the largest timestamp of the last entry below `up_to`.
+    /// Position of an indexed batch before the one with the largest timestamp of the last entry below `up_to`, or 0.
     pub(crate) fn position_of_newest(&self, up_to: Offset) -> u32 {
         let after = self.times.partition_point(|entry| self.base_offset + i64::from(entry.1) < up_to);
-        after.checked_sub(1).map_or(0, |at| self.position_of(self.base_offset + i64::from(self.times[at].1)))
+        after.checked_sub(1).map_or(0, |at| self.position_before(self.base_offset + i64::from(self.times[at].1)))
     }
 
     /// Memory use, for the limit of the cache.
@@ -225,7 +236,7 @@ mod tests {
     fn lookups_return_a_position_at_or_before_the_batch() {
         let indexes = sample();
         assert_eq!([100, 108, 109, 118, 119, 500].map(|o| indexes.position_of(o)), [0, 0, 5000, 5000, 10_000, 10_000]);
-        assert_eq!([0, 6, 7, 8, 9, 10].map(|t| indexes.position_of_timestamp(t)), [0, 0, 5000, 5000, 10_000, 10_000]);
+        assert_eq!([0, 6, 7, 8, 9, 10].map(|t| indexes.position_of_timestamp(t)), [0, 0, 0, 0, 5000, 5000]);
         assert_eq!(indexes.last_timestamp_entry(), TimestampOffset { timestamp: 9, offset: 119 });
     }
 

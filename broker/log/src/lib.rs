@@ -18,6 +18,7 @@
 //! protocol, or threads.
 
 mod aborted;
+mod batch_order;
 mod cache;
 mod checkpoint;
 mod cleaner;

@@ -2,12 +2,13 @@
 //! Finds the file region of batches, so that the caller can send it with `sendfile` instead of reading it. Uses
 //! only data in the page cache, and reads only batch headers.
 
+use crate::batch_order::BatchOrder;
 use crate::read_guard::RegionReceiver;
 use crate::reader::LogReader;
 use crate::segment::Segment;
 use odradek_disk::{DiskFile, FileRegion};
 use odradek_model::Offset;
-use odradek_records::{BatchHeader, HEADER_BYTES};
+use odradek_records::{BatchError, BatchHeader, HEADER_BYTES};
 use std::sync::Arc;
 
 /// Bytes read at once while batches are small, so that several headers share a read. For larger batches only the
@@ -73,7 +74,8 @@ impl LogReader {
     ) -> Option<(FileRegion, Offset)> {
         let at = segments.partition_point(|segment| segment.base_offset <= from).checked_sub(1)?;
         let segment = &segments[at];
-        let end = segment.size();
+        let mut order = self.shared.order(segments, segment);
+        let end = order.size;
         let too_little_after = |begin: u64| end.saturating_sub(begin) < min_bytes as u64;
         let hint = segment.hint(from);
         // A follower that keeps up asks for the last few records. The hint alone shows that they are fewer than
@@ -81,26 +83,30 @@ impl LogReader {
         if hint.is_some_and(too_little_after) {
             return None;
         }
-        let (file, looked_up) = segment.look_up_if_loaded(&self.shared.cache, |indexes| indexes.position_of(from))?;
+        let (file, looked_up) =
+            segment.look_up_if_loaded(&self.shared.cache, |indexes| indexes.position_before(from))?;
         let mut begin = hint.unwrap_or(looked_up);
         if too_little_after(begin) {
             return None;
         }
-        let mut headers = CachedHeaders::new(&*file, end);
-        let mut header = headers.at(begin)?;
+        if hint.is_some() {
+            order.next_offset = from;
+        }
+        let mut headers = CachedHeaders::new(&*file, order);
+        let mut header = headers.next(begin)?;
         while header.last_offset() < from {
             begin += header.size_bytes() as u64;
-            header = headers.at(begin)?;
+            header = headers.next(begin)?;
         }
         let mut len = 0;
         let mut next_offset = from;
-        while len + header.size_bytes() <= max_bytes && (next_offset..up_to).contains(&header.last_offset()) {
+        while len + header.size_bytes() <= max_bytes && header.last_offset() < up_to {
             len += header.size_bytes();
             next_offset = header.next_offset();
             if begin + len as u64 >= end {
                 break;
             }
-            header = headers.at(begin + len as u64)?;
+            header = headers.next(begin + len as u64)?;
         }
         if len < min_bytes {
             return None;
@@ -113,7 +119,7 @@ impl LogReader {
 /// Reads batch headers from the page cache.
 struct CachedHeaders<'a> {
     file: &'a dyn DiskFile,
-    end: u64,
+    order: BatchOrder,
     chunk: Vec<u8>,
     chunk_begin: u64,
     /// Bytes to read next, assuming that the next batch is about as large as the previous one.
@@ -121,13 +127,22 @@ struct CachedHeaders<'a> {
 }
 
 impl<'a> CachedHeaders<'a> {
-    fn new(file: &'a dyn DiskFile, end: u64) -> Self {
-        Self { file, end, chunk: Vec::new(), chunk_begin: 0, ahead: HEADER_BYTES }
+    fn new(file: &'a dyn DiskFile, order: BatchOrder) -> Self {
+        Self { file, order, chunk: Vec::new(), chunk_begin: 0, ahead: HEADER_BYTES }
+    }
+
+    /// Header of the batch at `position`, if it is in order. It has to follow that of the previous call.
+    fn next(&mut self, position: u64) -> Option<BatchHeader> {
+        let (header, order) = (self.at(position)?, self.order);
+        let missing = BatchError::Incomplete { needed: HEADER_BYTES, available: 0 };
+        order.check(&header, position, |after| self.at(after).map(Some).ok_or(missing)).ok()?;
+        self.order.skip(&header);
+        Some(header)
     }
 
     /// Header of the batch at `position`, if the whole batch lies before the end.
     fn at(&mut self, position: u64) -> Option<BatchHeader> {
-        let left = self.end.checked_sub(position)?;
+        let left = self.order.size.checked_sub(position)?;
         let within = position.checked_sub(self.chunk_begin).and_then(|from| self.chunk.get(from as usize..));
         if within.is_none_or(|bytes| bytes.len() < HEADER_BYTES) {
             self.chunk.clear();

@@ -241,6 +241,7 @@ impl Log {
             segments: Mutex::new(Arc::from(&*recovered.segments)),
             start: AtomicI64::new(report.log_start_offset),
             end: AtomicI64::new(end),
+            written_end: AtomicI64::new(end),
             removal_offset: AtomicI64::new(removals.stored.unwrap_or(0).min(end)),
             guard: ReadGuard::default(),
         });

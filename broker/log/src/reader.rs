@@ -4,6 +4,7 @@
 //! the high watermark: callers pass an end offset.
 
 use crate::aborted::AbortedTransaction;
+use crate::batch_order::BatchOrder;
 use crate::cache::SegmentCache;
 use crate::error::ReadError;
 use crate::read_guard::ReadGuard;
@@ -32,6 +33,8 @@ pub(crate) struct SharedState {
     pub(crate) segments: Mutex<Arc<[Arc<Segment>]>>,
     pub(crate) start: AtomicI64,
     pub(crate) end: AtomicI64,
+    /// The end of the last append. It is set before the size of the segment, while `end` is set after it.
+    pub(crate) written_end: AtomicI64,
     /// See [`LogReader::removal_offset`].
     pub(crate) removal_offset: AtomicI64,
     pub(crate) guard: ReadGuard,
@@ -49,6 +52,14 @@ impl SharedState {
 
     pub(crate) fn set_segments(&self, segments: &[Arc<Segment>]) {
         *self.segments.lock().unwrap_or_else(PoisonError::into_inner) = Arc::from(segments);
+    }
+
+    /// The bounds of the batches that one of these segments has now.
+    pub(crate) fn order(&self, segments: &[Arc<Segment>], segment: &Segment) -> BatchOrder {
+        let size = segment.size();
+        let next = segments.get(segments.partition_point(|other| other.base_offset <= segment.base_offset));
+        let end_offset = next.map_or_else(|| self.written_end.load(Ordering::Acquire), |next| next.base_offset);
+        BatchOrder { next_offset: segment.base_offset, size, end_offset }
     }
 
     pub(crate) fn check(&self, offset: Offset) -> Result<(), ReadError> {
@@ -306,7 +317,8 @@ impl LogReader {
             if segment.base_offset >= up_to {
                 break;
             }
-            match self.read_segment(segment, from, max_bytes, up_to, min_one_batch) {
+            let order = self.shared.order(segments, segment);
+            match self.read_segment(segment, order, from, max_bytes, up_to, min_one_batch) {
                 Ok(Some(slice)) => return Ok(slice),
                 // The offset lies after the segment's last batch: compaction leaves such gaps.
                 Ok(None) => {}
@@ -330,18 +342,22 @@ impl LogReader {
     fn read_segment(
         &self,
         segment: &Segment,
+        mut order: BatchOrder,
         from: Offset,
         max_bytes: usize,
         up_to: Offset,
         min_one_batch: bool,
     ) -> Result<Option<LogSlice>, ReadError> {
-        let end = segment.size();
+        let end = order.size;
         let hint = segment.hint(from);
         let (file, looked_up) =
-            segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_of(from))?;
+            segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_before(from))?;
         let position = match hint {
-            Some(position) => position,
-            None => match segment.find_batch(&*file, looked_up, end, |header| header.last_offset() >= from)? {
+            Some(position) => {
+                order.next_offset = from;
+                position
+            }
+            None => match segment.find_batch(&*file, looked_up, &mut order, |header| header.last_offset() >= from)? {
                 Some((position, _)) => position,
                 None => return Ok(None),
             },
@@ -354,10 +370,15 @@ impl LogReader {
         let mut bytes = Vec::new();
         file.read_append(&mut bytes, wanted, position)?;
         let first = BatchHeader::parse(&bytes).map_err(|error| segment.damaged(position, ScanError::Batch(error)))?;
-        if first.last_offset() < from {
-            // The offsets go back here. A consumer would get this batch again and again.
-            return Err(segment.misplaced(position, &first));
-        }
+        let header_at = |bytes: &[u8], at: u64| -> Result<Option<BatchHeader>, ScanError> {
+            if let Some(read) = bytes.get((at - position) as usize..).filter(|read| read.len() >= HEADER_BYTES) {
+                return Ok(BatchHeader::parse(read).ok());
+            }
+            let mut header = Vec::new();
+            file.read_append(&mut header, HEADER_BYTES, at)?;
+            Ok(BatchHeader::parse(&header).ok())
+        };
+        order.check(&first, position, |at| header_at(&bytes, at)).map_err(|error| segment.damaged(position, error))?;
         if first.size_bytes() > bytes.len() || first.size_bytes() > max_bytes {
             if first.size_bytes() > left {
                 let error = BatchError::Incomplete { needed: first.size_bytes(), available: left };
@@ -376,9 +397,12 @@ impl LogReader {
         while let Ok(header) = BatchHeader::parse(&bytes[kept..]) {
             let fits = kept + header.size_bytes() <= bytes.len()
                 && (kept + header.size_bytes() <= max_bytes || (kept == 0 && min_one_batch));
-            if !fits || !(next_offset..up_to).contains(&header.last_offset()) {
+            // The next read reports a batch that is not in order.
+            let is_in_order = || order.check(&header, position + kept as u64, |at| header_at(&bytes, at)).is_ok();
+            if !fits || header.last_offset() >= up_to || (kept > 0 && !is_in_order()) {
                 break;
             }
+            order.skip(&header);
             kept += header.size_bytes();
             next_offset = header.next_offset();
         }
@@ -413,9 +437,9 @@ impl LogReader {
             }
             let (file, mut position) =
                 segment.look_up(disk, cache, |indexes| indexes.position_of_timestamp(timestamp))?;
-            let end = segment.size();
+            let mut order = self.shared.order(segments, segment);
             let wanted = |header: &BatchHeader| header.max_timestamp >= timestamp && header.last_offset() >= start;
-            while let Some((at, header)) = segment.find_batch(&*file, position, end, wanted)? {
+            while let Some((at, header)) = segment.find_batch(&*file, position, &mut order, wanted)? {
                 if header.base_offset >= up_to {
                     break;
                 }
@@ -423,6 +447,7 @@ impl LogReader {
                 if let Some(found) = found {
                     return Ok((found.offset < up_to).then_some(found));
                 }
+                order.skip(&header);
                 position = at + header.size_bytes() as u64;
             }
         }
@@ -454,7 +479,7 @@ impl LogReader {
                 (largest, Reverse(segment.base_offset)) < (newest.timestamp, Reverse(newest.offset))
             };
             if !newest.is_some_and(is_older)
-                && let Some(found) = self.newest_in(segment, largest, start, up_to)?
+                && let Some(found) = self.newest_in(segment, self.shared.order(all, segment), largest, start, up_to)?
                 && newest.is_none_or(|newest| newest.order() < found.order())
             {
                 newest = Some(found);
@@ -465,17 +490,18 @@ impl LogReader {
 
     /// The record of a segment with the largest timestamp. `largest` is that of all batches which the segment ever had.
     ///
-    /// Usually reads one header and one batch. If the record was deleted, or is not below `up_to`, it reads further headers
+    /// Usually reads the headers of one index interval and one batch. If the record was deleted, or is not below `up_to`, it reads further headers
     /// of the segment.
     fn newest_in(
         &self,
         segment: &Segment,
+        bounds: BatchOrder,
         largest: Timestamp,
         start: Offset,
         up_to: Offset,
     ) -> Result<Option<TimestampAndOffset>, ReadError> {
         let (disk, cache) = (&*self.shared.disk, &*self.shared.cache);
-        let (file, first) = segment.look_up(disk, cache, |indexes| indexes.position_of(start))?;
+        let (file, first) = segment.look_up(disk, cache, |indexes| indexes.position_before(start))?;
         // No earlier batch has a larger timestamp than this one.
         let (_, indexed) = segment.look_up(disk, cache, |indexes| indexes.position_of_newest(up_to))?;
         let mut from = indexed.max(first);
@@ -484,9 +510,10 @@ impl LogReader {
             // of which compaction has left only the header.
             let (mut whole, mut part, mut emptied) = (None::<(u64, BatchHeader)>, None::<TimestampAndOffset>, -1);
             let mut known = -1;
-            let mut scanner = BatchScanner::headers(&*file, from, segment.size());
+            let (mut scanner, mut order) = (BatchScanner::headers(&*file, from, bounds.size), bounds);
             while known < largest
-                && let Some(header) = scanner.peek().map_err(|error| segment.damaged(scanner.position(), error))?
+                && let Some(header) =
+                    scanner.peek_in_order(&order).map_err(|error| segment.damaged(scanner.position(), error))?
                 && header.next_offset() <= up_to
             {
                 if header.last_offset() >= start && header.max_timestamp > known {
@@ -500,6 +527,7 @@ impl LogReader {
                         known = header.max_timestamp;
                     }
                 }
+                order.skip(&header);
                 scanner.skip(&header);
             }
             if emptied > known && from > first {

@@ -13,6 +13,7 @@ mod replay;
 
 use self::listing::ListedFiles;
 use self::replay::ReplayedState;
+use crate::batch_order::BatchOrder;
 use crate::cache::SegmentCache;
 use crate::damage::{self, ExpectedLog};
 use crate::epochs::LeaderEpochCache;
@@ -244,7 +245,9 @@ impl LogLoader<'_> {
                 // Only the last segment is checked then.
                 self.open_closed_segment(&*file, (base, size), closed.take(), state, report)?
             } else {
-                let checked = self.check_and_replay(&*file, base, size, state, &mut |bytes| progress.add(bytes))?;
+                let next = to_check.get(at + 1).filter(|(_, size)| *size > 0);
+                let order = BatchOrder { next_offset: base, size, end_offset: next.map_or(Offset::MAX, |next| next.0) };
+                let checked = self.check_and_replay(&*file, order, state, &mut |bytes| progress.add(bytes))?;
                 report.bytes_checked += checked.valid_bytes;
                 checked
             };
@@ -276,12 +279,12 @@ impl LogLoader<'_> {
     fn check_and_replay(
         &self,
         file: &dyn DiskFile,
-        base: Offset,
-        size: u64,
+        BatchOrder { next_offset: base, size, end_offset }: BatchOrder,
         state: &mut ReplayedState,
         count: &mut dyn FnMut(u64),
     ) -> Result<CheckedSegment, LogError> {
-        let context = CheckContext { recovery_point: self.recovery_point, epoch: state.epochs.epoch_at(base) };
+        let context =
+            CheckContext { recovery_point: self.recovery_point, epoch: state.epochs.epoch_at(base), end_offset };
         check_segment(file, base, size, context, self.index_interval, count, &mut |header, control| {
             if header.base_offset >= self.recovery_point {
                 state.remove_stale_epochs(header);

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Iterates over the batches of a segment file, reading only headers or whole batches.
 
+use crate::batch_order::BatchOrder;
 use odradek_disk::{DiskError, DiskFile};
 use odradek_records::{Batch, BatchError, BatchHeader, ControlRecord, HEADER_BYTES};
 
@@ -107,6 +108,18 @@ impl<'a> BatchScanner<'a> {
             return Err(ScanError::Batch(BatchError::Incomplete { needed: header.size_bytes(), available }));
         }
         Ok(Some(header))
+    }
+
+    /// As [`Self::peek`], but fails if the offsets of the batch overlap with those of a neighbour.
+    pub(crate) fn peek_in_order(&mut self, order: &BatchOrder) -> Result<Option<BatchHeader>, ScanError> {
+        let Some(header) = self.peek()? else { return Ok(None) };
+        let position = self.position;
+        let checked = order.check(&header, position, |after| {
+            self.position = after;
+            Ok::<_, ScanError>(BatchHeader::parse(self.bytes(HEADER_BYTES)?).ok())
+        });
+        self.position = position;
+        checked.map(|()| Some(header))
     }
 
     /// The next batch. Call [`peek`](Self::peek) first.

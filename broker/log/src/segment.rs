@@ -5,6 +5,7 @@
 //! [`SegmentCache`].
 
 use crate::aborted::AbortedTransaction;
+use crate::batch_order::BatchOrder;
 use crate::cache::{LoadedSegment, SegmentCache};
 use crate::error::ReadError;
 use crate::file_names::FileKind;
@@ -186,18 +187,16 @@ impl Segment {
         tracing::warn!(path = %self.path.display(), "segment index is missing or corrupt; rebuilding it");
         let mut builder = IndexBuilder::new(self.base_offset);
         let mut scanner = BatchScanner::headers(file, 0, self.size());
+        let mut order = BatchOrder::unbounded(self.base_offset, self.size());
         loop {
-            match scanner.peek() {
+            match scanner.peek_in_order(&order) {
                 Ok(None) => return Ok(builder.seal()),
                 Ok(Some(header)) if SegmentIndexes::fits(self.base_offset, header.last_offset()) => {
                     builder.add(&header, scanner.position() as u32, 4096);
+                    order.skip(&header);
                     scanner.skip(&header);
                 }
-                Ok(Some(header)) => {
-                    let BatchHeader { base_offset, last_offset_delta, record_count, .. } = header;
-                    let error = BatchError::Offsets { base_offset, last_offset_delta, record_count };
-                    return Err(self.damaged(scanner.position(), ScanError::Batch(error)));
-                }
+                Ok(Some(header)) => return Err(self.misplaced(scanner.position(), &header)),
                 Err(error) => return Err(self.damaged(scanner.position(), error)),
             }
         }
@@ -286,8 +285,8 @@ impl Segment {
             return Ok(*timestamp);
         }
         let file = disk.open(&self.path, OpenMode::Read)?;
-        let first = self.find_batch(&*file, 0, self.size(), |_| true)?;
-        Ok(*self.first_timestamp.get_or_init(|| first.map_or(-1, |(_, header)| header.max_timestamp)))
+        let first = BatchScanner::headers(&*file, 0, self.size()).peek().map_err(|error| self.damaged(0, error))?;
+        Ok(*self.first_timestamp.get_or_init(|| first.map_or(-1, |header| header.max_timestamp)))
     }
 
     /// Cached position of the batch with `offset`.
@@ -304,20 +303,23 @@ impl Segment {
         }
     }
 
-    /// The first batch from `position` on for which `wanted` returns true; `None` if there is none before `end`.
+    /// The first batch from `position` on for which `wanted` returns true, if there is one. Moves `order` up to it.
     pub(crate) fn find_batch(
         &self,
         file: &dyn DiskFile,
         position: u64,
-        end: u64,
+        order: &mut BatchOrder,
         wanted: impl Fn(&BatchHeader) -> bool,
     ) -> Result<Option<(u64, BatchHeader)>, ReadError> {
-        let mut scanner = BatchScanner::headers(file, position, end);
+        let mut scanner = BatchScanner::headers(file, position, order.size);
         loop {
-            match scanner.peek() {
+            match scanner.peek_in_order(order) {
                 Ok(None) => return Ok(None),
                 Ok(Some(header)) if wanted(&header) => return Ok(Some((scanner.position(), header))),
-                Ok(Some(header)) => scanner.skip(&header),
+                Ok(Some(header)) => {
+                    order.skip(&header);
+                    scanner.skip(&header);
+                }
                 Err(error) => return Err(self.damaged(scanner.position(), error)),
             }
         }

@@ -38,6 +38,8 @@ pub(crate) struct CheckContext {
     pub(crate) recovery_point: Offset,
     /// Leader epoch at the start of the segment, if known. Used only to decide which of two batches is wrong.
     pub(crate) epoch: Option<LeaderEpoch>,
+    /// Base offset of the next segment, or `Offset::MAX`.
+    pub(crate) end_offset: Offset,
 }
 
 /// Whether a batch may follow at offset `expected`.
@@ -123,7 +125,8 @@ pub(crate) fn check_segment(
             let before = (checked.end_offset, epoch);
             let wrong =
                 next.as_ref().and_then(|(next, _)| find_misplaced(before, &header, next, context.recovery_point));
-            if wrong == Some(Misplaced::First) {
+            let is_moved_out = header.base_offset > checked.end_offset && header.next_offset() > context.end_offset;
+            if wrong == Some(Misplaced::First) || is_moved_out {
                 checked.invalid = Some(misplaced_batch(&header));
                 return Ok(checked);
             }

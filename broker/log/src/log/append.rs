@@ -308,6 +308,7 @@ impl Log {
             .expect("the last segment is active");
         self.active_first_timestamp.get_or_insert(first.max_timestamp);
         self.end = last.next_offset();
+        self.shared.written_end.store(self.end, Ordering::Release);
         active.publish(end, max, now_ms);
         self.shared.end.store(self.end, Ordering::Release);
         Ok(())

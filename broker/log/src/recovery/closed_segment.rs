@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Opens the last segment after a clean shutdown, with the index files that this has written.
 
+use crate::batch_order::BatchOrder;
 use crate::error::{LogError, ReadError};
 use crate::file_names::INDEX_CHECKSUM;
 use crate::index::{IndexBuilder, SegmentIndexes};
@@ -9,7 +10,7 @@ use crate::recovery::replay::ReplayedState;
 use crate::recovery::{ListedFiles, LogLoader};
 use crate::recovery_report::LogRecoveryReport;
 use crate::scan::{BatchScanner, ScanError};
-use crate::segment_check::{CheckedSegment, is_next_batch, misplaced_batch};
+use crate::segment_check::{CheckedSegment, misplaced_batch};
 use odradek_disk::{DiskFile, read_small_file};
 use odradek_model::Offset;
 
@@ -36,7 +37,7 @@ impl LogLoader<'_> {
         Ok(Some(indexes).filter(|indexes| checksum.as_deref() == Some(&indexes.checksum(size))))
     }
 
-    /// Opens the last segment after a clean shutdown. With `stored` indexes it reads only headers after their last entry.
+    /// Opens the last segment after a clean shutdown. With `stored` indexes it reads only headers from their last two entries on.
     /// Without them the replay must start at the segment or before it. Truncates a torn tail too.
     pub(super) fn open_closed_segment(
         &self,
@@ -54,8 +55,9 @@ impl LogLoader<'_> {
         let mut indexes = stored.unwrap_or_else(|| SegmentIndexes::new(base));
         // Replay adds the transactions that end after the producer snapshot.
         indexes.aborted.retain(|aborted| aborted.last_offset < replay_from);
-        let start = if state.epochs_missing { 0 } else { indexes.position_of(replay_from) };
-        let start = start.min(indexes.last_position());
+        // The log end offset comes from the last batch, so that one needs a predecessor to be compared with.
+        let from = replay_from.min(indexes.last_offset());
+        let start = if state.epochs_missing { 0 } else { indexes.position_before(from) };
         let mut checked = CheckedSegment {
             valid_bytes: u64::from(start),
             end_offset: base,
@@ -72,12 +74,12 @@ impl LogLoader<'_> {
         }
         let mut scanner = BatchScanner::headers(file, u64::from(start), size);
         let last_indexed = u64::from(checked.indexes.indexes.last_position());
-        let mut expected = base;
+        let mut order = BatchOrder::unbounded(base, size);
         loop {
             let position = scanner.position();
-            match scanner.peek() {
+            match scanner.peek_in_order(&order) {
                 Ok(None) => break,
-                Ok(Some(header)) if is_next_batch(&header, base, expected) => {
+                Ok(Some(header)) if SegmentIndexes::fits(base, header.last_offset()) => {
                     let control = match scanner.control(&header) {
                         Ok(control) => control,
                         Err(ScanError::Disk(error)) => return Err(error.into()),
@@ -96,10 +98,10 @@ impl LogLoader<'_> {
                     } else {
                         checked.indexes.add(&header, position as u32, self.index_interval);
                     }
-                    expected = header.next_offset();
+                    order.skip(&header);
                     scanner.skip(&header);
                     checked.valid_bytes = scanner.position();
-                    checked.end_offset = expected;
+                    checked.end_offset = header.next_offset();
                 }
                 Ok(Some(header)) => {
                     checked.invalid = Some(misplaced_batch(&header));
@@ -112,11 +114,11 @@ impl LogLoader<'_> {
                 }
             }
         }
-        if checked.invalid.is_some() && start > 0 {
+        if checked.invalid.is_some() && last_indexed > 0 {
             // The index is wrong, or the file is shorter than it was: validate the whole segment.
             report.rebuilt.push(format!("{base:020}.index"));
             let mut aborted = checked.indexes.indexes.aborted;
-            let mut checked = self.check_and_replay(file, base, size, state, &mut |_| {})?;
+            let mut checked = self.check_and_replay(file, BatchOrder::unbounded(base, size), state, &mut |_| {})?;
             // Replay finds only those after the producer snapshot.
             let found = &mut checked.indexes.indexes.aborted;
             aborted.retain(|aborted| aborted.last_offset < replay_from.min(checked.end_offset));

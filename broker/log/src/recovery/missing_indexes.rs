@@ -6,6 +6,7 @@
 //! Readers cannot rebuild that index, since a transaction may have begun in an earlier segment.
 
 use crate::aborted;
+use crate::batch_order::BatchOrder;
 use crate::error::LogError;
 use crate::file_names::FileKind;
 use crate::index::{IndexBuilder, SegmentIndexes};
@@ -15,7 +16,6 @@ use crate::producers::{ProducerReplay, ProducerStateManager};
 use crate::recovery::{ListedFiles, LogLoader, ProgressReporter};
 use crate::recovery_report::LogRecoveryReport;
 use crate::scan::{BatchScanner, ScanError};
-use crate::segment_check::is_next_batch;
 use odradek_disk::{DiskError, OpenMode, write_file_durably};
 use odradek_model::Offset;
 
@@ -77,15 +77,15 @@ impl LogLoader<'_> {
     ) -> Result<Option<SegmentIndexes>, DiskError> {
         let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::Read)?;
         let mut scanner = BatchScanner::headers(&*file, 0, size);
-        let (mut builder, mut expected) = (IndexBuilder::new(base), base);
+        let (mut builder, mut order) = (IndexBuilder::new(base), BatchOrder::unbounded(base, size));
         loop {
-            let header = scanner.peek();
+            let header = scanner.peek_in_order(&order);
             match header.and_then(|found| found.map(|header| Ok((header, scanner.control(&header)?))).transpose()) {
                 Ok(None) => return Ok(Some(builder.seal())),
-                Ok(Some((header, control))) if is_next_batch(&header, base, expected) => {
+                Ok(Some((header, control))) if SegmentIndexes::fits(base, header.last_offset()) => {
                     builder.add(&header, scanner.position() as u32, self.index_interval);
                     builder.indexes.aborted.extend(replay.apply(&header, control));
-                    expected = header.next_offset();
+                    order.skip(&header);
                     scanner.skip(&header);
                 }
                 Err(ScanError::Disk(error)) => return Err(error),

@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Checks the base offsets of the batches that a read passes. No checksum covers a base offset, so neither a consumer
+//! nor a follower would notice a corrupt one: they would skip records, or get them with other offsets.
+//!
+//! A base offset that is too low overlaps with the batch before it. One that is too high looks like a gap that compaction
+//! has left, but overlaps with the batch after it, or with the end of the segment. Only a batch that moves within a real gap
+//! goes unnoticed.
+
+use odradek_model::Offset;
+use odradek_records::{BatchError, BatchHeader};
+
+/// What is known about the next batch of a segment.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct BatchOrder {
+    /// It starts at this offset or later.
+    pub(crate) next_offset: Offset,
+    /// Size of the segment, in bytes.
+    pub(crate) size: u64,
+    /// All batches within `size` end at this offset or earlier.
+    pub(crate) end_offset: Offset,
+}
+
+impl BatchOrder {
+    /// For a scan of a segment whose end offset is not known.
+    pub(crate) fn unbounded(base_offset: Offset, size: u64) -> Self {
+        Self { next_offset: base_offset, size, end_offset: Offset::MAX }
+    }
+
+    /// Checks the batch at `position`. After a gap it calls `header_at` with the position of the successor, which returns
+    /// `None` for bytes that are no header.
+    ///
+    /// # Errors
+    /// [`BatchError::Offsets`] if the batch overlaps with a neighbour, or the error of `header_at`.
+    pub(crate) fn check<E: From<BatchError>>(
+        &self,
+        header: &BatchHeader,
+        position: u64,
+        header_at: impl FnOnce(u64) -> Result<Option<BatchHeader>, E>,
+    ) -> Result<(), E> {
+        if header.base_offset == self.next_offset {
+            return Ok(());
+        }
+        if header.base_offset > self.next_offset {
+            let after = position + header.size_bytes() as u64;
+            let successor = if after < self.size { header_at(after)? } else { None };
+            if header.next_offset() <= successor.map_or(self.end_offset, |successor| successor.base_offset) {
+                return Ok(());
+            }
+        }
+        let BatchHeader { base_offset, last_offset_delta, record_count, .. } = *header;
+        Err(BatchError::Offsets { base_offset, last_offset_delta, record_count }.into())
+    }
+
+    /// Moves past a batch that has been checked.
+    pub(crate) fn skip(&mut self, header: &BatchHeader) {
+        self.next_offset = header.next_offset();
+    }
+}

@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Whichever batch has a corrupt base offset, and in whichever direction: each read returns the right records, or an error.
+
+mod harness;
+
+use harness::{DIR, NOW_MS, new_log, open, options, records};
+use odradek_disk::{Disk, Outage, SimulatedDisk, read_small_file};
+use odradek_log::{Log, LogReader, LogSettings};
+use odradek_model::Offset;
+use odradek_records::{Batches, Compression};
+use std::path::{Path, PathBuf};
+
+/// Sizes of the log, so that its last batch has an index entry in one of them.
+const BATCHES: [i64; 3] = [28, 29, 30];
+/// Records in each batch.
+const RECORDS: i64 = 3;
+/// Within a batch, by whole batches, beyond the index interval, and beyond the log.
+const SHIFTS: [i64; 10] = [-40, -7, -3, -1, 1, 2, 3, 7, 40, 1000];
+
+/// What happens between the corruption and the reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Then {
+    Nothing,
+    Restart,
+    RestartWithoutIndexes,
+    /// Recovery checks all segments.
+    Crash,
+}
+
+fn settings() -> LogSettings {
+    LogSettings { segment_bytes: 1200, index_interval_bytes: 250, ..LogSettings::default() }
+}
+
+/// A flushed log in which the value and the timestamp of each record tell its offset.
+fn filled_log(batches: i64) -> (SimulatedDisk, Log) {
+    let (disk, mut log) = new_log(settings());
+    for base in (0..batches).map(|batch| batch * RECORDS) {
+        let values: Vec<_> = (base..base + RECORDS).map(i64::to_be_bytes).collect();
+        let values: Vec<_> = values.iter().map(|value| &value[..]).collect();
+        log.append(records(NOW_MS + base, &values, Compression::None), 0, NOW_MS).expect("appended");
+    }
+    log.flush().expect("flushed");
+    assert!(log.segment_count() > 2);
+    (disk, log)
+}
+
+fn files(disk: &SimulatedDisk, extension: &str) -> Vec<PathBuf> {
+    let paths = disk.list(Path::new(DIR)).expect("listed").into_iter().map(|entry| Path::new(DIR).join(entry.name));
+    paths.filter(|path| path.extension().is_some_and(|found| found == extension)).collect()
+}
+
+fn change_base_offset(disk: &SimulatedDisk, from: Offset, to: Offset) {
+    for path in files(disk, "log") {
+        let bytes = read_small_file(disk, &path, 1 << 20).expect("read").expect("there");
+        let mut position = 0;
+        for header in Batches::new(&bytes).map(|batch| batch.expect("a batch").header) {
+            if header.base_offset == from {
+                (position..).zip((from ^ to).to_be_bytes()).for_each(|(at, mask)| disk.corrupt(&path, at, mask));
+                return;
+            }
+            position += header.size_bytes() as u64;
+        }
+    }
+    panic!("no batch starts at {from}");
+}
+
+/// Asserts that these are the records from the batch with `from` on. Returns the offset after them.
+fn assert_records(bytes: &[u8], from: Offset, case: &str) -> Offset {
+    let mut expected = from - from % RECORDS;
+    for batch in Batches::new(bytes).map(|batch| batch.expect("a batch")) {
+        for record in batch.records().expect("records").iter().map(|record| record.expect("a record")) {
+            let offset = batch.header.base_offset + i64::from(record.offset_delta);
+            assert_eq!((offset, record.value), (expected, Some(&expected.to_be_bytes()[..])), "{case}, from {from}");
+            expected += 1;
+        }
+    }
+    assert!(expected > from, "{case}: a read from {from} returns neither records nor an error");
+    expected
+}
+
+/// Reads from `from` in each way. Returns whether `read` succeeded.
+fn check_reads(reader: &LogReader, from: Offset, max_bytes: usize, case: &str) -> bool {
+    let end = reader.log_end_offset();
+    if let Some((mut region, next_offset)) = reader.locate(from, max_bytes, end, 1) {
+        assert_eq!(assert_records(&region.read(max_bytes).expect("read"), from, case), next_offset);
+    }
+    if let Ok(found) = reader.offset_for_time(NOW_MS + from, end) {
+        assert_eq!(found.map(|found| found.offset), Some(from), "{case}: by time");
+    }
+    let Ok(slice) = reader.read(from, max_bytes, end, true) else { return false };
+    assert_eq!(assert_records(&slice.bytes, from, case), slice.next_offset);
+    true
+}
+
+fn check_case(batches: i64, base: Offset, shift: i64, then: Then) {
+    let case = format!("{batches} batches, that at {base} moved by {shift}, then {then:?}");
+    let (disk, mut log) = filled_log(batches);
+    let is_closed = matches!(then, Then::Restart | Then::RestartWithoutIndexes);
+    if is_closed {
+        log.close_clean().expect("closed");
+    }
+    change_base_offset(&disk, base, base + shift);
+    if then != Then::Nothing {
+        drop(log);
+        disk.restart(Outage::ProcessDeath);
+        if then == Then::RestartWithoutIndexes {
+            files(&disk, "index").iter().for_each(|path| disk.remove_file(path).expect("removed"));
+        }
+        let recovery_point = if is_closed { batches * RECORDS } else { 0 };
+        log = open(&disk, options(settings(), is_closed, recovery_point, 0)).0;
+    }
+    // Recovery may have truncated the log.
+    let (reader, end) = (log.reader(), log.log_end_offset());
+    // Upwards most reads start where an earlier one has ended. Downwards they use the index.
+    for (from, max_bytes) in (0..end).map(|from| (from, 250)).chain((0..end).rev().map(|from| (from, 2000))) {
+        let is_read = check_reads(&reader, from, max_bytes, &case);
+        let is_near = (base..base + 8 * RECORDS).contains(&from);
+        assert!(is_read || is_near || then != Then::Nothing, "{case}: a read from {from} fails");
+    }
+    if let Ok(Some(newest)) = reader.max_timestamp(end) {
+        assert_eq!((newest.offset, newest.timestamp), (end - 1, NOW_MS + end - 1), "{case}");
+    }
+}
+
+#[test]
+fn a_corrupt_base_offset_never_gives_a_wrong_result() {
+    for then in [Then::Nothing, Then::Restart, Then::RestartWithoutIndexes, Then::Crash] {
+        for (batches, batch) in BATCHES.into_iter().flat_map(|all| (0..all).map(move |batch| (all, batch))) {
+            // At a start, the last batch after a shift forward cannot be told from one after a gap.
+            let is_noticed = |shift: &i64| *shift < 0 || batch < batches - 1 || then == Then::Nothing;
+            SHIFTS.into_iter().filter(is_noticed).for_each(|shift| check_case(batches, batch * RECORDS, shift, then));
+        }
+    }
+}
