@@ -33,7 +33,7 @@ pub(crate) struct SharedState {
     pub(crate) segments: Mutex<Arc<[Arc<Segment>]>>,
     pub(crate) start: AtomicI64,
     pub(crate) end: AtomicI64,
-    /// The end of the last append. It is set before the size of the segment, while `end` is set after it.
+    /// The log end, but an append sets it before the size of the segment, and `end` after it.
     pub(crate) written_end: AtomicI64,
     /// See [`LogReader::removal_offset`].
     pub(crate) removal_offset: AtomicI64,
@@ -490,8 +490,8 @@ impl LogReader {
 
     /// The record of a segment with the largest timestamp. `largest` is that of all batches which the segment ever had.
     ///
-    /// Usually reads the headers of one index interval and one batch. If the record was deleted, or is not below `up_to`, it reads further headers
-    /// of the segment.
+    /// Usually reads the headers of one index interval and one batch. If the record was deleted, or is not below `up_to`,
+    /// it reads further headers of the segment.
     fn newest_in(
         &self,
         segment: &Segment,

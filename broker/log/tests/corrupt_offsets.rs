@@ -5,7 +5,7 @@ mod harness;
 
 use harness::{DIR, NOW_MS, new_log, open, options, records};
 use odradek_disk::{Disk, Outage, SimulatedDisk, read_small_file};
-use odradek_log::{Log, LogReader, LogSettings};
+use odradek_log::{Log, LogReader, LogSettings, ReadError};
 use odradek_model::Offset;
 use odradek_records::{Batches, Compression};
 use std::path::{Path, PathBuf};
@@ -104,7 +104,9 @@ fn check_case(batches: i64, base: Offset, shift: i64, then: Then) {
         drop(log);
         disk.restart(Outage::ProcessDeath);
         if then == Then::RestartWithoutIndexes {
-            files(&disk, "index").iter().for_each(|path| disk.remove_file(path).expect("removed"));
+            for path in files(&disk, "index") {
+                disk.remove_file(&path).expect("removed");
+            }
         }
         let recovery_point = if is_closed { batches * RECORDS } else { 0 };
         log = open(&disk, options(settings(), is_closed, recovery_point, 0)).0;
@@ -131,4 +133,27 @@ fn a_corrupt_base_offset_never_gives_a_wrong_result() {
             SHIFTS.into_iter().filter(is_noticed).for_each(|shift| check_case(batches, batch * RECORDS, shift, then));
         }
     }
+}
+
+#[test]
+fn a_clean_start_keeps_all_batches_if_one_before_the_last_index_entry_is_corrupt() {
+    // The last segment has the batches 22 to 29, and index entries for 25 and 28.
+    for (batch, shift) in (22..28).flat_map(|batch| SHIFTS.map(|shift| (batch, shift))) {
+        let (disk, mut log) = filled_log(30);
+        log.close_clean().expect("closed");
+        drop(log);
+        change_base_offset(&disk, batch * RECORDS, batch * RECORDS + shift);
+        disk.restart(Outage::ProcessDeath);
+        let (log, report) = open(&disk, options(settings(), true, 30 * RECORDS, 0));
+        assert_eq!((log.log_end_offset(), report.bytes_truncated), (30 * RECORDS, 0), "{batch} moved by {shift}");
+    }
+}
+
+#[test]
+fn after_a_truncation_a_last_batch_beyond_the_log_end_is_reported() {
+    let (disk, mut log) = filled_log(30);
+    let end = log.truncate_to(25 * RECORDS, NOW_MS).expect("truncated");
+    change_base_offset(&disk, end - RECORDS, end);
+    let read = log.reader().read(end - RECORDS, 2000, end, true);
+    assert!(matches!(read, Err(ReadError::CorruptBatch { .. })), "{read:?}");
 }

@@ -248,6 +248,7 @@ impl Log {
         }
         self.recovery_point = self.recovery_point.min(self.end);
         self.first_dirty_offset = self.first_dirty_offset.min(self.end);
+        self.shared.written_end.store(self.end, Ordering::Release);
         self.shared.end.store(self.end, Ordering::Release);
         self.shared.start.fetch_min(self.end, Ordering::AcqRel);
         self.truncate_epochs_from(self.end)?;
@@ -303,6 +304,7 @@ impl Log {
         self.replace_all_segments(offset, now_ms)?;
         self.recovery_point = offset;
         self.first_dirty_offset = offset;
+        self.shared.written_end.store(offset, Ordering::Release);
         self.shared.end.store(offset, Ordering::Release);
         self.shared.start.store(offset, Ordering::Release);
         self.truncate_epochs_from(0)?;

@@ -37,7 +37,7 @@ impl LogLoader<'_> {
         Ok(Some(indexes).filter(|indexes| checksum.as_deref() == Some(&indexes.checksum(size))))
     }
 
-    /// Opens the last segment after a clean shutdown. With `stored` indexes it reads only headers from their last two entries on.
+    /// Opens the last segment after a clean shutdown. With `stored` indexes it reads only headers after their last entry.
     /// Without them the replay must start at the segment or before it. Truncates a torn tail too.
     pub(super) fn open_closed_segment(
         &self,
@@ -55,9 +55,10 @@ impl LogLoader<'_> {
         let mut indexes = stored.unwrap_or_else(|| SegmentIndexes::new(base));
         // Replay adds the transactions that end after the producer snapshot.
         indexes.aborted.retain(|aborted| aborted.last_offset < replay_from);
-        // The log end offset comes from the last batch, so that one needs a predecessor to be compared with.
-        let from = replay_from.min(indexes.last_offset());
-        let start = if state.epochs_missing { 0 } else { indexes.position_before(from) };
+        // Not earlier than needed: an invalid batch truncates the log, with all intact batches after it.
+        let start = if state.epochs_missing { 0 } else { indexes.position_of(replay_from) };
+        let start = start.min(indexes.last_position());
+        let last_indexed_offset = indexes.last_offset();
         let mut checked = CheckedSegment {
             valid_bytes: u64::from(start),
             end_offset: base,
@@ -114,7 +115,9 @@ impl LogLoader<'_> {
                 }
             }
         }
-        if checked.invalid.is_some() && last_indexed > 0 {
+        // The scan has no predecessor for its first batch. If that is the last one too, only the index shows a low offset.
+        let ends_too_early = checked.end_offset <= last_indexed_offset;
+        if (checked.invalid.is_some() || ends_too_early) && last_indexed > 0 {
             // The index is wrong, or the file is shorter than it was: validate the whole segment.
             report.rebuilt.push(format!("{base:020}.index"));
             let mut aborted = checked.indexes.indexes.aborted;
