@@ -47,12 +47,23 @@ impl BatchOrder {
                 return Ok(());
             }
         }
-        let BatchHeader { base_offset, last_offset_delta, record_count, .. } = *header;
-        Err(BatchError::Offsets { base_offset, last_offset_delta, record_count }.into())
+        Err(offsets_error(header).into())
+    }
+
+    /// Whether the batch ends beyond the end offset, but would fit below it without the gap before it.
+    pub(crate) fn is_moved_out(&self, header: &BatchHeader) -> bool {
+        let offsets = header.next_offset() - header.base_offset;
+        header.next_offset() > self.end_offset && self.next_offset.saturating_add(offsets) <= self.end_offset
     }
 
     /// Moves past a batch that has been checked.
     pub(crate) fn skip(&mut self, header: &BatchHeader) {
         self.next_offset = header.next_offset();
     }
+}
+
+/// The error for a batch whose base offset contradicts its neighbours or its segment.
+pub(crate) fn offsets_error(header: &BatchHeader) -> BatchError {
+    let BatchHeader { base_offset, last_offset_delta, record_count, .. } = *header;
+    BatchError::Offsets { base_offset, last_offset_delta, record_count }
 }

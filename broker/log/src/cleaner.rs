@@ -34,6 +34,7 @@ use self::filter::{BatchTransaction, Filtered, RecordFilter};
 use self::offset_map::OffsetMap;
 use self::output::{CleanedSegment, SegmentWriter, SourceSegment};
 use self::transactions::{CleanedTransactions, MarkerUse};
+use crate::batch_order::{BatchOrder, offsets_error};
 use crate::error::LogError;
 use crate::index::{SegmentIndexes, TIME_ENTRY_BYTES};
 use crate::log::Log;
@@ -470,18 +471,16 @@ impl Source {
         mut visit: impl FnMut(&BatchHeader, &mut BatchScanner<'_>) -> Result<bool, ScanError>,
     ) -> Result<(), LogError> {
         let (segment, loaded) = &self.segment;
-        let (mut next_offset, end_offset) = (self.next_offset, self.end_offset);
+        let mut order = BatchOrder { next_offset: self.next_offset, size: segment.size(), end_offset: self.end_offset };
         let mut scanner = BatchScanner::resume(&*loaded.file, self.position, segment.size(), std::mem::take(buffer));
         let mut visit_next = || -> Result<bool, ScanError> {
-            let Some(header) = scanner.peek()? else { return Ok(false) };
-            // No checksum covers the base offset.
-            if header.base_offset < next_offset || header.last_offset() >= end_offset {
-                let BatchHeader { base_offset, last_offset_delta, record_count, .. } = header;
-                return Err(BatchError::Offsets { base_offset, last_offset_delta, record_count }.into());
+            let Some(header) = scanner.peek_in_order(&order)? else { return Ok(false) };
+            if header.next_offset() > order.end_offset {
+                return Err(offsets_error(&header).into());
             }
             let goes_on = visit(&header, &mut scanner)?;
             if goes_on {
-                next_offset = header.next_offset();
+                order.skip(&header);
                 scanner.skip(&header);
             }
             Ok(goes_on && scanner.position() - self.position < STEP_BYTES)
@@ -494,7 +493,7 @@ impl Source {
             }
         };
         self.position = scanner.position();
-        self.next_offset = next_offset;
+        self.next_offset = order.next_offset;
         *buffer = scanner.into_buffer();
         visited.map_err(|error| match error {
             ScanError::Disk(error) => error.into(),

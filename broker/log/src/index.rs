@@ -199,10 +199,15 @@ impl IndexBuilder {
         Self { bytes_since_entry: 0, max: indexes.last_timestamp_entry(), indexes }
     }
 
-    pub(crate) fn add(&mut self, header: &BatchHeader, position: u32, interval: u32) {
+    /// Counts the timestamp of a batch, without an entry for it.
+    pub(crate) fn update_max(&mut self, header: &BatchHeader) {
         if header.max_timestamp > self.max.timestamp {
             self.max = TimestampOffset { timestamp: header.max_timestamp, offset: header.last_offset() };
         }
+    }
+
+    pub(crate) fn add(&mut self, header: &BatchHeader, position: u32, interval: u32) {
+        self.update_max(header);
         if self.bytes_since_entry > u64::from(interval) {
             self.indexes.push_offset(header.last_offset(), position);
             self.indexes.push_time(self.max);

@@ -29,6 +29,7 @@ mod file_names;
 mod first_timestamp;
 mod flush;
 mod index;
+mod index_rebuild;
 mod locate;
 mod log;
 mod open_transactions;

@@ -3,6 +3,7 @@
 
 use crate::batch_order::BatchOrder;
 use odradek_disk::{DiskError, DiskFile};
+use odradek_model::Offset;
 use odradek_records::{Batch, BatchError, BatchHeader, ControlRecord, HEADER_BYTES};
 
 /// Read size for headers: small batches share a read, and a large batch wastes little.
@@ -81,6 +82,11 @@ impl<'a> BatchScanner<'a> {
         self.position
     }
 
+    /// Continues at the batch at `position`. Keeps the buffer.
+    pub(crate) fn seek(&mut self, position: u64) {
+        self.position = position;
+    }
+
     /// The next `wanted` bytes, or fewer at the end.
     fn bytes(&mut self, wanted: usize) -> Result<&[u8], DiskError> {
         let left = usize::try_from(self.end.saturating_sub(self.position)).unwrap_or(usize::MAX);
@@ -98,11 +104,27 @@ impl<'a> BatchScanner<'a> {
     /// The header of the next batch, without advancing; `None` at the end. The whole batch must lie before the
     /// end.
     pub(crate) fn peek(&mut self) -> Result<Option<BatchHeader>, ScanError> {
+        self.peek_with(BatchHeader::parse)
+    }
+
+    /// As [`Self::peek`], but with this base offset instead of the stored one, which may be negative.
+    pub(crate) fn peek_at_offset(&mut self, base_offset: Offset) -> Result<Option<BatchHeader>, ScanError> {
+        self.peek_with(|stored| {
+            BatchHeader::parse(
+                &[&base_offset.to_be_bytes(), stored.get(size_of::<Offset>()..).unwrap_or_default()].concat(),
+            )
+        })
+    }
+
+    fn peek_with(
+        &mut self,
+        parse: impl FnOnce(&[u8]) -> Result<BatchHeader, BatchError>,
+    ) -> Result<Option<BatchHeader>, ScanError> {
         if self.position >= self.end {
             return Ok(None);
         }
         let left = self.end - self.position;
-        let header = BatchHeader::parse(self.bytes(HEADER_BYTES)?).map_err(ScanError::Batch)?;
+        let header = parse(self.bytes(HEADER_BYTES)?)?;
         if header.size_bytes() as u64 > left {
             let available = left as usize;
             return Err(ScanError::Batch(BatchError::Incomplete { needed: header.size_bytes(), available }));

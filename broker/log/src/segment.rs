@@ -10,11 +10,12 @@ use crate::cache::{LoadedSegment, SegmentCache};
 use crate::error::ReadError;
 use crate::file_names::FileKind;
 use crate::index::{IndexBuilder, SegmentIndexes};
+use crate::index_rebuild::rebuild_indexes;
 use crate::partition_files::{read_aborted_index, read_indexes};
 use crate::scan::{BatchScanner, ScanError};
 use odradek_disk::{Disk, DiskFile, OpenMode};
 use odradek_model::{Offset, Timestamp};
-use odradek_records::{BatchError, BatchHeader};
+use odradek_records::BatchHeader;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -185,21 +186,9 @@ impl Segment {
     /// Rebuilds the indexes of a sealed segment from its batches.
     fn rebuild_indexes(&self, file: &dyn DiskFile) -> Result<SegmentIndexes, ReadError> {
         tracing::warn!(path = %self.path.display(), "segment index is missing or corrupt; rebuilding it");
-        let mut builder = IndexBuilder::new(self.base_offset);
         let mut scanner = BatchScanner::headers(file, 0, self.size());
-        let mut order = BatchOrder::unbounded(self.base_offset, self.size());
-        loop {
-            match scanner.peek_in_order(&order) {
-                Ok(None) => return Ok(builder.seal()),
-                Ok(Some(header)) if SegmentIndexes::fits(self.base_offset, header.last_offset()) => {
-                    builder.add(&header, scanner.position() as u32, 4096);
-                    order.skip(&header);
-                    scanner.skip(&header);
-                }
-                Ok(Some(header)) => return Err(self.misplaced(scanner.position(), &header)),
-                Err(error) => return Err(self.damaged(scanner.position(), error)),
-            }
-        }
+        rebuild_indexes(&mut scanner, BatchOrder::unbounded(self.base_offset, self.size()), 4096, None)
+            .map_err(|error| self.damaged(scanner.position(), error))
     }
 
     /// The segment's file, and the position that `look_up` finds in the indexes.
@@ -323,12 +312,6 @@ impl Segment {
                 Err(error) => return Err(self.damaged(scanner.position(), error)),
             }
         }
-    }
-
-    /// The error for a batch whose base offset, which no checksum covers, contradicts the batches before it.
-    pub(crate) fn misplaced(&self, position: u64, header: &BatchHeader) -> ReadError {
-        let BatchHeader { base_offset, last_offset_delta, record_count, .. } = *header;
-        self.damaged(position, ScanError::Batch(BatchError::Offsets { base_offset, last_offset_delta, record_count }))
     }
 
     pub(crate) fn damaged(&self, position: u64, error: ScanError) -> ReadError {

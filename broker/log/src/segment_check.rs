@@ -5,6 +5,7 @@
 //! against the neighbouring batches.
 
 use crate::aborted::AbortedTransaction;
+use crate::batch_order::BatchOrder;
 use crate::error::LogError;
 use crate::index::{IndexBuilder, SegmentIndexes};
 use crate::scan::{BatchScanner, ScanError};
@@ -38,16 +39,16 @@ pub(crate) struct CheckContext {
     pub(crate) recovery_point: Offset,
     /// Leader epoch at the start of the segment, if known. Used only to decide which of two batches is wrong.
     pub(crate) epoch: Option<LeaderEpoch>,
-    /// Base offset of the next segment, or `Offset::MAX`.
+    /// Base offset of the next segment, the end of the log at a clean shutdown, or `Offset::MAX`.
     pub(crate) end_offset: Offset,
 }
 
 /// Whether a batch may follow at offset `expected`.
-pub(crate) fn is_next_batch(header: &BatchHeader, base: Offset, expected: Offset) -> bool {
+fn is_next_batch(header: &BatchHeader, base: Offset, expected: Offset) -> bool {
     header.base_offset >= expected && SegmentIndexes::fits(base, header.last_offset())
 }
 
-pub(crate) fn misplaced_batch(header: &BatchHeader) -> InvalidBatch {
+fn misplaced_batch(header: &BatchHeader) -> InvalidBatch {
     InvalidBatch::Misplaced { base_offset: header.base_offset, leader_epoch: header.partition_leader_epoch }
 }
 
@@ -125,8 +126,8 @@ pub(crate) fn check_segment(
             let before = (checked.end_offset, epoch);
             let wrong =
                 next.as_ref().and_then(|(next, _)| find_misplaced(before, &header, next, context.recovery_point));
-            let is_moved_out = header.base_offset > checked.end_offset && header.next_offset() > context.end_offset;
-            if wrong == Some(Misplaced::First) || is_moved_out {
+            let order = BatchOrder { next_offset: checked.end_offset, size, end_offset: context.end_offset };
+            if wrong == Some(Misplaced::First) || order.is_moved_out(&header) {
                 checked.invalid = Some(misplaced_batch(&header));
                 return Ok(checked);
             }

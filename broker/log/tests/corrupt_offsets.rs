@@ -4,7 +4,7 @@
 mod harness;
 
 use harness::{DIR, NOW_MS, new_log, open, options, records};
-use odradek_disk::{Disk, Outage, SimulatedDisk, read_small_file};
+use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{Log, LogReader, LogSettings, ReadError};
 use odradek_model::Offset;
 use odradek_records::{Batches, Compression};
@@ -23,6 +23,8 @@ enum Then {
     Nothing,
     Restart,
     RestartWithoutIndexes,
+    /// Readers rebuild the indexes.
+    RestartWithCorruptIndexes,
     /// Recovery checks all segments.
     Crash,
 }
@@ -95,7 +97,7 @@ fn check_reads(reader: &LogReader, from: Offset, max_bytes: usize, case: &str) -
 fn check_case(batches: i64, base: Offset, shift: i64, then: Then) {
     let case = format!("{batches} batches, that at {base} moved by {shift}, then {then:?}");
     let (disk, mut log) = filled_log(batches);
-    let is_closed = matches!(then, Then::Restart | Then::RestartWithoutIndexes);
+    let is_closed = !matches!(then, Then::Nothing | Then::Crash);
     if is_closed {
         log.close_clean().expect("closed");
     }
@@ -108,6 +110,11 @@ fn check_case(batches: i64, base: Offset, shift: i64, then: Then) {
                 disk.remove_file(&path).expect("removed");
             }
         }
+        if then == Then::RestartWithCorruptIndexes {
+            for path in files(&disk, "index") {
+                disk.open(&path, OpenMode::ReadWrite).expect("opened").truncate(3).expect("truncated");
+            }
+        }
         let recovery_point = if is_closed { batches * RECORDS } else { 0 };
         log = open(&disk, options(settings(), is_closed, recovery_point, 0)).0;
     }
@@ -117,7 +124,9 @@ fn check_case(batches: i64, base: Offset, shift: i64, then: Then) {
     for (from, max_bytes) in (0..end).map(|from| (from, 250)).chain((0..end).rev().map(|from| (from, 2000))) {
         let is_read = check_reads(&reader, from, max_bytes, &case);
         let is_near = (base..base + 8 * RECORDS).contains(&from);
-        assert!(is_read || is_near || then != Then::Nothing, "{case}: a read from {from} fails");
+        // Readers rebuild an index with an interval of 4 KiB, which is more than a segment here.
+        let is_in_rest = then == Then::RestartWithCorruptIndexes && (base..base + 11 * RECORDS).contains(&from);
+        assert!(is_read || is_near || is_in_rest, "{case}: a read from {from} fails");
     }
     if let Ok(Some(newest)) = reader.max_timestamp(end) {
         assert_eq!((newest.offset, newest.timestamp), (end - 1, NOW_MS + end - 1), "{case}");
@@ -126,10 +135,12 @@ fn check_case(batches: i64, base: Offset, shift: i64, then: Then) {
 
 #[test]
 fn a_corrupt_base_offset_never_gives_a_wrong_result() {
-    for then in [Then::Nothing, Then::Restart, Then::RestartWithoutIndexes, Then::Crash] {
+    for then in
+        [Then::Nothing, Then::Restart, Then::RestartWithoutIndexes, Then::RestartWithCorruptIndexes, Then::Crash]
+    {
         for (batches, batch) in BATCHES.into_iter().flat_map(|all| (0..all).map(move |batch| (all, batch))) {
-            // At a start, the last batch after a shift forward cannot be told from one after a gap.
-            let is_noticed = |shift: &i64| *shift < 0 || batch < batches - 1 || then == Then::Nothing;
+            // After a crash, the last batch after a shift forward cannot be told from one after a gap.
+            let is_noticed = |shift: &i64| *shift < 0 || batch < batches - 1 || then != Then::Crash;
             SHIFTS.into_iter().filter(is_noticed).for_each(|shift| check_case(batches, batch * RECORDS, shift, then));
         }
     }
@@ -156,4 +167,32 @@ fn after_a_truncation_a_last_batch_beyond_the_log_end_is_reported() {
     change_base_offset(&disk, end - RECORDS, end);
     let read = log.reader().read(end - RECORDS, 2000, end, true);
     assert!(matches!(read, Err(ReadError::CorruptBatch { .. })), "{read:?}");
+}
+
+#[test]
+fn a_truncation_keeps_no_batch_with_a_corrupt_offset() {
+    for (batch, shift, to) in (22..30)
+        .flat_map(|batch| SHIFTS.map(|shift| (batch, shift)))
+        .flat_map(|(batch, shift)| (23 * RECORDS..30 * RECORDS).map(move |to| (batch, shift, to)))
+    {
+        let (disk, mut log) = filled_log(30);
+        change_base_offset(&disk, batch * RECORDS, batch * RECORDS + shift);
+        if let Ok(end) = log.truncate_to(to, NOW_MS) {
+            assert!(end <= batch * RECORDS, "{batch} moved by {shift}, truncated to {to}: the log ends at {end}");
+        }
+    }
+}
+
+#[test]
+fn a_clean_start_keeps_a_last_batch_after_a_gap() {
+    // The second recovery point is that of a lost checkpoint.
+    for recovery_point in [100 + RECORDS, 0] {
+        let (disk, mut log) = filled_log(30);
+        log.close_clean().expect("closed");
+        drop(log);
+        change_base_offset(&disk, 29 * RECORDS, 100);
+        disk.restart(Outage::ProcessDeath);
+        let (log, report) = open(&disk, options(settings(), true, recovery_point, 0));
+        assert_eq!((log.log_end_offset(), report.bytes_truncated), (100 + RECORDS, 0));
+    }
 }

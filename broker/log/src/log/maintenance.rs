@@ -2,9 +2,10 @@
 //! Retention, deletion of records, truncation, and expiration of producer state. Must not depend on when these
 //! run.
 
+use crate::batch_order::{BatchOrder, offsets_error};
 use crate::error::LogError;
 use crate::file_names::FileKind;
-use crate::index::IndexBuilder;
+use crate::index::{IndexBuilder, SegmentIndexes};
 use crate::log::Log;
 use crate::open_transactions::confirm_transactions;
 use crate::partition_files::{read_producer_snapshot, remove_if_exists, remove_segment_files};
@@ -12,7 +13,6 @@ use crate::planted::PlantedBug;
 use crate::producers::{ProducerReplay, ProducerStateManager};
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::{ActiveParts, Segment};
-use crate::segment_check::is_next_batch;
 use crate::truncation_marker::{mark_truncation, unmark_truncation};
 use odradek_disk::{DiskFile, OpenMode, mark_failed_sync};
 use odradek_model::{Offset, Timestamp};
@@ -362,25 +362,24 @@ impl Log {
         }
         let mut builder = IndexBuilder::new(base);
         let mut scanner = BatchScanner::headers(&*file, 0, last.size());
-        let mut end = base;
+        let mut order = BatchOrder::unbounded(base, last.size());
         let mut first_timestamp = None;
-        loop {
-            match scanner.peek() {
-                // The next recovery would truncate the log here, with all that is appended until then.
-                Ok(Some(header)) if header.last_offset() < offset && !is_next_batch(&header, base, end) => {
-                    return Err(last.misplaced(scanner.position(), &header).into());
+        let mut keep_batches = || -> Result<(), ScanError> {
+            while let Some(header) = scanner.peek()?.filter(|header| header.last_offset() < offset) {
+                // With a corrupt base offset the log would get a wrong end, or the next recovery would truncate it here.
+                scanner.peek_in_order(&order)?;
+                if !SegmentIndexes::fits(base, header.last_offset()) {
+                    return Err(offsets_error(&header).into());
                 }
-                Ok(Some(header)) if header.last_offset() < offset => {
-                    first_timestamp.get_or_insert(header.max_timestamp);
-                    builder.add(&header, scanner.position() as u32, self.settings.index_interval_bytes);
-                    end = header.next_offset();
-                    scanner.skip(&header);
-                }
-                Ok(_) => break,
-                Err(ScanError::Disk(error)) => return Err(error.into()),
-                Err(error) => return Err(last.damaged(scanner.position(), error).into()),
+                first_timestamp.get_or_insert(header.max_timestamp);
+                builder.add(&header, scanner.position() as u32, self.settings.index_interval_bytes);
+                order.skip(&header);
+                scanner.skip(&header);
             }
-        }
+            Ok(())
+        };
+        keep_batches().map_err(|error| last.damaged(scanner.position(), error))?;
+        let end = order.next_offset;
         let size = scanner.position();
         let file = self.shorten_file(&last.path, size, end)?;
         self.disk.sync_dir(&self.dir)?;

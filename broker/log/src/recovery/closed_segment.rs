@@ -3,14 +3,14 @@
 
 use crate::batch_order::BatchOrder;
 use crate::error::{LogError, ReadError};
-use crate::file_names::INDEX_CHECKSUM;
+use crate::file_names::{FileKind, INDEX_CHECKSUM};
 use crate::index::{IndexBuilder, SegmentIndexes};
 use crate::partition_files::{read_aborted_index, read_indexes};
 use crate::recovery::replay::ReplayedState;
 use crate::recovery::{ListedFiles, LogLoader};
 use crate::recovery_report::LogRecoveryReport;
 use crate::scan::{BatchScanner, ScanError};
-use crate::segment_check::{CheckedSegment, misplaced_batch};
+use crate::segment_check::CheckedSegment;
 use odradek_disk::{DiskFile, read_small_file};
 use odradek_model::Offset;
 
@@ -38,7 +38,7 @@ impl LogLoader<'_> {
     }
 
     /// Opens the last segment after a clean shutdown. With `stored` indexes it reads only headers after their last entry.
-    /// Without them the replay must start at the segment or before it. Truncates a torn tail too.
+    /// Without them the replay must start at the segment or before it. If a batch is invalid, it checks the whole segment.
     pub(super) fn open_closed_segment(
         &self,
         file: &dyn DiskFile,
@@ -47,9 +47,7 @@ impl LogLoader<'_> {
         state: &mut ReplayedState,
         report: &mut LogRecoveryReport,
     ) -> Result<CheckedSegment, LogError> {
-        if stored.is_none() {
-            report.rebuilt.push(format!("{base:020}.index"));
-        }
+        let has_stored = stored.is_some();
         // Replay needs all batches from `replay_from` on, which may lie before the last index entry.
         let replay_from = state.producers.from;
         let mut indexes = stored.unwrap_or_else(|| SegmentIndexes::new(base));
@@ -57,78 +55,87 @@ impl LogLoader<'_> {
         indexes.aborted.retain(|aborted| aborted.last_offset < replay_from);
         // Not earlier than needed: an invalid batch truncates the log, with all intact batches after it.
         let start = if state.epochs_missing { 0 } else { indexes.position_of(replay_from) };
-        let start = start.min(indexes.last_position());
-        let last_indexed_offset = indexes.last_offset();
-        let mut checked = CheckedSegment {
-            valid_bytes: u64::from(start),
-            end_offset: base,
-            first_timestamp: None,
-            invalid: None,
-            indexes: IndexBuilder { bytes_since_entry: 0, max: indexes.last_timestamp_entry(), indexes },
-        };
-        let mut scanner = BatchScanner::headers(file, 0, size);
-        match scanner.peek() {
-            Ok(Some(header)) => checked.first_timestamp = Some(header.max_timestamp),
-            Ok(None) => return Ok(checked),
+        let start = u64::from(start.min(indexes.last_position()));
+        // A clean shutdown writes the log end as the recovery point.
+        let bounds = BatchOrder { next_offset: base, size, end_offset: self.recovery_point };
+        let mut scanner = BatchScanner::headers(file, start, size);
+        let is_valid = match is_tail_valid(&mut scanner, bounds, &indexes) {
+            Ok(is_valid) => is_valid,
+            Err(ScanError::Batch(_)) => false,
             Err(ScanError::Disk(error)) => return Err(error.into()),
-            Err(ScanError::Batch(_)) => {}
-        }
-        let mut scanner = BatchScanner::headers(file, u64::from(start), size);
-        let last_indexed = u64::from(checked.indexes.indexes.last_position());
-        let mut order = BatchOrder::unbounded(base, size);
-        loop {
-            let position = scanner.position();
-            match scanner.peek_in_order(&order) {
-                Ok(None) => break,
-                Ok(Some(header)) if SegmentIndexes::fits(base, header.last_offset()) => {
-                    let control = match scanner.control(&header) {
-                        Ok(control) => control,
-                        Err(ScanError::Disk(error)) => return Err(error.into()),
-                        Err(ScanError::Batch(error)) => {
-                            checked.invalid = Some(error.into());
-                            break;
-                        }
-                    };
-                    checked.indexes.indexes.aborted.extend(state.replay(&header, control));
-                    if position < last_indexed || (position == last_indexed && last_indexed > 0) {
-                        checked.indexes.bytes_since_entry = header.size_bytes() as u64;
-                        if header.max_timestamp > checked.indexes.max.timestamp {
-                            checked.indexes.max.timestamp = header.max_timestamp;
-                            checked.indexes.max.offset = header.last_offset();
-                        }
-                    } else {
-                        checked.indexes.add(&header, position as u32, self.index_interval);
-                    }
-                    order.skip(&header);
-                    scanner.skip(&header);
-                    checked.valid_bytes = scanner.position();
-                    checked.end_offset = header.next_offset();
-                }
-                Ok(Some(header)) => {
-                    checked.invalid = Some(misplaced_batch(&header));
-                    break;
-                }
-                Err(ScanError::Disk(error)) => return Err(error.into()),
-                Err(ScanError::Batch(error)) => {
-                    checked.invalid = Some(error.into());
-                    break;
-                }
-            }
-        }
-        // The scan has no predecessor for its first batch. If that is the last one too, only the index shows a low offset.
-        let ends_too_early = checked.end_offset <= last_indexed_offset;
-        if (checked.invalid.is_some() || ends_too_early) && last_indexed > 0 {
-            // The index is wrong, or the file is shorter than it was: validate the whole segment.
+        };
+        if !has_stored || !is_valid {
             report.rebuilt.push(format!("{base:020}.index"));
-            let mut aborted = checked.indexes.indexes.aborted;
-            let mut checked = self.check_and_replay(file, BatchOrder::unbounded(base, size), state, &mut |_| {})?;
-            // Replay finds only those after the producer snapshot.
-            let found = &mut checked.indexes.indexes.aborted;
-            aborted.retain(|aborted| aborted.last_offset < replay_from.min(checked.end_offset));
-            aborted.append(found);
-            *found = aborted;
+        }
+        if !is_valid {
+            let mut checked = self.check_and_replay(file, bounds, state, &mut |_| {})?;
+            let mut aborted = indexes.aborted;
+            aborted.retain(|aborted| aborted.last_offset < checked.end_offset);
+            checked.indexes.indexes.aborted.splice(..0, aborted);
             return Ok(checked);
         }
-        Ok(checked)
+        scanner.seek(start);
+        self.replay_tail(&mut scanner, base, indexes, state).map_err(|error| match error {
+            ScanError::Disk(error) => error.into(),
+            // The file has changed since it was validated.
+            ScanError::Batch(error) => {
+                let path = FileKind::Log.path(self.dir, base);
+                ReadError::CorruptBatch { path, position: scanner.position(), error }.into()
+            }
+        })
     }
+
+    /// Replays the batches from the scanner's position on, which are valid, and adds the last ones to the indexes.
+    fn replay_tail(
+        &self,
+        scanner: &mut BatchScanner<'_>,
+        base: Offset,
+        indexes: SegmentIndexes,
+        state: &mut ReplayedState,
+    ) -> Result<CheckedSegment, ScanError> {
+        let last_indexed = u64::from(indexes.last_position());
+        let mut indexes = IndexBuilder { bytes_since_entry: 0, max: indexes.last_timestamp_entry(), indexes };
+        let mut end_offset = base;
+        while let Some(header) = scanner.peek()? {
+            indexes.indexes.aborted.extend(state.replay(&header, scanner.control(&header)?));
+            if last_indexed > 0 && scanner.position() <= last_indexed {
+                indexes.bytes_since_entry = header.size_bytes() as u64;
+                indexes.update_max(&header);
+            } else {
+                indexes.add(&header, scanner.position() as u32, self.index_interval);
+            }
+            scanner.skip(&header);
+            end_offset = header.next_offset();
+        }
+        let valid_bytes = scanner.position();
+        scanner.seek(0);
+        let first_timestamp = match scanner.peek() {
+            Err(ScanError::Batch(_)) => None,
+            first => first?.map(|header| header.max_timestamp),
+        };
+        Ok(CheckedSegment { indexes, valid_bytes, end_offset, first_timestamp, invalid: None })
+    }
+}
+
+/// Whether the batches from the scanner's position on agree with each other, with the last index entry, and with the end offset
+/// in `bounds`. That offset is too low if its checkpoint is lost, so only a batch that has moved across it is invalid.
+fn is_tail_valid(
+    scanner: &mut BatchScanner<'_>,
+    mut bounds: BatchOrder,
+    indexes: &SegmentIndexes,
+) -> Result<bool, ScanError> {
+    let (base, last_indexed) = (bounds.next_offset, u64::from(indexes.last_position()));
+    let mut has_predecessor = scanner.position() == 0;
+    let mut matches_index = last_indexed == 0;
+    while let Some(header) = scanner.peek_in_order(&BatchOrder::unbounded(bounds.next_offset, bounds.size))? {
+        if !SegmentIndexes::fits(base, header.last_offset()) || (has_predecessor && bounds.is_moved_out(&header)) {
+            return Ok(false);
+        }
+        scanner.control(&header)?;
+        matches_index |= scanner.position() == last_indexed && header.last_offset() == indexes.last_offset();
+        has_predecessor = true;
+        bounds.skip(&header);
+        scanner.skip(&header);
+    }
+    Ok(matches_index)
 }

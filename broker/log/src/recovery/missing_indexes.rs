@@ -9,7 +9,8 @@ use crate::aborted;
 use crate::batch_order::BatchOrder;
 use crate::error::LogError;
 use crate::file_names::FileKind;
-use crate::index::{IndexBuilder, SegmentIndexes};
+use crate::index::SegmentIndexes;
+use crate::index_rebuild::rebuild_indexes;
 use crate::partition_files::{read_aborted_index, read_producer_snapshot, remove_if_exists};
 use crate::planted::PlantedBug;
 use crate::producers::{ProducerReplay, ProducerStateManager};
@@ -50,7 +51,8 @@ impl LogLoader<'_> {
             }
             let mut indexes = None;
             for (&base, &size) in files.sizes.range(done..=base) {
-                indexes = self.index_segment(base, size, &mut replay)?;
+                let end_offset = files.sizes.range(base + 1..).next().map_or(Offset::MAX, |(next, _)| *next);
+                indexes = self.index_segment(BatchOrder { next_offset: base, size, end_offset }, &mut replay)?;
             }
             done = base + 1;
             progress.add(files.sizes[&base]);
@@ -71,31 +73,21 @@ impl LogLoader<'_> {
     /// Replays a segment and returns its indexes; `None` if it is corrupt.
     fn index_segment(
         &self,
-        base: Offset,
-        size: u64,
+        order: BatchOrder,
         replay: &mut ProducerReplay,
     ) -> Result<Option<SegmentIndexes>, DiskError> {
+        let (base, size) = (order.next_offset, order.size);
         let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::Read)?;
         let mut scanner = BatchScanner::headers(&*file, 0, size);
-        let (mut builder, mut order) = (IndexBuilder::new(base), BatchOrder::unbounded(base, size));
-        loop {
-            let header = scanner.peek_in_order(&order);
-            match header.and_then(|found| found.map(|header| Ok((header, scanner.control(&header)?))).transpose()) {
-                Ok(None) => return Ok(Some(builder.seal())),
-                Ok(Some((header, control))) if SegmentIndexes::fits(base, header.last_offset()) => {
-                    builder.add(&header, scanner.position() as u32, self.index_interval);
-                    builder.indexes.aborted.extend(replay.apply(&header, control));
-                    order.skip(&header);
-                    scanner.skip(&header);
-                }
-                Err(ScanError::Disk(error)) => return Err(error),
-                Ok(Some(_)) | Err(ScanError::Batch(_)) => {
-                    tracing::error!(
-                        dir = %self.dir.display(), base_offset = base, position = scanner.position(),
-                        "fsynced segment is corrupt; cannot rebuild its indexes"
-                    );
-                    return Ok(None);
-                }
+        match rebuild_indexes(&mut scanner, order, self.index_interval, Some(replay)) {
+            Ok(indexes) => Ok(Some(indexes)),
+            Err(ScanError::Disk(error)) => Err(error),
+            Err(ScanError::Batch(error)) => {
+                tracing::error!(
+                    dir = %self.dir.display(), base_offset = base, position = scanner.position(), %error,
+                    "fsynced segment is corrupt; cannot rebuild its indexes"
+                );
+                Ok(None)
             }
         }
     }
