@@ -8,6 +8,7 @@
 
 use odradek_model::Offset;
 use odradek_records::{BatchError, BatchHeader};
+use std::collections::BTreeMap;
 
 /// What is known about the next batch of a segment.
 #[derive(Debug, Clone, Copy)]
@@ -24,6 +25,12 @@ impl BatchOrder {
     /// For a scan of a segment whose end offset is not known.
     pub(crate) fn unbounded(base_offset: Offset, size: u64) -> Self {
         Self { next_offset: base_offset, size, end_offset: Offset::MAX }
+    }
+
+    /// For a scan of a whole segment. `sizes` has the size of each segment of the log by its base offset.
+    pub(crate) fn of_listed(base_offset: Offset, sizes: &BTreeMap<Offset, u64>) -> Self {
+        let end_offset = sizes.range(base_offset + 1..).next().map_or(Offset::MAX, |(next, _)| *next);
+        Self { next_offset: base_offset, size: sizes[&base_offset], end_offset }
     }
 
     /// Checks the batch at `position`. After a gap it calls `header_at` with the position of the successor, which returns

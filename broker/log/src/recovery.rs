@@ -211,7 +211,7 @@ impl LogLoader<'_> {
     /// invalid batch or gap. Truncates nothing, but writes the indexes of complete segments.
     fn check_tail(
         &self,
-        ListedFiles { sizes, aborted, snapshots, .. }: &mut ListedFiles,
+        ListedFiles { sizes, aborted, snapshots, newest_snapshot, .. }: &mut ListedFiles,
         check_from: Offset,
         mut closed: Option<SegmentIndexes>,
         state: &mut ReplayedState,
@@ -242,8 +242,11 @@ impl LogLoader<'_> {
             }
             let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::ReadWrite)?;
             let checked = if self.had_clean_shutdown {
-                // Only the last segment is checked then.
-                self.open_closed_segment(&*file, (base, size), closed.take(), state, report)?
+                // Only the last segment is checked then. The shutdown has written the log end as the recovery point, and a
+                // snapshot there.
+                let bounds =
+                    BatchOrder { next_offset: base, size, end_offset: self.recovery_point.max(*newest_snapshot) };
+                self.open_closed_segment(&*file, bounds, closed.take(), state, report)?
             } else {
                 let next = to_check.get(at + 1).filter(|(_, size)| *size > 0);
                 let order = BatchOrder { next_offset: base, size, end_offset: next.map_or(Offset::MAX, |next| next.0) };

@@ -146,7 +146,11 @@ impl<'a> BatchScanner<'a> {
 
     /// The next batch. Call [`peek`](Self::peek) first.
     pub(crate) fn batch(&mut self, header: &BatchHeader) -> Result<Batch<'_>, ScanError> {
-        Batch::parse(self.bytes(header.size_bytes())?).map_err(ScanError::Batch)
+        let needed = header.size_bytes();
+        match self.bytes(needed)? {
+            bytes if bytes.len() == needed => Ok(Batch { header: *header, bytes }),
+            bytes => Err(BatchError::Incomplete { needed, available: bytes.len() }.into()),
+        }
     }
 
     /// The control record of the next batch; `None` for data, and for a control batch that compaction has emptied. Call

@@ -127,7 +127,7 @@ pub(crate) fn check_segment(
             let wrong =
                 next.as_ref().and_then(|(next, _)| find_misplaced(before, &header, next, context.recovery_point));
             let order = BatchOrder { next_offset: checked.end_offset, size, end_offset: context.end_offset };
-            if wrong == Some(Misplaced::First) || order.is_moved_out(&header) {
+            if wrong == Some(Misplaced::First) || (next.is_none() && order.is_moved_out(&header)) {
                 checked.invalid = Some(misplaced_batch(&header));
                 return Ok(checked);
             }

@@ -6,8 +6,8 @@ mod harness;
 use harness::{DIR, NOW_MS, new_log, open, options, records};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{Log, LogReader, LogSettings, ReadError};
-use odradek_model::Offset;
-use odradek_records::{Batches, Compression};
+use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
+use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression, TransactionMarker};
 use std::path::{Path, PathBuf};
 
 /// Sizes of the log, so that its last batch has an index entry in one of them.
@@ -115,7 +115,8 @@ fn check_case(batches: i64, base: Offset, shift: i64, then: Then) {
                 disk.open(&path, OpenMode::ReadWrite).expect("opened").truncate(3).expect("truncated");
             }
         }
-        let recovery_point = if is_closed { batches * RECORDS } else { 0 };
+        // Without a checkpoint, the last snapshot shows the log end.
+        let recovery_point = if is_closed && shift % 2 == 0 { batches * RECORDS } else { 0 };
         log = open(&disk, options(settings(), is_closed, recovery_point, 0)).0;
     }
     // Recovery may have truncated the log.
@@ -184,15 +185,105 @@ fn a_truncation_keeps_no_batch_with_a_corrupt_offset() {
 }
 
 #[test]
-fn a_clean_start_keeps_a_last_batch_after_a_gap() {
-    // The second recovery point is that of a lost checkpoint.
-    for recovery_point in [100 + RECORDS, 0] {
-        let (disk, mut log) = filled_log(30);
+fn a_clean_start_keeps_batches_after_a_gap_with_any_recovery_point() {
+    for (copied, recovery_point) in (1..4).flat_map(|copied| (0..110).map(move |point| (copied, point))) {
+        let (disk, mut log) = filled_log(24);
+        for base in (0..copied).map(|batch| 100 + batch * RECORDS) {
+            let (_, mut leader) = new_log(settings());
+            leader.append(records(NOW_MS, &[b"a", b"b", b"c"], Compression::None), 0, NOW_MS).expect("appended");
+            let mut bytes = leader.reader().read(0, 2000, RECORDS, true).expect("read").bytes.to_vec();
+            bytes[..8].copy_from_slice(&base.to_be_bytes());
+            log.append_replicated(&bytes, NOW_MS).expect("copied");
+        }
         log.close_clean().expect("closed");
         drop(log);
-        change_base_offset(&disk, 29 * RECORDS, 100);
         disk.restart(Outage::ProcessDeath);
         let (log, report) = open(&disk, options(settings(), true, recovery_point, 0));
-        assert_eq!((log.log_end_offset(), report.bytes_truncated), (100 + RECORDS, 0));
+        assert_eq!((log.log_end_offset(), report.truncation), (100 + copied * RECORDS, None), "{recovery_point}");
     }
+}
+
+/// A closed log with a batch at each offset. Transactions of two producers overlap, span segments, and are all aborted.
+fn log_of_aborted_transactions() -> (SimulatedDisk, Log) {
+    let (disk, mut log) = new_log(LogSettings { segment_bytes: 400, ..settings() });
+    for epoch in 0..4 {
+        for id in [1, 2] {
+            let options = BatchOptions {
+                producer_id: id,
+                producer_epoch: epoch,
+                base_sequence: 0,
+                transactional: true,
+                ..BatchOptions::default()
+            };
+            let mut builder = BatchBuilder::new(options);
+            builder.append(NOW_MS, None, Some(b"aborted"), &[]);
+            log.append(builder.build_validated(), 0, NOW_MS).expect("appended");
+            log.append(records(NOW_MS, &[b"plain"], Compression::None), 0, NOW_MS).expect("appended");
+        }
+        for id in [1, 2] {
+            let producer = ProducerIdAndEpoch { id, epoch: epoch + 1 };
+            let marker =
+                TransactionMarker { producer, coordinator_epoch: 0, is_commit: false, version: TransactionVersion::V2 };
+            log.append(BatchBuilder::marker(marker, NOW_MS), 0, NOW_MS).expect("appended");
+        }
+    }
+    log.close_clean().expect("closed");
+    (disk, log)
+}
+
+#[test]
+fn transactions_are_rebuilt_in_spite_of_a_corrupt_offset() {
+    let lost_files: [&[&str]; 4] =
+        [&["snapshot"], &["index"], &["index", "snapshot"], &["index", "snapshot", "txnindex"]];
+    // The last segment, which recovery would truncate, starts at 20.
+    let cases = (0..20).flat_map(|base| SHIFTS.map(|shift| (base, shift)));
+    for (base, shift, lost) in cases.flat_map(|(base, shift)| lost_files.map(|lost| (base, shift, lost))) {
+        let case = format!("the batch at {base} moved by {shift}, without {lost:?}");
+        let (disk, log) = log_of_aborted_transactions();
+        let end = log.log_end_offset();
+        let expected = log.reader().aborted_transactions(0, end).expect("intact");
+        drop(log);
+        change_base_offset(&disk, base, base + shift);
+        disk.restart(Outage::ProcessDeath);
+        lost.iter()
+            .flat_map(|extension| files(&disk, extension))
+            .for_each(|path| disk.remove_file(&path).expect("removed"));
+        let (log, _) = open(&disk, options(settings(), true, end, 0));
+        assert_eq!(log.reader().aborted_transactions(0, end).expect(&case), expected, "{case}");
+        assert_eq!(log.unstable_transactions().last_stable_offset(end), end, "{case}");
+    }
+}
+
+#[test]
+fn no_index_of_aborted_transactions_is_rebuilt_from_a_part_of_the_log() {
+    let (disk, log) = log_of_aborted_transactions();
+    let expected = log.reader().aborted_transactions(6, 20).expect("intact");
+    drop(log);
+    // The magic byte of the first batch: the rest of its segment is unreadable, with the start of two transactions.
+    let first = files(&disk, "log").into_iter().min().expect("a segment");
+    disk.corrupt(&first, 16, 0xff);
+    disk.restart(Outage::ProcessDeath);
+    let aborted_indexes = || {
+        files(&disk, "txnindex")
+            .iter()
+            .map(|path| read_small_file(&disk, path, 1000).expect("read"))
+            .collect::<Vec<_>>()
+    };
+    let before = aborted_indexes();
+    [files(&disk, "index"), files(&disk, "snapshot")]
+        .concat()
+        .iter()
+        .for_each(|path| disk.remove_file(path).expect("removed"));
+    let (log, _) = open(&disk, options(settings(), true, 24, 0));
+    assert_eq!(aborted_indexes(), before);
+    assert_eq!(log.reader().aborted_transactions(6, 20).expect("readable"), expected);
+}
+
+#[test]
+fn a_truncation_before_a_batch_that_is_too_high_forgets_the_markers_after_it() {
+    let (disk, mut log) = log_of_aborted_transactions();
+    change_base_offset(&disk, 21, 1000);
+    assert_eq!(log.truncate_to(23, NOW_MS).expect("truncated"), 21);
+    let aborted = log.reader().aborted_transactions(0, 24).expect("readable");
+    assert_eq!(aborted.last().map(|aborted| aborted.last_offset), Some(17));
 }

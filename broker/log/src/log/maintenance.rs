@@ -355,7 +355,6 @@ impl Log {
         let base = last.base_offset;
         let file = self.disk.open(&last.path, OpenMode::ReadWrite)?;
         let mut aborted = last.with_aborted_transactions(&*self.disk, &self.cache, <[_]>::to_vec)?;
-        aborted.retain(|aborted| aborted.last_offset < offset && !self.planted.has(PlantedBug::AbortedIndexTruncated));
         // The index files have positions beyond the new end. They are written again when the segment is sealed.
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::AbortedIndex] {
             remove_if_exists(&*self.disk, &kind.path(&self.dir, base))?;
@@ -379,7 +378,9 @@ impl Log {
             Ok(())
         };
         keep_batches().map_err(|error| last.damaged(scanner.position(), error))?;
+        // Below `offset` after a gap, and before a batch whose offset is too high.
         let end = order.next_offset;
+        aborted.retain(|aborted| aborted.last_offset < end && !self.planted.has(PlantedBug::AbortedIndexTruncated));
         let size = scanner.position();
         let file = self.shorten_file(&last.path, size, end)?;
         self.disk.sync_dir(&self.dir)?;
@@ -417,9 +418,13 @@ impl Log {
         for segment in &self.segments[first..] {
             let (file, position) = segment.look_up(&*self.disk, &self.cache, |indexes| indexes.position_of(from))?;
             let mut scanner = BatchScanner::headers(&*file, position, segment.size());
-            while let Some(header) = scanner.peek().map_err(|error| segment.damaged(scanner.position(), error))? {
+            let mut order = BatchOrder::unbounded(segment.base_offset, segment.size());
+            while let Some(header) =
+                scanner.peek_in_order(&order).map_err(|error| segment.damaged(scanner.position(), error))?
+            {
                 let control = scanner.control(&header).map_err(|error| segment.damaged(scanner.position(), error))?;
                 replay.apply(&header, control);
+                order.skip(&header);
                 scanner.skip(&header);
             }
         }

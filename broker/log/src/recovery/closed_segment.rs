@@ -42,11 +42,12 @@ impl LogLoader<'_> {
     pub(super) fn open_closed_segment(
         &self,
         file: &dyn DiskFile,
-        (base, size): (Offset, u64),
+        bounds: BatchOrder,
         stored: Option<SegmentIndexes>,
         state: &mut ReplayedState,
         report: &mut LogRecoveryReport,
     ) -> Result<CheckedSegment, LogError> {
+        let (base, size) = (bounds.next_offset, bounds.size);
         let has_stored = stored.is_some();
         // Replay needs all batches from `replay_from` on, which may lie before the last index entry.
         let replay_from = state.producers.from;
@@ -56,8 +57,6 @@ impl LogLoader<'_> {
         // Not earlier than needed: an invalid batch truncates the log, with all intact batches after it.
         let start = if state.epochs_missing { 0 } else { indexes.position_of(replay_from) };
         let start = u64::from(start.min(indexes.last_position()));
-        // A clean shutdown writes the log end as the recovery point.
-        let bounds = BatchOrder { next_offset: base, size, end_offset: self.recovery_point };
         let mut scanner = BatchScanner::headers(file, start, size);
         let is_valid = match is_tail_valid(&mut scanner, bounds, &indexes) {
             Ok(is_valid) => is_valid,
@@ -118,7 +117,7 @@ impl LogLoader<'_> {
 }
 
 /// Whether the batches from the scanner's position on agree with each other, with the last index entry, and with the end offset
-/// in `bounds`. That offset is too low if its checkpoint is lost, so only a batch that has moved across it is invalid.
+/// in `bounds`. That offset is too low if files are lost, so only a last batch that has moved across it is invalid.
 fn is_tail_valid(
     scanner: &mut BatchScanner<'_>,
     mut bounds: BatchOrder,
@@ -128,7 +127,10 @@ fn is_tail_valid(
     let mut has_predecessor = scanner.position() == 0;
     let mut matches_index = last_indexed == 0;
     while let Some(header) = scanner.peek_in_order(&BatchOrder::unbounded(bounds.next_offset, bounds.size))? {
-        if !SegmentIndexes::fits(base, header.last_offset()) || (has_predecessor && bounds.is_moved_out(&header)) {
+        let is_last = scanner.position() + header.size_bytes() as u64 == bounds.size;
+        if !SegmentIndexes::fits(base, header.last_offset())
+            || (is_last && has_predecessor && bounds.is_moved_out(&header))
+        {
             return Ok(false);
         }
         scanner.control(&header)?;

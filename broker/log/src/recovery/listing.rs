@@ -20,6 +20,8 @@ pub(super) struct ListedFiles {
     pub(super) modified: BTreeMap<Offset, Timestamp>,
     /// Offsets of the producer snapshots.
     pub(super) snapshots: BTreeSet<Offset>,
+    /// Offset of the newest one before recovery deletes any, or 0.
+    pub(super) newest_snapshot: Offset,
     /// Base offsets of the segments with an index of aborted transactions.
     pub(super) aborted: BTreeSet<Offset>,
     /// Base offsets of the segments with an offset index and a time index.
@@ -56,6 +58,7 @@ impl LogLoader<'_> {
                 _ => {}
             }
         }
+        files.newest_snapshot = files.snapshots.last().copied().unwrap_or(0);
         files.indexed.retain(|base| time_indexed.contains(base));
         for entry in &entries {
             if let Some((FileKind::OffsetIndex | FileKind::TimeIndex | FileKind::AbortedIndex, base)) =

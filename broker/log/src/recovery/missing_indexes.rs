@@ -10,12 +10,12 @@ use crate::batch_order::BatchOrder;
 use crate::error::LogError;
 use crate::file_names::FileKind;
 use crate::index::SegmentIndexes;
-use crate::index_rebuild::rebuild_indexes;
 use crate::partition_files::{read_aborted_index, read_producer_snapshot, remove_if_exists};
 use crate::planted::PlantedBug;
 use crate::producers::{ProducerReplay, ProducerStateManager};
 use crate::recovery::{ListedFiles, LogLoader, ProgressReporter};
 use crate::recovery_report::LogRecoveryReport;
+use crate::salvage::rebuild_indexes;
 use crate::scan::{BatchScanner, ScanError};
 use odradek_disk::{DiskError, OpenMode, write_file_durably};
 use odradek_model::Offset;
@@ -38,21 +38,23 @@ impl LogLoader<'_> {
         report: &mut LogRecoveryReport,
     ) -> Result<(), LogError> {
         let Some(&first) = files.sizes.keys().next() else { return Ok(()) };
-        let mut replay = ProducerReplay::new(ProducerStateManager::default(), first);
+        // `None` from a corrupt segment up to the next snapshot: transactions may have begun in its unread part.
+        let mut replay = Some(ProducerReplay::new(ProducerStateManager::default(), first));
         // Segments below it are replayed, or covered by the snapshot.
         let mut done = first;
         for &base in unindexed {
             for &offset in files.snapshots.range(done..=base).rev() {
                 if let Some(producers) = read_producer_snapshot(self.disk, self.dir, offset)? {
-                    replay = ProducerReplay::new(producers, offset);
+                    replay = Some(ProducerReplay::new(producers, offset));
                     done = files.sizes.range(..=offset).next_back().map_or(first, |(base, _)| *base);
                     break;
                 }
             }
             let mut indexes = None;
-            for (&base, &size) in files.sizes.range(done..=base) {
-                let end_offset = files.sizes.range(base + 1..).next().map_or(Offset::MAX, |(next, _)| *next);
-                indexes = self.index_segment(BatchOrder { next_offset: base, size, end_offset }, &mut replay)?;
+            for &base in files.sizes.range(done..=base).map(|(base, _)| base) {
+                let Some(current) = &mut replay else { break };
+                indexes = self.index_segment(BatchOrder::of_listed(base, &files.sizes), current)?;
+                replay.take_if(|_| indexes.is_none());
             }
             done = base + 1;
             progress.add(files.sizes[&base]);

@@ -2,6 +2,7 @@
 //! Leader epochs and producer state at open: loads their files, and replays the batches that these lack.
 
 use crate::aborted::AbortedTransaction;
+use crate::batch_order::BatchOrder;
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
 use crate::file_names::FileKind;
@@ -10,6 +11,7 @@ use crate::planted::PlantedBug;
 use crate::producers::{ProducerReplay, ProducerStateManager};
 use crate::recovery::{LogLoader, ProgressReporter};
 use crate::recovery_report::LogRecoveryReport;
+use crate::salvage::visit_batches;
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::Segment;
 use odradek_disk::{DiskError, OpenMode};
@@ -153,30 +155,25 @@ impl LogLoader<'_> {
             let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::Read)?;
             let (dir, before) = (self.dir, progress.progress.done);
             let mut scanner = BatchScanner::headers(&*file, 0, size);
-            loop {
-                match scanner.peek() {
-                    Ok(None) => break,
-                    Ok(Some(header)) => {
-                        match scanner.control(&header) {
-                            Ok(control) => drop(state.replay(&header, control)),
-                            Err(ScanError::Disk(error)) => return Err(error.into()),
-                            Err(ScanError::Batch(error)) => {
-                                tracing::error!(dir = %dir.display(), offset = header.base_offset, %error, "corrupt control batch");
-                            }
-                        }
-                        scanner.skip(&header);
-                        progress.set_done(before + scanner.position());
-                    }
-                    Err(ScanError::Disk(error)) => return Err(error.into()),
+            let replayed = visit_batches(&mut scanner, BatchOrder::of_listed(base, sizes), |scanner, header, _| {
+                match scanner.control(header) {
+                    Ok(control) => drop(state.replay(header, control)),
                     Err(ScanError::Batch(error)) => {
-                        // Bit rot in fsynced data. Reads at this position fail; all others work.
-                        tracing::error!(
-                            dir = %self.dir.display(), base_offset = base, position = scanner.position(), %error,
-                            "fsynced segment is corrupt; reads at this position will fail"
-                        );
-                        break;
+                        tracing::error!(dir = %dir.display(), offset = header.base_offset, %error, "corrupt control batch");
                     }
+                    Err(error) => return Err(error),
                 }
+                progress.set_done(before + scanner.position());
+                Ok(())
+            });
+            match replayed {
+                Ok(()) => {}
+                Err(ScanError::Disk(error)) => return Err(error.into()),
+                // Bit rot in fsynced data. Reads at this position fail; all others work.
+                Err(ScanError::Batch(error)) => tracing::error!(
+                    dir = %dir.display(), base_offset = base, position = scanner.position(), %error,
+                    "fsynced segment is corrupt; reads at this position will fail"
+                ),
             }
             progress.set_done(before + size);
         }

@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Rebuilds indexes and producer state from a sealed segment, also if a batch has a corrupt base offset.
+//!
+//! A batch whose offset is in doubt counts as if it directly followed its predecessor. That differs from the truth only by a gap,
+//! which has no records. It gets no index entry, since a read that starts at an entry trusts that all earlier batches have lower
+//! offsets. So reads reach it from its predecessor and fail there, and the rest of the segment stays readable.
+
+use crate::batch_order::{BatchOrder, offsets_error};
+use crate::index::{IndexBuilder, SegmentIndexes};
+use crate::producers::ProducerReplay;
+use crate::scan::{BatchScanner, ScanError};
+use odradek_records::BatchHeader;
+
+/// Whether the base offset of a batch agrees with its neighbours.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BaseOffset {
+    Stored,
+    /// It is replaced by the lowest one that the batch can have.
+    Estimated,
+}
+
+/// Calls `visit` for each batch of `scanner`, which is at the start of the segment that `order` describes.
+///
+/// # Errors
+/// I/O errors, bytes that are no batch, and the errors of `visit`. The scanner is then at that batch.
+pub(crate) fn visit_batches(
+    scanner: &mut BatchScanner<'_>,
+    mut order: BatchOrder,
+    mut visit: impl FnMut(&mut BatchScanner<'_>, &BatchHeader, BaseOffset) -> Result<(), ScanError>,
+) -> Result<(), ScanError> {
+    let base = order.next_offset;
+    let fits = |header: &BatchHeader| SegmentIndexes::fits(base, header.last_offset());
+    // A batch that is too high overlaps with its successor, and either of them may be the corrupt one.
+    let mut follows_high_batch = false;
+    loop {
+        let in_order = match scanner.peek_in_order(&order) {
+            Ok(None) => return Ok(()),
+            Ok(header) => header.filter(fits),
+            Err(ScanError::Batch(_)) => None,
+            Err(error) => return Err(error),
+        };
+        let (header, base_offset) = match in_order.filter(|_| !follows_high_batch) {
+            Some(header) => (header, BaseOffset::Stored),
+            None => match scanner.peek_at_offset(order.next_offset)? {
+                Some(header) if fits(&header) => (header, BaseOffset::Estimated),
+                Some(header) => return Err(offsets_error(&header).into()),
+                None => return Ok(()),
+            },
+        };
+        follows_high_batch = in_order.is_none()
+            && match scanner.peek() {
+                Err(ScanError::Batch(_)) => false,
+                stored => stored?.is_some_and(|stored| stored.base_offset > order.next_offset),
+            };
+        visit(scanner, &header, base_offset)?;
+        order.skip(&header);
+        scanner.skip(&header);
+    }
+}
+
+/// Builds the indexes of a segment. Only with a `replay` do they have the aborted transactions. Arguments and errors are those of
+/// [`visit_batches`].
+pub(crate) fn rebuild_indexes(
+    scanner: &mut BatchScanner<'_>,
+    order: BatchOrder,
+    interval: u32,
+    mut replay: Option<&mut ProducerReplay>,
+) -> Result<SegmentIndexes, ScanError> {
+    let mut builder = IndexBuilder::new(order.next_offset);
+    visit_batches(scanner, order, |scanner, header, base_offset| {
+        match base_offset {
+            BaseOffset::Stored => builder.add(header, scanner.position() as u32, interval),
+            // A search by time must not skip it.
+            BaseOffset::Estimated => builder.update_max(header),
+        }
+        if let Some(replay) = &mut replay {
+            builder.indexes.aborted.extend(replay.apply(header, scanner.control(header)?));
+        }
+        Ok(())
+    })?;
+    Ok(builder.seal())
+}
