@@ -98,6 +98,11 @@ impl SegmentIndexes {
         self.position_of(offset - 1)
     }
 
+    /// Position of the first indexed batch after `position`.
+    pub(crate) fn position_after(&self, position: u64) -> Option<u64> {
+        self.offsets.iter().map(|entry| u64::from(entry.1)).find(|indexed| *indexed > position)
+    }
+
     /// Offset in the last offset index entry, or the base offset.
     pub(crate) fn last_offset(&self) -> Offset {
         self.base_offset + self.offsets.last().map_or(0, |entry| i64::from(entry.0))

@@ -17,6 +17,9 @@ const RECORDS: i64 = 3;
 /// Within a batch, by whole batches, beyond the index interval, and beyond the log.
 const SHIFTS: [i64; 10] = [-40, -7, -3, -1, 1, 2, 3, 7, 40, 1000];
 
+/// Position of the magic byte in a batch.
+const MAGIC_AT: u64 = 16;
+
 /// What happens between the corruption and the reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Then {
@@ -51,19 +54,24 @@ fn files(disk: &SimulatedDisk, extension: &str) -> Vec<PathBuf> {
     paths.filter(|path| path.extension().is_some_and(|found| found == extension)).collect()
 }
 
-fn change_base_offset(disk: &SimulatedDisk, from: Offset, to: Offset) {
+/// File and position of the batch with this base offset.
+fn find_batch(disk: &SimulatedDisk, base: Offset) -> (PathBuf, u64) {
     for path in files(disk, "log") {
         let bytes = read_small_file(disk, &path, 1 << 20).expect("read").expect("there");
         let mut position = 0;
         for header in Batches::new(&bytes).map(|batch| batch.expect("a batch").header) {
-            if header.base_offset == from {
-                (position..).zip((from ^ to).to_be_bytes()).for_each(|(at, mask)| disk.corrupt(&path, at, mask));
-                return;
+            if header.base_offset == base {
+                return (path, position);
             }
             position += header.size_bytes() as u64;
         }
     }
-    panic!("no batch starts at {from}");
+    panic!("no batch starts at {base}");
+}
+
+fn change_base_offset(disk: &SimulatedDisk, from: Offset, to: Offset) {
+    let (path, position) = find_batch(disk, from);
+    (position..).zip((from ^ to).to_be_bytes()).for_each(|(at, mask)| disk.corrupt(&path, at, mask));
 }
 
 /// Asserts that these are the records from the batch with `from` on. Returns the offset after them.
@@ -205,7 +213,7 @@ fn a_clean_start_keeps_batches_after_a_gap_with_any_recovery_point() {
 
 /// A closed log with a batch at each offset. Transactions of two producers overlap, span segments, and are all aborted.
 fn log_of_aborted_transactions() -> (SimulatedDisk, Log) {
-    let (disk, mut log) = new_log(LogSettings { segment_bytes: 400, ..settings() });
+    let (disk, mut log) = new_log(LogSettings { segment_bytes: 400, index_interval_bytes: 1, ..settings() });
     for epoch in 0..4 {
         for id in [1, 2] {
             let options = BatchOptions {
@@ -259,9 +267,8 @@ fn no_index_of_aborted_transactions_is_rebuilt_from_a_part_of_the_log() {
     let (disk, log) = log_of_aborted_transactions();
     let expected = log.reader().aborted_transactions(6, 20).expect("intact");
     drop(log);
-    // The magic byte of the first batch: the rest of its segment is unreadable, with the start of two transactions.
-    let first = files(&disk, "log").into_iter().min().expect("a segment");
-    disk.corrupt(&first, 16, 0xff);
+    // The rest of this segment is unreadable, with the start of two transactions.
+    disk.corrupt(&find_batch(&disk, 0).0, MAGIC_AT, 0xff);
     disk.restart(Outage::ProcessDeath);
     let aborted_indexes = || {
         files(&disk, "txnindex")
@@ -286,4 +293,58 @@ fn a_truncation_before_a_batch_that_is_too_high_forgets_the_markers_after_it() {
     assert_eq!(log.truncate_to(23, NOW_MS).expect("truncated"), 21);
     let aborted = log.reader().aborted_transactions(0, 24).expect("readable");
     assert_eq!(aborted.last().map(|aborted| aborted.last_offset), Some(17));
+}
+
+#[test]
+fn a_truncation_replays_earlier_segments_in_spite_of_a_corrupt_offset() {
+    for (base, shift) in (0..20).flat_map(|base| SHIFTS.map(|shift| (base, shift))) {
+        let (disk, mut log) = log_of_aborted_transactions();
+        change_base_offset(&disk, base, base + shift);
+        files(&disk, "snapshot").iter().for_each(|path| disk.remove_file(path).expect("removed"));
+        assert_eq!(log.truncate_to(22, NOW_MS).expect("truncated"), 22);
+        assert_eq!(log.unstable_transactions().last_stable_offset(22), 18, "{base} moved by {shift}");
+    }
+}
+
+#[test]
+fn after_a_corrupt_header_each_readable_record_of_an_aborted_transaction_is_known_as_aborted() {
+    let lost_files: [&[&str]; 3] = [&["snapshot"], &["index", "snapshot"], &["index", "snapshot", "txnindex"]];
+    for (base, lost) in (0..20).flat_map(|base| lost_files.map(|lost| (base, lost))) {
+        let (disk, log) = log_of_aborted_transactions();
+        drop(log);
+        let (path, position) = find_batch(&disk, base);
+        disk.corrupt(&path, position + MAGIC_AT, 0xff);
+        disk.restart(Outage::ProcessDeath);
+        lost.iter()
+            .flat_map(|extension| files(&disk, extension))
+            .for_each(|path| disk.remove_file(&path).expect("removed"));
+        let (log, _) = open(&disk, options(settings(), true, 24, 0));
+        let (reader, stable) = (log.reader(), log.unstable_transactions().last_stable_offset(24));
+        for (offset, id) in
+            (0..stable).filter_map(|offset| [Some(1), None, Some(2)].get(offset as usize % 6)?.map(|id| (offset, id)))
+        {
+            if let (Ok(_), Ok(aborted)) =
+                (reader.read(offset, 1, 24, true), reader.aborted_transactions(offset, offset + 1))
+            {
+                let is_known =
+                    aborted.iter().any(|aborted| aborted.producer_id == id && aborted.first_offset <= offset);
+                assert!(is_known, "the header at {base}, without {lost:?}: {offset} is not in {aborted:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn segments_without_transactions_get_indexes_after_a_corrupt_one() {
+    let (disk, mut log) = filled_log(30);
+    log.close_clean().expect("closed");
+    drop(log);
+    disk.corrupt(&find_batch(&disk, 0).0, MAGIC_AT, 0xff);
+    disk.restart(Outage::ProcessDeath);
+    [files(&disk, "index"), files(&disk, "snapshot")]
+        .concat()
+        .iter()
+        .for_each(|path| disk.remove_file(path).expect("removed"));
+    let (log, _) = open(&disk, options(settings(), true, 30 * RECORDS, 0));
+    assert!((11 * RECORDS..30 * RECORDS).all(|from| check_reads(&log.reader(), from, 250, "after a corrupt segment")));
 }

@@ -11,6 +11,7 @@ use crate::open_transactions::confirm_transactions;
 use crate::partition_files::{read_producer_snapshot, remove_if_exists, remove_segment_files};
 use crate::planted::PlantedBug;
 use crate::producers::{ProducerReplay, ProducerStateManager};
+use crate::salvage::visit_batches;
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::{ActiveParts, Segment};
 use crate::truncation_marker::{mark_truncation, unmark_truncation};
@@ -415,18 +416,18 @@ impl Log {
         replay.set_times(now_ms, now_ms);
         let from = replay.from;
         let first = self.segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
-        for segment in &self.segments[first..] {
-            let (file, position) = segment.look_up(&*self.disk, &self.cache, |indexes| indexes.position_of(from))?;
-            let mut scanner = BatchScanner::headers(&*file, position, segment.size());
-            let mut order = BatchOrder::unbounded(segment.base_offset, segment.size());
-            while let Some(header) =
-                scanner.peek_in_order(&order).map_err(|error| segment.damaged(scanner.position(), error))?
-            {
-                let control = scanner.control(&header).map_err(|error| segment.damaged(scanner.position(), error))?;
-                replay.apply(&header, control);
-                order.skip(&header);
-                scanner.skip(&header);
-            }
+        for (at, segment) in self.segments.iter().enumerate().skip(first) {
+            let (file, _) = segment.look_up(&*self.disk, &self.cache, |_| 0)?;
+            let end_offset = self.segments.get(at + 1).map_or(self.end, |next| next.base_offset);
+            let order = BatchOrder { next_offset: segment.base_offset, size: segment.size(), end_offset };
+            let mut scanner = BatchScanner::headers(&*file, 0, order.size);
+            visit_batches(&mut scanner, order, |scanner, header, _| {
+                if header.base_offset >= from {
+                    replay.apply(header, scanner.control(header)?);
+                }
+                Ok(())
+            })
+            .map_err(|error| segment.damaged(scanner.position(), error))?;
         }
         let producers = confirm_transactions(replay, &self.segments, (&*self.disk, &self.cache), self.planted)?;
         let before = std::mem::replace(&mut self.producers, producers);

@@ -38,23 +38,36 @@ impl LogLoader<'_> {
         report: &mut LogRecoveryReport,
     ) -> Result<(), LogError> {
         let Some(&first) = files.sizes.keys().next() else { return Ok(()) };
-        // `None` from a corrupt segment up to the next snapshot: transactions may have begun in its unread part.
-        let mut replay = Some(ProducerReplay::new(ProducerStateManager::default(), first));
+        let mut replay = ProducerReplay::new(ProducerStateManager::default(), first);
+        // Whether the replay has seen all batches since its snapshot.
+        let mut is_complete = true;
         // Segments below it are replayed, or covered by the snapshot.
         let mut done = first;
         for &base in unindexed {
             for &offset in files.snapshots.range(done..=base).rev() {
                 if let Some(producers) = read_producer_snapshot(self.disk, self.dir, offset)? {
-                    replay = Some(ProducerReplay::new(producers, offset));
+                    replay = ProducerReplay::new(producers, offset);
+                    is_complete = true;
                     done = files.sizes.range(..=offset).next_back().map_or(first, |(base, _)| *base);
                     break;
                 }
             }
-            let mut indexes = None;
-            for &base in files.sizes.range(done..=base).map(|(base, _)| base) {
-                let Some(current) = &mut replay else { break };
-                indexes = self.index_segment(BatchOrder::of_listed(base, &files.sizes), current)?;
-                replay.take_if(|_| indexes.is_none());
+            for &earlier in files.sizes.range(done..base).map(|(earlier, _)| earlier) {
+                let order = BatchOrder::of_listed(earlier, &files.sizes);
+                is_complete &=
+                    self.replay_segment(order, &mut |header, control, _| _ = replay.apply(header, control))?;
+            }
+            let mut indexes = self.index_segment(BatchOrder::of_listed(base, &files.sizes), &mut replay)?;
+            // A transaction may have begun or ended in what the replay has missed.
+            let has_aborted =
+                |indexes: &mut SegmentIndexes| !indexes.aborted.is_empty() || files.aborted.contains(&base);
+            if indexes.take_if(|indexes| !is_complete && has_aborted(indexes)).is_some() {
+                tracing::error!(
+                    dir = %self.dir.display(), base_offset = base,
+                    "an earlier segment is corrupt; cannot rebuild the index of aborted transactions"
+                );
+            } else if indexes.is_none() {
+                is_complete = false;
             }
             done = base + 1;
             progress.add(files.sizes[&base]);

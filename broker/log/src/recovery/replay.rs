@@ -6,7 +6,7 @@ use crate::batch_order::BatchOrder;
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
 use crate::file_names::FileKind;
-use crate::partition_files::{read_producer_snapshot, write_producer_snapshot};
+use crate::partition_files::{read_indexes, read_producer_snapshot, write_producer_snapshot};
 use crate::planted::PlantedBug;
 use crate::producers::{ProducerReplay, ProducerStateManager};
 use crate::recovery::{LogLoader, ProgressReporter};
@@ -152,31 +152,57 @@ impl LogLoader<'_> {
         progress: &mut ProgressReporter<'_>,
     ) -> Result<(), LogError> {
         for (&base, &size) in sizes.range(bases) {
-            let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::Read)?;
-            let (dir, before) = (self.dir, progress.progress.done);
-            let mut scanner = BatchScanner::headers(&*file, 0, size);
-            let replayed = visit_batches(&mut scanner, BatchOrder::of_listed(base, sizes), |scanner, header, _| {
-                match scanner.control(header) {
-                    Ok(control) => drop(state.replay(header, control)),
-                    Err(ScanError::Batch(error)) => {
-                        tracing::error!(dir = %dir.display(), offset = header.base_offset, %error, "corrupt control batch");
-                    }
-                    Err(error) => return Err(error),
-                }
-                progress.set_done(before + scanner.position());
-                Ok(())
-            });
-            match replayed {
-                Ok(()) => {}
-                Err(ScanError::Disk(error)) => return Err(error.into()),
-                // Bit rot in fsynced data. Reads at this position fail; all others work.
-                Err(ScanError::Batch(error)) => tracing::error!(
-                    dir = %dir.display(), base_offset = base, position = scanner.position(), %error,
-                    "fsynced segment is corrupt; reads at this position will fail"
-                ),
-            }
+            let before = progress.progress.done;
+            self.replay_segment(BatchOrder::of_listed(base, sizes), &mut |header, control, position| {
+                state.replay(header, control);
+                progress.set_done(before + position);
+            })?;
             progress.set_done(before + size);
         }
         Ok(())
+    }
+
+    /// Calls `replay` with each batch of an fsynced segment that a read can reach, and its position. Reads fail at a corrupt
+    /// header, and work again from the next index entry on. Returns whether those were all batches.
+    pub(super) fn replay_segment(
+        &self,
+        order: BatchOrder,
+        replay: &mut dyn FnMut(&BatchHeader, Option<ControlRecord>, u64),
+    ) -> Result<bool, LogError> {
+        let base = order.next_offset;
+        let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::Read)?;
+        let mut scanner = BatchScanner::headers(&*file, 0, order.size);
+        let mut is_complete = true;
+        let mut stored = None;
+        loop {
+            let replayed = visit_batches(&mut scanner, order, |scanner, header, _| {
+                match scanner.control(header) {
+                    Ok(control) => replay(header, control, scanner.position()),
+                    Err(ScanError::Batch(error)) => {
+                        tracing::error!(dir = %self.dir.display(), offset = header.base_offset, %error, "corrupt control batch");
+                        is_complete = false;
+                    }
+                    Err(error) => return Err(error),
+                }
+                Ok(())
+            });
+            match replayed {
+                Ok(()) => return Ok(is_complete),
+                Err(ScanError::Disk(error)) => return Err(error.into()),
+                Err(ScanError::Batch(error)) if stored.is_none() => {
+                    tracing::error!(
+                        dir = %self.dir.display(), base_offset = base, position = scanner.position(), %error,
+                        "fsynced segment is corrupt; reads at this position will fail"
+                    );
+                    stored = read_indexes(self.disk, self.dir, base, order.size)?;
+                }
+                Err(ScanError::Batch(_)) => {}
+            }
+            is_complete = false;
+            match stored.as_ref().and_then(|indexes| indexes.position_after(scanner.position())) {
+                Some(position) => scanner.seek(position),
+                None => return Ok(false),
+            }
+        }
     }
 }
