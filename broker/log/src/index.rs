@@ -100,7 +100,8 @@ impl SegmentIndexes {
 
     /// Position of the first indexed batch after `position`.
     pub(crate) fn position_after(&self, position: u64) -> Option<u64> {
-        self.offsets.iter().map(|entry| u64::from(entry.1)).find(|indexed| *indexed > position)
+        let after = self.offsets.partition_point(|entry| u64::from(entry.1) <= position);
+        self.offsets.get(after).map(|entry| u64::from(entry.1))
     }
 
     /// Offset in the last offset index entry, or the base offset.

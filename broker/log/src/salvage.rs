@@ -5,9 +5,9 @@
 //! which has no records. It gets no index entry, since a read that starts at an entry trusts that all earlier batches have lower
 //! offsets. So reads reach it from its predecessor and fail there, and the rest of the segment stays readable.
 
+use crate::aborted::AbortedTransaction;
 use crate::batch_order::{BatchOrder, offsets_error};
 use crate::index::{IndexBuilder, SegmentIndexes};
-use crate::producers::ProducerReplay;
 use crate::scan::{BatchScanner, ScanError};
 use odradek_records::BatchHeader;
 
@@ -19,7 +19,7 @@ pub(crate) enum BaseOffset {
     Estimated,
 }
 
-/// Calls `visit` for each batch of `scanner`, which is at the start of the segment that `order` describes.
+/// Calls `visit` for each batch of `scanner`, which is at the start or at an index entry of the segment that `order` describes.
 ///
 /// # Errors
 /// I/O errors, bytes that are no batch, and the errors of `visit`. The scanner is then at that batch.
@@ -58,13 +58,13 @@ pub(crate) fn visit_batches(
     }
 }
 
-/// Builds the indexes of a segment. Only with a `replay` do they have the aborted transactions. Arguments and errors are those of
-/// [`visit_batches`].
+/// Builds the indexes of a segment. `replay` returns the transaction that a batch aborts. The other arguments and the errors
+/// are those of [`visit_batches`].
 pub(crate) fn rebuild_indexes(
     scanner: &mut BatchScanner<'_>,
     order: BatchOrder,
     interval: u32,
-    mut replay: Option<&mut ProducerReplay>,
+    mut replay: impl FnMut(&mut BatchScanner<'_>, &BatchHeader) -> Result<Option<AbortedTransaction>, ScanError>,
 ) -> Result<SegmentIndexes, ScanError> {
     let mut builder = IndexBuilder::new(order.next_offset);
     visit_batches(scanner, order, |scanner, header, base_offset| {
@@ -73,9 +73,7 @@ pub(crate) fn rebuild_indexes(
             // A search by time must not skip it.
             BaseOffset::Estimated => builder.update_max(header),
         }
-        if let Some(replay) = &mut replay {
-            builder.indexes.aborted.extend(replay.apply(header, scanner.control(header)?));
-        }
+        builder.indexes.aborted.extend(replay(scanner, header)?);
         Ok(())
     })?;
     Ok(builder.seal())

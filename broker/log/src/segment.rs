@@ -187,7 +187,7 @@ impl Segment {
     fn rebuild_indexes(&self, file: &dyn DiskFile) -> Result<SegmentIndexes, ReadError> {
         tracing::warn!(path = %self.path.display(), "segment index is missing or corrupt; rebuilding it");
         let mut scanner = BatchScanner::headers(file, 0, self.size());
-        rebuild_indexes(&mut scanner, BatchOrder::unbounded(self.base_offset, self.size()), 4096, None)
+        rebuild_indexes(&mut scanner, BatchOrder::unbounded(self.base_offset, self.size()), 4096, |_, _| Ok(None))
             .map_err(|error| self.damaged(scanner.position(), error))
     }
 

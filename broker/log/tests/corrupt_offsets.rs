@@ -54,6 +54,12 @@ fn files(disk: &SimulatedDisk, extension: &str) -> Vec<PathBuf> {
     paths.filter(|path| path.extension().is_some_and(|found| found == extension)).collect()
 }
 
+fn remove_files(disk: &SimulatedDisk, extensions: &[&str]) {
+    for path in extensions.iter().flat_map(|extension| files(disk, extension)) {
+        disk.remove_file(&path).expect("removed");
+    }
+}
+
 /// File and position of the batch with this base offset.
 fn find_batch(disk: &SimulatedDisk, base: Offset) -> (PathBuf, u64) {
     for path in files(disk, "log") {
@@ -253,9 +259,7 @@ fn transactions_are_rebuilt_in_spite_of_a_corrupt_offset() {
         drop(log);
         change_base_offset(&disk, base, base + shift);
         disk.restart(Outage::ProcessDeath);
-        lost.iter()
-            .flat_map(|extension| files(&disk, extension))
-            .for_each(|path| disk.remove_file(&path).expect("removed"));
+        remove_files(&disk, lost);
         let (log, _) = open(&disk, options(settings(), true, end, 0));
         assert_eq!(log.reader().aborted_transactions(0, end).expect(&case), expected, "{case}");
         assert_eq!(log.unstable_transactions().last_stable_offset(end), end, "{case}");
@@ -268,7 +272,8 @@ fn no_index_of_aborted_transactions_is_rebuilt_from_a_part_of_the_log() {
     let expected = log.reader().aborted_transactions(6, 20).expect("intact");
     drop(log);
     // The rest of this segment is unreadable, with the start of two transactions.
-    disk.corrupt(&find_batch(&disk, 0).0, MAGIC_AT, 0xff);
+    let (first, _) = find_batch(&disk, 0);
+    disk.corrupt(&first, MAGIC_AT, 0xff);
     disk.restart(Outage::ProcessDeath);
     let aborted_indexes = || {
         files(&disk, "txnindex")
@@ -277,13 +282,19 @@ fn no_index_of_aborted_transactions_is_rebuilt_from_a_part_of_the_log() {
             .collect::<Vec<_>>()
     };
     let before = aborted_indexes();
-    [files(&disk, "index"), files(&disk, "snapshot")]
-        .concat()
-        .iter()
-        .for_each(|path| disk.remove_file(path).expect("removed"));
+    remove_files(&disk, &["index", "snapshot"]);
     let (log, _) = open(&disk, options(settings(), true, 24, 0));
     assert_eq!(aborted_indexes(), before);
     assert_eq!(log.reader().aborted_transactions(6, 20).expect("readable"), expected);
+    // Without those files the segments with markers stay unindexed, so that a start after a repair rebuilds them.
+    drop(log);
+    disk.restart(Outage::ProcessDeath);
+    remove_files(&disk, &["txnindex"]);
+    drop(open(&disk, options(settings(), true, 24, 0)));
+    disk.corrupt(&first, MAGIC_AT, 0xff);
+    disk.restart(Outage::ProcessDeath);
+    let (log, _) = open(&disk, options(settings(), true, 24, 0));
+    assert_eq!(log.reader().aborted_transactions(0, 24).expect("repaired").len(), 8);
 }
 
 #[test]
@@ -300,7 +311,7 @@ fn a_truncation_replays_earlier_segments_in_spite_of_a_corrupt_offset() {
     for (base, shift) in (0..20).flat_map(|base| SHIFTS.map(|shift| (base, shift))) {
         let (disk, mut log) = log_of_aborted_transactions();
         change_base_offset(&disk, base, base + shift);
-        files(&disk, "snapshot").iter().for_each(|path| disk.remove_file(path).expect("removed"));
+        remove_files(&disk, &["snapshot"]);
         assert_eq!(log.truncate_to(22, NOW_MS).expect("truncated"), 22);
         assert_eq!(log.unstable_transactions().last_stable_offset(22), 18, "{base} moved by {shift}");
     }
@@ -309,15 +320,15 @@ fn a_truncation_replays_earlier_segments_in_spite_of_a_corrupt_offset() {
 #[test]
 fn after_a_corrupt_header_each_readable_record_of_an_aborted_transaction_is_known_as_aborted() {
     let lost_files: [&[&str]; 3] = [&["snapshot"], &["index", "snapshot"], &["index", "snapshot", "txnindex"]];
-    for (base, lost) in (0..20).flat_map(|base| lost_files.map(|lost| (base, lost))) {
+    // The second one is a length that ends some batches later.
+    let corruptions = (0..20).flat_map(|base| [(base, MAGIC_AT, 0xff), (base, 11, 0x80)]);
+    for ((base, at, mask), lost) in corruptions.flat_map(|corruption| lost_files.map(|lost| (corruption, lost))) {
         let (disk, log) = log_of_aborted_transactions();
         drop(log);
         let (path, position) = find_batch(&disk, base);
-        disk.corrupt(&path, position + MAGIC_AT, 0xff);
+        disk.corrupt(&path, position + at, mask);
         disk.restart(Outage::ProcessDeath);
-        lost.iter()
-            .flat_map(|extension| files(&disk, extension))
-            .for_each(|path| disk.remove_file(&path).expect("removed"));
+        remove_files(&disk, lost);
         let (log, _) = open(&disk, options(settings(), true, 24, 0));
         let (reader, stable) = (log.reader(), log.unstable_transactions().last_stable_offset(24));
         for (offset, id) in
@@ -341,10 +352,24 @@ fn segments_without_transactions_get_indexes_after_a_corrupt_one() {
     drop(log);
     disk.corrupt(&find_batch(&disk, 0).0, MAGIC_AT, 0xff);
     disk.restart(Outage::ProcessDeath);
-    [files(&disk, "index"), files(&disk, "snapshot")]
-        .concat()
-        .iter()
-        .for_each(|path| disk.remove_file(path).expect("removed"));
+    remove_files(&disk, &["index", "snapshot"]);
     let (log, _) = open(&disk, options(settings(), true, 30 * RECORDS, 0));
     assert!((11 * RECORDS..30 * RECORDS).all(|from| check_reads(&log.reader(), from, 250, "after a corrupt segment")));
+}
+
+#[test]
+fn a_truncation_skips_a_corrupt_header_that_the_snapshot_covers() {
+    let (disk, mut log) = filled_log(30);
+    log.close_clean().expect("closed");
+    drop(log);
+    disk.restart(Outage::ProcessDeath);
+    let (mut log, _) = open(&disk, options(settings(), true, 30 * RECORDS, 0));
+    for _ in 0..20 {
+        log.append(records(NOW_MS, &[b"later"], Compression::None), 0, NOW_MS).expect("appended");
+    }
+    // Only the snapshot of the shutdown remains, in the middle of a sealed segment.
+    let others = files(&disk, "snapshot").into_iter().filter(|path| !path.ends_with("00000000000000000090.snapshot"));
+    others.for_each(|path| disk.remove_file(&path).expect("removed"));
+    disk.corrupt(&find_batch(&disk, 22 * RECORDS).0, MAGIC_AT, 0xff);
+    assert_eq!(log.truncate_to(109, NOW_MS).expect("truncated"), 109);
 }

@@ -17,6 +17,7 @@ use crate::segment::{ActiveParts, Segment};
 use crate::truncation_marker::{mark_truncation, unmark_truncation};
 use odradek_disk::{DiskFile, OpenMode, mark_failed_sync};
 use odradek_model::{Offset, Timestamp};
+use odradek_records::BatchHeader;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -417,17 +418,24 @@ impl Log {
         let from = replay.from;
         let first = self.segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
         for (at, segment) in self.segments.iter().enumerate().skip(first) {
-            let (file, _) = segment.look_up(&*self.disk, &self.cache, |_| 0)?;
+            let (file, position) =
+                segment.look_up(&*self.disk, &self.cache, |indexes| indexes.position_before(from))?;
             let end_offset = self.segments.get(at + 1).map_or(self.end, |next| next.base_offset);
             let order = BatchOrder { next_offset: segment.base_offset, size: segment.size(), end_offset };
             let mut scanner = BatchScanner::headers(&*file, 0, order.size);
-            visit_batches(&mut scanner, order, |scanner, header, _| {
+            let mut apply = |scanner: &mut BatchScanner<'_>, header: &BatchHeader, _| {
                 if header.base_offset >= from {
                     replay.apply(header, scanner.control(header)?);
                 }
                 Ok(())
-            })
-            .map_err(|error| segment.damaged(scanner.position(), error))?;
+            };
+            let mut replayed = visit_batches(&mut scanner, order, &mut apply);
+            if matches!(replayed, Err(ScanError::Batch(_))) && scanner.position() < position {
+                // The snapshot covers the corrupt batch.
+                scanner.seek(position);
+                replayed = visit_batches(&mut scanner, order, &mut apply);
+            }
+            replayed.map_err(|error| segment.damaged(scanner.position(), error))?;
         }
         let producers = confirm_transactions(replay, &self.segments, (&*self.disk, &self.cache), self.planted)?;
         let before = std::mem::replace(&mut self.producers, producers);

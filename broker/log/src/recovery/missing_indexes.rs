@@ -19,6 +19,13 @@ use crate::salvage::rebuild_indexes;
 use crate::scan::{BatchScanner, ScanError};
 use odradek_disk::{DiskError, OpenMode, write_file_durably};
 use odradek_model::Offset;
+use odradek_records::ControlRecord;
+
+struct RebuiltIndexes {
+    indexes: SegmentIndexes,
+    /// Also true for a marker whose transaction the replay does not know.
+    has_abort_marker: bool,
+}
 
 impl LogLoader<'_> {
     /// Base offsets of the segments below `check_from` that lack an index.
@@ -57,18 +64,21 @@ impl LogLoader<'_> {
                 is_complete &=
                     self.replay_segment(order, &mut |header, control, _| _ = replay.apply(header, control))?;
             }
-            let mut indexes = self.index_segment(BatchOrder::of_listed(base, &files.sizes), &mut replay)?;
-            // A transaction may have begun or ended in what the replay has missed.
-            let has_aborted =
-                |indexes: &mut SegmentIndexes| !indexes.aborted.is_empty() || files.aborted.contains(&base);
-            if indexes.take_if(|indexes| !is_complete && has_aborted(indexes)).is_some() {
-                tracing::error!(
-                    dir = %self.dir.display(), base_offset = base,
-                    "an earlier segment is corrupt; cannot rebuild the index of aborted transactions"
-                );
-            } else if indexes.is_none() {
-                is_complete = false;
-            }
+            let rebuilt = self.index_segment(BatchOrder::of_listed(base, &files.sizes), &mut replay)?;
+            is_complete &= rebuilt.is_some();
+            let indexes = match rebuilt {
+                // The transaction may have begun in what the replay has missed.
+                Some(RebuiltIndexes { has_abort_marker, .. })
+                    if !is_complete && (has_abort_marker || files.aborted.contains(&base)) =>
+                {
+                    tracing::error!(
+                        dir = %self.dir.display(), base_offset = base,
+                        "an earlier segment is corrupt; cannot rebuild the index of aborted transactions"
+                    );
+                    None
+                }
+                rebuilt => rebuilt.map(|rebuilt| rebuilt.indexes),
+            };
             done = base + 1;
             progress.add(files.sizes[&base]);
             if indexes.as_ref().is_some_and(|indexes| indexes.aborted.is_empty()) {
@@ -90,12 +100,18 @@ impl LogLoader<'_> {
         &self,
         order: BatchOrder,
         replay: &mut ProducerReplay,
-    ) -> Result<Option<SegmentIndexes>, DiskError> {
+    ) -> Result<Option<RebuiltIndexes>, DiskError> {
         let (base, size) = (order.next_offset, order.size);
         let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::Read)?;
         let mut scanner = BatchScanner::headers(&*file, 0, size);
-        match rebuild_indexes(&mut scanner, order, self.index_interval, Some(replay)) {
-            Ok(indexes) => Ok(Some(indexes)),
+        let mut has_abort_marker = false;
+        let rebuilt = rebuild_indexes(&mut scanner, order, self.index_interval, |scanner, header| {
+            let control = scanner.control(header)?;
+            has_abort_marker |= matches!(control, Some(ControlRecord::Abort { .. }));
+            Ok(replay.apply(header, control))
+        });
+        match rebuilt {
+            Ok(indexes) => Ok(Some(RebuiltIndexes { indexes, has_abort_marker })),
             Err(ScanError::Disk(error)) => Err(error),
             Err(ScanError::Batch(error)) => {
                 tracing::error!(

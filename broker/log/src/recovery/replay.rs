@@ -174,8 +174,11 @@ impl LogLoader<'_> {
         let mut scanner = BatchScanner::headers(&*file, 0, order.size);
         let mut is_complete = true;
         let mut stored = None;
+        // The last position that is known to start a batch. A corrupt length leads the scanner beyond later ones.
+        let mut known = 0;
         loop {
             let replayed = visit_batches(&mut scanner, order, |scanner, header, _| {
+                known = scanner.position();
                 match scanner.control(header) {
                     Ok(control) => replay(header, control, scanner.position()),
                     Err(ScanError::Batch(error)) => {
@@ -199,10 +202,11 @@ impl LogLoader<'_> {
                 Err(ScanError::Batch(_)) => {}
             }
             is_complete = false;
-            match stored.as_ref().and_then(|indexes| indexes.position_after(scanner.position())) {
-                Some(position) => scanner.seek(position),
-                None => return Ok(false),
-            }
+            let Some(next) = stored.as_ref().and_then(|indexes| indexes.position_after(known)) else {
+                return Ok(false);
+            };
+            known = next;
+            scanner.seek(next);
         }
     }
 }
