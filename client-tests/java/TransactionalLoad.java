@@ -35,7 +35,8 @@ public final class TransactionalLoad {
                 new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
             producer.initTransactions();
             byte[] value = new byte[VALUE_BYTES];
-            for (int count = number; System.nanoTime() < end; count++) {
+            // On a busy machine the initialisation alone can take longer than a short run.
+            for (int count = number; System.nanoTime() < end || durations.isEmpty(); count++) {
                 long begun = System.nanoTime();
                 producer.beginTransaction();
                 producer.send(new ProducerRecord<>(args[1], count % partitions, null, value));
