@@ -98,6 +98,10 @@ impl LogReader {
             begin += header.size_bytes() as u64;
             header = headers.next(begin)?;
         }
+        if header.base_offset > from {
+            // Only a read verifies that the gap is real.
+            return None;
+        }
         let mut len = 0;
         let mut next_offset = from;
         while len + header.size_bytes() <= max_bytes && header.last_offset() < up_to {

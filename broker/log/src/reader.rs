@@ -348,8 +348,9 @@ impl LogReader {
         up_to: Offset,
         min_one_batch: bool,
     ) -> Result<Option<LogSlice>, ReadError> {
-        let end = order.size;
-        let hint = segment.hint(from);
+        let (end, mut bounds) = (order.size, order);
+        let hint = segment.hint(from).filter(|position| *position < end);
+        let is_wanted = |header: &BatchHeader| header.last_offset() >= from;
         let (file, looked_up) =
             segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_before(from))?;
         let position = match hint {
@@ -357,14 +358,11 @@ impl LogReader {
                 order.next_offset = from;
                 position
             }
-            None => match segment.find_batch(&*file, looked_up, &mut order, |header| header.last_offset() >= from)? {
+            None => match segment.find_batch(&*file, looked_up, &mut order, is_wanted)? {
                 Some((position, _)) => position,
                 None => return Ok(None),
             },
         };
-        if position >= end {
-            return Ok(None);
-        }
         let left = usize::try_from(end - position).unwrap_or(usize::MAX);
         let wanted = max_bytes.max(HEADER_BYTES).min(left);
         let mut bytes = Vec::new();
@@ -379,6 +377,10 @@ impl LogReader {
             Ok(BatchHeader::parse(&header).ok())
         };
         order.check(&first, position, |at| header_at(&bytes, at)).map_err(|error| segment.damaged(position, error))?;
+        if hint.is_some() && first.base_offset > from {
+            // The hint may come from a corrupt batch. A scan finds out whether the gap is real.
+            segment.find_batch(&*file, looked_up, &mut bounds, is_wanted)?;
+        }
         if first.size_bytes() > bytes.len() || first.size_bytes() > max_bytes {
             if first.size_bytes() > left {
                 let error = BatchError::Incomplete { needed: first.size_bytes(), available: left };

@@ -293,6 +293,8 @@ impl Segment {
     }
 
     /// The first batch from `position` on for which `wanted` returns true, if there is one. Moves `order` up to it.
+    ///
+    /// Verifies the checksum of each batch that it passes before a gap: a corrupt length or last offset looks like one.
     pub(crate) fn find_batch(
         &self,
         file: &dyn DiskFile,
@@ -301,17 +303,24 @@ impl Segment {
         wanted: impl Fn(&BatchHeader) -> bool,
     ) -> Result<Option<(u64, BatchHeader)>, ReadError> {
         let mut scanner = BatchScanner::headers(file, position, order.size);
-        loop {
-            match scanner.peek_in_order(order) {
-                Ok(None) => return Ok(None),
-                Ok(Some(header)) if wanted(&header) => return Ok(Some((scanner.position(), header))),
-                Ok(Some(header)) => {
-                    order.skip(&header);
-                    scanner.skip(&header);
-                }
-                Err(error) => return Err(self.damaged(scanner.position(), error)),
+        let mut previous: Option<(u64, BatchHeader)> = None;
+        let mut find = || loop {
+            let (position, header) = (scanner.position(), scanner.peek_in_order(order)?);
+            let follows_gap = header.map_or(order.end_offset, |header| header.base_offset) > order.next_offset;
+            if let Some((before, previous)) = previous.filter(|_| follows_gap) {
+                scanner.seek(before);
+                scanner.batch(&previous)?.verify()?;
+                scanner.seek(position);
             }
-        }
+            let Some(header) = header else { return Ok(None) };
+            if wanted(&header) {
+                return Ok(Some((position, header)));
+            }
+            previous = Some((position, header));
+            order.skip(&header);
+            scanner.skip(&header);
+        };
+        find().map_err(|error| self.damaged(scanner.position(), error))
     }
 
     pub(crate) fn damaged(&self, position: u64, error: ScanError) -> ReadError {

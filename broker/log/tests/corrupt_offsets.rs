@@ -373,3 +373,31 @@ fn a_truncation_skips_a_corrupt_header_that_the_snapshot_covers() {
     disk.corrupt(&find_batch(&disk, 22 * RECORDS).0, MAGIC_AT, 0xff);
     assert_eq!(log.truncate_to(109, NOW_MS).expect("truncated"), 109);
 }
+
+#[test]
+fn a_corrupt_length_or_last_offset_is_not_taken_for_a_gap() {
+    for (batch, is_length) in (0..30).flat_map(|batch| [(batch, false), (batch, true)]) {
+        let (disk, log) = filled_log(30);
+        let (path, position) = find_batch(&disk, batch * RECORDS);
+        let size = find_batch(&disk, RECORDS).1 as u32;
+        // The length then includes the next batch, or the batch ends with its first record.
+        let (at, mask) = if is_length { (8, (size - 12) ^ (2 * size - 12)) } else { (23, RECORDS as u32 - 1) };
+        (position + at..).zip(mask.to_be_bytes()).for_each(|(at, mask)| disk.corrupt(&path, at, mask));
+        let (reader, end) = (log.reader(), log.log_end_offset());
+        // The reads that end with the corrupt batch leave a hint.
+        for (from, max_bytes) in (0..end).flat_map(|from| [(from, 250), (from, size as usize)]) {
+            let case = format!("batch {batch}, length: {is_length}, from {from}");
+            let located = reader
+                .locate(from, max_bytes, end, 1)
+                .map(|(mut region, _)| region.read(max_bytes).expect("read").to_vec());
+            let read = reader.read(from, max_bytes, end, true).ok().map(|slice| slice.bytes.to_vec());
+            for bytes in [located, read].into_iter().flatten() {
+                let first = Batches::new(&bytes).next().expect(&case).expect("a batch");
+                assert!(first.verify().is_err() || first.header.base_offset == from - from % RECORDS, "{case}");
+            }
+            if let Ok(found) = reader.offset_for_time(NOW_MS + from, end) {
+                assert_eq!(found.map(|found| found.offset), Some(from), "{case}: by time");
+            }
+        }
+    }
+}
