@@ -27,7 +27,7 @@ impl LogReader {
                 let mut order = self.shared.order(segments, segment);
                 let (file, position) =
                     segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_before(from))?;
-                if let Some((_, header)) = segment.find_batch(&*file, position, &mut order, is_wanted)? {
+                if let Some((_, header)) = segment.find_batch(&*file, position, &mut order, None, is_wanted)? {
                     return Ok((header.base_offset < up_to).then_some(header.max_timestamp));
                 }
             }

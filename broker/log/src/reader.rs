@@ -348,19 +348,26 @@ impl LogReader {
         up_to: Offset,
         min_one_batch: bool,
     ) -> Result<Option<LogSlice>, ReadError> {
-        let (end, mut bounds) = (order.size, order);
+        let (end, bounds) = (order.size, order);
         let hint = segment.hint(from).filter(|position| *position < end);
         let is_wanted = |header: &BatchHeader| header.last_offset() >= from;
         let (file, looked_up) =
             segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_before(from))?;
+        let verify_gap = |gap_end: Offset| {
+            if gap_end > from && !segment.is_gap_verified(gap_end) {
+                segment.find_batch(&*file, looked_up, &mut { bounds }, Some(from), is_wanted)?;
+                segment.note_verified_gap(gap_end);
+            }
+            Ok::<_, ReadError>(())
+        };
         let position = match hint {
             Some(position) => {
                 order.next_offset = from;
                 position
             }
-            None => match segment.find_batch(&*file, looked_up, &mut order, is_wanted)? {
+            None => match segment.find_batch(&*file, looked_up, &mut order, None, is_wanted)? {
                 Some((position, _)) => position,
-                None => return Ok(None),
+                None => return verify_gap(bounds.end_offset).map(|()| None),
             },
         };
         let left = usize::try_from(end - position).unwrap_or(usize::MAX);
@@ -377,10 +384,6 @@ impl LogReader {
             Ok(BatchHeader::parse(&header).ok())
         };
         order.check(&first, position, |at| header_at(&bytes, at)).map_err(|error| segment.damaged(position, error))?;
-        if hint.is_some() && first.base_offset > from {
-            // The hint may come from a corrupt batch. A scan finds out whether the gap is real.
-            segment.find_batch(&*file, looked_up, &mut bounds, is_wanted)?;
-        }
         if first.size_bytes() > bytes.len() || first.size_bytes() > max_bytes {
             if first.size_bytes() > left {
                 let error = BatchError::Incomplete { needed: first.size_bytes(), available: left };
@@ -409,6 +412,7 @@ impl LogReader {
             next_offset = header.next_offset();
         }
         if kept > 0 {
+            verify_gap(first.base_offset)?;
             segment.note_hint(next_offset, position + kept as u64);
         }
         bytes.truncate(kept);
@@ -441,7 +445,7 @@ impl LogReader {
                 segment.look_up(disk, cache, |indexes| indexes.position_of_timestamp(timestamp))?;
             let mut order = self.shared.order(segments, segment);
             let wanted = |header: &BatchHeader| header.max_timestamp >= timestamp && header.last_offset() >= start;
-            while let Some((at, header)) = segment.find_batch(&*file, position, &mut order, wanted)? {
+            while let Some((at, header)) = segment.find_batch(&*file, position, &mut order, Some(start), wanted)? {
                 if header.base_offset >= up_to {
                     break;
                 }

@@ -56,6 +56,8 @@ pub(crate) struct Segment {
     /// Largest timestamp of the first batch; -1 without a batch.
     first_timestamp: OnceLock<Timestamp>,
     hints: Mutex<[(Offset, u64); HINTS]>,
+    /// The offset after the gap that a read has verified last, or -1.
+    verified_gap_end: AtomicI64,
 }
 
 /// Ignores poisoning: all values behind these locks are always consistent.
@@ -79,6 +81,7 @@ impl Segment {
             replaced: OnceLock::new(),
             first_timestamp: OnceLock::new(),
             hints: Mutex::new([(-1, 0); HINTS]),
+            verified_gap_end: AtomicI64::new(-1),
         }
     }
 
@@ -292,33 +295,46 @@ impl Segment {
         }
     }
 
+    /// Whether the gap before this offset is the one that a read has verified last. A fetch then sends the same batches from
+    /// the file.
+    pub(crate) fn is_gap_verified(&self, end: Offset) -> bool {
+        self.verified_gap_end.load(Ordering::Relaxed) == end
+    }
+
+    pub(crate) fn note_verified_gap(&self, end: Offset) {
+        self.verified_gap_end.store(end, Ordering::Relaxed);
+    }
+
     /// The first batch from `position` on for which `wanted` returns true, if there is one. Moves `order` up to it.
     ///
-    /// Verifies the checksum of each batch that it passes before a gap: a corrupt length or last offset looks like one.
+    /// A corrupt length or last offset looks like a gap. So if the scan ends after a gap with offsets from `verify_from` on, it
+    /// verifies the checksum of the batch before that gap.
     pub(crate) fn find_batch(
         &self,
         file: &dyn DiskFile,
         position: u64,
         order: &mut BatchOrder,
+        verify_from: Option<Offset>,
         wanted: impl Fn(&BatchHeader) -> bool,
     ) -> Result<Option<(u64, BatchHeader)>, ReadError> {
         let mut scanner = BatchScanner::headers(file, position, order.size);
         let mut previous: Option<(u64, BatchHeader)> = None;
         let mut find = || loop {
             let (position, header) = (scanner.position(), scanner.peek_in_order(order)?);
-            let follows_gap = header.map_or(order.end_offset, |header| header.base_offset) > order.next_offset;
-            if let Some((before, previous)) = previous.filter(|_| follows_gap) {
+            if let Some(header) = header.filter(|header| !wanted(header)) {
+                previous = Some((position, header));
+                order.skip(&header);
+                scanner.skip(&header);
+                continue;
+            }
+            let gap_end = header.map_or(order.end_offset, |header| header.base_offset);
+            if let (Some(from), Some((before, previous))) = (verify_from, previous)
+                && gap_end > order.next_offset.max(from)
+            {
                 scanner.seek(before);
                 scanner.batch(&previous)?.verify()?;
-                scanner.seek(position);
             }
-            let Some(header) = header else { return Ok(None) };
-            if wanted(&header) {
-                return Ok(Some((position, header)));
-            }
-            previous = Some((position, header));
-            order.skip(&header);
-            scanner.skip(&header);
+            return Ok(header.map(|header| (position, header)));
         };
         find().map_err(|error| self.damaged(scanner.position(), error))
     }

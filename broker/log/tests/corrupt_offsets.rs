@@ -49,6 +49,15 @@ fn filled_log(batches: i64) -> (SimulatedDisk, Log) {
     (disk, log)
 }
 
+/// Appends a batch at this offset, as a follower does.
+fn copy_batch(log: &mut Log, base: Offset) {
+    let (_, mut leader) = new_log(settings());
+    leader.append(records(NOW_MS, &[b"a", b"b", b"c"], Compression::None), 0, NOW_MS).expect("appended");
+    let mut bytes = leader.reader().read(0, 2000, RECORDS, true).expect("read").bytes.to_vec();
+    bytes[..8].copy_from_slice(&base.to_be_bytes());
+    log.append_replicated(&bytes, NOW_MS).expect("copied");
+}
+
 fn files(disk: &SimulatedDisk, extension: &str) -> Vec<PathBuf> {
     let paths = disk.list(Path::new(DIR)).expect("listed").into_iter().map(|entry| Path::new(DIR).join(entry.name));
     paths.filter(|path| path.extension().is_some_and(|found| found == extension)).collect()
@@ -203,11 +212,7 @@ fn a_clean_start_keeps_batches_after_a_gap_with_any_recovery_point() {
     for (copied, recovery_point) in (1..4).flat_map(|copied| (0..110).map(move |point| (copied, point))) {
         let (disk, mut log) = filled_log(24);
         for base in (0..copied).map(|batch| 100 + batch * RECORDS) {
-            let (_, mut leader) = new_log(settings());
-            leader.append(records(NOW_MS, &[b"a", b"b", b"c"], Compression::None), 0, NOW_MS).expect("appended");
-            let mut bytes = leader.reader().read(0, 2000, RECORDS, true).expect("read").bytes.to_vec();
-            bytes[..8].copy_from_slice(&base.to_be_bytes());
-            log.append_replicated(&bytes, NOW_MS).expect("copied");
+            copy_batch(&mut log, base);
         }
         log.close_clean().expect("closed");
         drop(log);
@@ -387,9 +392,8 @@ fn a_corrupt_length_or_last_offset_is_not_taken_for_a_gap() {
         // The reads that end with the corrupt batch leave a hint.
         for (from, max_bytes) in (0..end).flat_map(|from| [(from, 250), (from, size as usize)]) {
             let case = format!("batch {batch}, length: {is_length}, from {from}");
-            let located = reader
-                .locate(from, max_bytes, end, 1)
-                .map(|(mut region, _)| region.read(max_bytes).expect("read").to_vec());
+            let located =
+                reader.locate(from, max_bytes, end, 1).map(|(mut region, _)| region.read(max_bytes).expect("read"));
             let read = reader.read(from, max_bytes, end, true).ok().map(|slice| slice.bytes.to_vec());
             for bytes in [located, read].into_iter().flatten() {
                 let first = Batches::new(&bytes).next().expect(&case).expect("a batch");
@@ -400,4 +404,19 @@ fn a_corrupt_length_or_last_offset_is_not_taken_for_a_gap() {
             }
         }
     }
+}
+
+#[test]
+fn a_real_gap_is_located_after_a_read_and_an_intact_batch_after_it_is_always_read() {
+    let (disk, mut log) = filled_log(24);
+    copy_batch(&mut log, 100);
+    let reader = log.reader();
+    let (path, position) = find_batch(&disk, 23 * RECORDS);
+    let corrupt_record = || disk.corrupt(&path, position + 70, 1);
+    corrupt_record();
+    assert!(matches!(reader.read(80, 2000, 103, true), Err(ReadError::CorruptBatch { .. })));
+    assert_eq!(reader.read(100, 2000, 103, true).expect("after the gap").base_offset, 100);
+    corrupt_record();
+    assert_eq!(reader.read(80, 2000, 103, true).expect("repaired").base_offset, 100);
+    assert_eq!(reader.locate(80, 2000, 103, 1).map(|(_, next_offset)| next_offset), Some(103));
 }
