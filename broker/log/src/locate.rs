@@ -94,11 +94,13 @@ impl LogReader {
         }
         let mut headers = CachedHeaders::new(&*file, order);
         let mut header = headers.next(begin)?;
+        let mut previous_end = order.next_offset;
         while header.last_offset() < from {
+            previous_end = header.next_offset();
             begin += header.size_bytes() as u64;
             header = headers.next(begin)?;
         }
-        if header.base_offset > from && !segment.is_gap_verified(header.base_offset) {
+        if header.base_offset > from && !segment.is_gap_verified(previous_end) {
             // Only a read verifies that the gap is real.
             return None;
         }

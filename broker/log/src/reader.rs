@@ -16,6 +16,7 @@ use odradek_disk::{Disk, DiskError, DiskErrorKind, DiskFile};
 use odradek_model::{LeaderEpoch, Offset, Timestamp, TimestampType};
 use odradek_records::{Batch, BatchError, BatchHeader, HEADER_BYTES};
 use std::cmp::Reverse;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -353,10 +354,10 @@ impl LogReader {
         let is_wanted = |header: &BatchHeader| header.last_offset() >= from;
         let (file, looked_up) =
             segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_before(from))?;
-        let verify_gap = |gap_end: Offset| {
-            if gap_end > from && !segment.is_gap_verified(gap_end) {
+        let verify_gap = |gap: Range<Offset>| {
+            if gap.end > from && !segment.is_gap_verified(gap.start) {
                 segment.find_batch(&*file, looked_up, &mut { bounds }, Some(from), is_wanted)?;
-                segment.note_verified_gap(gap_end);
+                segment.note_verified_gap(gap.start);
             }
             Ok::<_, ReadError>(())
         };
@@ -367,7 +368,7 @@ impl LogReader {
             }
             None => match segment.find_batch(&*file, looked_up, &mut order, None, is_wanted)? {
                 Some((position, _)) => position,
-                None => return verify_gap(bounds.end_offset).map(|()| None),
+                None => return verify_gap(order.next_offset..order.end_offset).map(|()| None),
             },
         };
         let left = usize::try_from(end - position).unwrap_or(usize::MAX);
@@ -397,6 +398,7 @@ impl LogReader {
                 file.read_append(&mut bytes, missing, position + have as u64)?;
             }
         }
+        let gap = order.next_offset..first.base_offset;
         let mut kept = 0;
         let mut next_offset = from;
         while let Ok(header) = BatchHeader::parse(&bytes[kept..]) {
@@ -412,7 +414,7 @@ impl LogReader {
             next_offset = header.next_offset();
         }
         if kept > 0 {
-            verify_gap(first.base_offset)?;
+            verify_gap(gap)?;
             segment.note_hint(next_offset, position + kept as u64);
         }
         bytes.truncate(kept);

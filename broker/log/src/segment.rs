@@ -56,8 +56,8 @@ pub(crate) struct Segment {
     /// Largest timestamp of the first batch; -1 without a batch.
     first_timestamp: OnceLock<Timestamp>,
     hints: Mutex<[(Offset, u64); HINTS]>,
-    /// The offset after the gap that a read has verified last, or -1.
-    verified_gap_end: AtomicI64,
+    /// The first offset of the gap that a read has verified last, or -1.
+    verified_gap: AtomicI64,
 }
 
 /// Ignores poisoning: all values behind these locks are always consistent.
@@ -81,7 +81,7 @@ impl Segment {
             replaced: OnceLock::new(),
             first_timestamp: OnceLock::new(),
             hints: Mutex::new([(-1, 0); HINTS]),
-            verified_gap_end: AtomicI64::new(-1),
+            verified_gap: AtomicI64::new(-1),
         }
     }
 
@@ -295,14 +295,14 @@ impl Segment {
         }
     }
 
-    /// Whether the gap before this offset is the one that a read has verified last. A fetch then sends the same batches from
+    /// Whether the gap from this offset on is the one that a read has verified last. A fetch then sends the same batches from
     /// the file.
-    pub(crate) fn is_gap_verified(&self, end: Offset) -> bool {
-        self.verified_gap_end.load(Ordering::Relaxed) == end
+    pub(crate) fn is_gap_verified(&self, start: Offset) -> bool {
+        self.verified_gap.load(Ordering::Relaxed) == start
     }
 
-    pub(crate) fn note_verified_gap(&self, end: Offset) {
-        self.verified_gap_end.store(end, Ordering::Relaxed);
+    pub(crate) fn note_verified_gap(&self, start: Offset) {
+        self.verified_gap.store(start, Ordering::Relaxed);
     }
 
     /// The first batch from `position` on for which `wanted` returns true, if there is one. Moves `order` up to it.

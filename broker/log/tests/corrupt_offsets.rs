@@ -420,3 +420,16 @@ fn a_real_gap_is_located_after_a_read_and_an_intact_batch_after_it_is_always_rea
     assert_eq!(reader.read(80, 2000, 103, true).expect("repaired").base_offset, 100);
     assert_eq!(reader.locate(80, 2000, 103, 1).map(|(_, next_offset)| next_offset), Some(103));
 }
+
+#[test]
+fn a_verified_gap_does_not_hide_a_corrupt_length_that_ends_with_it() {
+    let (disk, mut log) = filled_log(24);
+    copy_batch(&mut log, 100);
+    let (path, position) = find_batch(&disk, 22 * RECORDS);
+    let size = find_batch(&disk, RECORDS).1 as u8;
+    let reader = log.reader();
+    assert_eq!(reader.read(24 * RECORDS, 2000, 103, true).expect("a real gap").base_offset, 100);
+    // The length then includes the batch before the gap.
+    disk.corrupt(&path, position + 11, (size - 12) ^ (2 * size - 12));
+    assert!(matches!(reader.read(23 * RECORDS, 2000, 103, true), Err(ReadError::CorruptBatch { .. })));
+}
