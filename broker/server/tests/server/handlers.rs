@@ -197,6 +197,21 @@ async fn an_unknown_fetch_session_is_not_found() {
 }
 
 #[tokio::test]
+async fn a_partition_that_a_fetch_repeats_is_read_once() {
+    let folder = Folder::new();
+    let broker = folder.broker(ManualClock::new());
+    add_topic(&broker, "t", vec![Some(folder.replica("t", &[]))]);
+    assert_eq!(later(&broker, &produce(b"x"), 9).await.responses[0].partition_responses[0].error_code, 0);
+    let mut request = FetchRequest { session_epoch: -1, max_wait_ms: 0, ..fetch(-1) };
+    let again = request.topics[0].partitions[0].clone();
+    request.topics[0].partitions.push(again);
+    let response = answer(&broker, &request, 12);
+    let entries = response.responses.iter().flat_map(|topic| &topic.partitions);
+    let has_records = entries.map(|data| data.records.as_ref().map_or(0, |records| records.len()) > 0);
+    assert_eq!(has_records.collect::<Vec<_>>(), [true]);
+}
+
+#[tokio::test]
 async fn a_fetch_session_returns_changed_partitions_only() {
     let folder = Folder::new();
     let broker = folder.broker(ManualClock::new());
