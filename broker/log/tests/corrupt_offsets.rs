@@ -129,9 +129,7 @@ fn check_case(batches: i64, base: Offset, shift: i64, then: Then) {
         drop(log);
         disk.restart(Outage::ProcessDeath);
         if then == Then::RestartWithoutIndexes {
-            for path in files(&disk, "index") {
-                disk.remove_file(&path).expect("removed");
-            }
+            remove_files(&disk, &["index"]);
         }
         if then == Then::RestartWithCorruptIndexes {
             for path in files(&disk, "index") {

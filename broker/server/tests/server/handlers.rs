@@ -207,7 +207,7 @@ async fn a_partition_that_a_fetch_repeats_is_read_once() {
     request.topics[0].partitions.push(again);
     let response = answer(&broker, &request, 12);
     let entries = response.responses.iter().flat_map(|topic| &topic.partitions);
-    let has_records = entries.map(|data| data.records.as_ref().map_or(0, |records| records.len()) > 0);
+    let has_records = entries.map(|data| data.records.as_ref().map_or(0, odradek_wire::Records::len) > 0);
     assert_eq!(has_records.collect::<Vec<_>>(), [true]);
 }
 

@@ -5,7 +5,6 @@
 //! reduced to the records that stay in memory until they are sent: at most [`SEND_FROM`] bytes of each partition. So
 //! the budget is exceeded by at most one batch for each thread that reads, and by [`SEND_FROM`] for each response.
 //! Followers are few, and each of their responses has at most `replica.fetch.response.max.bytes`.
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -195,20 +194,15 @@ pub(super) fn try_read(
     let (mut total, mut copied) = (0, 0);
     let (mut must_respond, mut has_more, mut throttled_bytes) = (false, false, 0);
     let mut files = Vec::new();
-    let mut read = BTreeSet::new();
     let mut partitions = Vec::with_capacity(fetch.partitions.len());
     for ((partition, source), visible_end) in fetch.partitions.iter().zip(sources).zip(&visible_ends) {
-        // A read can cost more than it returns, so a partition that the request repeats is read once.
-        let may_repeat = fetch.partitions.len() > 1 && partition.offset < *visible_end;
-        let is_repeated =
-            may_repeat && partition.replica.as_ref().is_ok_and(|replica| !read.insert(Arc::as_ptr(replica)));
-        let (max_bytes, is_first) = if is_repeated { (0, false) } else { (partition.max_bytes.min(left), total == 0) };
+        let max_bytes = partition.max_bytes.min(left);
         let located = locate_records(fetch, partition, source, max_bytes);
         if located.is_none() && disk == DiskAccess::CachedOnly && may_block(fetch, partition, source) {
             return None;
         }
         let ReadPartition { data, file, next_offset } =
-            located.unwrap_or_else(|| read_partition(fetch, partition, source, max_bytes, is_first));
+            located.unwrap_or_else(|| read_partition(fetch, partition, source, max_bytes, total == 0));
         let bytes = data.records.as_ref().map_or(0, Records::len);
         copied += if file.is_none() { bytes } else { 0 };
         files.extend(file);
