@@ -16,7 +16,7 @@ run: setup-base ## Builds and starts a broker on this machine (odradek dev); end
 
 .PHONY: test
 test: setup-test ## All quick tests: unit, property, codec, crash, real clients, the console in Chromium, operator on a real API server.
-	setup/test
+	tools/checks/test
 
 ##@ Models, simulation and fuzzing
 
@@ -39,7 +39,7 @@ sim-mistakes: setup-base ## Looks for every planted mistake of replicas and cont
 
 .PHONY: fuzz
 fuzz: setup-base ## Runs each fuzz target for FUZZ_SECONDS (default 60); ARGS=names of targets, or --help.
-	setup/fuzz $(ARGS)
+	tools/checks/fuzz $(ARGS)
 
 ##@ Scenarios with the operator
 
@@ -59,11 +59,11 @@ E2E_TESTS = cargo test --locked --workspace --exclude odradek-sim --features odr
 .PHONY: e2e
 e2e: setup-e2e ## Scenarios on a real multi-node Kubernetes with real pods; ARGS=name, or --include-ignored for the long ones too.
 	for version in $(LATER_VERSIONS); do \
-		ODRADEK_VERSION=$$version setup/test-programs; \
-		ODRADEK_VERSION=$$version ODRADEK_PROFILE=debug setup/images $(SERVER_IMAGES); \
+		ODRADEK_VERSION=$$version tools/checks/test-programs; \
+		ODRADEK_VERSION=$$version ODRADEK_PROFILE=debug tools/release/images $(SERVER_IMAGES); \
 	done
-	setup/test-programs
-	ODRADEK_PROFILE=debug setup/images $(E2E_IMAGES)
+	tools/checks/test-programs
+	ODRADEK_PROFILE=debug tools/release/images $(E2E_IMAGES)
 	ODRADEK_BROKER_BIN=$(CARGO_TARGET_DIR)/debug/odradek-broker \
 	$(E2E_TESTS) --test site --test teardown --test brokers --test cluster -- --test-threads=1 $(ARGS)
 
@@ -86,41 +86,41 @@ demo-down: ## Removes what KEEP=1 make demo left up, also when that was killed.
 
 .PHONY: check-clients
 check-clients: setup-clients ## 10,000 records with Java's console tools, kcat and librdkafka, each codec; franz-go, if there is Go.
-	setup/check-clients
+	tools/checks/clients
 
 .PHONY: check-failover
 check-failover: setup-clients ## Three brokers, 20 kills, librdkafka and Java's client: nothing acknowledged is lost.
-	setup/check-failover
+	tools/checks/failover
 
 .PHONY: check-clients-failover
 check-clients-failover: setup-clients ## Five clients with default settings, 20 kills: how long their partitions stand still; ARGS=--help for more.
 	cargo build --quiet --locked --release -p odradek-broker -p odradek-failover
 	ODRADEK_BROKER_BIN=$(or $(ODRADEK_BROKER_BIN),$(CARGO_TARGET_DIR)/release/odradek-broker) \
-	ODRADEK_FAILOVER_WRITERS="$$(setup/failover-writers)" $(CARGO_TARGET_DIR)/release/odradek-failover $(ARGS)
+	ODRADEK_FAILOVER_WRITERS="$$(tools/setup/failover-writers)" $(CARGO_TARGET_DIR)/release/odradek-failover $(ARGS)
 
 .PHONY: check-tools
 check-tools: setup-clients ## Kafka's administration tools against three brokers and three of Kafka's, outputs compared.
-	setup/check-tools
+	tools/checks/tools
 
 .PHONY: check-ecosystem
 check-ecosystem: setup-ecosystem ## Kafka Connect between two databases, and MirrorMaker 2, while brokers are killed.
-	setup/check-ecosystem
+	tools/checks/ecosystem
 
 .PHONY: check-migration
 check-migration: setup-migration ## Move topics, users and running clients from Apache Kafka and back, by the commands of docs/migrate.md.
-	setup/check-ecosystem migration
+	tools/checks/ecosystem migration
 
 .PHONY: check-exactly-once
 check-exactly-once: setup-exactly-once ## Transactions of Kafka Streams, Java's client, librdkafka and franz-go, while clients and brokers are killed.
-	setup/check-exactly-once
+	tools/checks/exactly-once
 
 .PHONY: check-exactly-once-frameworks
 check-exactly-once-frameworks: setup-frameworks ## Transactions of Apache Flink, Spring and Kafka Connect, whose processes fail.
-	setup/check-exactly-once frameworks
+	tools/checks/exactly-once frameworks
 
 .PHONY: check-upgrade
 check-upgrade: setup-clients ## Upgrades three brokers of an earlier version under load, and raises the feature level; FROM=commit.
-	setup/check-upgrade $(FROM)
+	tools/checks/upgrade $(FROM)
 
 ##@ Other checks, and benchmarks
 
@@ -137,7 +137,7 @@ check-isolation: setup-base ## Attacks a broker with every request, with and wit
 
 .PHONY: check-monitoring
 check-monitoring: setup-test ## A real Prometheus scrapes brokers and operator: dashboards, alerts with real faults, the cost of a scrape; ARGS=name.
-	setup/check-monitoring $(ARGS)
+	tools/checks/monitoring $(ARGS)
 
 .PHONY: check-gitops
 check-gitops: setup-test ## Argo CD's health script and Flux's kstatus judge ten life cycles; the samples, Kustomize, kubectl diff; ARGS=name.
@@ -145,7 +145,7 @@ check-gitops: setup-test ## Argo CD's health script and Flux's kstatus judge ten
 
 .PHONY: check-console
 check-console: setup-console ## The console in Chromium: keyboard, hostile records, accounts, layout, failures, speed; ARGS=name, or --help.
-	setup/check-console $(ARGS)
+	tools/checks/console $(ARGS)
 
 .PHONY: bench
 bench: setup-bench ## Measures Odradek beside Apache Kafka in one run and prints the ratios; ARGS=--help for more.
@@ -165,11 +165,11 @@ image-programs: setup-base
 
 .PHONY: images
 images: setup-images image-programs ## Builds the container images and prints their sizes.
-	setup/images $(IMAGES)
+	tools/release/images $(IMAGES)
 
 .PHONY: dist
 dist: image-programs ## Lays out the root folders that the images are copied from.
-	setup/dist $(IMAGES)
+	tools/release/dist $(IMAGES)
 
 # The folder of a release, and the registry with the path below which its images and charts will be published.
 RELEASE ?= $(CARGO_TARGET_DIR)/release-files
@@ -177,13 +177,13 @@ REGISTRY ?= localhost
 
 .PHONY: release
 release: setup-release ## Writes all files of a release to one folder, reproducibly; REGISTRY=host/path, RELEASE=folder (docs/releasing.md).
-	$(if $(PROGRAMS),,setup/release-programs)
-	setup/release-files "$(or $(PROGRAMS),$(CARGO_TARGET_DIR)/reproducible/dist)" "$(REGISTRY)" "$(RELEASE)"
+	$(if $(PROGRAMS),,tools/release/programs)
+	tools/release/files "$(or $(PROGRAMS),$(CARGO_TARGET_DIR)/reproducible/dist)" "$(REGISTRY)" "$(RELEASE)"
 
 .PHONY: check-release
 check-release: setup-release ## Checks the folder of `make release`: paths, a bare Debian, a container, Kubernetes, a second build; ARGS=name, or --help.
-	@setup/install release-checks
-	setup/check-release "$(RELEASE)" $(ARGS)
+	@tools/setup/install release-checks
+	tools/release/check "$(RELEASE)" $(ARGS)
 
 # The part `kubernetes` of `make check-release`.
 .PHONY: check-release-on-kubernetes
@@ -203,9 +203,9 @@ generate: ## Generates the CRDs, the CRD chart and manifests/install.yaml from t
 lint: setup-lint ## Format, clippy with warnings denied, licences and sources of dependencies, spelling, TOML, shell scripts.
 	cargo fmt --all --check
 	cargo clippy --quiet --locked --workspace --all-targets -- -D warnings
-	setup/deny
-	setup/check-text
-	setup/check-shell
+	tools/checks/deny
+	tools/checks/text
+	tools/checks/shell
 
 .PHONY: format
 format: ## Formats the code.
@@ -228,28 +228,28 @@ help: ## Lists these targets.
 
 .PHONY: setup-base setup-test setup-clients setup-ecosystem setup-migration setup-exactly-once setup-frameworks setup-console setup-bench setup-images setup-release setup-e2e setup-lint
 setup-base:
-	@setup/install base
+	@tools/setup/install base
 setup-test:
-	@setup/install base clients control-plane monitoring browser
+	@tools/setup/install base clients control-plane monitoring browser
 setup-clients:
-	@setup/install base clients
+	@tools/setup/install base clients
 setup-ecosystem:
-	@setup/install base clients databases migration
+	@tools/setup/install base clients databases migration
 setup-migration:
-	@setup/install base clients migration
+	@tools/setup/install base clients migration
 setup-exactly-once:
-	@setup/install base clients streams
+	@tools/setup/install base clients streams
 setup-frameworks:
-	@setup/install base clients frameworks
+	@tools/setup/install base clients frameworks
 setup-console:
-	@setup/install base clients browser
+	@tools/setup/install base clients browser
 setup-bench:
-	@setup/install base clients bench
+	@tools/setup/install base clients bench
 setup-images:
-	@setup/install base images
+	@tools/setup/install base images
 setup-release:
-	@setup/install base release
+	@tools/setup/install base release
 setup-e2e:
-	@setup/install base clients images kubernetes
+	@tools/setup/install base clients images kubernetes
 setup-lint:
-	@setup/install base lint
+	@tools/setup/install base lint

@@ -33,10 +33,10 @@ pub struct Clients<'a> {
 
 impl<'a> Clients<'a> {
     pub async fn new(cluster: &'a Cluster, bootstrap: &str) -> Result<Self> {
-        let mut command = Command::new(tools::project_root().join("setup/clients.sh"));
+        let mut command = Command::new(tools::project_root().join("tools/setup/clients.sh"));
         command.arg("--jars");
         let jars = PathBuf::from(output(command, LIMIT).await?.trim_end());
-        ensure!(jars.is_dir(), "Apache Kafka's jars are missing: run setup/install clients");
+        ensure!(jars.is_dir(), "Apache Kafka's jars are missing: run tools/setup/install clients");
         Ok(Self { cluster, bootstrap: bootstrap.to_owned(), jars, files: None, is_outside: false })
     }
 
@@ -85,7 +85,7 @@ impl<'a> Clients<'a> {
     /// A Java tool that gets a file with [`Clients::java_settings`] and others.
     pub fn java_without_settings(&self, class: &str) -> Result<Command> {
         let mut command = self.command(tools::system("java")?)?;
-        let logging = tools::project_root().join("setup/jars/log4j2.xml");
+        let logging = tools::project_root().join("tools/setup/jars/log4j2.xml");
         command
             .args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"])
             .arg(format!("-Dlog4j2.configurationFile={}", logging.display()))

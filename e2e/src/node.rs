@@ -19,7 +19,7 @@ use crate::leftovers::DEVICE_PLUGINS;
 use crate::wait::until;
 use crate::{cgroups, network, tools};
 
-/// The image of the pause container, built by `setup/tool pause-image`.
+/// The image of the pause container, built by `tools/setup/tool pause-image`.
 pub const PAUSE_IMAGE: &str = "localhost/odradek-pause:1";
 
 /// Time limit for importing an image. 100 MB take a second, but a build may keep the disk busy.

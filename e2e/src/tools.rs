@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Paths of the programs that tests start. `setup/tool` builds some of them if they are missing; the others belong
+//! Paths of the programs that tests start. `tools/setup/tool` builds some of them if they are missing; the others belong
 //! to the operating system.
 
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ pub fn kubernetes(component: &str) -> Result<PathBuf> {
     Ok(built("kubernetes")?.with_file_name(component))
 }
 
-/// The path of a tool that `setup/tool` builds from locked Go modules.
+/// The path of a tool that `tools/setup/tool` builds from locked Go modules.
 pub fn built(name: &str) -> Result<PathBuf> {
     static KNOWN: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
     // Locked during the build, so that other threads wait for it.
@@ -35,17 +35,17 @@ pub fn built(name: &str) -> Result<PathBuf> {
         return Ok(path.clone());
     }
     let mut printed_to = tempfile::tempfile()?;
-    let mut command = Command::new(project_root().join("setup/tool"));
+    let mut command = Command::new(project_root().join("tools/setup/tool"));
     // Standard error shows the progress.
     command.arg(name).stdin(Stdio::null()).stdout(printed_to.try_clone()?).stderr(Stdio::inherit());
-    let mut child = command.spawn().context("running setup/tool")?;
-    let status = wait_with_deadline(&mut child, BUILD_LIMIT, "setup/tool")?;
-    ensure!(status.success(), "setup/tool {name}: {status}");
+    let mut child = command.spawn().context("running tools/setup/tool")?;
+    let status = wait_with_deadline(&mut child, BUILD_LIMIT, "tools/setup/tool")?;
+    ensure!(status.success(), "tools/setup/tool {name}: {status}");
     let mut path = String::new();
     printed_to.rewind()?;
-    printed_to.read_to_string(&mut path).context("reading the output of setup/tool")?;
+    printed_to.read_to_string(&mut path).context("reading the output of tools/setup/tool")?;
     let path = PathBuf::from(path.trim_end());
-    ensure!(path.is_absolute(), "setup/tool {name} printed {}, which is not a path", path.display());
+    ensure!(path.is_absolute(), "tools/setup/tool {name} printed {}, which is not a path", path.display());
     known.insert(name.to_owned(), path.clone());
     Ok(path)
 }
@@ -57,5 +57,5 @@ pub fn system(name: &str) -> Result<PathBuf> {
         .chain(["/usr/sbin", "/sbin", "/usr/local/sbin"].map(PathBuf::from))
         .map(|folder| folder.join(name))
         .find(|candidate| candidate.is_file())
-        .with_context(|| format!("{name} is not installed: run setup/install kubernetes"))
+        .with_context(|| format!("{name} is not installed: run tools/setup/install kubernetes"))
 }

@@ -32,7 +32,8 @@ impl Fakes {
 
     /// Runs a line of bash with the functions of the set-up scripts. `FAKES` is the path of this folder.
     fn run(&self, line: &str) -> Output {
-        let sources = ["cache.sh", "packages.sh", "toolchains.sh"].map(|file| format!(". setup/{file}; ")).concat();
+        let sources =
+            ["cache.sh", "packages.sh", "toolchains.sh"].map(|file| format!(". tools/setup/{file}; ")).concat();
         Command::new("bash")
             .args(["-euo", "pipefail", "-c", &format!("{sources}{line}")])
             .current_dir(project_root())

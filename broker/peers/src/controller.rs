@@ -17,13 +17,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use odradek_coordination::quorum::{Message, QuorumInput};
 use odradek_metadata::{
     ControllerCommand, ControllerReply, FeatureLevelTooLow, Heartbeat, HeartbeatReply, Probe, StaleHeartbeat,
     TypedCommand, WrittenSnapshot, typed_reply,
 };
 use odradek_model::{BrokerId, ControllerEpoch, Offset, ProbeOutcome};
 use odradek_net::Flow;
+use odradek_quorum::quorum::{Message, QuorumInput};
 use tokio::sync::{oneshot, watch};
 
 use self::client_queue::ClientQueue;

@@ -27,11 +27,11 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
-use odradek_coordination::quorum::Message;
 use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId, ProbeOutcome};
 use odradek_net::log_rate_limiter::LogRateLimiter;
 use odradek_process::clock::Random;
 use odradek_process::failure::FatalFailure;
+use odradek_quorum::quorum::Message;
 use odradek_wire::client::ClientError;
 use odradek_wire::client::tls::TlsClient;
 use odradek_wire::private::PrivateApiKey;

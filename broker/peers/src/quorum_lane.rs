@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_coordination::quorum::Message;
 use odradek_model::BrokerId;
+use odradek_quorum::quorum::Message;
 use odradek_wire::client::{ClientError, ClientStream};
 use odradek_wire::private::{PrivateApiKey, PrivateHeader};
 use tokio::sync::Notify;

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Converts quorum messages to and from their wire format. Encoding never fails; decoding rejects invalid messages.
 //! Must not depend on connections.
-use odradek_coordination::LeaseView;
-use odradek_coordination::quorum::{
+use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId, LogPosition, Promise, Voter};
+use odradek_quorum::LeaseView;
+use odradek_quorum::quorum::{
     FetchOutcome, FetchPurpose, FetchRequest, FetchResponse, FlowControl, LeaseRevision, LogBatch, MAX_VOTERS, Message,
     MessageBody, PromiseResponse, SnapshotRequest, SnapshotResponse, StatusResponse, StoredVoterSet, VoterSets,
 };
-use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId, LogPosition, Promise, Voter};
 use odradek_wire::private::{
     QuorumBatch, QuorumEpoch, QuorumFetchRequest, QuorumFetchResponse, QuorumIncarnation, QuorumLease, QuorumMessage,
     QuorumPosition, QuorumProbeRequest, QuorumProbeResponse, QuorumPromise, QuorumPromiseResponse,

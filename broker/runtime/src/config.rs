@@ -71,10 +71,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use listener::FileListener;
-use odradek_coordination::ControllerLease;
 use odradek_metadata::SettingsError;
 use odradek_model::ClusterId;
 use odradek_peers::ClusterSecret;
+use odradek_quorum::ControllerLease;
 use serde::Deserialize;
 
 pub use listener::{ListenerConfig, SaslConfig, TlsConfig, TokenConfig, TokenKeySource};

@@ -4,10 +4,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use odradek_coordination::quorum::{KnownBroker, QuorumSettings};
-use odradek_coordination::{ControllerLease, FileLease, LeaseError, LeaseView};
 use odradek_disk::Disk;
 use odradek_model::{BrokerId, ClusterId};
+use odradek_quorum::quorum::{KnownBroker, QuorumSettings};
+use odradek_quorum::{ControllerLease, FileLease, LeaseError, LeaseView};
 
 use crate::config::{Config, Coordination};
 use crate::kubernetes;

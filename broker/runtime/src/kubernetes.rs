@@ -4,15 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_coordination::quorum::QuorumInput;
-use odradek_coordination::{LeaseChange, LeaseError, LeaseView, WriteOutcome};
-use odradek_coordination_kubernetes::{
-    BrokerLease, BrokerLeaseError, BrokerLeaseOutcome, KubernetesLease, LeaseSettings, LeaseStore, LeaseWatchEvent,
-};
 use odradek_model::{BrokerIncarnation, ClusterId, DirectoryId};
 use odradek_peers::controller::{ControllerHandle, NodeEvent};
 use odradek_process::failure::FatalFailure;
 use odradek_process::health::Health;
+use odradek_quorum::quorum::QuorumInput;
+use odradek_quorum::{LeaseChange, LeaseError, LeaseView, WriteOutcome};
+use odradek_quorum_kubernetes::{
+    BrokerLease, BrokerLeaseError, BrokerLeaseOutcome, KubernetesLease, LeaseSettings, LeaseStore, LeaseWatchEvent,
+};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 

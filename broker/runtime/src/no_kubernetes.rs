@@ -3,11 +3,11 @@
 //! Kubernetes client and refuse a configuration that needs one.
 use std::sync::Arc;
 
-use odradek_coordination::{LeaseError, LeaseView};
 use odradek_model::{BrokerIncarnation, ClusterId, DirectoryId};
 use odradek_peers::controller::ControllerHandle;
 use odradek_process::failure::FatalFailure;
 use odradek_process::health::Health;
+use odradek_quorum::{LeaseError, LeaseView};
 use tokio_util::sync::CancellationToken;
 
 use crate::metadata_node::lease::LeaseClient;

@@ -4,11 +4,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use odradek_coordination::{ControllerLease, DataFolder, FileLease, LeaseError};
 use odradek_disk::{Disk, RealDisk};
 use odradek_model::ClusterId;
 use odradek_peers::ClusterSecret;
 use odradek_process::clock::Random as _;
+use odradek_quorum::{ControllerLease, DataFolder, FileLease, LeaseError};
 
 use crate::storage::{LEASE_FILE, StorageError};
 use crate::system::SystemRandom;
@@ -59,8 +59,8 @@ impl SharedCluster {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use odradek_coordination::Identity;
     use odradek_model::{BrokerId, DirectoryId};
+    use odradek_quorum::Identity;
 
     #[test]
     fn the_cluster_id_is_kept_and_a_lost_lease_is_not_created_again() {

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_coordination::{BrokerLock, BrokerLockError, DataFolder, DataFolderError, FileLease, Identity, LeaseError};
 use odradek_disk::{Disk, DiskError, RealDisk};
 use odradek_metadata::{MetadataLog, MetadataLogError};
 use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId, Voter};
 use odradek_process::clock::Random;
+use odradek_quorum::{BrokerLock, BrokerLockError, DataFolder, DataFolderError, FileLease, Identity, LeaseError};
 use uuid::Uuid;
 
 use crate::metadata_node::{QuorumLog, QuorumLogError};
@@ -224,7 +224,7 @@ mod tests {
 
     use super::*;
     use crate::system::SystemRandom;
-    use odradek_coordination::ControllerLease as _;
+    use odradek_quorum::ControllerLease as _;
 
     #[test]
     fn the_folder_of_an_earlier_version_is_closed_to_other_users() {

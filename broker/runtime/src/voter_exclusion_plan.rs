@@ -6,11 +6,11 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use odradek_coordination::quorum::{VoterSet, VoterSets};
-use odradek_coordination::{DataFolder, DataFolderError, Identity, LeaseError, LeaseView};
 use odradek_disk::{Disk, DiskError, RealDisk};
 use odradek_metadata::{MetadataLogError, read_promise};
 use odradek_model::{BrokerId, ControllerEpoch, Voter};
+use odradek_quorum::quorum::{VoterSet, VoterSets};
+use odradek_quorum::{DataFolder, DataFolderError, Identity, LeaseError, LeaseView};
 
 use crate::config::Config;
 use crate::coordination;
@@ -198,8 +198,8 @@ impl fmt::Display for VoterExclusionPlan {
 
 #[cfg(test)]
 mod tests {
-    use odradek_coordination::quorum::{LeaseRevision, StoredVoterSet};
     use odradek_model::{ClusterId, DirectoryId};
+    use odradek_quorum::quorum::{LeaseRevision, StoredVoterSet};
     use uuid::Uuid;
 
     use super::*;

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The alerts, as a rule file of Prometheus. docs/alerts.md explains them; monitoring/tests/rules.yaml tests them.
+# The alerts, as a rule file of Prometheus. docs/alerts.md explains them; tests/monitoring/tests/rules.yaml tests them.
 # They wait longer than the restart of a broker takes, so that a rollout raises none.
 # Series with Kafka's names are selected by the label odradek_cluster, since Apache Kafka may be in the same Prometheus.
 groups:

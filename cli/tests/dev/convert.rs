@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Tests of `odradek convert` with the samples in convert/samples, whose results `odradek dev --file` has to accept.
+//! Tests of `odradek convert` with the samples in cli/convert/samples, whose results `odradek dev --file` has to accept.
 //!
 //! With `UPDATE_EXPECTED=1` the expected results are written. `ODRADEK_CONVERT_INPUT` names a further folder with
 //! Strimzi's resources, each file of which is converted alone.
@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::process::{BINARY, Dev, error_line, run};
 
-const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../convert/samples");
+const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/convert/samples");
 
 const TOPIC: &str = r#"{"apiVersion": "kafka.strimzi.io/v1", "kind": "KafkaTopic",
     "metadata": {"name": "a", "labels": {"strimzi.io/cluster": "c"}}, "spec": {"colour": "red"}}"#;

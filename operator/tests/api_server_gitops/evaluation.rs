@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Evaluates objects with kstatus and with Lua scripts, by the Go program in `setup/gitops`.
+//! Evaluates objects with kstatus and with Lua scripts, by the Go program in `tools/setup/gitops`.
 
 use std::process::Command;
 

@@ -99,7 +99,7 @@ pub(crate) async fn the_results_of_convert_are_accepted(plane: &ControlPlane, te
     for namespace in ["events", "kafka", "further"] {
         test.beside(namespace).await;
     }
-    let mut results = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../convert/samples"), ".output.yaml");
+    let mut results = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../cli/convert/samples"), ".output.yaml");
     if let Some(further) = std::env::var_os("ODRADEK_CONVERT_INPUT") {
         let inputs = files(Path::new(&further), ".yaml").into_iter();
         results.extend(inputs.map(|(name, text)| (name, convert(text, "further").yaml())));

@@ -2,8 +2,8 @@
 //! Opens the data folder of a broker and all files that the start reads from it, except for the logs of partitions.
 use std::sync::Arc;
 
-use odradek_coordination::FileLease;
 use odradek_model::BrokerId;
+use odradek_quorum::FileLease;
 use odradek_replicas::folder::ReplicaFolder;
 
 use super::process::{Process, blocking};

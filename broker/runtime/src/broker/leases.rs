@@ -3,7 +3,7 @@
 //! other process has the same broker id.
 use std::sync::Arc;
 
-use odradek_coordination::{ControllerLease, LeaseError};
+use odradek_quorum::{ControllerLease, LeaseError};
 use odradek_server::broker::Broker;
 use tokio::net::TcpListener;
 

@@ -4,9 +4,9 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use odradek_coordination::{ControllerLease, LeaseChange, LeaseError, LeaseView, WriteOutcome};
 use odradek_model::ClusterId;
 use odradek_process::clock::Random;
+use odradek_quorum::{ControllerLease, LeaseChange, LeaseError, LeaseView, WriteOutcome};
 
 /// Receives the result of a call.
 pub(crate) type LeaseCallback<T> = Box<dyn FnOnce(Result<T, String>) + Send>;

@@ -8,17 +8,17 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use odradek_coordination::quorum::{
-    AppendError, KnownBroker, LeaseCallId, MemberStatus, Message, MessageBody, QuorumEffect, QuorumInput, QuorumMember,
-    QuorumSettings, QuorumStorage, StorageError, VoterSets,
-};
-use odradek_coordination::{LeaseChange, LeaseView};
 use odradek_metadata::{
     ActiveController, ControllerCommand, ControllerEffect, ControllerEvent, ControllerSettings, CorrelationId,
     Heartbeat, Image, MonotonicMs, Probe, Record, RecoveredPartition, SnapshotJob, WrittenSnapshot, bootstrap,
 };
 use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, ControllerEpoch, ProbeOutcome, Timestamp, Voter};
 use odradek_peers::controller::{CommittedReply, ControllerError, HeartbeatResult};
+use odradek_quorum::quorum::{
+    AppendError, KnownBroker, LeaseCallId, MemberStatus, Message, MessageBody, QuorumEffect, QuorumInput, QuorumMember,
+    QuorumSettings, QuorumStorage, StorageError, VoterSets,
+};
+use odradek_quorum::{LeaseChange, LeaseView};
 
 use super::storage::{QuorumLog, QuorumLogError};
 
@@ -269,7 +269,7 @@ impl MetadataNode {
 
     /// Enables a planted bug of the quorum.
     #[cfg(feature = "planted-bugs")]
-    pub fn plant(&mut self, bug: odradek_coordination::quorum::PlantedBug) {
+    pub fn plant(&mut self, bug: odradek_quorum::quorum::PlantedBug) {
         self.member.plant(bug);
     }
 

@@ -3,12 +3,12 @@
 use std::fmt;
 
 use bytes::Bytes;
-use odradek_coordination::quorum::{LogBatch, QuorumStorage, StorageError, VoterSet, VoterSets, VoterSetsError};
 use odradek_metadata::records::ControllerChangeRecord;
 use odradek_metadata::{
     ApplyError, Image, MetadataBatch, MetadataLog, MetadataLogError, Record, SnapshotJob, WrittenSnapshot,
 };
 use odradek_model::{BrokerIncarnation, ControllerEpoch, LogPosition, Offset, Promise};
+use odradek_quorum::quorum::{LogBatch, QuorumStorage, StorageError, VoterSet, VoterSets, VoterSetsError};
 
 /// Maximum bytes per read when applying committed records, the same as in a fetch of the quorum.
 const READ_BYTES: usize = 1 << 20;

@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 
-use odradek_coordination::quorum::{KnownBroker, QuorumInput, QuorumSettings};
-use odradek_coordination::{ControllerLease, InProcessLease};
 use odradek_disk::{Disk, SimulatedDisk};
 use odradek_metadata::{
     ControllerCommand, ControllerReply, ControllerSettings, CreateTopics, Endpoint, Heartbeat, HeartbeatReply,
@@ -14,6 +12,8 @@ use odradek_metadata::{
 };
 use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId, LogPosition, ProbeOutcome, TopicId, Voter};
 use odradek_peers::controller::{CommittedReply, ControllerError, HeartbeatResult};
+use odradek_quorum::quorum::{KnownBroker, QuorumInput, QuorumSettings};
+use odradek_quorum::{ControllerLease, InProcessLease};
 use uuid::Uuid;
 
 use super::node::{InputContext, MetadataNode, NodeEffect, NodeIdentity, NodeInput, NodeSettings};

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use odradek_coordination::quorum::QuorumInput;
 use odradek_disk::Gate;
 use odradek_metadata::{CorrelationId, Image, RecoveredPartition, SnapshotJob};
 use odradek_model::{BrokerId, TopicName};
@@ -16,6 +15,7 @@ use odradek_peers::controller::{
 use odradek_process::clock::{Clock, Random};
 use odradek_process::failure::FatalFailure;
 use odradek_process::health::{Health, VitalThread};
+use odradek_quorum::quorum::QuorumInput;
 use odradek_server::metrics::Metrics;
 use tokio::sync::{oneshot, watch};
 

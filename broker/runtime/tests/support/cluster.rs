@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use odradek_coordination::InProcessLease;
 use odradek_model::ClusterId;
 use odradek_peers::ClusterSecret;
+use odradek_quorum::InProcessLease;
 use odradek_runtime::config::{BrokerAddress, Config, Coordination, ListenerConfig};
 use odradek_runtime::{HostResources, PRIVATE_LISTENER, RunningBroker, StartError};
 use odradek_wire::client::Connection;

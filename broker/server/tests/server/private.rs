@@ -8,12 +8,12 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use odradek_coordination::quorum::{Message, MessageBody, QuorumInput};
 use odradek_metadata::records::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
 use odradek_metadata::{Image, Record, apply};
 use odradek_model::{BrokerId, DirectoryId, ProbeOutcome, TopicId, TopicIdPartition};
 use odradek_peers::controller::{ControllerStatus, NodeEvent, QuorumNetwork as _};
 use odradek_peers::{PeerError, PeerIdentity, PeerLane, Peers};
+use odradek_quorum::quorum::{Message, MessageBody, QuorumInput};
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::ErrorCode;
 use odradek_wire::client::Connection;

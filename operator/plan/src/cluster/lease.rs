@@ -18,7 +18,7 @@ use super::status::PhaseFailure;
 use super::validate::{Storage, ValidatedCluster};
 use crate::ownership::OwnershipError;
 
-// The brokers define these annotations (`broker/coordination/kubernetes/src/fields.rs`).
+// The brokers define these annotations (`broker/quorum/kubernetes/src/fields.rs`).
 
 /// The voters of the metadata log, as `<broker id>:<directory id>`, separated by commas.
 const VOTERS_ANNOTATION: &str = "odradek.dev/voters";

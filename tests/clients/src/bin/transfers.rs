@@ -1,0 +1,144 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Transfers money between accounts with librdkafka, one transfer in each transaction, until the process is killed.
+//!
+//! Transfers are numbered. Each writes two records: the key is the account, the value `WRITER NUMBER AMOUNT`. Its
+//! transaction also commits the next number as the offset of partition `WRITER` in the group `transfers`, where the next
+//! process with this transactional id continues. Prints `continuing at NUMBER` once it has fenced its predecessor, and
+//! `committed NUMBER` for each acknowledged commit.
+//! `tests/clients/go/transfers` does the same with franz-go.
+
+use anyhow::{Context, Result, bail, ensure};
+use odradek_client_tests::native;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::{KafkaError, KafkaResult};
+use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
+use rdkafka::{Offset, TopicPartitionList};
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+/// Time limit of each step, which includes the restart of a killed broker and the end of a predecessor's transaction.
+const LIMIT: Duration = Duration::from_mins(2);
+const ACCOUNTS: u32 = 12;
+/// One in this number of transactions is aborted after its first record.
+const ABORTED: u32 = 5;
+/// After an error another attempt is made soon, but not in a busy loop.
+const BACKOFF: Duration = Duration::from_millis(20);
+
+struct Transfers {
+    topic: String,
+    partitions: u32,
+    writer: i32,
+    producer: ThreadedProducer<DefaultProducerContext>,
+    group: BaseConsumer,
+}
+
+impl Transfers {
+    fn new(bootstrap: &str, topic: &str, partitions: u32, writer: i32, timeout_ms: &str) -> Result<Self> {
+        let mut configuration = native::configuration(bootstrap);
+        configuration
+            .set("transactional.id", format!("transfers-{writer}"))
+            .set("transaction.timeout.ms", timeout_ms)
+            .set("linger.ms", "0");
+        let producer: ThreadedProducer<_> = configuration.create()?;
+        let group = native::consumer(bootstrap, "transfers", &[])?;
+        Ok(Self { topic: topic.to_owned(), partitions, writer, producer, group })
+    }
+
+    /// The number of the next transfer.
+    fn next(&self) -> Result<u32> {
+        let mut list = TopicPartitionList::new();
+        list.add_partition(&self.topic, self.writer);
+        let deadline = Instant::now() + LIMIT;
+        loop {
+            let committed = self.group.committed_offsets(list.clone(), Duration::from_secs(5));
+            // The error of a single partition is in its element.
+            match committed.and_then(|committed| {
+                let element = committed.elements().pop().expect("one partition was requested");
+                element.error().map(|()| element.offset())
+            }) {
+                Ok(Offset::Offset(number)) => return Ok(u32::try_from(number)?),
+                Ok(_) => return Ok(0),
+                Err(error) => ensure!(Instant::now() < deadline, "fetching the committed offset: {error}"),
+            }
+            std::thread::sleep(BACKOFF);
+        }
+    }
+
+    fn send(&self, number: u32, account: u32, amount: i64) -> KafkaResult<()> {
+        let (key, value) = (format!("account-{account}"), format!("{} {number} {amount}", self.writer));
+        let partition = (account % self.partitions) as i32;
+        let record = BaseRecord::to(&self.topic).partition(partition).key(&key).payload(&value);
+        self.producer.send(record).map_err(|(error, _)| error)
+    }
+
+    /// Runs one transaction. Returns whether it was committed.
+    fn transfer(&self, number: u32, is_aborted: bool) -> KafkaResult<bool> {
+        // The accounts differ, and most pairs are in different partitions.
+        let from = number % ACCOUNTS;
+        let to = (from + 1 + number / ACCOUNTS % (ACCOUNTS - 1)) % ACCOUNTS;
+        let amount = i64::from(number % 100 + 1);
+        self.producer.begin_transaction()?;
+        self.send(number, from, -amount)?;
+        if is_aborted || number.is_multiple_of(2) {
+            // The log has half a transfer now.
+            self.producer.flush(LIMIT)?;
+        }
+        if is_aborted {
+            return Ok(false);
+        }
+        self.send(number, to, amount)?;
+        let mut offsets = TopicPartitionList::new();
+        offsets.add_partition_offset(&self.topic, self.writer, Offset::Offset(i64::from(number) + 1))?;
+        let group = self.group.group_metadata().expect("the consumer has a group");
+        repeat(|| self.producer.send_offsets_to_transaction(&offsets, &group, LIMIT))?;
+        repeat(|| self.producer.commit_transaction(LIMIT))?;
+        Ok(true)
+    }
+
+    fn run(&self) -> Result<()> {
+        repeat(|| self.producer.init_transactions(LIMIT)).context("init_transactions")?;
+        let mut number = self.next()?;
+        writeln!(std::io::stdout(), "continuing at {number}")?;
+        for attempt in 1_u32.. {
+            match self.transfer(number, attempt.is_multiple_of(ABORTED)) {
+                Ok(true) => {
+                    writeln!(std::io::stdout(), "committed {number}")?;
+                    number += 1;
+                    continue;
+                }
+                Ok(false) => {}
+                Err(error) => {
+                    // For example a successor has the transactional id.
+                    if let Some((code, reason)) = self.producer.client().fatal_error() {
+                        bail!("transfer {number}: {error}: {code}: {reason}");
+                    }
+                    writeln!(std::io::stdout(), "aborting {number}: {error}")?;
+                    std::thread::sleep(BACKOFF);
+                }
+            }
+            repeat(|| self.producer.abort_transaction(LIMIT)).with_context(|| format!("aborting transfer {number}"))?;
+        }
+        Ok(())
+    }
+}
+
+/// Repeats a step after an error that librdkafka calls retriable: its outcome is not known yet.
+fn repeat(mut step: impl FnMut() -> KafkaResult<()>) -> KafkaResult<()> {
+    let deadline = Instant::now() + LIMIT;
+    loop {
+        match step() {
+            Err(KafkaError::Transaction(error)) if error.is_retriable() && Instant::now() < deadline => {
+                std::thread::sleep(BACKOFF);
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+fn main() -> Result<()> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [bootstrap, topic, partitions, writer, timeout_ms] = arguments.as_slice() else {
+        bail!("usage: odradek-transfers BOOTSTRAP TOPIC PARTITIONS WRITER TRANSACTION_TIMEOUT_MS");
+    };
+    Transfers::new(bootstrap, topic, partitions.parse()?, writer.parse()?, timeout_ms)?.run()
+}

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Runs Apache Kafka's administration tools with three brokers of Odradek and of Apache Kafka, and compares the
+//! outputs. A table in `docs/compatibility.md` lists the allowed differences.
+
+mod acls;
+mod groups;
+mod reassigning;
+mod script;
+mod steps;
+mod transactions;
+mod users;
+
+use anyhow::{Result, ensure};
+use odradek_client_tests::transcript::{AllowedDifference, compare};
+use odradek_client_tests::{Flavor, JavaTools};
+use script::{Cluster, Script};
+
+const TABLE: &str = include_str!("../../../../docs/compatibility.md");
+const TABLE_HEAD: &str = "| Step of the check | Words |";
+
+/// Runs the quick steps with one cluster. The other test shows that Apache Kafka fulfils the expectations of the
+/// steps too.
+#[test]
+fn tools_work_with_several_brokers() -> Result<()> {
+    let mut java = JavaTools::start()?;
+    let cluster = Cluster::start(Flavor::from_environment()?)?;
+    let (_, errors) = Script::new(&mut java, cluster)?.finish(|script| {
+        steps::topics(script)?;
+        steps::cordoned_broker(script)?;
+        reassigning::moves(script)?;
+        steps::elections(script)?;
+        users::passwords(script)?;
+        users::quotas(script)?;
+        transactions::transactions(script)
+    });
+    ensure!(errors.is_empty(), "{}", errors.join("\n"));
+    Ok(())
+}
+
+/// Runs all steps with both and compares them.
+#[test]
+#[ignore = "starts three nodes of Apache Kafka: make check-tools"]
+fn tools_print_what_they_print_with_apache_kafka() -> Result<()> {
+    let mut java = JavaTools::start()?;
+    let mut transcripts = Vec::new();
+    let mut errors = Vec::new();
+    for flavor in [Flavor::Odradek, Flavor::ApacheKafka] {
+        let (transcript, more) = Script::new(&mut java, Cluster::start(flavor)?)?.finish(all_steps);
+        errors.extend(more.into_iter().map(|error| format!("{flavor:?}, {error}")));
+        transcripts.push(transcript);
+    }
+    if let Err(differences) =
+        compare(&transcripts[0], &transcripts[1], &AllowedDifference::of_table(TABLE, TABLE_HEAD)?)
+    {
+        errors.push(differences.to_string());
+    }
+    ensure!(errors.is_empty(), "{}", errors.join("\n"));
+    Ok(())
+}
+
+fn all_steps(script: &mut Script<'_>) -> Result<()> {
+    steps::cluster(script)?;
+    steps::topics(script)?;
+    steps::settings(script)?;
+    steps::cordoned_broker(script)?;
+    reassigning::moves(script)?;
+    reassigning::throttled(script)?;
+    steps::elections(script)?;
+    steps::offsets_and_log_dirs(script)?;
+    groups::groups(script)?;
+    steps::records(script)?;
+    acls::acls(script)?;
+    users::passwords(script)?;
+    users::quotas(script)?;
+    steps::replicas_are_equal(script)?;
+    steps::admin_client(script)?;
+    transactions::transactions(script)?;
+    steps::a_broker_is_away(script)?;
+    steps::unclean_election(script)?;
+    steps::a_broker_is_removed(script)
+}

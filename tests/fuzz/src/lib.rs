@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Fuzz targets for everything that a broker reads from the network or from its disk. `make fuzz` runs them under
+//! libFuzzer; `make test` replays the inputs in `tests/fuzz/corpus`.
+//!
+//! A target panics if the product does, or if one of the properties in the target's module does not hold. Most targets
+//! start from valid data and let the input edit it, and they repair checksums: random bytes would end at the first check.
+
+pub mod batches;
+mod edits;
+pub mod frames;
+pub mod log_files;
+pub mod metadata_log;
+pub mod requests;
+pub mod sasl;
+
+use arbitrary::Unstructured;
+
+/// Checks one input. An error means that the input is too short for a decision, which is no finding.
+pub type Target = fn(&mut Unstructured<'_>) -> arbitrary::Result<()>;
+
+/// The targets, by the names of their programs and of their folders in `tests/fuzz/corpus`.
+pub const TARGETS: [(&str, Target); 6] = [
+    ("batches", batches::check),
+    ("frames", frames::check),
+    ("log_files", log_files::check),
+    ("metadata_log", metadata_log::check),
+    ("requests", requests::check),
+    ("sasl", sasl::check),
+];
+
+/// Runs a target with one input.
+///
+/// # Panics
+/// On a finding.
+pub fn run(target: Target, input: &[u8]) {
+    let _: arbitrary::Result<()> = target(&mut Unstructured::new(input));
+}

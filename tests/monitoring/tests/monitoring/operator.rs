@@ -1,0 +1,135 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Checks with a real API server: the series of the operator's binary, and the objects for prometheus-operator.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use odradek_client_tests::{Process, ports, program};
+use odradek_e2e::control_plane::ControlPlane;
+use odradek_e2e::tools;
+use serde_json::Value;
+
+use crate::prometheus::{Pod, Prometheus, pod_monitor_job};
+use crate::scrape::Scrape;
+use crate::wait::{PATIENCE, until};
+use crate::{chart, dashboards, series, sources};
+
+/// An API server with the plain install. No pod runs.
+struct Kubernetes {
+    // Dropped before the runtime.
+    plane: ControlPlane,
+    _runtime: tokio::runtime::Runtime,
+}
+
+impl Kubernetes {
+    fn start() -> Result<Self> {
+        let runtime = tokio::runtime::Runtime::new()?;
+        let kubernetes = Self { plane: runtime.block_on(ControlPlane::start())?, _runtime: runtime };
+        kubernetes.apply("manifests/install.yaml")?;
+        Ok(kubernetes)
+    }
+
+    fn kubectl(&self, arguments: &[&str]) -> Result<String> {
+        let kubeconfig = format!("--kubeconfig={}", self.plane.kubeconfig().display());
+        sources::run(tools::kubernetes("kubectl")?, &[&[kubeconfig.as_str(), "--cache-dir="], arguments].concat())
+    }
+
+    /// The API server refuses unknown fields.
+    fn apply(&self, path: &str) -> Result<String> {
+        self.kubectl(&["apply", "--server-side", "--validate=strict", "-f", path])
+    }
+}
+
+/// Waits until the conditions in Prometheus that match `labels` are those of `names`.
+fn expect_conditions(prometheus: &Prometheus, labels: &str, names: &[&str]) -> Result<()> {
+    until(PATIENCE, || {
+        let expression = format!(r#"odradek_operator_condition{{namespace="shop",{labels}}} == 1"#);
+        let found = prometheus.label_values(&expression, "name")?;
+        ensure!(found.iter().eq(names), "{expression} has {found:?} instead of {names:?}");
+        Ok(())
+    })
+}
+
+#[test]
+fn the_operator_reports_the_resources_that_exist() -> Result<()> {
+    let mut kubernetes = Kubernetes::start()?;
+    kubernetes.kubectl(&["create", "namespace", "shop"])?;
+    // The definitions are served a moment after their creation.
+    until(PATIENCE, || kubernetes.kubectl(&["apply", "-n", "shop", "-f", "manifests/samples"]))?;
+    let folder = tempfile::tempdir()?;
+    let [port] = ports::free()?;
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let mut command = Command::new(program("odradek-operator", "ODRADEK_OPERATOR_BIN")?);
+    command.args(["run", "--identity", "only", "--http", &address.to_string()]);
+    command.env("KUBECONFIG", kubernetes.plane.kubeconfig()).env_remove("POD_NAME").env_remove("POD_NAMESPACE");
+    let operator = Process::start("the operator", command, &folder.path().join("operator.log"))?;
+    check_series(&mut kubernetes, address).with_context(|| operator.log_tail())
+}
+
+fn check_series(kubernetes: &mut Kubernetes, address: SocketAddr) -> Result<()> {
+    let deployment =
+        kubernetes.kubectl(&["get", "deployment/odradek-operator", "-n", "odradek-system", "-o", "json"])?;
+    let template = &serde_json::from_str::<Value>(&deployment)?["spec"]["template"];
+    let pod = Pod { namespace: "odradek-system", name: "operator".into(), template, address };
+    let job = pod_monitor_job("odradek-operator", &[pod])?;
+    let prometheus = Prometheus::start(&job, &sources::read(&sources::rules_path())?)?;
+    expect_conditions(&prometheus, r#"type="Stalled",status="False""#, &["demo", "orders", "orders-app"])?;
+    expect_conditions(&prometheus, r#"type="Ready",status="False""#, &["demo"])?;
+
+    let change = r#"{"spec": {"config": {"no.such.setting": "1"}}}"#;
+    kubernetes.kubectl(&["patch", "odt/orders", "-n", "shop", "--type=merge", "-p", change])?;
+    expect_conditions(&prometheus, r#"type="Stalled",status="True",kind="Topic""#, &["orders"])?;
+    expect_conditions(&prometheus, r#"type="Stalled",status="False""#, &["demo", "orders-app"])?;
+    until(PATIENCE, || prometheus.expect_data(r#"ALERTS{alertname="OdradekResourceStalled",namespace="shop"}"#))?;
+    until(PATIENCE, || dashboards::expect_data(&prometheus, "operator"))?;
+    prometheus.check_rules()?;
+    series::compare_operator_with_the_page(address)?;
+
+    kubernetes.kubectl(&["delete", "-n", "shop", "odt/orders", "odc/demo"])?;
+    expect_conditions(&prometheus, r#"kind!="""#, &["orders-app"])?;
+
+    // The operator loses its Lease, and no longer knows which resources exist.
+    kubernetes.plane.stop_api_server();
+    until(PATIENCE, || {
+        let conditions = Scrape::of(address)?.series("odradek_operator_condition", &["name"])?;
+        ensure!(conditions.is_empty(), "an operator without the Lease reports {conditions:?}");
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "builds a Go program: make check-monitoring"]
+fn the_api_server_accepts_the_objects_for_prometheus_operator() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let file = |name: &str, yaml: &str| -> Result<String> {
+        std::fs::write(folder.path().join(name), yaml)?;
+        Ok(folder.path().join(name).display().to_string())
+    };
+    // Without descriptions, which are most of the size.
+    let generator = ["tool", "controller-gen", "crd:maxDescLen=0", "output:stdout"];
+    let types = "paths=github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1";
+    let definitions =
+        sources::run("go", &[&["-C", "tests/monitoring/go/definitions"], &generator[..], &[types]].concat())?;
+    let is_needed = |yaml: &&str| yaml.contains("name: podmonitors.") || yaml.contains("name: prometheusrules.");
+    let definitions: Vec<&str> = definitions.split("\n---\n").filter(is_needed).collect();
+    ensure!(definitions.len() == 2, "{} definitions", definitions.len());
+    let kubernetes = Kubernetes::start()?;
+    kubernetes.apply(&file("definitions.yaml", &definitions.join("\n---\n"))?)?;
+
+    // The definitions are served a moment after their creation.
+    until(PATIENCE, || kubernetes.apply("manifests/monitoring.yaml"))?;
+    let rendered =
+        chart::render(&[chart::ALL_ENABLED, "monitoring.rules.labels.release=x", "watchNamespaces={default}"])?;
+    kubernetes.apply(&file("chart.yaml", &rendered)?)?;
+    let selected =
+        kubernetes.kubectl(&["get", "prometheusrules,podmonitors", "-A", "-l", "release=x", "-o", "name"])?;
+    assert_eq!(selected.trim(), "prometheusrule.monitoring.coreos.com/odradek-operator");
+
+    for (right, wrong, word) in [("honorLabels:", "honourLabels:", "honourLabels"), ("for: 1m", "for: soon", "soon")] {
+        let error = kubernetes.apply(&file("wrong.yaml", &rendered.replace(right, wrong))?).err();
+        let error = error.with_context(|| format!("the API server accepts {wrong}"))?;
+        ensure!(format!("{error:#}").contains(word), "{error:#}");
+    }
+    Ok(())
+}

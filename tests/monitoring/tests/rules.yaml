@@ -1,0 +1,452 @@
+# SPDX-License-Identifier: Apache-2.0
+# Cases for `promtool test rules`, mostly with one sample a minute. Each alert has series that raise it and series that
+# do not, and a time at which it does not fire.
+rule_files: [../../../charts/odradek-operator/files/rules.yaml]
+tests:
+- name: partitions stay without a leader
+  interval: 1m
+  input_series:
+  - series: kafka_controller_kafkacontroller_offlinepartitionscount{odradek_cluster="bad",instance="bad-0-0"}
+    values: 0 2x60
+  - series: kafka_controller_kafkacontroller_offlinepartitionscount{odradek_cluster="good",instance="good-0-0"}
+    values: 0 2x0 0x60
+  - series: kafka_controller_kafkacontroller_offlinepartitionscount{instance="apache-kafka"}
+    values: 2x60
+  alert_rule_test:
+  - {alertname: OdradekPartitionsOffline, eval_time: 1m, exp_alerts: []}
+  - alertname: OdradekPartitionsOffline
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: critical, odradek_cluster: bad}
+      exp_annotations:
+        summary: Cluster bad has 2 partitions without a leader.
+        runbook_url: docs/alerts.md#odradekpartitionsoffline
+
+- name: partitions stay below min.insync.replicas
+  interval: 1m
+  input_series:
+  - series: kafka_server_replicamanager_underminisrpartitioncount{odradek_cluster="bad",instance="bad-0-0"}
+    values: 0 2x60
+  - series: kafka_server_replicamanager_underminisrpartitioncount{odradek_cluster="good",instance="good-0-0"}
+    values: 0 2x1 0x60
+  - series: kafka_server_replicamanager_underminisrpartitioncount{instance="apache-kafka"}
+    values: 2x60
+  alert_rule_test:
+  - {alertname: OdradekPartitionsUnderMinInSync, eval_time: 2m, exp_alerts: []}
+  - alertname: OdradekPartitionsUnderMinInSync
+    eval_time: 3m
+    exp_alerts:
+    - exp_labels: {severity: critical, odradek_cluster: bad}
+      exp_annotations:
+        summary: Cluster bad has 2 partitions that refuse writes with acks=all.
+        runbook_url: docs/alerts.md#odradekpartitionsundermininsync
+
+- name: no controller, two controllers, or no broker that answers
+  interval: 1m
+  input_series:
+  - series: kafka_controller_kafkacontroller_activecontrollercount{odradek_cluster="none",instance="none-0-0"}
+    values: 1 0x9
+  - series: kafka_controller_kafkacontroller_activecontrollercount{odradek_cluster="two",instance="two-0-0"}
+    values: 1x9
+  - series: kafka_controller_kafkacontroller_activecontrollercount{odradek_cluster="two",instance="two-1-0"}
+    values: 0 1x9
+  - series: kafka_controller_kafkacontroller_activecontrollercount{odradek_cluster="down",instance="down-0-0"}
+    values: 1 stale
+  - series: up{odradek_cluster="down",instance="down-0-0"}
+    values: 1 0x9
+  - series: kafka_controller_kafkacontroller_activecontrollercount{odradek_cluster="good",instance="good-0-0"}
+    values: 1 stale
+  - series: up{odradek_cluster="good",instance="good-0-0"}
+    values: 1 0x9
+  - series: kafka_controller_kafkacontroller_activecontrollercount{odradek_cluster="good",instance="good-1-0"}
+    values: 0 0 1x9
+  - series: up{odradek_cluster="good",instance="good-1-0"}
+    values: 1x9
+  - series: up{instance="another-program"}
+    values: 0x9
+  alert_rule_test:
+  - {alertname: OdradekNoController, eval_time: 1m, exp_alerts: []}
+  - alertname: OdradekNoController
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: critical, odradek_cluster: none}
+      exp_annotations:
+        summary: Cluster none has 0 active controllers instead of one.
+        runbook_url: docs/alerts.md#odradeknocontroller
+    - exp_labels: {severity: critical, odradek_cluster: two}
+      exp_annotations:
+        summary: Cluster two has 2 active controllers instead of one.
+        runbook_url: docs/alerts.md#odradeknocontroller
+    - exp_labels: {severity: critical, odradek_cluster: down}
+      exp_annotations:
+        summary: Cluster down has 0 active controllers instead of one.
+        runbook_url: docs/alerts.md#odradeknocontroller
+
+- name: an unclean election, also before the first scrape of a process
+  interval: 1m
+  input_series:
+  - series: kafka_controller_controllerstats_uncleanleaderelections_total{odradek_cluster="bad",instance="bad-0-0"}
+    values: 0x20 1x40
+  - series: process_start_time_seconds{odradek_cluster="bad",instance="bad-0-0"}
+    values: 0x60
+  - series: kafka_controller_controllerstats_uncleanleaderelections_total{odradek_cluster="restarted",instance="restarted-0-0"}
+    values: _x21 1x40
+  - series: process_start_time_seconds{odradek_cluster="restarted",instance="restarted-0-0"}
+    values: _x21 1230x40
+  - series: kafka_controller_controllerstats_uncleanleaderelections_total{odradek_cluster="earlier",instance="earlier-0-0"}
+    values: 3x60
+  - series: process_start_time_seconds{odradek_cluster="earlier",instance="earlier-0-0"}
+    values: -9000x60
+  - series: kafka_controller_controllerstats_uncleanleaderelections_total{odradek_cluster="good",instance="good-0-0"}
+    values: _x21 0x40
+  - series: process_start_time_seconds{odradek_cluster="good",instance="good-0-0"}
+    values: _x21 1230x40
+  alert_rule_test:
+  - {alertname: OdradekRecordsMayBeLost, eval_time: 20m, exp_alerts: []}
+  - {alertname: OdradekRecordsMayBeLost, eval_time: 32m, exp_alerts: []}
+  - alertname: OdradekRecordsMayBeLost
+    eval_time: 21m
+    exp_alerts:
+    - exp_labels: {severity: critical, odradek_cluster: bad}
+      exp_annotations:
+        summary: Cluster bad has elected leaders that may lack acknowledged records.
+        runbook_url: docs/alerts.md#odradekrecordsmaybelost
+    - exp_labels: {severity: critical, odradek_cluster: restarted}
+      exp_annotations:
+        summary: Cluster restarted has elected leaders that may lack acknowledged records.
+        runbook_url: docs/alerts.md#odradekrecordsmaybelost
+
+- name: replicas stay offline
+  interval: 1m
+  input_series:
+  - series: kafka_server_replicamanager_offlinereplicacount{odradek_cluster="bad",instance="bad-0-0"}
+    values: 0 2x60
+  - series: kafka_server_replicamanager_offlinereplicacount{odradek_cluster="good",instance="good-0-0"}
+    values: 0 2x0 0x60
+  - series: kafka_server_replicamanager_offlinereplicacount{instance="apache-kafka"}
+    values: 2x60
+  alert_rule_test:
+  - {alertname: OdradekReplicaOffline, eval_time: 1m, exp_alerts: []}
+  - alertname: OdradekReplicaOffline
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-0-0}
+      exp_annotations:
+        summary: Broker bad-0-0 has 2 offline replicas.
+        runbook_url: docs/alerts.md#odradekreplicaoffline
+
+- name: brokers are fenced for longer than a restart takes
+  interval: 1m
+  input_series:
+  - series: kafka_controller_kafkacontroller_fencedbrokercount{odradek_cluster="bad",instance="bad-0-0"}
+    values: 0 2x60
+  - series: kafka_controller_kafkacontroller_fencedbrokercount{odradek_cluster="good",instance="good-0-0"}
+    values: 0 2x9 0x60
+  - series: kafka_controller_kafkacontroller_fencedbrokercount{instance="apache-kafka"}
+    values: 2x60
+  alert_rule_test:
+  - {alertname: OdradekBrokerFenced, eval_time: 10m, exp_alerts: []}
+  - alertname: OdradekBrokerFenced
+    eval_time: 11m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad}
+      exp_annotations:
+        summary: Cluster bad has 2 fenced brokers.
+        runbook_url: docs/alerts.md#odradekbrokerfenced
+
+- name: replicas do not catch up
+  interval: 1m
+  input_series:
+  - series: kafka_server_replicamanager_underreplicatedpartitions{odradek_cluster="bad",instance="bad-0-0"}
+    values: 0 2x60
+  - series: kafka_server_replicamanager_underreplicatedpartitions{odradek_cluster="good",instance="good-0-0"}
+    values: 0 2x19 0x60
+  - series: kafka_server_replicamanager_underreplicatedpartitions{instance="apache-kafka"}
+    values: 2x60
+  alert_rule_test:
+  - {alertname: OdradekUnderReplicated, eval_time: 20m, exp_alerts: []}
+  - alertname: OdradekUnderReplicated
+    eval_time: 21m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad}
+      exp_annotations:
+        summary: Cluster bad has 2 partitions with replicas that are not in sync.
+        runbook_url: docs/alerts.md#odradekunderreplicated
+
+- name: a volume is nearly full, or half full and fills up within a day
+  interval: 1m
+  input_series:
+  - series: odradek_volume_available_bytes{odradek_cluster="full",instance="full-0-0"}
+    values: 50x20
+  - series: odradek_volume_size_bytes{odradek_cluster="full",instance="full-0-0"}
+    values: 1000x20
+  - series: odradek_volume_available_bytes{odradek_cluster="filling",instance="filling-0-0"}
+    values: 415-1x20
+  - series: odradek_volume_size_bytes{odradek_cluster="filling",instance="filling-0-0"}
+    values: 1000x20
+  - series: odradek_volume_available_bytes{odradek_cluster="steady",instance="steady-0-0"}
+    values: 200x20
+  - series: odradek_volume_size_bytes{odradek_cluster="steady",instance="steady-0-0"}
+    values: 1000x20
+  - series: odradek_volume_available_bytes{odradek_cluster="new",instance="new-0-0"}
+    values: 990-1x20
+  - series: odradek_volume_size_bytes{odradek_cluster="new",instance="new-0-0"}
+    values: 1000x20
+  alert_rule_test:
+  - {alertname: OdradekVolumeFull, eval_time: 14m, exp_alerts: []}
+  - alertname: OdradekVolumeFull
+    eval_time: 16m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: full, instance: full-0-0}
+      exp_annotations:
+        summary: The volume of broker full-0-0 has 5% left, and is or will soon be full.
+        runbook_url: docs/alerts.md#odradekvolumefull
+    - exp_labels: {severity: warning, odradek_cluster: filling, instance: filling-0-0}
+      exp_annotations:
+        summary: The volume of broker filling-0-0 has 39.9% left, and is or will soon be full.
+        runbook_url: docs/alerts.md#odradekvolumefull
+
+- name: the lag of a group grows, also when no coordinator reports it for 45 s
+  interval: 15s
+  input_series:
+  - series: odradek_consumergroup_lag_seconds{odradek_cluster="bad",instance="bad-0-0",consumergroup="stopped",topic="orders"}
+    values: 0+15x46 stale
+  - series: odradek_consumergroup_lag_seconds{odradek_cluster="bad",instance="bad-1-0",consumergroup="stopped",topic="orders"}
+    values: _x50 750+15x30
+  - series: odradek_consumergroup_lag_seconds{odradek_cluster="bad",instance="bad-0-0",consumergroup="catching-up",topic="orders"}
+    values: 3000-15x80
+  - series: odradek_consumergroup_lag_seconds{odradek_cluster="bad",instance="bad-0-0",consumergroup="small",topic="orders"}
+    values: 0+1x80
+  alert_rule_test:
+  - {alertname: OdradekGroupFallsBehind, eval_time: 15m, exp_alerts: []}
+  - alertname: OdradekGroupFallsBehind
+    eval_time: 16m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad, consumergroup: stopped, topic: orders}
+      exp_annotations:
+        summary: Group stopped is 16m 0s behind in topic orders, and the lag grows.
+        runbook_url: docs/alerts.md#odradekgroupfallsbehind
+
+- name: more than one in a hundred Produce requests is slow
+  interval: 1m
+  input_series:
+  - series: odradek_request_seconds_bucket{odradek_cluster="bad",instance="bad-0-0",request="Produce",le="1.0"}
+    values: 0+980x20
+  - series: odradek_request_seconds_bucket{odradek_cluster="bad",instance="bad-0-0",request="Produce",le="5.0"}
+    values: 0+1000x20
+  - series: odradek_request_seconds_bucket{odradek_cluster="bad",instance="bad-0-0",request="Produce",le="+Inf"}
+    values: 0+1000x20
+  - series: odradek_request_seconds_bucket{odradek_cluster="good",instance="good-0-0",request="Produce",le="1.0"}
+    values: 0+995x20
+  - series: odradek_request_seconds_bucket{odradek_cluster="good",instance="good-0-0",request="Produce",le="5.0"}
+    values: 0+1000x20
+  - series: odradek_request_seconds_bucket{odradek_cluster="good",instance="good-0-0",request="Produce",le="+Inf"}
+    values: 0+1000x20
+  - series: odradek_request_seconds_bucket{odradek_cluster="good",instance="good-0-0",request="Metadata",le="1.0"}
+    values: 0+0x20
+  - series: odradek_request_seconds_bucket{odradek_cluster="good",instance="good-0-0",request="Metadata",le="5.0"}
+    values: 0+1000x20
+  - series: odradek_request_seconds_bucket{odradek_cluster="good",instance="good-0-0",request="Metadata",le="+Inf"}
+    values: 0+1000x20
+  alert_rule_test:
+  - {alertname: OdradekSlowProduce, eval_time: 10m, exp_alerts: []}
+  - alertname: OdradekSlowProduce
+    eval_time: 11m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad}
+      exp_annotations:
+        summary: One in a hundred Produce requests to cluster bad takes longer than a second.
+        runbook_url: docs/alerts.md#odradekslowproduce
+
+- name: transactions do not end
+  interval: 1m
+  input_series:
+  - series: kafka_server_replicamanager_partitionswithlatetransactionscount{odradek_cluster="bad",instance="bad-0-0"}
+    values: 0 2x60
+  - series: kafka_server_replicamanager_partitionswithlatetransactionscount{odradek_cluster="good",instance="good-0-0"}
+    values: 0 2x4 0x60
+  - series: kafka_server_replicamanager_partitionswithlatetransactionscount{instance="apache-kafka"}
+    values: 2x60
+  alert_rule_test:
+  - {alertname: OdradekLateTransactions, eval_time: 5m, exp_alerts: []}
+  - alertname: OdradekLateTransactions
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad}
+      exp_annotations:
+        summary: Cluster bad has 2 partitions with a transaction that does not end.
+        runbook_url: docs/alerts.md#odradeklatetransactions
+
+- name: the memory for requests stays exhausted
+  interval: 1m
+  input_series:
+  - series: odradek_request_budget_used_bytes{odradek_cluster="bad",instance="bad-0-0"}
+    values: 95x20
+  - series: odradek_request_budget_bytes{odradek_cluster="bad",instance="bad-0-0"}
+    values: 100x20
+  - series: odradek_request_budget_used_bytes{odradek_cluster="good",instance="good-0-0"}
+    values: 85x20
+  - series: odradek_request_budget_bytes{odradek_cluster="good",instance="good-0-0"}
+    values: 100x20
+  alert_rule_test:
+  - {alertname: OdradekRequestMemory, eval_time: 9m, exp_alerts: []}
+  - alertname: OdradekRequestMemory
+    eval_time: 10m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-0-0}
+      exp_annotations:
+        summary: Broker bad-0-0 has no memory for more requests, and slows down its clients.
+        runbook_url: docs/alerts.md#odradekrequestmemory
+
+- name: logs cannot be compacted
+  interval: 1m
+  input_series:
+  - series: kafka_log_logcleanermanager_uncleanable_partitions_count{odradek_cluster="bad",instance="bad-0-0"}
+    values: 0 2x60
+  - series: kafka_log_logcleanermanager_uncleanable_partitions_count{odradek_cluster="good",instance="good-0-0"}
+    values: 0 2x29 0x60
+  - series: kafka_log_logcleanermanager_uncleanable_partitions_count{instance="apache-kafka"}
+    values: 2x60
+  alert_rule_test:
+  - {alertname: OdradekCompactionFails, eval_time: 30m, exp_alerts: []}
+  - alertname: OdradekCompactionFails
+    eval_time: 31m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-0-0}
+      exp_annotations:
+        summary: Broker bad-0-0 cannot compact 2 logs.
+        runbook_url: docs/alerts.md#odradekcompactionfails
+
+- name: certificates expire in 13 days, others in 15
+  interval: 1m
+  input_series:
+  - series: odradek_certificate_expiry_timestamp_seconds{odradek_cluster="bad",instance="bad-0-0",listener="tls"}
+    values: 1123200x60
+  - series: odradek_certificate_expiry_timestamp_seconds{odradek_cluster="good",instance="good-0-0",listener="tls"}
+    values: 1296000x60
+  - series: odradek_operator_certificate_expiry_timestamp_seconds{namespace="shop",cluster="bad",certificate="cluster-ca",instance="a"}
+    values: 1123200x60
+  - series: odradek_operator_certificate_expiry_timestamp_seconds{namespace="shop",cluster="good",certificate="cluster-ca",instance="a"}
+    values: 1296000x60
+  alert_rule_test:
+  - {alertname: OdradekCertificateExpires, eval_time: 59m, exp_alerts: []}
+  - alertname: OdradekCertificateExpires
+    eval_time: 60m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-0-0, listener: tls}
+      exp_annotations:
+        summary: The certificate tls of bad-0-0 expires within 14 days.
+        runbook_url: docs/alerts.md#odradekcertificateexpires
+    - exp_labels: {severity: warning, namespace: shop, cluster: bad, certificate: cluster-ca}
+      exp_annotations:
+        summary: The certificate cluster-ca of bad expires within 14 days.
+        runbook_url: docs/alerts.md#odradekcertificateexpires
+
+- name: the Lease is not repaired
+  interval: 1m
+  input_series:
+  - series: odradek_lease_lost{odradek_cluster="bad",instance="bad-0-0"}
+    values: 0 1x60
+  - series: odradek_lease_lost{odradek_cluster="good",instance="good-0-0"}
+    values: 0 1x4 0x60
+  alert_rule_test:
+  - {alertname: OdradekLeaseLost, eval_time: 5m, exp_alerts: []}
+  - alertname: OdradekLeaseLost
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-0-0}
+      exp_annotations:
+        summary: Broker bad-0-0 finds the controller Lease missing, replaced or rolled back.
+        runbook_url: docs/alerts.md#odradekleaselost
+
+- name: a resource stays stalled, also with another pod of the operator
+  interval: 1m
+  input_series:
+  - series: odradek_operator_condition{kind="Topic",namespace="shop",name="bad",type="Stalled",status="True",instance="a"}
+    values: 1x7 stale
+  - series: odradek_operator_condition{kind="Topic",namespace="shop",name="bad",type="Stalled",status="True",instance="b"}
+    values: _x8 1x20
+  - series: odradek_operator_condition{kind="Topic",namespace="shop",name="good",type="Stalled",status="False",instance="a"}
+    values: 1x20
+  - series: odradek_operator_condition{kind="Cluster",namespace="shop",name="good",type="Ready",status="True",instance="a"}
+    values: 1x20
+  alert_rule_test:
+  - {alertname: OdradekResourceStalled, eval_time: 14m, exp_alerts: []}
+  - alertname: OdradekResourceStalled
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: warning, kind: Topic, namespace: shop, name: bad}
+      exp_annotations:
+        summary: Topic bad in namespace shop waits for a correction.
+        runbook_url: docs/alerts.md#odradekresourcestalled
+
+- name: Topics fail, Clusters are reconciled, and the last User was deleted
+  interval: 1m
+  input_series:
+  - series: odradek_operator_leader
+    values: 1x60
+  - series: odradek_operator_last_success_timestamp_seconds{kind="Topic"}
+    values: 0x60
+  - series: odradek_operator_condition{kind="Topic",namespace="shop",name="bad",type="Stalled",status="False",instance="a"}
+    values: 1x60
+  - series: odradek_operator_last_success_timestamp_seconds{kind="Cluster"}
+    values: 0+60x60
+  - series: odradek_operator_condition{kind="Cluster",namespace="shop",name="good",type="Stalled",status="False",instance="a"}
+    values: 1x60
+  - series: odradek_operator_last_success_timestamp_seconds{kind="User"}
+    values: 0x60
+  alert_rule_test:
+  - {alertname: OdradekOperatorStopped, eval_time: 35m, exp_alerts: []}
+  - alertname: OdradekOperatorStopped
+    eval_time: 36m
+    exp_alerts:
+    - exp_labels: {severity: warning, kind: Topic}
+      exp_annotations:
+        summary: The operator has reconciled no Topic for 30 minutes.
+        runbook_url: docs/alerts.md#odradekoperatorstopped
+
+- name: Topics have never succeeded, Clusters fail only now and then, and the errors of Users have ended
+  interval: 1m
+  input_series:
+  - series: odradek_operator_leader
+    values: 1x60
+  - series: odradek_operator_reconcile_errors_total{kind="Topic",instance="a"}
+    values: 1+1x60
+  - series: odradek_operator_reconcile_errors_total{kind="Cluster",instance="a"}
+    values: 1+1x60
+  - series: odradek_operator_last_success_timestamp_seconds{kind="Cluster",instance="a"}
+    values: 0+60x60
+  - series: odradek_operator_reconcile_errors_total{kind="User",instance="a"}
+    values: 1 2x60
+  alert_rule_test:
+  - {alertname: OdradekOperatorStopped, eval_time: 34m, exp_alerts: []}
+  - alertname: OdradekOperatorStopped
+    eval_time: 36m
+    exp_alerts:
+    - exp_labels: {severity: warning, kind: Topic}
+      exp_annotations:
+        summary: The operator has reconciled no Topic for 30 minutes.
+        runbook_url: docs/alerts.md#odradekoperatorstopped
+
+- name: the operator is gone
+  interval: 1m
+  input_series:
+  - series: odradek_operator_leader
+    values: 1 stale
+  alert_rule_test:
+  - {alertname: OdradekOperatorStopped, eval_time: 34m, exp_alerts: []}
+  - alertname: OdradekOperatorStopped
+    eval_time: 36m
+    exp_alerts:
+    - exp_labels: {severity: warning}
+      exp_annotations:
+        summary: The operator has reconciled no resource for 30 minutes.
+        runbook_url: docs/alerts.md#odradekoperatorstopped
+
+- name: there has never been an operator
+  interval: 1m
+  input_series:
+  - series: kafka_controller_kafkacontroller_activecontrollercount{odradek_cluster="good",instance="good-0-0"}
+    values: 1x60
+  alert_rule_test:
+  - {alertname: OdradekOperatorStopped, eval_time: 60m, exp_alerts: []}

@@ -1,0 +1,368 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The settings of a run: how many brokers, which faults, which planted mistake.
+
+use odradek_coordinator_runtime::PlantedBug as CoordinatorBug;
+use odradek_groups::PlantedBug as GroupBug;
+use odradek_log::PlantedBug as LogBug;
+use odradek_metadata::PlantedBug as ControllerBug;
+use odradek_model::ProducerEpoch;
+use odradek_partition::PlantedBug as PartitionBug;
+use odradek_quorum::quorum::PlantedBug as QuorumBug;
+use odradek_transactions::PlantedBug as TransactionBug;
+
+use crate::Random;
+
+/// The retention setting and its value: a few segments, which are written in seconds.
+pub(super) const RETENTION: &str = "retention.bytes";
+pub(super) const RETENTION_BYTES: u64 = 12_288;
+/// The setting for tombstones.
+pub(super) const DELETE_RETENTION: &str = "delete.retention.ms";
+
+/// A mistake that a run must find.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Planted {
+    /// In the partitions.
+    Partition(PartitionBug),
+    /// In the controller's decisions.
+    Controller(ControllerBug),
+    /// In the quorum.
+    Quorum(QuorumBug),
+    /// In the coordinators.
+    Coordinator(CoordinatorBug),
+    /// In the group coordinators.
+    Groups(GroupBug),
+    /// In the transaction coordinators.
+    Transactions(TransactionBug),
+    /// In logs.
+    Log(LogBug),
+    /// A start does not complete the replacement of segments by a compacted one, which a crash has interrupted.
+    ReplacementForgotten,
+    /// A follower asks for as many bytes after a timeout as before.
+    SlowFetchesRepeated,
+    /// A broker does not report damaged logs to the controller.
+    DamageNotReported,
+    /// The next start takes a damaged log for intact, though the damage was not reported to the controller.
+    DamageForgotten,
+}
+
+/// The faults that are most frequent. Each profile but [`Self::Faultless`] has all the others too.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Emphasis {
+    /// None.
+    Calm,
+    /// Processes are killed, paused and stopped.
+    Restarts,
+    /// Links are cut in one or both directions; messages are lost and late.
+    Network,
+    /// Machines lose power; disks are full, and crash in the middle of a call.
+    Disks,
+    /// Partitions are reassigned, leaders elected, topics created and deleted.
+    Churn,
+    /// Leaders change often, some brokers apply the metadata late, and messages of earlier leader epochs arrive.
+    Elections,
+    /// As [`Self::Elections`] over slow links, with fetches that leaders read long after the followers gave them up,
+    /// and with losses of power.
+    Stale,
+    /// Losses beyond the budget. They must show.
+    Beyond,
+    /// No process, disk or link fails, so no transaction may. Either leaders move, or single partitions are stalled.
+    Faultless,
+    /// Transaction coordinators move often, while the old ones do not know it for seconds. Batches and markers of
+    /// transactions arrive late.
+    Coordinators,
+    /// Brokers stay away for longer than `delete.retention.ms`, and replicas that catch up are slow. All topics are
+    /// compacted, also the one with transactions.
+    Absences,
+    /// Links have little bandwidth, also after the faults, or fail in one direction for long.
+    Links,
+}
+
+impl Emphasis {
+    /// All.
+    pub const ALL: [Self; 12] = [
+        Self::Calm,
+        Self::Restarts,
+        Self::Network,
+        Self::Disks,
+        Self::Churn,
+        Self::Elections,
+        Self::Stale,
+        Self::Beyond,
+        Self::Faultless,
+        Self::Coordinators,
+        Self::Absences,
+        Self::Links,
+    ];
+}
+
+/// Chances per mille that a batch of a producer is refused, while the next one may succeed.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Refusals {
+    /// Before it reaches the partition.
+    pub early: u64,
+    /// The connection to the transaction coordinator is broken.
+    pub verification: u64,
+    /// Its write fails.
+    pub write: u64,
+}
+
+impl Refusals {
+    fn of(emphasis: Emphasis) -> Self {
+        match emphasis {
+            Emphasis::Network => Self { early: 20, verification: 150, write: 0 },
+            Emphasis::Disks => Self { write: 20, ..Self::default() },
+            _ => Self::default(),
+        }
+    }
+}
+
+/// See the module. Chances are per mille.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is there or not, whatever the others")]
+pub struct Profile {
+    pub emphasis: Emphasis,
+    /// Brokers at the start.
+    pub brokers: usize,
+    /// Brokers that join during the faults.
+    pub joining: usize,
+    /// Whether the brokers are in three racks, and consumers fetch from their own.
+    pub racks: bool,
+    /// Whether one broker leaves during the faults: its replicas are moved away, then it is stopped and unregistered.
+    pub leaving: bool,
+    /// Topics with two partitions each that exist for the whole run.
+    pub topics: usize,
+    /// Replicas of each partition.
+    pub replicas: usize,
+    /// `min.insync.replicas`.
+    pub min_in_sync: usize,
+    /// Whether the first topic has `flush.messages=1`, and all topics that transactions use.
+    pub flushes: bool,
+    /// Whether the second topic has retention by bytes.
+    pub retention: bool,
+    /// Whether a client deletes records.
+    pub deletes_records: bool,
+    /// How many of the topics are compacted, the last ones first.
+    pub compacted: usize,
+    /// `delete.retention.ms`.
+    pub delete_retention_ms: i64,
+    /// Whether the topic with transactions is compacted too, and the journals have that `delete.retention.ms`.
+    pub compacts_transactions: bool,
+    /// Whether one broker after another stays away for longer than that.
+    pub absences: bool,
+    /// Chance that a fetch is slow if the follower is not in sync.
+    pub slow_copies: u64,
+    /// Whether there is another topic, whose partitions have one replica each.
+    pub sole: bool,
+    /// Time of faults.
+    pub faults_ms: u64,
+    /// Shortest and longest pause between two faults.
+    pub pause_ms: (u64, u64),
+    /// Chance that a message is lost.
+    pub loss: u64,
+    /// Chance that a message is late.
+    pub delay: u64,
+    /// Shortest and longest latency of the others.
+    pub latency_ms: (u64, u64),
+    /// Chance that the connection of a follower's fetch breaks, and the leader still reads the fetch later.
+    pub stale_fetches: u64,
+    /// Chances that a batch of a transaction and that a marker is late, in addition to [`Self::delay`].
+    pub late_transaction_writes: (u64, u64),
+    /// Chances that a single batch is refused.
+    pub refusals: Refusals,
+    /// Bytes of one partition in a fetch response. Small, so that a follower needs many.
+    pub response_bytes: usize,
+    /// Chance that a response of the API server is lost.
+    pub lease_loss: u64,
+    /// `replica.lag.time.max.ms`.
+    pub lag_ms: i64,
+    /// Shortest and longest pause between two commands of the administrator.
+    pub admin_ms: (u64, u64),
+    /// Chance that a broker applies a metadata image late.
+    pub image_lag: u64,
+    /// Chance that a transaction coordinator learns of its successor only after seconds.
+    pub coordinator_lag: u64,
+    /// Whether the administrator mostly moves leaders.
+    pub moves_leaders: bool,
+    /// Whether the administrator only moves transaction coordinators.
+    pub moves_coordinators: bool,
+    /// Whether one partition after another commits nothing for seconds, while the administrator does nothing.
+    pub stalls: bool,
+    /// Whether the administrator cordons brokers that stay.
+    pub cordons: bool,
+    /// Whether there are producers with transactions.
+    pub transactions: bool,
+    /// Chance that a new instance of such a producer begins, each time it acts.
+    pub producer_restarts: u64,
+    /// The first epoch of their transactional ids.
+    pub first_producer_epoch: ProducerEpoch,
+    /// The mistake.
+    pub planted: Option<Planted>,
+}
+
+impl Profile {
+    /// The profile of a seed.
+    pub fn of_seed(seed: u64) -> Self {
+        Self::with(seed, Emphasis::ALL[(seed % Emphasis::ALL.len() as u64) as usize])
+    }
+
+    /// The profile of a seed with that emphasis.
+    pub fn with(seed: u64, emphasis: Emphasis) -> Self {
+        let mut random = Random::new(seed ^ 0xc1a5);
+        let brokers = random.pick(&[1, 2, 3, 3, 3, 3, 4, 5, 7]);
+        let replicas = if brokers > 2 { random.pick(&[3, 3, 3, 2]) } else { brokers };
+        let calm = Self {
+            emphasis,
+            brokers,
+            joining: usize::from(brokers < 7 && random.per_mille(200)),
+            racks: random.per_mille(500),
+            leaving: brokers > replicas && random.per_mille(300),
+            topics: 2,
+            replicas,
+            min_in_sync: if replicas == 3 { random.pick(&[2, 2, 2, 1]) } else { 1 },
+            flushes: random.per_mille(250),
+            retention: random.per_mille(300),
+            deletes_records: Random::new(seed ^ 0xde1e).per_mille(350),
+            compacted: random.pick(&[0, 1, 1, 2]),
+            delete_retention_ms: random.pick(&[1_500, 6_000, 86_400_000]),
+            compacts_transactions: false,
+            absences: false,
+            slow_copies: 0,
+            sole: brokers > 1 && random.per_mille(200),
+            faults_ms: 30_000,
+            pause_ms: (1_000, 6_000),
+            loss: 1,
+            delay: 5,
+            latency_ms: (1, 3),
+            stale_fetches: 2,
+            late_transaction_writes: (0, 0),
+            refusals: Refusals::of(emphasis),
+            response_bytes: 2_048,
+            lease_loss: 10,
+            lag_ms: random.pick(&[1_500, 4_000, 10_000]),
+            admin_ms: (2_000, 8_000),
+            image_lag: 50,
+            coordinator_lag: 0,
+            moves_leaders: false,
+            moves_coordinators: false,
+            stalls: false,
+            cordons: false,
+            transactions: false,
+            producer_restarts: 15,
+            first_producer_epoch: 0,
+            planted: None,
+        };
+        // To move all replicas away takes a dozen commands.
+        let calm = if calm.leaving { Self { admin_ms: (100, 900), ..calm } } else { calm };
+        // To move leaders, every broker has a replica of each partition.
+        let moving = Self {
+            brokers: calm.replicas.max(2),
+            replicas: calm.replicas.max(2),
+            joining: 0,
+            leaving: false,
+            image_lag: 300,
+            moves_leaders: true,
+            pause_ms: (200, 2_000),
+            ..calm.clone()
+        };
+        let profile = match emphasis {
+            Emphasis::Calm => calm,
+            Emphasis::Faultless => moving.without_faults(random.per_mille(500)),
+            Emphasis::Restarts => Self { pause_ms: (200, 2_500), ..calm },
+            Emphasis::Network => Self { pause_ms: (300, 3_000), loss: 10, delay: 30, lease_loss: 100, ..calm },
+            Emphasis::Disks | Emphasis::Beyond => Self { pause_ms: (300, 3_000), ..calm },
+            Emphasis::Elections => {
+                Self { lag_ms: random.pick(&[300, 1_500]), delay: 60, admin_ms: (50, 500), ..moving }
+            }
+            Emphasis::Stale => Self {
+                lag_ms: random.pick(&[300, 1_500]),
+                delay: 20,
+                latency_ms: random.pick(&[(1, 3), (2, 10), (5, 25)]),
+                stale_fetches: 100,
+                response_bytes: random.pick(&[1_000, 2_048]),
+                admin_ms: (50, 800),
+                ..moving
+            },
+            Emphasis::Coordinators => moving.with_moving_coordinators(),
+            Emphasis::Absences => calm.with_absences(&mut random),
+            Emphasis::Links => Self { brokers: calm.brokers.max(3), response_bytes: 8_192, ..calm },
+            Emphasis::Churn if calm.leaving => Self { pause_ms: (500, 4_000), ..calm },
+            Emphasis::Churn => Self { admin_ms: (100, 1_500), pause_ms: (500, 4_000), ..calm },
+        };
+        // A run that moves leaders needs replicas everywhere, and a broker that leaves stays cordoned.
+        let cordons = !profile.moves_leaders && !profile.leaving && random.per_mille(300);
+        let transactions = random.per_mille(250) || profile.transactions;
+        Self { cordons, transactions, first_producer_epoch: random.pick(&[0, 32_760]), ..profile }
+    }
+
+    /// See [`Emphasis::Coordinators`].
+    fn with_moving_coordinators(self) -> Self {
+        Self {
+            lag_ms: 300,
+            delay: 1,
+            late_transaction_writes: (100, 60),
+            image_lag: 0,
+            coordinator_lag: 700,
+            producer_restarts: 2,
+            topics: 1,
+            compacted: 0,
+            moves_coordinators: true,
+            admin_ms: (300, 1_500),
+            pause_ms: (5_000, 20_000),
+            transactions: true,
+            ..self
+        }
+    }
+
+    /// See [`Emphasis::Absences`]. With a fourth broker, replicas leave an absent one and return to it.
+    fn with_absences(self, random: &mut Random) -> Self {
+        let brokers = random.pick(&[3, 4]);
+        Self {
+            brokers,
+            joining: 0,
+            leaving: false,
+            topics: 1,
+            replicas: 3,
+            min_in_sync: random.pick(&[2, 1]),
+            compacted: 1,
+            delete_retention_ms: random.pick(&[100, 1_000]),
+            compacts_transactions: true,
+            absences: true,
+            slow_copies: random.pick(&[0, 800]),
+            sole: false,
+            pause_ms: (3_000, 12_000),
+            lag_ms: 1_500,
+            admin_ms: if brokers > 3 { (50, 400) } else { (500, 3_000) },
+            transactions: true,
+            producer_restarts: 2,
+            ..self
+        }
+    }
+
+    /// See [`Emphasis::Faultless`].
+    fn without_faults(self, stalls: bool) -> Self {
+        let lag = if stalls { 0 } else { 150 };
+        // With two brokers many transactions share their requests, and markers are appended to a stalled partition
+        // until its ISR shrinks.
+        let profile =
+            if stalls { Self { brokers: 2, replicas: 2, min_in_sync: 2, lag_ms: 10_000, ..self } } else { self };
+        Self {
+            topics: 1,
+            compacted: 0,
+            sole: false,
+            faults_ms: 20_000,
+            response_bytes: 16_384,
+            late_transaction_writes: (0, 300),
+            loss: 0,
+            delay: 0,
+            stale_fetches: 0,
+            lease_loss: 0,
+            image_lag: lag,
+            coordinator_lag: 2 * lag,
+            admin_ms: (100, 1_000),
+            stalls,
+            transactions: true,
+            producer_restarts: 5,
+            ..profile
+        }
+    }
+}

@@ -1,0 +1,48 @@
+#!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0
+# Chromium, Node.js and the npm packages of tests/browser. `tools/setup/install browser` sources this file.
+#
+# usage: tools/setup/browser.sh --packages   print the folder that has node_modules, whether it is there or not
+if [ "${BASH_SOURCE[0]}" = "$0" ]; then
+  set -euo pipefail
+  . "$(dirname "${BASH_SOURCE[0]}")/cache.sh"
+fi
+
+browser_packages() {
+  echo "$cache/browser-packages-$(key "" "$root/tests/browser/package-lock.json")"
+}
+
+# fetch_browser_packages FOLDER: all packages, complete or not at all. None of their installation scripts runs.
+fetch_browser_packages() {
+  local folder="$1" log="$cache/logs/browser-packages.log" started=$SECONDS
+  [ -d "$folder" ] && return
+  mkdir -p "$cache/logs"
+  say "downloading the npm packages of the browser checks, once"
+  rm -rf "$folder.new"
+  mkdir -p "$folder.new"
+  cp "$root"/console/browser-tests/package*.json "$folder.new/"
+  if ! (cd "$folder.new" && npm ci --ignore-scripts --no-audit --no-fund) >"$log" 2>&1 </dev/null; then
+    tail -n 20 "$log" >&2
+    fail "npm could not download the packages of the browser checks; the whole log is $log"
+  fi
+  mv "$folder.new" "$folder"
+  say "downloaded the npm packages in $((SECONDS - started)) s"
+}
+
+install_browser() {
+  local packages
+  packages="$(browser_packages)"
+  need chromium "${ODRADEK_CHROMIUM:-chromium}"
+  # The checks of the layout need a font.
+  if installs_packages; then need fonts-dejavu-core /usr/share/fonts/truetype/dejavu/DejaVuSans.ttf; fi
+  need nodejs node
+  [ -d "$packages" ] || need npm npm
+  packages_present
+  node_present
+  [ -d "$packages" ] || locked browser-packages fetch_browser_packages "$packages"
+}
+
+if [ "${BASH_SOURCE[0]}" = "$0" ]; then
+  [ "${1:-}" = --packages ] || fail "usage: tools/setup/browser.sh --packages"
+  browser_packages
+fi

@@ -1,0 +1,145 @@
+#!/usr/bin/env bash
+# SPDX-License-Identifier: Apache-2.0
+# Kafka's own programs, for the client checks, the codec's differential test and the benchmarks: Apache Kafka's
+# jars from Maven Central, a JDK, and kcat. `tools/setup/install clients` sources this file; it also runs alone.
+#
+# usage: tools/setup/clients.sh [--jars | --clients-jar | --connect-jars | --connect-plugins | --streams-jars |
+#                         --flink-jars | --spring-jars | --migration-jars | --postgres]
+#   (nothing)           install what is missing; says nothing when all is there
+#   --jars              print the folder of Apache Kafka's jars, whether they are there or not
+#   --clients-jar       print the path of the newest kafka-clients jar (ODRADEK_KAFKA_CLIENTS_JAR)
+#   --connect-jars      print the folder of Kafka Connect's and MirrorMaker's jars
+#   --connect-plugins   print the folder of Kafka Connect's plugins for databases
+#   --streams-jars      print the folder of Kafka Streams' jars, with its test programs
+#   --flink-jars        print the folder of Apache Flink's jars
+#   --spring-jars       print the folder of Spring Boot's jars
+#   --migration-jars    print the folder of the newest Apache Kafka's jars
+#   --postgres          print the folder of PostgreSQL's server programs
+if [ "${BASH_SOURCE[0]}" = "$0" ]; then
+  set -euo pipefail
+  . "$(dirname "${BASH_SOURCE[0]}")/cache.sh"
+  . "$setup/packages.sh"
+  . "$setup/toolchains.sh"
+fi
+
+# jars_folder PART...: the folder of what these poms of tools/setup/jars name.
+jars_folder() {
+  local part poms=()
+  for part in "$@"; do poms+=("$setup/jars/$part/pom.xml"); done
+  echo "$cache/jars-$(key "" "${poms[@]}")"
+}
+
+clients_folder() { jars_folder kafka clients; }
+connect_folder() { jars_folder connect; }
+streams_folder() { jars_folder streams; }
+flink_folder() { jars_folder flink; }
+spring_folder() { jars_folder spring; }
+migration_folder() { jars_folder migration; }
+plugins_folder() { jars_folder debezium-postgres debezium-jdbc; }
+
+clients_jar() {
+  local version
+  version="$(sed -n 's|.*<kafka.version>\(.*\)</kafka.version>.*|\1|p' "$setup/jars/clients/pom.xml")"
+  echo "$(clients_folder)/clients/kafka-clients-$version.jar"
+}
+
+# fetch_jars FOLDER WHAT PART...: the jars of all parts, complete or not at all.
+fetch_jars() {
+  local folder="$1" what="$2" log="$cache/logs/jars.log" started=$SECONDS part
+  shift 2
+  [ -d "$folder" ] && return
+  mkdir -p "$cache/logs"
+  say "downloading the jars of $what from Maven Central, once"
+  rm -rf "$folder.new"
+  : >"$log"
+  for part in "$@"; do
+    if ! mvn -q -B -f "$setup/jars/$part/pom.xml" dependency:copy-dependencies \
+      -DincludeScope=runtime -DoutputDirectory="$folder.new/$part" >>"$log" 2>&1 </dev/null; then
+      tail -n 20 "$log" >&2
+      fail "Maven could not download the jars of $what; the whole log is $log"
+    fi
+  done
+  mv "$folder.new" "$folder"
+  say "downloaded $(find "$folder" -name '*.jar' | wc -l) jars in $((SECONDS - started)) s"
+}
+
+install_clients() {
+  local clients connect
+  clients="$(clients_folder)"
+  connect="$(connect_folder)"
+  need "openjdk-$java_minimum-jdk-headless" java
+  need "openjdk-$java_minimum-jdk-headless" javac
+  need kcat kcat
+  [[ -d "$clients" && -d "$connect" ]] || need maven mvn
+  packages_present
+  java_present
+  [ -d "$clients" ] || locked jars fetch_jars "$clients" "Apache Kafka (about 65 MB)" kafka clients
+  [ -d "$connect" ] || locked jars fetch_jars "$connect" "Kafka Connect (about 35 MB)" connect
+}
+
+# Kafka Streams, for the checks of transactions.
+install_streams() {
+  local streams
+  streams="$(streams_folder)"
+  [ -d "$streams" ] || need maven mvn
+  packages_present
+  [ -d "$streams" ] || locked jars fetch_jars "$streams" "Kafka Streams (about 105 MB)" streams
+}
+
+# Flink and Spring, for the checks of transactions.
+install_frameworks() {
+  local flink spring
+  flink="$(flink_folder)"
+  spring="$(spring_folder)"
+  [[ -d "$flink" && -d "$spring" ]] || need maven mvn
+  packages_present
+  [ -d "$flink" ] || locked jars fetch_jars "$flink" "Apache Flink (about 85 MB)" flink
+  [ -d "$spring" ] || locked jars fetch_jars "$spring" "Spring Boot (about 30 MB)" spring
+}
+
+# The newest Apache Kafka, and the programs that docs/migrate.md uses.
+install_migration() {
+  local migration
+  migration="$(migration_folder)"
+  need jq jq
+  [ -d "$migration" ] || need maven mvn
+  packages_present
+  [ -d "$migration" ] || locked jars fetch_jars "$migration" "the newest Apache Kafka (about 55 MB)" migration
+}
+
+# The databases, and Kafka Connect's plugins for them.
+install_databases() {
+  local plugins
+  plugins="$(plugins_folder)"
+  [ -x "$(postgres_programs)/initdb" ] || need postgresql initdb
+  need mariadb-server mariadbd
+  [ -d "$plugins" ] || need maven mvn
+  packages_present
+  [ -d "$plugins" ] || locked jars fetch_jars "$plugins" "Debezium (about 25 MB)" debezium-postgres debezium-jdbc
+}
+
+# Debian keeps PostgreSQL's server programs out of PATH, in a folder for each version.
+postgres_programs() {
+  local newest
+  newest="$(printf '%s\n' /usr/lib/postgresql/*/bin | sort -V | tail -n 1)"
+  if [ -x "$newest/initdb" ]; then echo "$newest"; else dirname "$(command -v initdb || echo /usr/bin/initdb)"; fi
+}
+
+if [ "${BASH_SOURCE[0]}" = "$0" ]; then
+  case "${1:-}" in
+  "") install_clients ;;
+  --jars) echo "$(clients_folder)/kafka" ;;
+  --clients-jar) clients_jar ;;
+  --connect-jars) echo "$(connect_folder)/connect" ;;
+  --streams-jars) echo "$(streams_folder)/streams" ;;
+  --flink-jars) echo "$(flink_folder)/flink" ;;
+  --spring-jars) echo "$(spring_folder)/spring" ;;
+  --migration-jars) echo "$(migration_folder)/migration" ;;
+  --connect-plugins) plugins_folder ;;
+  --postgres) postgres_programs ;;
+  *)
+    sed -n '3,/^if/s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" | grep -v '^if' >&2
+    exit 2
+    ;;
+  esac
+fi

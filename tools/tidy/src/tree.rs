@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Reads the files that git tracks.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// A text file of the tree.
+#[derive(Clone, Debug)]
+pub struct SourceFile {
+    /// Path from the root of the repository, with `/`.
+    pub path: String,
+    /// Its text.
+    pub text: String,
+}
+
+impl SourceFile {
+    /// Whether it is Rust code.
+    pub fn is_rust(&self) -> bool {
+        Path::new(&self.path).extension().is_some_and(|extension| extension == "rs")
+    }
+
+    /// Whether it is Rust code other than a crate's tests, examples and benchmarks. The crates in `tests` count too.
+    pub fn is_product_code(&self) -> bool {
+        let aside = ["/tests/", "/benches/", "/examples/", "/tests.rs", "_tests.rs"];
+        self.is_rust() && !aside.iter().any(|part| self.path.contains(part))
+    }
+
+    /// The text before the unit tests, which are the last module of a file. Tests in a file of their own do not end the
+    /// code: more may follow after `mod tests;`.
+    pub fn code_without_tests(&self) -> &str {
+        self.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default()
+    }
+}
+
+/// The root of the repository.
+fn root() -> PathBuf {
+    // Read at run time: clones that share a build folder also share this library.
+    let tidy = std::env::var_os("CARGO_MANIFEST_DIR").map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from);
+    tidy.ancestors().nth(2).expect("the crate is two folders below the root").to_owned()
+}
+
+/// All text files that git tracks or would track, except lock files.
+///
+/// # Panics
+/// If git fails: then nothing was checked.
+pub fn tracked_files() -> Vec<SourceFile> {
+    let listing = Command::new("git")
+        .args(["ls-files", "--cached", "--others", "--exclude-standard", "-z"])
+        .current_dir(root())
+        .output()
+        .expect("git lists the tree");
+    assert!(listing.status.success(), "git ls-files failed: {}", String::from_utf8_lossy(&listing.stderr));
+    let paths = String::from_utf8(listing.stdout).expect("paths are UTF-8");
+    let files: Vec<_> = paths
+        .split_terminator('\0')
+        .filter(|path| Path::new(path).extension().is_none_or(|extension| extension != "lock" && extension != "sum"))
+        .filter_map(|path| {
+            // Deleted files are listed until the deletion is committed. Binary files are skipped.
+            let text = std::fs::read_to_string(root().join(path)).ok()?;
+            Some(SourceFile { path: path.to_owned(), text })
+        })
+        .collect();
+    assert!(files.len() > 50, "only {} files found: the listing is broken", files.len());
+    files
+}
