@@ -7,6 +7,12 @@
 // Printer columns of the same type repeat it within one attribute.
 #![allow(clippy::duplicated_attributes)]
 
+// The derived code names `kube::core` and `kube::KubeSchema`, and not all of its paths can be configured. With the real `kube`,
+// this crate and all that use it would be compiled twice: with and without its client.
+extern crate self as kube;
+use kube_core as core;
+use kube_derive::KubeSchema;
+
 pub mod access;
 pub mod cluster;
 pub mod console;

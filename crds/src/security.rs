@@ -4,7 +4,7 @@
 // The schema derive repeats each struct inside of a function, where `pub` is unreachable.
 #![allow(unreachable_pub)]
 
-use kube::KubeSchema;
+use kube_derive::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

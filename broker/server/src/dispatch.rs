@@ -11,11 +11,13 @@ mod refused_request;
 mod sasl;
 
 use std::net::IpAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use odradek_disk::FileRegion;
+use odradek_net::listener::Listener;
 use odradek_net::{
     CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, ResponsePart, Service, StartedRequest,
 };
@@ -26,6 +28,7 @@ use odradek_wire::{
     ApiKey, DecodeError, Decoder, Encoder, Message, Request, RequestEffect, RequestHeader, ResponseHeader,
     api_versions, encode,
 };
+use tokio::net::TcpListener;
 
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
@@ -74,7 +77,7 @@ impl Dispatcher {
         }
         request.is_on_request_thread = true;
         let (this, owned) = (self.clone(), connection.clone());
-        self.start_on_request_thread(connection, move || this.handle(handler, request, body, &owned))
+        self.start_on_request_thread(connection, Box::new(move || this.handle(handler, request, body, &owned)))
     }
 
     /// Checks the rights of the client. Then handles the request, or forwards it.
@@ -141,7 +144,7 @@ impl Dispatcher {
             HandlerOutcome::Expensive(work) if is_on_request_thread => self.respond(work(), reply, connection, true),
             HandlerOutcome::Expensive(work) => {
                 let (this, owned) = (self.clone(), connection.clone());
-                self.start_on_request_thread(connection, move || this.respond(work(), reply, &owned, true))
+                self.start_on_request_thread(connection, Box::new(move || this.respond(work(), reply, &owned, true)))
             }
             HandlerOutcome::PendingOutcome(future) => {
                 let (this, connection) = (self.clone(), connection.clone());
@@ -166,11 +169,12 @@ impl Dispatcher {
     }
 
     /// Continues the start of a request where it delays no other one. The requests of brokers and the operator, which have
-    /// a listener of their own, never wait for those of clients.
+    /// a listener of their own, never wait for those of clients. `work` is boxed so that its task is compiled once, not twice
+    /// for each API.
     fn start_on_request_thread(
         &self,
         connection: &ConnectionContext,
-        work: impl FnOnce() -> StartedRequest + Send + 'static,
+        work: Box<dyn FnOnce() -> StartedRequest + Send>,
     ) -> StartedRequest {
         let (broker, flow) = (Arc::clone(&self.broker), connection.flow());
         let is_private = *connection.listener == *PRIVATE_LISTENER;
@@ -236,6 +240,11 @@ pub(crate) struct ParsedRequest {
     pub(crate) is_answered_here: bool,
     /// Whether the thread that starts the request may do expensive work.
     pub(crate) is_on_request_thread: bool,
+}
+
+/// [`Listener::run`], boxed so that the code of connections is compiled in this crate, which every profile optimises.
+pub fn serve(listener: Listener<Dispatcher>, socket: TcpListener) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    Box::pin(listener.run(socket))
 }
 
 impl Service for Dispatcher {
@@ -325,7 +334,7 @@ impl Dispatcher {
         }
         request.is_on_request_thread = true;
         let (this, owned) = (self.clone(), connection.clone());
-        self.start_on_request_thread(connection, move || this.execute(request, &owned))
+        self.start_on_request_thread(connection, Box::new(move || this.execute(request, &owned)))
     }
 
     /// Handles the request on this broker, or forwards it to the controller.

@@ -3,7 +3,7 @@
 //! owner. Does no I/O.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::{Resource, ResourceExt};
+use kube_core::{Resource, ResourceExt};
 use odradek_crds::names;
 use thiserror::Error;
 

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use k8s_openapi::jiff::Timestamp;
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::{Cluster, ClusterStatus};
 use odradek_plan::cluster::certificates::{self, text_of};
 use odradek_plan::cluster::status::ReconcileReport;

@@ -10,7 +10,7 @@ use odradek_net::limit_warnings::LimitWarnings;
 use odradek_net::listener::{Listener, ListenerSecurity};
 use odradek_peers::PRIVATE_LISTENER;
 use odradek_server::broker::Broker;
-use odradek_server::dispatch::Dispatcher;
+use odradek_server::dispatch::{self, Dispatcher};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -116,7 +116,7 @@ impl ListenerGroup {
                 tasks: tasks.clone(),
                 stopping: self.stopping.clone(),
             };
-            let accept = tasks.track_future(listener.run(socket));
+            let accept = tasks.track_future(dispatch::serve(listener, socket));
             self.service.broker().failure.spawn(&self.threads, "listener", accept);
         }
         Ok(tasks)

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::{Cluster, names};
 
 use super::lease::POD_UID_ANNOTATION;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::cluster::{Cluster, Listener};
 use odradek_crds::names;
 use odradek_crds::security::AuthenticationType;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::{Pod, Service};
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::cluster::{Listener, ListenerAddress, ListenerType};
 use odradek_crds::names;
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Taint};
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::Cluster;
 use odradek_crds::template::Toleration;
 

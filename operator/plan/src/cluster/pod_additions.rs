@@ -9,7 +9,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{
     Affinity, Container, EnvVar, PodSecurityContext, TopologySpreadConstraint, Volume, VolumeMount,
 };
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::{Cluster, names};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

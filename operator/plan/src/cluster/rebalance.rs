@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::cluster::{RebalancePreview, RebalanceStatus};
 use odradek_crds::{Cluster, names};
 

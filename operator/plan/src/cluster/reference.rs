@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use kube::{Resource, ResourceExt};
+use kube_core::{Resource, ResourceExt};
 use odradek_crds::Cluster;
 use odradek_crds::access::{AccessRule, NamespacesFrom};
 use odradek_crds::topic::ClusterRef;

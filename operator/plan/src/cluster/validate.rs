@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use kube::{Resource, ResourceExt};
+use kube_core::{Resource, ResourceExt};
 use odradek_crds::cluster::{Listener, ListenerAddress, StorageType};
 use odradek_crds::network::NetworkPolicyPeer;
 use odradek_crds::security::{Authorization, CertificateAuthority};

@@ -5,7 +5,7 @@
 //! work together, so a Cluster goes through each of them. The pod template of a version is fixed, so an update of the
 //! operator restarts no broker.
 
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::{Cluster, names};
 
 use super::ObservedCluster;

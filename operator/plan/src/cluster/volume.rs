@@ -6,7 +6,7 @@
 //! broker then copies its replicas again, and no other broker is refilled at the same time.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::{Cluster, names};
 
 use super::status::{NAME_TAKEN, PhaseFailure};

@@ -3,7 +3,7 @@
 //! identity`. Does no I/O.
 
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use serde::Deserialize;
 
 use super::pod::truncated;

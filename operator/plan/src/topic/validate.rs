@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::Topic;
 use odradek_model::TopicName;
 

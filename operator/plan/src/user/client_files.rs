@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::{User, names};
 use odradek_security::sasl::ScramMechanism;
 

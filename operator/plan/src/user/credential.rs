@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use k8s_openapi::api::core::v1::Secret;
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::user::SecretKeyRef;
 use odradek_crds::{User, names};
 use odradek_security::sasl::salt_like_kafka;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::User;
 use odradek_crds::user::{AclResourceType, AuthenticationType, Quotas};
 use odradek_security::acl::{Acl, ResourceType};

@@ -3,7 +3,7 @@
 
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::user::SecretKeyRef;
 use odradek_crds::{User, names};
 

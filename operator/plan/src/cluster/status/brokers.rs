@@ -2,7 +2,7 @@
 //! The state of each broker, for `kubectl describe`.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::ResourceExt;
+use kube_core::ResourceExt;
 use odradek_crds::cluster::BrokerStatus;
 use odradek_crds::{Cluster, ClusterStatus, names};
 
