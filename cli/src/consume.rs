@@ -24,7 +24,7 @@ mod format;
 use format::RecordFormat;
 
 /// How long the command takes at most to commit offsets and to leave the group when it ends.
-const LEAVE_LIMIT: Duration = Duration::from_secs(5);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -138,7 +138,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
             reader.commit(&mut client, membership).await?;
             membership.leave(&mut client).await
         };
-        match timeout(LEAVE_LIMIT, leave).await {
+        match timeout(LEAVE_TIMEOUT, leave).await {
             Ok(Err(error)) if !must_rejoin(&error) && outcome.is_ok() => return Err(error.into()),
             // The first error matters more. After a timeout the coordinator removes the member by itself.
             _ => {}

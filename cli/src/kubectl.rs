@@ -26,13 +26,13 @@ use resource::{Metadata, Resource};
 pub(crate) const FIELD_MANAGER: &str = "odradek";
 const TOPICS_AND_USERS: &str = "topics.odradek.dev,users.odradek.dev";
 /// How long kubectl waits for a response of the API server.
-const REQUEST_LIMIT: &str = "--request-timeout=10s";
+const REQUEST_TIMEOUT: &str = "--request-timeout=10s";
 /// How long kubectl may take: one request, before it the discovery of the API, and a plugin that renews credentials.
 const LIMIT: Duration = Duration::from_secs(30);
 /// Maximum size of kubectl's output: a list of 10,000 Topics, each about 3 KiB with its status and indentation.
-const OUTPUT_MAX: u64 = 32 * 1024 * 1024;
+const MAX_OUTPUT: u64 = 32 * 1024 * 1024;
 /// Number of existing objects that an error names, so that it fits into three lines of a terminal.
-const NAMED_MAX: usize = 5;
+const MAX_NAMED: usize = 5;
 
 /// Options that have the same meaning for kubectl.
 #[derive(Clone, Debug, Default, Args)]
@@ -138,10 +138,10 @@ impl KubectlOptions {
             // The most likely mistakes come first: another namespace, then another name.
             items
                 .sort_by_key(|Item { metadata }| (metadata.name != missing.name, metadata.namespace != self.namespace));
-            let named = items.iter().take(NAMED_MAX).map(|Item { metadata }| {
+            let named = items.iter().take(MAX_NAMED).map(|Item { metadata }| {
                 format!("{} in namespace {}", metadata.name, metadata.namespace.as_deref().unwrap_or_default())
             });
-            let more = (items.len() > NAMED_MAX).then(|| format!("and {} more", items.len() - NAMED_MAX));
+            let more = (items.len() > MAX_NAMED).then(|| format!("and {} more", items.len() - MAX_NAMED));
             return format!("these exist: {}", named.chain(more).collect::<Vec<_>>().join(", "));
         }
         format!("`kubectl get {resources} --all-namespaces` lists all {kind}s")
@@ -170,7 +170,7 @@ impl KubectlOptions {
     }
 
     fn arguments(&self, call: &Call<'_>) -> Vec<OsString> {
-        let fixed = [call.verb, call.resources, "--output=json", REQUEST_LIMIT];
+        let fixed = [call.verb, call.resources, "--output=json", REQUEST_TIMEOUT];
         let mut arguments: Vec<OsString> = fixed.iter().chain(call.options).map(Into::into).collect();
         let mut add = |option: &str, value: OsString| {
             let mut argument = OsString::from(option);
@@ -245,11 +245,11 @@ async fn finish(mut command: Command) -> io::Result<Finished> {
     Ok(Finished { status: child.wait().await?, stdout, stderr })
 }
 
-/// Reads at most [`OUTPUT_MAX`]. The program gets an error if it writes more.
+/// Reads at most [`MAX_OUTPUT`]. The program gets an error if it writes more.
 async fn read(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     if let Some(pipe) = pipe {
-        pipe.take(OUTPUT_MAX).read_to_end(&mut bytes).await?;
+        pipe.take(MAX_OUTPUT).read_to_end(&mut bytes).await?;
     }
     Ok(bytes)
 }

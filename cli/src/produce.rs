@@ -24,7 +24,7 @@ const WAITING_CHUNKS: usize = 16;
 /// The producer collects available lines up to this size before it writes them.
 const WRITE_BYTES: usize = 1 << 20;
 /// Maximum length of a line: the brokers' limit of a request (`socket.request.max.bytes`).
-const LINE_BYTES_MAX: usize = 100 << 20;
+const MAX_LINE_BYTES: usize = 100 << 20;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -255,8 +255,8 @@ fn read_lines(sender: &mpsc::Sender<anyhow::Result<Bytes>>) {
             Some(end) => buffer.split_to(start + end + 1),
             // The last line may have no end.
             None if length == 0 => buffer.split(),
-            None if buffer.len() > LINE_BYTES_MAX => {
-                let _ = sender.blocking_send(Err(anyhow!("a line is longer than {LINE_BYTES_MAX} bytes")));
+            None if buffer.len() > MAX_LINE_BYTES => {
+                let _ = sender.blocking_send(Err(anyhow!("a line is longer than {MAX_LINE_BYTES} bytes")));
                 return;
             }
             None => continue,

@@ -25,10 +25,10 @@ use progress::Progress;
 
 /// Default of `--timeout`. A broker restarts within seconds, so this is enough for the 200 that a Cluster can have.
 const TIMEOUT: Duration = Duration::from_mins(30);
-/// Time before the first request of `--wait`. It doubles up to [`INTERVAL_MAX`].
-const INTERVAL_MIN: Duration = Duration::from_millis(250);
+/// Time before the first request of `--wait`. It doubles up to [`MAX_INTERVAL`].
+const MIN_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum time between two requests of `--wait`. `kubectl` takes about 0.1 s of processor time for each.
-const INTERVAL_MAX: Duration = Duration::from_secs(2);
+const MAX_INTERVAL: Duration = Duration::from_secs(2);
 
 const RESTART_EXAMPLES: &str = "\
 Examples:
@@ -219,11 +219,11 @@ async fn send(change: &Change, dry_run: bool, yes: bool, options: &Options) -> a
 /// Errors of kubectl do not end the wait, since the operator continues.
 async fn wait(change: &Change, requested: &Resource, limit: Duration) -> anyhow::Result<Resource> {
     let Change { object, action, kubectl, .. } = change;
-    let (begun, mut interval, mut shown) = (Instant::now(), INTERVAL_MIN, String::new());
+    let (begun, mut interval, mut shown) = (Instant::now(), MIN_INTERVAL, String::new());
     let poll = async {
         loop {
             sleep(interval).await;
-            interval = (interval * 2).min(INTERVAL_MAX);
+            interval = (interval * 2).min(MAX_INTERVAL);
             let state = match kubectl.get::<Resource>(object).await {
                 Ok(resource) => match progress::of(change, requested, &resource) {
                     Progress::Complete => return Ok(resource),

@@ -23,10 +23,10 @@ use crate::security::{Authorization, CertificateAuthority, ListenerAuthenticatio
 use crate::template::{HostSpread, Resources, Template};
 
 /// Maximum number of certificates of a listener in the status.
-pub const LISTENER_CERTIFICATES_MAX: usize = 8;
+pub const MAX_LISTENER_CERTIFICATES: usize = 8;
 
 /// Maximum length of a Cluster's name. With the suffix `-<id>-0` a pod's name is still a DNS label.
-pub const CLUSTER_NAME_LENGTH_MAX: usize = 32;
+pub const MAX_CLUSTER_NAME_LENGTH: usize = 32;
 
 /// The desired state of a Cluster.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -406,7 +406,7 @@ pub struct ListenerStatus {
     pub addresses: Vec<ListenerAddress>,
     /// The certificates that clients have to trust, in PEM, if the listener has TLS.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = LISTENER_CERTIFICATES_MAX), inner(length(max = 16384)), extend("x-kubernetes-list-type" = "atomic"))]
+    #[schemars(length(max = MAX_LISTENER_CERTIFICATES), inner(length(max = 16384)), extend("x-kubernetes-list-type" = "atomic"))]
     pub certificates: Vec<String>,
 }
 

@@ -225,7 +225,7 @@ pub fn bootstrap_host(cluster: &str, namespace: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::CLUSTER_NAME_LENGTH_MAX;
+    use crate::cluster::MAX_CLUSTER_NAME_LENGTH;
 
     #[test]
     fn the_broker_id_is_parsed_only_from_names_of_the_same_cluster() {
@@ -258,7 +258,7 @@ mod tests {
             }
         }
         assert_eq!(all.len(), count);
-        let (cluster, listener) = ("c".repeat(CLUSTER_NAME_LENGTH_MAX), "l".repeat(11));
+        let (cluster, listener) = ("c".repeat(MAX_CLUSTER_NAME_LENGTH), "l".repeat(11));
         assert_eq!(external_bootstrap_service(&cluster, &listener).len(), 63);
         assert!(external_service(&cluster, &listener, 99_999_999).len() <= 63);
     }

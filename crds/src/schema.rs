@@ -4,20 +4,20 @@
 use schemars::{Schema, SchemaGenerator, json_schema};
 
 /// Maximum number of settings in `config`. Kafka has about 300 broker settings, of which users set a few.
-const SETTINGS_MAX: u32 = 256;
+const MAX_SETTINGS: u32 = 256;
 
 /// Maximum number of entries in a map of labels, annotations or node selectors.
-const STRING_MAP_MAX: u32 = 64;
+const MAX_STRING_MAP: u32 = 64;
 
 /// Maximum number of entries in a list of the pod template.
-const POD_LIST_MAX: u32 = 64;
+const MAX_POD_LIST: u32 = 64;
 
 /// Kafka settings. A structural schema cannot express "string, number or boolean", so the operator validates the
 /// values and reports errors in a condition.
 pub(crate) fn settings(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
-        "maxProperties": SETTINGS_MAX,
+        "maxProperties": MAX_SETTINGS,
         "additionalProperties": {"x-kubernetes-preserve-unknown-fields": true},
     })
 }
@@ -38,7 +38,7 @@ pub(crate) fn quantities(_: &mut SchemaGenerator) -> Schema {
 pub(crate) fn string_map(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
-        "maxProperties": STRING_MAP_MAX,
+        "maxProperties": MAX_STRING_MAP,
         "additionalProperties": {"type": "string", "maxLength": 1024},
     })
 }
@@ -53,7 +53,7 @@ pub(crate) fn pod_field(_: &mut SchemaGenerator) -> Schema {
 pub(crate) fn pod_list(generator: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "array",
-        "maxItems": POD_LIST_MAX,
+        "maxItems": MAX_POD_LIST,
         "x-kubernetes-list-type": "atomic",
         "items": pod_field(generator),
     })
@@ -63,7 +63,7 @@ pub(crate) fn pod_list(generator: &mut SchemaGenerator) -> Schema {
 pub(crate) fn named_pod_list(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "array",
-        "maxItems": POD_LIST_MAX,
+        "maxItems": MAX_POD_LIST,
         "x-kubernetes-list-type": "map",
         "x-kubernetes-list-map-keys": ["name"],
         "items": {

@@ -19,7 +19,7 @@ use tokio::process::Command;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
-use crate::certificates::START_LIMIT;
+use crate::certificates::START_TIMEOUT;
 use crate::command::output;
 use crate::control_plane::{ControlPlane, ControlPlaneOptions};
 use crate::daemon::DaemonCommand;
@@ -32,8 +32,8 @@ use crate::wait::until;
 use crate::workspace::Workspace;
 use crate::{artifacts, daemon, kubeconfig, leftovers, network, provisioner, tools};
 
-/// Time limit for kubectl and helm. Commands that wait have their own.
-const TOOL_LIMIT: Duration = Duration::from_mins(1);
+/// Timeout for kubectl and helm. Commands that wait have their own.
+const TOOL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The zones of the nodes, in their order.
 const ZONES: [&str; 3] = ["a", "b", "c"];
@@ -169,7 +169,7 @@ impl Cluster {
 
     /// Runs a kubectl command and returns its output.
     pub async fn kubectl<A: AsRef<OsStr>>(&self, arguments: impl IntoIterator<Item = A>) -> Result<String> {
-        output(self.kubectl_command(arguments)?, TOOL_LIMIT).await
+        output(self.kubectl_command(arguments)?, TOOL_TIMEOUT).await
     }
 
     /// Applies a manifest.
@@ -189,7 +189,7 @@ impl Cluster {
 
     /// Runs a helm command and returns its output.
     pub async fn helm<A: AsRef<OsStr>>(&self, arguments: impl IntoIterator<Item = A>) -> Result<String> {
-        output(self.helm_command(arguments)?, 2 * TOOL_LIMIT).await
+        output(self.helm_command(arguments)?, 2 * TOOL_TIMEOUT).await
     }
 
     /// A command on this machine with the network and DNS of a pod, so that clients need no image. Fails for a
@@ -324,7 +324,7 @@ impl OwnCluster {
 
 async fn wait_until_ready(nodes: &mut [Node], client: &Client) -> Result<()> {
     let objects: Api<NodeObject> = Api::all(client.clone());
-    until("every node is Ready", START_LIMIT, async || {
+    until("every node is Ready", START_TIMEOUT, async || {
         for node in nodes.iter_mut() {
             node.check_running()?;
         }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs short-lived programs with a time limit. Errors contain what the program printed.
+//! Runs short-lived programs with a timeout. Errors contain what the program printed.
 
 use std::ffi::OsStr;
 use std::io::{Read as _, Seek as _};
@@ -13,7 +13,7 @@ use tokio::process::Command;
 use crate::tools;
 
 /// For programs that only make system calls, which take milliseconds.
-const SYSTEM_LIMIT: Duration = Duration::from_secs(30);
+const SYSTEM_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The standard output of a program. If the program fails, the error contains its standard error.
 pub async fn output(command: Command, limit: Duration) -> Result<String> {
@@ -35,14 +35,14 @@ pub async fn output_with_input(mut command: Command, input: Stdio, limit: Durati
 pub async fn system<A: AsRef<OsStr>>(program: &str, arguments: impl IntoIterator<Item = A>) -> Result<String> {
     let mut command = Command::new(tools::system(program)?);
     command.args(arguments);
-    output(command, SYSTEM_LIMIT).await
+    output(command, SYSTEM_TIMEOUT).await
 }
 
 /// As [`system`], for tear-down in `drop`, which cannot await.
 pub fn system_blocking<A: AsRef<OsStr>>(program: &str, arguments: impl IntoIterator<Item = A>) -> Result<String> {
     let mut command = StdCommand::new(tools::system(program)?);
     command.args(arguments);
-    output_blocking(command, SYSTEM_LIMIT)
+    output_blocking(command, SYSTEM_TIMEOUT)
 }
 
 /// As [`output`], for code that cannot await.
@@ -85,7 +85,7 @@ mod tests {
     use std::time::Instant;
 
     #[test]
-    fn a_program_is_killed_at_its_time_limit() {
+    fn a_program_is_killed_at_its_timeout() {
         let started = Instant::now();
         let mut sleep = StdCommand::new("sleep");
         sleep.arg("60");
@@ -98,10 +98,10 @@ mod tests {
     fn output_larger_than_a_pipe_is_read_and_a_failure_has_the_standard_error() {
         let mut large = StdCommand::new("sh");
         large.args(["-c", "head -c 1000000 /dev/zero | tr '\\0' x"]);
-        assert_eq!(output_blocking(large, SYSTEM_LIMIT).unwrap().len(), 1_000_000);
+        assert_eq!(output_blocking(large, SYSTEM_TIMEOUT).unwrap().len(), 1_000_000);
         let mut failing = StdCommand::new("sh");
         failing.args(["-c", "echo the reason >&2; exit 3"]);
-        let error = output_blocking(failing, SYSTEM_LIMIT).unwrap_err().to_string();
+        let error = output_blocking(failing, SYSTEM_TIMEOUT).unwrap_err().to_string();
         assert!(error.contains("the reason") && error.contains('3'), "{error}");
     }
 }

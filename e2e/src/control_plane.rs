@@ -13,7 +13,7 @@ use kube::api::GetParams;
 use odradek_client_tests::{Process, ports};
 use rustix::process::Signal;
 
-use crate::certificates::{Authority, Identity, START_LIMIT, token_keys};
+use crate::certificates::{Authority, Identity, START_TIMEOUT, token_keys};
 use crate::daemon::DaemonCommand;
 use crate::workspace::Workspace;
 use crate::{kubeconfig, rights, tools};
@@ -166,7 +166,7 @@ impl ControlPlane {
         }
         let client = self.client().await?;
         let mut api_server = self.api_server_command.start(&self.logs)?;
-        let deadline = Instant::now() + START_LIMIT;
+        let deadline = Instant::now() + START_TIMEOUT;
         loop {
             api_server.check_running()?;
             self.etcd.as_mut().context("etcd does not run")?.check_running()?;
@@ -174,7 +174,7 @@ impl ControlPlane {
                 break;
             }
             if Instant::now() > deadline {
-                bail!("kube-apiserver is not ready after {START_LIMIT:?}\n{}", api_server.log_tail());
+                bail!("kube-apiserver is not ready after {START_TIMEOUT:?}\n{}", api_server.log_tail());
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::artifacts::{copy_files, new_folder, save_logs};
 use crate::cluster::Cluster;
 
-/// Time limit for all requests to the API server, which may be the component that failed.
+/// Timeout for all requests to the API server, which may be the component that failed.
 const LIMIT: Duration = Duration::from_mins(3);
 const REQUEST_TIMEOUT: &str = "--request-timeout=20s";
 /// Lines of each pod's log: a few megabytes, and more than a scenario's pod writes.

@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::command::output;
 use crate::tools;
 
-/// Time limit of a block of commands. kubectl waits for nothing in them.
+/// Timeout of a block of commands. kubectl waits for nothing in them.
 const LIMIT: Duration = Duration::from_mins(1);
 
 /// The commands of a page, with a folder for the files that they write.

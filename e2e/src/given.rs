@@ -13,7 +13,7 @@ use crate::command::output;
 use crate::namespaces::{OPERATOR_NAMESPACE, TEST_LABEL, scenario_namespaces};
 use crate::tools;
 
-/// Time limit for deleting a namespace, whose pods have a grace period of up to two minutes.
+/// Timeout for deleting a namespace, whose pods have a grace period of up to two minutes.
 const LIMIT: Duration = Duration::from_mins(4);
 const DEFINITIONS: [&str; 2] = ["clusters.odradek.dev", "topics.odradek.dev"];
 

@@ -17,7 +17,7 @@ use crate::wait::until;
 /// Not in `TMPDIR`, so that all users of the host find the same file.
 const LOCK_FILE: &str = "/tmp/odradek-e2e.lock";
 /// A run of all scenarios takes about ten minutes.
-const LOCK_LIMIT: Duration = Duration::from_mins(15);
+const LOCK_TIMEOUT: Duration = Duration::from_mins(15);
 
 /// The lock. Released on drop, and by the kernel when the process dies.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub struct LockHolder {
 impl HostLock {
     /// Waits until no other test cluster runs on this host, and locks it.
     pub async fn acquire() -> Result<Self> {
-        Self::acquire_file(Path::new(LOCK_FILE), LOCK_LIMIT).await
+        Self::acquire_file(Path::new(LOCK_FILE), LOCK_TIMEOUT).await
     }
 
     /// Locks the host; `None` if it is locked already.

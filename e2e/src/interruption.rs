@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Stops work at a time limit or when this process is asked to exit. The caller then continues and removes its cluster.
+//! Stops work at a timeout or when this process is asked to exit. The caller then continues and removes its cluster.
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ mod tests {
     const LONG: Duration = Duration::from_mins(1);
 
     #[tokio::test]
-    async fn work_ends_at_its_time_limit_or_at_a_signal() {
+    async fn work_ends_at_its_timeout_or_at_a_signal() {
         let mut interruption = Interruption::listen().unwrap();
         let (result, is_interrupted) = interruption.run(LONG, async { Ok(7) }).await;
         assert_eq!((result.unwrap(), is_interrupted), (7, false));

@@ -13,8 +13,8 @@ use crate::host_lock::HostLock;
 use crate::tools;
 
 const NAME: &str = "odradek-e2e";
-/// Time limit for the creation, which includes pulling the node image.
-const CREATE_LIMIT: Duration = Duration::from_mins(10);
+/// Timeout for the creation, which includes pulling the node image.
+const CREATE_TIMEOUT: Duration = Duration::from_mins(10);
 const LIMIT: Duration = Duration::from_mins(2);
 
 /// A running cluster of kind, deleted on drop.
@@ -51,7 +51,7 @@ impl KindCluster {
         let mut create = Command::new(tools::system("kind")?);
         create.args(["create", "cluster", "--name", NAME, "--wait", "5m", "--config"]).arg(&file);
         create.arg("--kubeconfig").arg(&kubeconfig);
-        let created = output(create, CREATE_LIMIT).await;
+        let created = output(create, CREATE_TIMEOUT).await;
         // From here on an early return deletes the cluster, also an incomplete one.
         let mut cluster = Self { kubeconfig, node_process: String::new(), dns: String::new(), _host_lock: host_lock };
         created?;

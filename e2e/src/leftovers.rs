@@ -15,8 +15,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{cgroups, network};
 
-/// Time limit for processes to exit after SIGKILL, which takes long only during disk I/O.
-const KILL_LIMIT: Duration = Duration::from_secs(10);
+/// Timeout for processes to exit after SIGKILL, which takes long only during disk I/O.
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Files of the CNI library, one for each network of a pod, loopback included.
 const NETWORK_RESULTS: &str = "/var/lib/cni/results";
@@ -45,7 +45,7 @@ impl Drop for Remover {
 /// Removes everything. The paths of the cluster's files start with `folder_prefix`.
 #[expect(clippy::disallowed_methods, reason = "tear-down runs in drop, which cannot await")]
 pub fn remove(folder_prefix: &Path) {
-    let deadline = Instant::now() + KILL_LIMIT;
+    let deadline = Instant::now() + KILL_TIMEOUT;
     loop {
         let left = processes();
         if left.is_empty() {

@@ -24,7 +24,7 @@ use crate::wait::until;
 const KEYS: u32 = 24;
 /// The consumer group.
 pub const GROUP: &str = "load";
-/// Time limit until the clients have started, or have processed what is pending. A JVM starts within 2 s, or within
+/// Timeout until the clients have started, or have processed what is pending. A JVM starts within 2 s, or within
 /// 10 s while compilers run, and requests time out after 30 s.
 const LIMIT: Duration = Duration::from_mins(2);
 

@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
-use crate::certificates::START_LIMIT;
+use crate::certificates::START_TIMEOUT;
 use crate::command::output;
 use crate::control_plane::ControlPlane;
 use crate::daemon::DaemonCommand;
@@ -22,8 +22,8 @@ use crate::{cgroups, network, tools};
 /// The image of the pause container, built by `tools/setup/tool pause-image`.
 pub const PAUSE_IMAGE: &str = "localhost/odradek-pause:1";
 
-/// Time limit for importing an image. 100 MB take a second, but a build may keep the disk busy.
-const IMPORT_LIMIT: Duration = Duration::from_mins(2);
+/// Timeout for importing an image. 100 MB take a second, but a build may keep the disk busy.
+const IMPORT_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A running node.
 pub struct Node {
@@ -82,7 +82,7 @@ impl Node {
     pub async fn pull(&self, image: &str, hosts: &Path) -> Result<()> {
         let mut command = images_command(&self.socket)?;
         command.args(["pull", "--hosts-dir"]).arg(hosts).arg(image);
-        output(command, IMPORT_LIMIT).await?;
+        output(command, IMPORT_TIMEOUT).await?;
         Ok(())
     }
 
@@ -110,7 +110,7 @@ async fn start_kubelet(command: &DaemonCommand, logs: &Path) -> Result<Process> 
     // An earlier kubelet has bound it, and does not need the file.
     let _ = std::fs::remove_file(DEVICE_PLUGINS);
     let mut kubelet = command.start(logs)?;
-    until("the kubelet listens for device plugins", START_LIMIT, async || {
+    until("the kubelet listens for device plugins", START_TIMEOUT, async || {
         kubelet.check_running()?;
         ensure!(Path::new(DEVICE_PLUGINS).exists(), "{DEVICE_PLUGINS} does not exist");
         Ok(())
@@ -129,16 +129,16 @@ fn images_command(socket: &Path) -> Result<Command> {
 async fn import(socket: &Path, archive: &Path) -> Result<()> {
     let mut command = images_command(socket)?;
     command.arg("import").arg(archive);
-    output(command, IMPORT_LIMIT).await?;
+    output(command, IMPORT_TIMEOUT).await?;
     Ok(())
 }
 
 async fn wait_for_socket(socket: &Path, containerd: &Process) -> Result<()> {
-    let deadline = tokio::time::Instant::now() + START_LIMIT;
+    let deadline = tokio::time::Instant::now() + START_TIMEOUT;
     loop {
         let mut command = images_command(socket)?;
         command.args(["list", "-q"]);
-        match output(command, IMPORT_LIMIT).await {
+        match output(command, IMPORT_TIMEOUT).await {
             Ok(_) => return Ok(()),
             Err(error) if tokio::time::Instant::now() > deadline => {
                 return Err(error.context(format!("containerd does not respond\n{}", containerd.log_tail())));

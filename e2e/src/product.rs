@@ -27,8 +27,8 @@ pub fn later_version(minors: u32) -> String {
     format!("{}.{}.0", env!("CARGO_PKG_VERSION_MAJOR"), minor + minors)
 }
 
-/// Time limit until a broker is ready, which takes seconds on an idle machine.
-pub const READY_LIMIT: Duration = Duration::from_mins(3);
+/// Timeout until a broker is ready, which takes seconds on an idle machine.
+pub const READY_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// The archive of an image of a version, written by `make e2e` or `make images`.
 pub fn image_archive(name: &str, version: &str) -> Result<PathBuf> {
@@ -86,7 +86,7 @@ pub async fn restart_operator(cluster: &Cluster) -> Result<()> {
     let old = names().await?;
     ensure!(!old.trim().is_empty(), "the operator has no pod");
     cluster.kubectl(["delete", "pod", "--wait"].iter().chain(&pods).copied().collect::<Vec<_>>()).await?;
-    until("a new operator is ready", READY_LIMIT, async || {
+    until("a new operator is ready", READY_TIMEOUT, async || {
         let ready = ["get", "pods", "-o", "jsonpath={.items[*].status.containerStatuses[*].ready}"];
         let ready = cluster.kubectl(ready.iter().chain(&pods).copied().collect::<Vec<_>>()).await?;
         ensure!(names().await? != old && !ready.is_empty() && !ready.contains("false"), "ready: {ready:?}");
@@ -229,7 +229,7 @@ pub async fn wait_for_condition(
     condition_kind: &str,
     status: &str,
 ) -> Result<Value> {
-    until(&format!("{kind} {name} has {condition_kind}={status}"), READY_LIMIT, async || {
+    until(&format!("{kind} {name} has {condition_kind}={status}"), READY_TIMEOUT, async || {
         let object = object(cluster, namespace, kind, name).await?;
         let found = condition(&object, condition_kind);
         let generation = object["metadata"]["generation"].as_i64();

@@ -26,8 +26,8 @@ use crate::tools;
 pub const STORAGE_CLASS: &str = "local";
 const PROVISIONER: &str = "odradek.dev/e2e-local";
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
-/// Time limit for mounting a file system in memory.
-const MOUNT_LIMIT: Duration = Duration::from_secs(10);
+/// Timeout for mounting a file system in memory.
+const MOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Polling is simpler than a watch, and there are few claims and volumes.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -103,7 +103,7 @@ fn mebibytes(size: Option<Quantity>) -> Option<u32> {
 async fn mount(command: &[&str], path: &Path) -> Result<()> {
     let mut process = Command::new(tools::system(command[0])?);
     process.args(&command[1..]).arg(path);
-    output(process, MOUNT_LIMIT).await.map(drop)
+    output(process, MOUNT_TIMEOUT).await.map(drop)
 }
 
 /// Does what a resizer of a storage driver does for a claim that has become larger.

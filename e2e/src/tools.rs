@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 use odradek_client_tests::wait_with_deadline;
 
 /// The longest build takes 7 minutes on 2 cores, and may have to wait for that of another process.
-const BUILD_LIMIT: Duration = Duration::from_mins(30);
+const BUILD_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// The root of the repository.
 pub fn project_root() -> &'static Path {
@@ -39,7 +39,7 @@ pub fn built(name: &str) -> Result<PathBuf> {
     // Standard error shows the progress.
     command.arg(name).stdin(Stdio::null()).stdout(printed_to.try_clone()?).stderr(Stdio::inherit());
     let mut child = command.spawn().context("running tools/setup/tool")?;
-    let status = wait_with_deadline(&mut child, BUILD_LIMIT, "tools/setup/tool")?;
+    let status = wait_with_deadline(&mut child, BUILD_TIMEOUT, "tools/setup/tool")?;
     ensure!(status.success(), "tools/setup/tool {name}: {status}");
     let mut path = String::new();
     printed_to.rewind()?;

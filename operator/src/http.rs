@@ -20,7 +20,7 @@ use tracing::{debug, info};
 use crate::metrics::Metrics;
 
 /// Maximum number of connections, for the kubelet's probes and a few scrapers.
-const CONNECTIONS_MAX: usize = 32;
+const MAX_CONNECTIONS: usize = 32;
 /// Timeout for the headers of a request.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum lifetime of a connection.
@@ -55,7 +55,7 @@ pub async fn bind(address: SocketAddr) -> anyhow::Result<TcpListener> {
 
 /// Serves requests. Never returns.
 pub async fn serve(listener: TcpListener, health: Health, metrics: Metrics) {
-    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
         let stream = match listener.accept().await {

@@ -25,7 +25,7 @@ use support::{small_cluster, until};
 
 /// Maximum private memory of an idle operator, in KiB. Its code adds up to 20 MiB, which the kernel can drop, and more
 /// in a build for tests.
-const PRIVATE_KIB_MAX: u64 = 10 * 1024;
+const MAX_PRIVATE_KIB: u64 = 10 * 1024;
 
 struct Process {
     child: Child,
@@ -153,7 +153,7 @@ async fn the_binary_works_with_the_permissions_of_the_plain_install() {
     a_user_waits_for_nothing_when_it_is_deleted(&client).await;
     let private = first.private_kib();
     println!("private memory: leader {private} KiB, standby {} KiB", second.private_kib());
-    assert!(private < PRIVATE_KIB_MAX, "{private} KiB of private memory, the limit is {PRIVATE_KIB_MAX}");
+    assert!(private < MAX_PRIVATE_KIB, "{private} KiB of private memory, the limit is {MAX_PRIVATE_KIB}");
 
     // After a kill the other process acquires the Lease once it has expired.
     first.child.kill().unwrap();

@@ -39,7 +39,7 @@ check("a first day by keyboard alone", async ({ browser, step }) => {
   const button = (name) => page.getByRole("button", { name, exact: true });
   const field = (name) => page.getByLabel(name, { exact: true });
   const title = () => page.getByRole("heading", { level: 1 }).textContent();
-  // The two keys of a shortcut have a time limit, which a busy machine could miss.
+  // The two keys of a shortcut have a timeout, which a busy machine could miss.
   const openSection = (name, key) =>
     isShort
       ? open(page.getByRole("navigation", { name: "Sections" }).getByRole("link", { name }))

@@ -2,7 +2,7 @@
 //! How long coordinators took to read their journals (`partition-load-time` in Kafka's metrics).
 use std::sync::{Mutex, PoisonError};
 
-/// See the module. Counts all journals since the start of the broker.
+/// Counts all journals since the start of the broker.
 #[derive(Debug, Default)]
 pub(crate) struct LoadTimes(Mutex<Totals>);
 

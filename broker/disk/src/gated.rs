@@ -137,7 +137,7 @@ impl Locks {
     }
 }
 
-/// See the module. Clones share the gate and the locks.
+/// Clones share the gate and the locks.
 #[derive(Debug, Clone)]
 pub struct GatedDisk {
     inner: Arc<dyn Disk>,

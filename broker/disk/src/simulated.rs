@@ -73,7 +73,7 @@ pub struct OperationCounts {
     pub shortages: u64,
 }
 
-/// See the module. Clones share the same disk.
+/// Clones share the same disk.
 #[derive(Debug, Clone)]
 pub struct SimulatedDisk {
     state: Arc<Mutex<State>>,

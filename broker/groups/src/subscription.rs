@@ -11,7 +11,6 @@ use odradek_coordinator_runtime::RecordReader;
 /// More topics than the metadata of a cluster can have.
 const MAX_TOPICS: usize = 150_000;
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Subscription {
     /// The sorted names, without separators.

@@ -40,7 +40,7 @@ pub(crate) struct StaticMemberReplacement {
     pub(crate) supports_skipping_assignment: bool,
 }
 
-/// See the module. A rebalance discards the changes, since the next generation has a record of its own.
+/// A rebalance discards the changes, since the next generation has a record of its own.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Unstored {
     pub(crate) proposal: Proposal,

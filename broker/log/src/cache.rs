@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// Default limit of open sealed segments. Containers usually have 65,536 file descriptors; this leaves room for
 /// 60,000 active segments and connections.
-const SEGMENTS_MAX: usize = 1024;
+const MAX_SEGMENTS: usize = 1024;
 /// Default limit of index memory. A full 1-GiB segment has a 2-MiB offset index (8 bytes per 4 KiB) and a time
 /// index of at most 3 MiB, so a few readers of old data fit.
-const INDEX_BYTES_MAX: usize = 16 << 20;
+const MAX_INDEX_BYTES: usize = 16 << 20;
 /// Limit of the files that all logs keep open for their next flush. A flush opens files too, so these must never use up
 /// those of the process.
 const MAX_OPEN_UNFLUSHED: usize = 64;
@@ -46,7 +46,7 @@ struct CacheState {
 
 impl Default for SegmentCache {
     fn default() -> Self {
-        Self::new(SEGMENTS_MAX, INDEX_BYTES_MAX)
+        Self::new(MAX_SEGMENTS, MAX_INDEX_BYTES)
     }
 }
 
@@ -91,7 +91,7 @@ impl SegmentCache {
 
     /// The default cache, with at most this many open segments.
     pub fn with_at_most(segments: usize) -> Self {
-        Self::new(segments.min(SEGMENTS_MAX), INDEX_BYTES_MAX)
+        Self::new(segments.min(MAX_SEGMENTS), MAX_INDEX_BYTES)
     }
 
     /// Removes the segment with this id.

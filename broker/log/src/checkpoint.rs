@@ -18,7 +18,7 @@ pub const CLEANER_CHECKPOINT: &str = "cleaner-offset-checkpoint";
 pub const HIGH_WATERMARK_CHECKPOINT: &str = "replication-offset-checkpoint";
 
 /// Size limit of a checkpoint: 100,000 partitions with names of 249 characters need 28 MB.
-const FILE_BYTES_MAX: usize = 64 << 20;
+const MAX_FILE_BYTES: usize = 64 << 20;
 
 /// Encodes a checkpoint.
 pub(crate) fn checkpoint_text(lines: impl ExactSizeIterator<Item = String>) -> String {
@@ -47,7 +47,7 @@ pub type PartitionOffsets = BTreeMap<TopicPartition, Offset>;
 /// Reads a checkpoint. A missing or corrupt one returns no offsets, and true if it is corrupt: that only makes
 /// recovery longer.
 pub fn read_offset_checkpoint(disk: &dyn Disk, path: &Path) -> Result<(PartitionOffsets, bool), DiskError> {
-    let bytes = match read_small_file(disk, path, FILE_BYTES_MAX) {
+    let bytes = match read_small_file(disk, path, MAX_FILE_BYTES) {
         Ok(Some(bytes)) => bytes,
         Ok(None) => return Ok((PartitionOffsets::new(), false)),
         Err(error) if error.kind == DiskErrorKind::TooLarge => return Ok((PartitionOffsets::new(), true)),

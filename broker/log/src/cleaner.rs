@@ -55,7 +55,7 @@ use std::sync::Arc;
 const STEP_BYTES: u64 = 1 << 20;
 /// Maximum number of segments that are merged at once: their files are open meanwhile, and all are deleted in one
 /// commit.
-const MERGED_SEGMENTS_MAX: usize = 256;
+const MAX_MERGED_SEGMENTS: usize = 256;
 
 /// Limits of a pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -351,7 +351,7 @@ impl CleaningPass {
         let index_entries = size / u64::from(self.settings.index_interval_bytes.max(1)) + 1;
         let index_bytes = index_entries * TIME_ENTRY_BYTES as u64;
         group.copied.is_empty()
-            || group.copied.len() < MERGED_SEGMENTS_MAX
+            || group.copied.len() < MAX_MERGED_SEGMENTS
                 && size <= u64::from(self.settings.segment_bytes)
                 && index_bytes <= u64::from(self.settings.segment_index_bytes)
                 && SegmentIndexes::fits(group.base_offset, end_offset - 1)

@@ -19,10 +19,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Size limit of the file: 100,000 epochs, far more than retention keeps.
-const FILE_BYTES_MAX: usize = 4 << 20;
+const MAX_FILE_BYTES: usize = 4 << 20;
 
 /// Size limit for appending in place: one page, about 300 epochs. Longer files are replaced.
-const IN_PLACE_BYTES_MAX: usize = 4 << 10;
+const MAX_IN_PLACE_BYTES: usize = 4 << 10;
 
 /// A leader epoch and its start offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,14 +101,14 @@ impl LeaderEpochCache {
     /// Loads the file; `None` if it is missing or corrupt, so that epochs must be rebuilt from the batches.
     pub(crate) fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, DiskError> {
         let path = dir.join(LEADER_EPOCH_CHECKPOINT);
-        let bytes = match read_small_file(disk, &path, FILE_BYTES_MAX) {
+        let bytes = match read_small_file(disk, &path, MAX_FILE_BYTES) {
             Ok(Some(bytes)) => bytes,
             Ok(None) => return Ok(None),
             Err(error) if error.kind == DiskErrorKind::TooLarge => return Ok(None),
             Err(error) => return Err(error),
         };
         let Some(entries) = Self::parse(&bytes) else { return Ok(None) };
-        let stored = String::from_utf8(bytes).ok().filter(|text| text.len() <= IN_PLACE_BYTES_MAX);
+        let stored = String::from_utf8(bytes).ok().filter(|text| text.len() <= MAX_IN_PLACE_BYTES);
         Ok(Some(Self { path, epochs: LeaderEpochs::new(entries), needs_store: false, stored }))
     }
 
@@ -137,7 +137,7 @@ impl LeaderEpochCache {
             write_file_durably(disk, &self.path, text.as_bytes())?;
         }
         self.needs_store = false;
-        self.stored = Some(text).filter(|text| text.len() <= IN_PLACE_BYTES_MAX);
+        self.stored = Some(text).filter(|text| text.len() <= MAX_IN_PLACE_BYTES);
         Ok(())
     }
 
@@ -228,7 +228,7 @@ fn only_appends_lines(old: &str, new: &str) -> bool {
         text.strip_prefix("0\n")?.split_once('\n')
     }
     let (Some((old_count, old_lines)), Some((new_count, new_lines))) = (parts(old), parts(new)) else { return false };
-    new.len() <= IN_PLACE_BYTES_MAX && old_count.len() == new_count.len() && new_lines.starts_with(old_lines)
+    new.len() <= MAX_IN_PLACE_BYTES && old_count.len() == new_count.len() && new_lines.starts_with(old_lines)
 }
 
 #[cfg(test)]

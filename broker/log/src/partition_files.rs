@@ -13,9 +13,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Size limit of an index file: a 2-GiB segment with an entry per 4 KiB, with a margin.
-const INDEX_FILE_BYTES_MAX: usize = 64 << 20;
+const MAX_INDEX_FILE_BYTES: usize = 64 << 20;
 /// Size limit of a producer snapshot: 1.4 million producers of 46 bytes.
-const SNAPSHOT_BYTES_MAX: usize = 64 << 20;
+const MAX_SNAPSHOT_BYTES: usize = 64 << 20;
 
 /// Reads the index files of a segment with `log_bytes` bytes; `None` if one is missing or corrupt.
 pub(crate) fn read_indexes(
@@ -24,7 +24,7 @@ pub(crate) fn read_indexes(
     base: Offset,
     log_bytes: u64,
 ) -> Result<Option<SegmentIndexes>, ReadError> {
-    let read = |kind: FileKind| match read_small_file(disk, &kind.path(dir, base), INDEX_FILE_BYTES_MAX) {
+    let read = |kind: FileKind| match read_small_file(disk, &kind.path(dir, base), MAX_INDEX_FILE_BYTES) {
         Err(error) if error.kind == DiskErrorKind::TooLarge => Ok(None),
         other => other,
     };
@@ -76,7 +76,7 @@ pub(crate) fn read_aborted_index(
     base: Offset,
 ) -> Result<Vec<AbortedTransaction>, ReadError> {
     let path = FileKind::AbortedIndex.path(dir, base);
-    let Some(bytes) = read_small_file(disk, &path, INDEX_FILE_BYTES_MAX)? else {
+    let Some(bytes) = read_small_file(disk, &path, MAX_INDEX_FILE_BYTES)? else {
         return Err(DiskError::new(DiskOperation::Open, &path, io::ErrorKind::NotFound.into()).into());
     };
     aborted::decode(base, &bytes).ok_or(ReadError::CorruptAbortedIndex { path })
@@ -125,7 +125,7 @@ pub(crate) fn read_producer_snapshot(
     dir: &Path,
     offset: Offset,
 ) -> Result<Option<ProducerStateManager>, LogError> {
-    match read_small_file(disk, &FileKind::ProducerSnapshot.path(dir, offset), SNAPSHOT_BYTES_MAX) {
+    match read_small_file(disk, &FileKind::ProducerSnapshot.path(dir, offset), MAX_SNAPSHOT_BYTES) {
         Ok(bytes) => Ok(bytes.and_then(|bytes| ProducerStateManager::decode_snapshot(&bytes))),
         Err(error) if error.kind == DiskErrorKind::TooLarge => Ok(None),
         Err(error) => Err(error.into()),

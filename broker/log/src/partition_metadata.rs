@@ -9,11 +9,11 @@ use odradek_model::TopicId;
 use std::path::Path;
 
 /// Size limit: the file has two short lines.
-const FILE_BYTES_MAX: usize = 1024;
+const MAX_FILE_BYTES: usize = 1024;
 
 /// Topic id of a partition directory; `None` if the file is missing or corrupt.
 pub fn read_topic_id(disk: &dyn Disk, dir: &Path) -> Result<Option<TopicId>, DiskError> {
-    let bytes = match read_small_file(disk, &dir.join(PARTITION_METADATA), FILE_BYTES_MAX) {
+    let bytes = match read_small_file(disk, &dir.join(PARTITION_METADATA), MAX_FILE_BYTES) {
         Ok(Some(bytes)) => bytes,
         Ok(None) => return Ok(None),
         Err(error) if error.kind == DiskErrorKind::TooLarge => return Ok(None),

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Maximum size of the reserve: several times the metadata log of 100,000 partitions, with its snapshot.
-const RESERVE_MAX_BYTES: u64 = 64 << 20;
+const MAX_RESERVE_BYTES: u64 = 64 << 20;
 /// Part of the volume that the reserve takes at most.
 const RESERVE_FRACTION: u64 = 16;
 /// Bytes that are written at most before the free space is measured again.
@@ -45,7 +45,7 @@ impl VolumeReserve {
         if self.unmeasured_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
             return Ok(());
         }
-        let reserved_bytes = (disk.total_bytes(&self.path)? / RESERVE_FRACTION).min(RESERVE_MAX_BYTES) / self.divisor;
+        let reserved_bytes = (disk.total_bytes(&self.path)? / RESERVE_FRACTION).min(MAX_RESERVE_BYTES) / self.divisor;
         let usable = disk.free_bytes(&self.path)?.saturating_sub(reserved_bytes);
         let Some(left) = usable.checked_sub(bytes) else {
             let reason = format!("the last {} MiB of the volume are for metadata", reserved_bytes >> 20);

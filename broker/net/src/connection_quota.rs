@@ -41,7 +41,6 @@ impl ConnectionMaxima {
     }
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct ConnectionQuota {
     max: ConnectionMaxima,

@@ -62,7 +62,6 @@ pub enum SaslState {
     },
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct SaslSession {
     /// The settings of the listener.

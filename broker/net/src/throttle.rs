@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// See the module. Without a throttle, the checks cost no look at the clock.
+/// Without a throttle, the checks cost no look at the clock.
 #[derive(Debug)]
 pub struct ConnectionThrottle {
     opened: Instant,

@@ -49,7 +49,6 @@ pub struct KeyEndpoint {
     pub max_back_off: Duration,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub struct TokenKeys {
     endpoint: KeyEndpoint,

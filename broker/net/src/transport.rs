@@ -20,7 +20,6 @@ const TLS_END: usize = 31;
 /// TLS over a socket.
 pub(super) type TlsStream = tokio_rustls::server::TlsStream<ReadAhead>;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) enum Transport {
     Plain(TcpStream),

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
 
-/// See the module. `K` identifies a client.
+/// `K` identifies a client.
 #[derive(Debug)]
 pub struct Turns<K: Clone + Eq + Hash> {
     state: Mutex<State<K>>,

@@ -77,4 +77,4 @@ pub use planted::PlantedBug;
 pub use read_replica::{ReadReplica, preferred_read_replica};
 pub use refusals::{BatchSequence, EarlyRefusal, EarlyRefusals};
 pub use view::{Fetched, ListedOffset, Located, OffsetSpec, PartitionView};
-pub use waits::{WAITS_MAX, WaitError, WaitToken, Waiting};
+pub use waits::{MAX_WAITS, WaitError, WaitToken, Waiting};

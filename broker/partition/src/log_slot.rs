@@ -7,7 +7,6 @@ use odradek_model::{LeaderEpoch, Offset, Timestamp};
 
 use crate::Log;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct LogSlot {
     /// `None` while a job has it. Boxed, so that taking it moves a pointer.

@@ -14,11 +14,11 @@ use crate::isolation::Isolation;
 /// Most consumers' fetches that may wait for one partition, and most produces and deletions. An entry takes some 150
 /// bytes, so this is 3 MiB. Further requests are answered at once, as after a timeout. Followers are few, and never
 /// refused.
-pub const WAITS_MAX: usize = 10_000;
+pub const MAX_WAITS: usize = 10_000;
 
 /// Most appends whose sizes are remembered between the visible end and the log end. Further appends are merged into
 /// the last one, and their bytes count as visible with it: a fetch may be woken early, but never late.
-const PENDING_APPENDS_MAX: usize = 1_024;
+const MAX_PENDING_APPENDS: usize = 1_024;
 
 /// Identifies a waiting request; unique within a partition.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -36,8 +36,8 @@ pub enum Waiting {
 /// Why a request cannot wait.
 #[derive(Debug, Error, Clone, Copy, PartialEq, Eq)]
 pub enum WaitError {
-    /// [`WAITS_MAX`] requests of this kind are waiting. Answer now.
-    #[error("{WAITS_MAX} such requests wait for this partition already")]
+    /// [`MAX_WAITS`] requests of this kind are waiting. Answer now.
+    #[error("{MAX_WAITS} such requests wait for this partition already")]
     TooMany,
 }
 
@@ -158,7 +158,7 @@ impl Waits {
             Condition::Committed(_) | Condition::Deleted(_) => self.committed.len() + self.deleted.len(),
             Condition::Appended(_) => 0,
         };
-        if waiting >= WAITS_MAX {
+        if waiting >= MAX_WAITS {
             return Err(WaitError::TooMany);
         }
         let before = self.conditions.insert(token, condition);
@@ -271,7 +271,7 @@ struct VisibleBytes {
 
 impl VisibleBytes {
     fn record_append(&mut self, next_offset: Offset, size: i64) {
-        if self.pending.len() < PENDING_APPENDS_MAX {
+        if self.pending.len() < MAX_PENDING_APPENDS {
             self.pending.push_back((next_offset, size));
         } else {
             // Counts with the append before it: early, but never late.
@@ -403,7 +403,7 @@ mod tests {
     #[test]
     fn the_bound_holds_and_frees_again() {
         let mut waits = Waits::default();
-        for token in 0..WAITS_MAX as u64 {
+        for token in 0..MAX_WAITS as u64 {
             waits.wait_visible(WaitToken(token), Isolation::ReadCommitted, 0).expect("room");
         }
         let late = WaitToken(u64::MAX);
@@ -418,12 +418,12 @@ mod tests {
     #[test]
     fn a_frozen_watermark_keeps_a_bounded_account_and_wakes_no_later() {
         let mut waits = Waits::default();
-        let many = 10 * PENDING_APPENDS_MAX as i64;
+        let many = 10 * MAX_PENDING_APPENDS as i64;
         for offset in 1..=many {
             waits.record_append(offset, 10);
         }
         let bytes = &waits.uncommitted_fetches.bytes;
-        assert!(bytes.pending.len() <= PENDING_APPENDS_MAX && bytes.merged.len() <= 1);
+        assert!(bytes.pending.len() <= MAX_PENDING_APPENDS && bytes.merged.len() <= 1);
         waits.wait_bytes(WaitToken(1), Isolation::ReadUncommitted, many as u64 * 10).expect("room");
         let mut woken = Vec::new();
         waits.take_visible(Isolation::ReadUncommitted, many, &mut woken);

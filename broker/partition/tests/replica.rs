@@ -9,9 +9,9 @@ use odradek_disk::{DiskOperation, Fault, Resource, Shortage, SimulatedDisk, read
 use odradek_log::LogSettings;
 use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, Timestamp, TopicSettings};
 use odradek_partition::{
-    Acks, AppendError, AppendOutcome, Isolation, Leadership, LeadershipError, ListOffsetsError, LocalBroker,
-    OffsetSpec, Partition, PartitionEffect, PartitionSettings, ProduceOutcome, ProduceWait, WAITS_MAX, WaitError,
-    WaitToken, Waiting,
+    Acks, AppendError, AppendOutcome, Isolation, Leadership, LeadershipError, ListOffsetsError, LocalBroker, MAX_WAITS,
+    OffsetSpec, Partition, PartitionEffect, PartitionSettings, ProduceOutcome, ProduceWait, WaitError, WaitToken,
+    Waiting,
 };
 use odradek_records::{BatchBuilder, BatchOptions, Batches, ValidatedBatch};
 use proptest::prelude::*;
@@ -304,16 +304,16 @@ fn a_change_of_role_refuses_queued_batches_and_keeps_the_running_write() {
 fn a_batch_is_refused_before_the_append_if_too_many_requests_wait() {
     let (mut partition, _) = leading(PLAIN);
     partition.become_leader(leadership(5, 2, 2, 2), START).expect("leads on");
-    for token in 0..WAITS_MAX as u64 {
+    for token in 0..MAX_WAITS as u64 {
         partition.enqueue(WaitToken(token), sequenced(token as i32), Acks::All, None, NOW).expect("queued");
     }
-    let one_more = sequenced(WAITS_MAX as i32);
+    let one_more = sequenced(MAX_WAITS as i32);
     let refused = partition.enqueue(WaitToken(u64::MAX), one_more.clone(), Acks::All, None, NOW);
     assert!(matches!(refused, Err(AppendError::Wait(WaitError::TooMany))), "{refused:?}");
     let job = partition.next_write().expect("no other write runs");
     let (outcomes, _) = partition.complete_write(job.run());
     assert!(outcomes.iter().all(|outcome| matches!(outcome.result, Ok((_, None)))), "the follower has nothing yet");
-    assert_eq!(partition.log_end_offset(), WAITS_MAX as Offset, "the refused batch is not in the log");
+    assert_eq!(partition.log_end_offset(), MAX_WAITS as Offset, "the refused batch is not in the log");
     // A request that has ended makes room, and its batch is repeated.
     assert!(partition.cancel(WaitToken(3)));
     partition.enqueue(WaitToken(u64::MAX), one_more, Acks::All, None, NOW).expect("queued");

@@ -25,7 +25,7 @@ const MAX_BACK_OFF: Duration = Duration::from_secs(1);
 /// A connection is closed if the other machine has not acknowledged a packet for this long, so that a new one is opened as
 /// soon as the network works again: the kernel would try the old one ever more rarely. It also answers for a process that
 /// is stopped.
-const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(2);
+const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum size of the responses to Challenge and AuthenticatePeer.
 pub(super) const MAX_AUTH_RESPONSE_SIZE: usize = 4096;
@@ -129,9 +129,9 @@ async fn connect_socket(address: impl ToSocketAddrs) -> io::Result<TcpStream> {
         use rustix::net::sockopt;
         // Without requests on their way, only keep-alive packets find out that the network is gone.
         sockopt::set_socket_keepalive(&socket, true)?;
-        sockopt::set_tcp_keepidle(&socket, UNACKNOWLEDGED_LIMIT)?;
-        sockopt::set_tcp_keepintvl(&socket, UNACKNOWLEDGED_LIMIT / 2)?;
-        sockopt::set_tcp_user_timeout(&socket, UNACKNOWLEDGED_LIMIT.as_millis() as u32)?;
+        sockopt::set_tcp_keepidle(&socket, UNACKNOWLEDGED_TIMEOUT)?;
+        sockopt::set_tcp_keepintvl(&socket, UNACKNOWLEDGED_TIMEOUT / 2)?;
+        sockopt::set_tcp_user_timeout(&socket, UNACKNOWLEDGED_TIMEOUT.as_millis() as u32)?;
     }
     Ok(socket)
 }

@@ -38,7 +38,6 @@ use crate::replication::{ControllerChannel, ReplicaClient, Replication, TaskCont
 /// Interval of the checks for `flush.ms`.
 const FLUSH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// See the module.
 #[derive(Debug)]
 pub struct ReplicaManager {
     /// The replicas.

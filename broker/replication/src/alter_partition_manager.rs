@@ -15,7 +15,7 @@ use odradek_partition::IsrChange;
 pub const RETRY_BACKOFF_MS: i64 = 50;
 
 /// Most changes in a batch. A change takes some 100 bytes, so a batch stays near 1 MB.
-pub const BATCH_ITEMS_MAX: usize = 10_000;
+pub const MAX_BATCH_ITEMS: usize = 10_000;
 
 /// The ISR change of one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,7 +61,7 @@ impl AlterPartitionManager {
             return None;
         }
         let due = self.waiting.iter().filter(|(_, (due, _))| *due <= now).map(|(key, _)| *key);
-        let due: Vec<_> = due.take(BATCH_ITEMS_MAX).collect();
+        let due: Vec<_> = due.take(MAX_BATCH_ITEMS).collect();
         if due.is_empty() {
             return None;
         }

@@ -59,7 +59,7 @@ const WAIT_MS_DURING_FLUSH: i64 = 10;
 const SUPPLEMENTARY_WAIT_MS: i64 = 100;
 
 /// A throttled request asks for at most one second's bytes, but for at least this many: a batch or two.
-const THROTTLED_BYTES_MIN: usize = 64 << 10;
+const MIN_THROTTLED_BYTES: usize = 64 << 10;
 
 /// How often the size of responses is halved at most on a slow link: 10 MiB become 40 KiB, a batch or two.
 const MAX_HALVINGS: u32 = 8;
@@ -435,7 +435,7 @@ impl Fetcher {
         match &self.throttle {
             Some(throttle) => {
                 let second = usize::try_from(throttle.bytes_per_second()).unwrap_or(usize::MAX);
-                bytes.min(second.max(THROTTLED_BYTES_MIN))
+                bytes.min(second.max(MIN_THROTTLED_BYTES))
             }
             None => bytes,
         }

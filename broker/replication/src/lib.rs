@@ -40,7 +40,7 @@ mod session;
 mod throttle;
 
 pub use alter_partition_manager::{
-    AlterPartitionBatch, AlterPartitionItem, AlterPartitionManager, BATCH_ITEMS_MAX, RETRY_BACKOFF_MS,
+    AlterPartitionBatch, AlterPartitionItem, AlterPartitionManager, MAX_BATCH_ITEMS, RETRY_BACKOFF_MS,
 };
 pub use fetcher::{FetchSettings, Fetcher, FetcherRequest, FetcherStep, PartitionFetchOutcome, PartitionRequest};
 pub use fetcher_manager::{FetcherChange, FetcherManager};

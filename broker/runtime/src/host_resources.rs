@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 /// fills the usual 128 within milliseconds.
 const LISTEN_BACKLOG: i32 = 4096;
 
-/// See the module. The default is for a broker with a process of its own.
+/// The default is for a broker with a process of its own.
 #[derive(Debug)]
 pub struct HostResources {
     /// The disk for all data.

@@ -119,7 +119,6 @@ enum Phase {
     Stopped,
 }
 
-/// See the module.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct BrokerLifecycle {

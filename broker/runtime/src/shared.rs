@@ -13,7 +13,7 @@ use odradek_quorum::{ControllerLease, DataFolder, FileLease, LeaseError};
 use crate::storage::{LEASE_FILE, StorageError};
 use crate::system::SystemRandom;
 
-/// See the module. The Lease file is beside the brokers' data folders and outlives each broker, like a Lease on
+/// The Lease file is beside the brokers' data folders and outlives each broker, like a Lease on
 /// Kubernetes: a write that a killed broker has started may still take effect.
 #[derive(Debug, Clone)]
 pub struct SharedCluster {

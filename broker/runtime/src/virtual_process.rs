@@ -28,7 +28,7 @@ const BLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a kill waits for threads to end. They end at their next step, unless a system call hangs.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// See the module. Dropping it kills without waiting.
+/// Dropping it kills without waiting.
 #[derive(Debug)]
 pub struct VirtualProcess {
     runtimes: Mutex<Option<[Runtime; 2]>>,

@@ -30,7 +30,6 @@ pub enum ReadExclusionError {
     },
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct VoterExclusion {
     disk: Arc<dyn Disk>,

@@ -30,7 +30,7 @@ use odradek_process::clock::{Clock, Random};
 use odradek_process::failure::FatalFailure;
 use odradek_process::health::Health;
 use odradek_process::threads::{ThreadPool, run_periodically};
-use odradek_records::DECOMPRESSED_BYTES_MAX;
+use odradek_records::MAX_DECOMPRESSED_BYTES;
 use odradek_replicas::folder::ReplicaFolder;
 use odradek_replicas::replication::Replication;
 use odradek_replicas::{MetadataCache, Replica, ReplicaManager, ReplicaManagerParts, Replicas, TopicReplicas};
@@ -187,7 +187,7 @@ impl Broker {
             transaction_questions,
             // Compaction needs up to four times as much: a quarter of the memory limit, of which reads may take an
             // eighth.
-            decompressed_bytes_max: (parts.reads.total() / 2).clamp(16 << 20, DECOMPRESSED_BYTES_MAX),
+            decompressed_bytes_max: (parts.reads.total() / 2).clamp(16 << 20, MAX_DECOMPRESSED_BYTES),
             cleaner_bytes: parts.reads.total() / 2,
         });
         let slots = parts.settings.number("max.incremental.fetch.session.cache.slots") as usize;

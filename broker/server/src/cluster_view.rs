@@ -11,7 +11,7 @@ use odradek_status_api::{BrokerView, ClusterView, ControllerView, DynamicSetting
 use crate::broker::Broker;
 
 /// Maximum number of brokers that are listed for a dynamic setting, so that the size of the view does not depend on them.
-const LISTED_BROKERS_MAX: usize = 10;
+const MAX_LISTED_BROKERS: usize = 10;
 
 impl Broker {
     /// The cluster according to the newest committed metadata that this broker has applied. `None` while the metadata
@@ -66,7 +66,7 @@ fn dynamic_settings(image: &Image) -> BTreeMap<String, DynamicSettingView> {
     for broker in image.brokers() {
         for name in names(BrokerSettingsScope::Broker(broker.id)) {
             let brokers = &mut found.entry(name).or_default().brokers;
-            if brokers.len() < LISTED_BROKERS_MAX {
+            if brokers.len() < MAX_LISTED_BROKERS {
                 brokers.push(broker.id.0);
             }
         }

@@ -31,7 +31,6 @@ pub use self::text::Format;
 pub(crate) use self::text::gzip;
 use crate::broker::Broker;
 
-/// See the module.
 #[derive(Debug)]
 pub struct Collector {
     broker: Arc<Broker>,

@@ -7,14 +7,13 @@
 use odradek_wire::field::Field;
 
 /// Of a list in a request: 250,000 names or partitions.
-const DECODED_BYTES_MAX: usize = 8 << 20;
+const MAX_DECODED_BYTES: usize = 8 << 20;
 /// Of a response: the settings of 5,000 topics.
-const RESPONSE_BYTES_MAX: usize = 32 << 20;
+const MAX_RESPONSE_BYTES: usize = 32 << 20;
 
 /// The error message of items for which a response has no space.
 pub(crate) const ASK_FOR_FEWER: &str = "the response would be too large; ask for fewer in one request";
 
-/// See the module.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RequestMemory {
     /// For the lists of the decoded request.
@@ -26,8 +25,8 @@ impl RequestMemory {
     /// With a budget of `reads` bytes for records that are read for clients, an eighth of the memory limit.
     pub(crate) fn new(reads: usize) -> Self {
         Self {
-            decoded_bytes: (reads / 8).clamp(DECODED_BYTES_MAX / 4, DECODED_BYTES_MAX),
-            response_bytes: (reads / 2).clamp(RESPONSE_BYTES_MAX / 8, RESPONSE_BYTES_MAX),
+            decoded_bytes: (reads / 8).clamp(MAX_DECODED_BYTES / 4, MAX_DECODED_BYTES),
+            response_bytes: (reads / 2).clamp(MAX_RESPONSE_BYTES / 8, MAX_RESPONSE_BYTES),
         }
     }
 

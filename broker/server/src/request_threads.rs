@@ -32,7 +32,6 @@ const UNREAD_CHECK: Duration = Duration::from_millis(100);
 /// With more partitions, a response that describes all of them takes longer than a millisecond.
 pub(crate) const FEW_PARTITIONS: usize = 2_000;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct RequestThreads {
     turns: Arc<Turns<Flow>>,

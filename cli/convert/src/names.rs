@@ -3,30 +3,30 @@
 
 use std::fmt::Write as _;
 
-use odradek_crds::cluster::CLUSTER_NAME_LENGTH_MAX;
+use odradek_crds::cluster::MAX_CLUSTER_NAME_LENGTH;
 use sha2::{Digest as _, Sha256};
 
 /// Maximum length of a resource's name (RFC 1123 subdomain).
-pub const NAME_LENGTH_MAX: usize = 253;
+pub const MAX_NAME_LENGTH: usize = 253;
 /// Maximum length of a namespace's name (RFC 1123 label).
-const LABEL_LENGTH_MAX: usize = 63;
+const MAX_LABEL_LENGTH: usize = 63;
 /// Bytes of the hash in a derived name. Two of 1,000 names that differ only in replaced characters have the same hash
 /// with a probability below one in a million.
 const HASH_BYTES: usize = 5;
 
 /// Whether Kubernetes accepts the name for a Topic, a User or a Secret.
 pub fn is_name(name: &str) -> bool {
-    name.len() <= NAME_LENGTH_MAX && name.split('.').all(is_label)
+    name.len() <= MAX_NAME_LENGTH && name.split('.').all(is_label)
 }
 
 /// Whether Kubernetes accepts the name for a namespace.
 pub fn is_namespace(name: &str) -> bool {
-    name.len() <= LABEL_LENGTH_MAX && is_label(name)
+    name.len() <= MAX_LABEL_LENGTH && is_label(name)
 }
 
 /// Whether a Cluster can have the name.
 pub fn is_cluster_name(name: &str) -> bool {
-    name.len() <= CLUSTER_NAME_LENGTH_MAX
+    name.len() <= MAX_CLUSTER_NAME_LENGTH
         && is_label(name)
         && name.starts_with(|first: char| first.is_ascii_lowercase())
 }
@@ -39,12 +39,12 @@ pub(crate) fn is_label_key(key: &str) -> bool {
 
 /// Whether Kubernetes accepts the value for a label.
 pub(crate) fn is_label_value(value: &str) -> bool {
-    value.len() <= LABEL_LENGTH_MAX && has_key_characters(value) && value.trim_matches(['-', '_', '.']) == value
+    value.len() <= MAX_LABEL_LENGTH && has_key_characters(value) && value.trim_matches(['-', '_', '.']) == value
 }
 
 /// Whether Kubernetes accepts the key for an entry of a Secret.
 pub(crate) fn is_secret_key(key: &str) -> bool {
-    (1..=NAME_LENGTH_MAX).contains(&key.len()) && has_key_characters(key)
+    (1..=MAX_NAME_LENGTH).contains(&key.len()) && has_key_characters(key)
 }
 
 fn has_key_characters(text: &str) -> bool {
@@ -59,12 +59,12 @@ fn is_label(part: &str) -> bool {
 /// The name if Kubernetes accepts it. Otherwise a similar one that ends with a hash of it, so that `a_b` and `A_B` get
 /// different names.
 pub fn resource_name(name: &str) -> String {
-    if is_name(name) { name.to_owned() } else { derived(name, NAME_LENGTH_MAX) }
+    if is_name(name) { name.to_owned() } else { derived(name, MAX_NAME_LENGTH) }
 }
 
 /// As [`resource_name`], for a Cluster.
 pub fn cluster_name(name: &str) -> String {
-    if is_cluster_name(name) { name.to_owned() } else { derived(name, CLUSTER_NAME_LENGTH_MAX) }
+    if is_cluster_name(name) { name.to_owned() } else { derived(name, MAX_CLUSTER_NAME_LENGTH) }
 }
 
 fn derived(name: &str, length_max: usize) -> String {

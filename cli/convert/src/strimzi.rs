@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 pub use context::Options;
-pub use input::{BYTES_MAX, File, InputError};
+pub use input::{File, InputError, MAX_BYTES};
 
 use crate::{Conversion, Severity, validate};
 use context::Context;

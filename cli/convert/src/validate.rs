@@ -17,9 +17,9 @@ use serde_json::{Map, Value, json};
 use crate::{names, resource, schema};
 
 /// Maximum length of the common name in a certificate (RFC 5280).
-const COMMON_NAME_LENGTH_MAX: usize = 64;
+const MAX_COMMON_NAME_LENGTH: usize = 64;
 /// Maximum size of all annotations of an object on Kubernetes.
-const ANNOTATION_BYTES_MAX: usize = 256 << 10;
+const MAX_ANNOTATION_BYTES: usize = 256 << 10;
 
 /// Why the resource would be refused, each with the path of a field; empty if it is accepted.
 pub fn refusals(resource: &Value) -> Vec<String> {
@@ -34,12 +34,12 @@ pub fn refusals(resource: &Value) -> Vec<String> {
     if !(if kind == "Cluster" { names::is_cluster_name(name) } else { names::is_name(name) }) {
         errors.push(format!("metadata.name: not valid for a {kind}"));
     }
-    if spec["authentication"]["type"] == "tls" && name.len() > COMMON_NAME_LENGTH_MAX {
+    if spec["authentication"]["type"] == "tls" && name.len() > MAX_COMMON_NAME_LENGTH {
         errors
-            .push(format!("metadata.name: a User with a certificate has at most {COMMON_NAME_LENGTH_MAX} characters"));
+            .push(format!("metadata.name: a User with a certificate has at most {MAX_COMMON_NAME_LENGTH} characters"));
     }
-    if metadata["annotations"].to_string().len() > ANNOTATION_BYTES_MAX {
-        errors.push(format!("metadata.annotations: at most {ANNOTATION_BYTES_MAX} bytes are allowed"));
+    if metadata["annotations"].to_string().len() > MAX_ANNOTATION_BYTES {
+        errors.push(format!("metadata.annotations: at most {MAX_ANNOTATION_BYTES} bytes are allowed"));
     }
     for (index, rule) in spec["authorization"]["acls"].as_array().into_iter().flatten().enumerate() {
         errors.extend(compare_rule(rule).err().map(|error| format!("spec.authorization.acls[{index}]: {error}")));

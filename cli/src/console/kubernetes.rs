@@ -22,7 +22,7 @@ const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Resources in one response, as kubectl asks for them.
 const PAGE_SIZE: usize = 500;
 /// Size of a response: [`PAGE_SIZE`] resources of 16 KiB, several times the usual size.
-const RESPONSE_MAX: usize = 8 * 1024 * 1024;
+const MAX_RESPONSE: usize = 8 * 1024 * 1024;
 
 /// The resources of one Cluster.
 #[derive(Debug)]
@@ -150,7 +150,7 @@ impl ApiServer {
         let url = format!("{}/apis/{GROUP}/{VERSION}/namespaces/{}/{path}", self.url, namespace.trim());
         let request = http::Request::get(url).header("authorization", format!("Bearer {}", read("token")?.trim()));
         let tls = Tls::from_pem(read("ca.crt")?.as_bytes())?;
-        let response = odradek_client::http::send(request.body(Bytes::new())?, Some(&tls), RESPONSE_MAX).await?;
+        let response = odradek_client::http::send(request.body(Bytes::new())?, Some(&tls), MAX_RESPONSE).await?;
         if !response.status().is_success() {
             let status: Value = serde_json::from_slice(response.body()).unwrap_or_default();
             bail!(

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _, Read};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use odradek_convert::strimzi::{BYTES_MAX, File};
+use odradek_convert::strimzi::{File, MAX_BYTES};
 
 use crate::manifest_files;
 
@@ -13,7 +13,7 @@ const STANDARD_INPUT: &str = "-";
 
 /// Reads files, folders with their subfolders, and the standard input, which is the default.
 pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<File>> {
-    let mut remaining = BYTES_MAX;
+    let mut remaining = MAX_BYTES;
     if paths.is_empty() {
         ensure!(
             !io::stdin().is_terminal(),
@@ -38,7 +38,7 @@ fn read_file(name: String, source: io::Result<impl Read>, remaining: &mut usize)
     let mut bytes = Vec::new();
     let read = source.and_then(|source| source.take(*remaining as u64 + 1).read_to_end(&mut bytes));
     read.with_context(|| format!("cannot read {name}"))?;
-    ensure!(bytes.len() <= *remaining, "{name}: the input exceeds {} MiB; convert it in parts", BYTES_MAX >> 20);
+    ensure!(bytes.len() <= *remaining, "{name}: the input exceeds {} MiB; convert it in parts", MAX_BYTES >> 20);
     *remaining -= bytes.len();
     let text = String::from_utf8(bytes).ok().with_context(|| format!("{name} is not UTF-8; change its encoding"))?;
     Ok(File { name, text })

@@ -8,11 +8,11 @@ use crate::output::count;
 
 /// Larger Clusters have one line for all brokers of a zone with the same state. 16 lines leave room for the rest of
 /// the text on a terminal with 24 rows.
-const SINGLE_LINES_MAX: usize = 16;
+const MAX_SINGLE_LINES: usize = 16;
 /// Maximum number of brokers on a line that are named by their ids, which then need at most 15 characters.
-const IDS_MAX: usize = 4;
+const MAX_IDS: usize = 4;
 /// Longer names of zones have a line of their own. Those of the large clouds have at most 20 characters.
-const ZONE_WIDTH_MAX: usize = 24;
+const MAX_ZONE_WIDTH: usize = 24;
 /// Length of the bar for the broker with the most partitions.
 const BAR: i64 = 12;
 /// The column of the bars, which narrow terminals have no room for.
@@ -61,7 +61,7 @@ pub(super) fn write(page: &mut Page, summary: &Summary) {
 }
 
 fn fits(zone: &str) -> bool {
-    zone.chars().count() <= ZONE_WIDTH_MAX
+    zone.chars().count() <= MAX_ZONE_WIDTH
 }
 
 /// Brokers that share a line; at least one.
@@ -74,7 +74,7 @@ struct Row<'a> {
 
 /// The lines, by zone.
 fn rows(summary: &Summary) -> Vec<Row<'_>> {
-    let is_grouped = summary.brokers.len() > SINGLE_LINES_MAX;
+    let is_grouped = summary.brokers.len() > MAX_SINGLE_LINES;
     let mut brokers: Vec<&Broker> = summary.brokers.iter().collect();
     brokers.sort_by_key(|broker| broker.zone.as_deref());
     let mut rows: Vec<Row<'_>> = Vec::new();
@@ -115,7 +115,7 @@ impl Row<'_> {
     }
 
     fn ids(&self) -> String {
-        if self.brokers.len() > IDS_MAX {
+        if self.brokers.len() > MAX_IDS {
             return count(self.brokers.len(), "broker");
         }
         self.brokers.iter().map(|broker| broker.id.to_string()).collect::<Vec<_>>().join(",")

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use crate::output::duration;
 
 /// Messages have at least this width; narrower terminals break the lines.
-const MESSAGE_WIDTH_MIN: usize = 20;
+const MIN_MESSAGE_WIDTH: usize = 20;
 
 /// No colour and no weight.
 pub(super) const PLAIN: &str = "";
@@ -91,7 +91,7 @@ impl Page {
 
     /// Ends the line with this text. The line has reached this column; further lines begin there.
     pub(super) fn wrapped(&mut self, style: &str, column: usize, text: &str) {
-        let width = self.format.width.map_or(usize::MAX, |width| width.saturating_sub(column).max(MESSAGE_WIDTH_MIN));
+        let width = self.format.width.map_or(usize::MAX, |width| width.saturating_sub(column).max(MIN_MESSAGE_WIDTH));
         for (index, line) in wrap(text, width).iter().enumerate() {
             if index > 0 {
                 self.end_line();

@@ -31,10 +31,10 @@ const RECORDS_PER_SECOND: u32 = 300;
 /// Set for the background process that owns the cluster. The value is the file that the process creates when the
 /// demonstration is complete.
 const DONE_FILE: &str = "ODRADEK_DEMO_DONE";
-/// Time limit of the demonstration, including the builds of missing tools. Each step has a shorter one.
-const DEMO_LIMIT: Duration = Duration::from_hours(1);
-/// Time limit for the removal, which takes seconds.
-const REMOVAL_LIMIT: Duration = Duration::from_mins(2);
+/// Timeout of the demonstration, including the builds of missing tools. Each step has a shorter one.
+const DEMO_TIMEOUT: Duration = Duration::from_hours(1);
+/// Timeout for the removal, which takes seconds.
+const REMOVAL_TIMEOUT: Duration = Duration::from_mins(2);
 
 fn main() -> ExitCode {
     odradek_e2e::logging::start();
@@ -78,7 +78,7 @@ async fn start_in_background() -> Result<()> {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    let (outcome, is_interrupted) = interruption.run(DEMO_LIMIT, shown).await;
+    let (outcome, is_interrupted) = interruption.run(DEMO_TIMEOUT, shown).await;
     if is_interrupted {
         stop(&mut holder).await?;
     }
@@ -89,7 +89,7 @@ async fn start_in_background() -> Result<()> {
 async fn stop(holder: &mut Child) -> Result<()> {
     if let Some(process) = holder.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)) {
         kill_process(process, Signal::TERM)?;
-        tokio::time::timeout(REMOVAL_LIMIT, holder.wait()).await.context("removing the cluster takes too long")??;
+        tokio::time::timeout(REMOVAL_TIMEOUT, holder.wait()).await.context("removing the cluster takes too long")??;
     }
     Ok(())
 }
@@ -107,7 +107,7 @@ async fn remove_kept() -> Result<()> {
         );
         println!("stopping the demonstration (process {})", holder.process);
         kill_process(Pid::from_raw(holder.process).context("process 0")?, Signal::TERM)?;
-        until("the cluster is removed", REMOVAL_LIMIT, async || {
+        until("the cluster is removed", REMOVAL_TIMEOUT, async || {
             host_lock = HostLock::try_acquire()?;
             ensure!(host_lock.is_some(), "process {} still runs it", holder.process);
             Ok(())
@@ -137,9 +137,9 @@ async fn run(done: Option<&Path>) -> Result<()> {
     let mut interruption = Interruption::listen()?;
     let started = Instant::now();
     println!("# Start a Kubernetes cluster of three nodes in three zones on this machine");
-    let cluster = interruption.run(DEMO_LIMIT, Cluster::start()).await.0?;
+    let cluster = interruption.run(DEMO_TIMEOUT, Cluster::start()).await.0?;
     println!("  {:.1} s\n", started.elapsed().as_secs_f64());
-    let outcome = match interruption.run(DEMO_LIMIT, demonstrate(&cluster)).await {
+    let outcome = match interruption.run(DEMO_TIMEOUT, demonstrate(&cluster)).await {
         (Err(error), is_interrupted) => {
             if !is_interrupted {
                 match diagnosis::save(&cluster, "demo").await {
@@ -261,7 +261,7 @@ async fn change_under_load(cluster: &Cluster, load: &mut Load<'_>) -> Result<()>
     let process = product::broker_process(cluster, NAMESPACE, &pod).await?;
     println!("# Kill it\n$ kill -9 {}  # odradek-broker in pod {pod}", process.as_raw_nonzero());
     kill_process(process, Signal::KILL)?;
-    history.wait_until_recovered(begun, product::READY_LIMIT).await?;
+    history.wait_until_recovered(begun, product::READY_TIMEOUT).await?;
     println!("  Ready again after {:.1} s\n", begun.elapsed().as_secs_f64());
     print_gap(load, begun)?;
 

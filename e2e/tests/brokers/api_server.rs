@@ -10,7 +10,7 @@ use kube::api::{Api, DeleteParams, PostParams};
 use odradek_e2e::site::Site;
 use odradek_e2e::wait::until;
 
-use crate::run::{CONTROLLER_LIMIT, SERVE_LIMIT, ScenarioOutcome, ScenarioRun};
+use crate::run::{CONTROLLER_TIMEOUT, SERVE_TIMEOUT, ScenarioOutcome, ScenarioRun};
 
 const SOME_LOAD: Duration = Duration::from_secs(3);
 pub(crate) const LEASE: &str = "c-controller";
@@ -20,7 +20,7 @@ const BROKER_LEASE_RENEWED: Duration = Duration::from_secs(13);
 /// Longer than the duration of the controller Lease (6 s).
 const LEASE_EXPIRED: Duration = Duration::from_secs(10);
 /// Brokers repair the Lease within a few renewal intervals of 2 s.
-const REPAIR_LIMIT: Duration = Duration::from_secs(30);
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) async fn the_api_server_is_down_for_a_short_time(site: &mut Site, name: &str) -> Result<ScenarioOutcome> {
     the_api_server_is_down(site, name, Duration::from_secs(20)).await
@@ -40,11 +40,13 @@ async fn the_api_server_is_down(site: &mut Site, name: &str, time: Duration) -> 
     let before = run.controller().await?;
     site.plane.stop_api_server();
     run.continue_for(time).await;
-    run.wait_until_serving(SERVE_LIMIT).await.context("while the API server is down")?;
+    run.wait_until_serving(SERVE_TIMEOUT).await.context("while the API server is down")?;
     ensure!(run.controller().await? == before, "the controller changed while the API server was down");
     site.plane.start_api_server().await?;
     let versions = run.leases.versions().len();
-    run.leases.wait_for("the Lease is renewed again", REPAIR_LIMIT, |_| run.leases.versions().len() > versions).await?;
+    run.leases
+        .wait_for("the Lease is renewed again", REPAIR_TIMEOUT, |_| run.leases.versions().len() > versions)
+        .await?;
     run.continue_for(SOME_LOAD).await;
     ensure!(run.controller().await? == before, "the controller changed after the API server was back");
     run.finish().await?.unnoticed()
@@ -136,7 +138,7 @@ pub(crate) async fn the_lease_is_deleted(site: &mut Site, name: &str) -> Result<
     leases(&run).delete(LEASE, &DeleteParams::default()).await?;
     let repaired = run
         .leases
-        .wait_for("the Lease is created again", REPAIR_LIMIT, |version| {
+        .wait_for("the Lease is created again", REPAIR_TIMEOUT, |version| {
             version.uid != first.uid && version.holder.is_some()
         })
         .await?;
@@ -164,7 +166,7 @@ pub(crate) async fn the_lease_has_an_unknown_holder(site: &mut Site, name: &str)
     .await?;
     let acquired = run
         .leases
-        .wait_for("a broker acquires the Lease again", CONTROLLER_LIMIT, |version| {
+        .wait_for("a broker acquires the Lease again", CONTROLLER_TIMEOUT, |version| {
             i64::from(version.epoch) > epoch + 1 && version.holding_broker().is_some_and(|broker| broker < 3)
         })
         .await?;
@@ -190,17 +192,17 @@ pub(crate) async fn the_lease_is_malformed(site: &mut Site, name: &str) -> Resul
     let before = run.controller().await?;
     for (what, text, field) in MALFORMED {
         let (valid, malformed) = edit_lease(&run, |lease| set_field(lease, what, text)).await?;
-        until(&format!("the controller logs {field}"), REPAIR_LIMIT, async || {
+        until(&format!("the controller logs {field}"), REPAIR_TIMEOUT, async || {
             ensure!(run.brokers.log(before.0).contains(field), "no line contains the field");
             Ok(())
         })
         .await?;
         run.continue_for(LEASE_EXPIRED).await;
-        run.wait_until_serving(SERVE_LIMIT).await.with_context(|| format!("with {text:?} as {what}"))?;
+        run.wait_until_serving(SERVE_TIMEOUT).await.with_context(|| format!("with {text:?} as {what}"))?;
         ensure!(run.controller().await? == before, "the controller changed, with {text:?} as {what}");
         ensure_unchanged(&run, &malformed).await?;
         restore_lease(&run, &valid).await?;
-        until("the Lease is renewed again", REPAIR_LIMIT, async || {
+        until("the Lease is renewed again", REPAIR_TIMEOUT, async || {
             let newest = run.leases.newest().context("no Lease")?;
             ensure!(newest.sequence > sequence_of(&valid)?, "{newest:?}");
             Ok(())
@@ -281,7 +283,7 @@ pub(crate) async fn etcd_is_restored_from_a_backup(site: &mut Site, name: &str) 
     let (controller, epoch) = run.controller().await?;
     let backup = site.plane.snapshot_etcd()?;
     run.brokers.kill(controller)?;
-    let next = run.controllers.wait_for_epoch_above(epoch, CONTROLLER_LIMIT).await?.broker;
+    let next = run.controllers.wait_for_epoch_above(epoch, CONTROLLER_TIMEOUT).await?.broker;
     run.brokers.start(controller)?;
     run.wait_until_recovered("served before the restore after").await?;
     run.wait_until_in_sync().await?;
@@ -295,7 +297,7 @@ pub(crate) async fn etcd_is_restored_from_a_backup(site: &mut Site, name: &str) 
     // The restored Lease is held by a process that has been killed. The active controller repairs the Lease.
     let repaired = run
         .leases
-        .wait_for("the Lease is repaired", REPAIR_LIMIT, |version| {
+        .wait_for("the Lease is repaired", REPAIR_TIMEOUT, |version| {
             version.seen > fault && i64::from(version.epoch) > newer && version.holding_broker().is_some()
         })
         .await?;

@@ -10,7 +10,7 @@ use odradek_e2e::pod_identity::POD_UID;
 use odradek_e2e::site::Site;
 use odradek_e2e::wait::until;
 
-use crate::run::{SERVE_LIMIT, ScenarioOutcome, ScenarioRun};
+use crate::run::{SERVE_TIMEOUT, ScenarioOutcome, ScenarioRun};
 
 /// Longer than a Lease (6 s) and than a broker's session (6 s).
 const PAUSE: Duration = Duration::from_secs(15);
@@ -67,7 +67,7 @@ pub(crate) async fn the_controller_is_paused(site: &mut Site, name: &str) -> Res
     run.brokers.pause(controller)?;
     let next = run.wait_for_next_controller(epoch, fault).await?;
     ensure!(next != controller, "the paused broker is the controller");
-    run.wait_until_serving(SERVE_LIMIT).await?;
+    run.wait_until_serving(SERVE_TIMEOUT).await?;
     run.continue_for(PAUSE.saturating_sub(fault.elapsed())).await;
     // The broker does not notice the pause and still considers itself the controller.
     run.brokers.resume(controller)?;
@@ -83,7 +83,7 @@ pub(crate) async fn a_broker_is_paused(site: &mut Site, name: &str) -> Result<Sc
     let (controller, epoch) = run.controller().await?;
     let other = (controller + 1) % 3;
     run.brokers.pause(other)?;
-    let served = run.wait_until_serving(SERVE_LIMIT).await?;
+    let served = run.wait_until_serving(SERVE_TIMEOUT).await?;
     run.measure("served without it after", served);
     run.continue_for(PAUSE).await;
     run.brokers.resume(other)?;
@@ -129,7 +129,7 @@ pub(crate) async fn a_broker_that_stops_while_it_starts_releases_its_lease(
     let leases: Api<Lease> = Api::namespaced(run.client.clone(), run.identity.namespace());
     let lease = run.identity.broker_lease(broker);
     let holder = async || Ok::<_, kube::Error>(leases.get(&lease).await?.spec.and_then(|spec| spec.holder_identity));
-    until("the broker has acquired its Lease", SERVE_LIMIT, async || {
+    until("the broker has acquired its Lease", SERVE_TIMEOUT, async || {
         ensure!(holder().await?.is_some(), "the Lease has no holder");
         Ok(())
     })

@@ -10,17 +10,17 @@ use odradek_client_tests::{JavaTools, Random, native};
 use odradek_e2e::site::Site;
 use odradek_e2e::wait::until;
 
-use crate::run::{SERVE_LIMIT, ScenarioOutcome, ScenarioRun};
+use crate::run::{SERVE_TIMEOUT, ScenarioOutcome, ScenarioRun};
 
 const KILLS: u32 = 20;
 const JAVA_TOPIC: &str = "orders-of-java";
 const JAVA_PARTITIONS: i32 = 6;
-/// Longer than the time limit of a scenario.
-const JAVA_LIMIT: Duration = Duration::from_mins(25);
-/// Time limit until the Java client writes, after a compiler and a JVM have started.
-const JAVA_START_LIMIT: Duration = Duration::from_mins(1);
-/// Time limit until a restarted broker is back in all ISRs.
-const IN_SYNC_LIMIT: Duration = Duration::from_mins(1);
+/// Longer than the timeout of a scenario.
+const JAVA_TIMEOUT: Duration = Duration::from_mins(25);
+/// Timeout until the Java client writes, after a compiler and a JVM have started.
+const JAVA_START_TIMEOUT: Duration = Duration::from_mins(1);
+/// Timeout until a restarted broker is back in all ISRs.
+const IN_SYNC_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Creates the file that stops the Java clients, also if the scenario ends early.
 struct StopFile(PathBuf);
@@ -52,10 +52,10 @@ pub(crate) async fn brokers_are_killed_at_random(site: &mut Site, name: &str) ->
     let (to, file) = (bootstrap.clone(), stop.0.clone());
     let java = tokio::task::spawn_blocking(move || {
         let file = file.to_str().context("the folder's name is text")?;
-        let run = JavaTools::start()?.run_within(JAVA_LIMIT, "FailoverChecks", &[&to, JAVA_TOPIC, file], "")?;
+        let run = JavaTools::start()?.run_within(JAVA_TIMEOUT, "FailoverChecks", &[&to, JAVA_TOPIC, file], "")?;
         Ok::<_, anyhow::Error>(run.succeeded("FailoverChecks")?.stdout)
     });
-    until("the Java client writes", JAVA_START_LIMIT, async || {
+    until("the Java client writes", JAVA_START_TIMEOUT, async || {
         let to = bootstrap.clone();
         let (_, end) = tokio::task::spawn_blocking(move || native::offsets(&to, JAVA_TOPIC, 0)).await??;
         ensure!(end > 0, "the partition is empty");
@@ -71,9 +71,9 @@ pub(crate) async fn brokers_are_killed_at_random(site: &mut Site, name: &str) ->
         run.brokers.kill(broker)?;
         run.continue_for(down).await;
         run.brokers.start(broker)?;
-        run.wait_until_serving(SERVE_LIMIT).await.with_context(context)?;
+        run.wait_until_serving(SERVE_TIMEOUT).await.with_context(context)?;
         let bootstrap = bootstrap.clone();
-        let in_sync = move || native::wait_until_in_sync(&bootstrap, IN_SYNC_LIMIT);
+        let in_sync = move || native::wait_until_in_sync(&bootstrap, IN_SYNC_TIMEOUT);
         tokio::task::spawn_blocking(in_sync).await?.with_context(context)?;
     }
     run.wait_until_recovered("served after the last kill after").await?;

@@ -33,9 +33,9 @@ struct Scenario {
     run: for<'a> fn(&'a mut Site, &'static str) -> LocalBoxFuture<'a, Result<ScenarioOutcome>>,
 }
 
-/// Time limit of a scenario; the longest has an outage of ten minutes. Each wait in a scenario has a shorter limit
+/// Timeout of a scenario; the longest has an outage of ten minutes. Each wait in a scenario has a shorter limit
 /// and a better error.
-const SCENARIO_LIMIT: Duration = Duration::from_mins(20);
+const SCENARIO_TIMEOUT: Duration = Duration::from_mins(20);
 
 macro_rules! scenarios {
     ($($length:ident $module:ident::$name:ident,)*) => {
@@ -139,7 +139,7 @@ async fn run(scenarios: &[&Scenario]) -> Result<usize> {
         let started = Instant::now();
         let guarded = std::panic::AssertUnwindSafe((scenario.run)(&mut site, name)).catch_unwind();
         let guarded = guarded.map(|outcome| outcome.unwrap_or_else(|_| Err(anyhow!("the scenario panicked"))));
-        let (outcome, is_interrupted) = interruption.run(SCENARIO_LIMIT, guarded).await;
+        let (outcome, is_interrupted) = interruption.run(SCENARIO_TIMEOUT, guarded).await;
         let seconds = started.elapsed().as_secs_f64();
         match outcome {
             Ok(outcome) => {

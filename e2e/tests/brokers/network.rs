@@ -7,14 +7,14 @@ use anyhow::{Context as _, Result, ensure};
 use odradek_e2e::cuts::{cut, cut_both};
 use odradek_e2e::site::Site;
 
-use crate::run::{SERVE_LIMIT, ScenarioOutcome, ScenarioRun};
+use crate::run::{SERVE_TIMEOUT, ScenarioOutcome, ScenarioRun};
 
 /// Longer than a Lease (6 s) or a session (6 s) and the following election.
 const CUT: Duration = Duration::from_secs(25);
 /// Longer than a session, so that the old controller notices it too.
 const SHORT_CUT: Duration = Duration::from_secs(8);
 /// A second of silence, a probe of half a second, the election, and the back-off of clients.
-const GAP_LIMIT: Duration = Duration::from_millis(2_500);
+const GAP_TIMEOUT: Duration = Duration::from_millis(2_500);
 const SOME_LOAD: Duration = Duration::from_secs(3);
 
 /// The controller has no connection to other brokers. It still renews the Lease, and clients still reach it.
@@ -27,7 +27,7 @@ pub(crate) async fn the_controller_is_isolated(site: &mut Site, name: &str) -> R
     }
     let next = run.wait_for_next_controller(epoch, fault).await?;
     ensure!(next != controller, "the isolated controller has a later epoch");
-    let served = run.wait_until_serving(SERVE_LIMIT).await.context("while the old controller is isolated")?;
+    let served = run.wait_until_serving(SERVE_TIMEOUT).await.context("while the old controller is isolated")?;
     run.measure("served without it after", served);
     run.continue_for(CUT.saturating_sub(fault.elapsed())).await;
     site.heal().await?;
@@ -45,7 +45,7 @@ pub(crate) async fn a_broker_is_isolated(site: &mut Site, name: &str) -> Result<
     for other in (0..3).filter(|other| *other != isolated) {
         cut_both(Site::machine_of(isolated), Site::machine_of(other)).await?;
     }
-    let served = run.wait_until_serving(SERVE_LIMIT).await.context("while one broker is isolated")?;
+    let served = run.wait_until_serving(SERVE_TIMEOUT).await.context("while one broker is isolated")?;
     run.measure("served without it after", served);
     run.continue_for(CUT.saturating_sub(fault.elapsed())).await;
     ensure!(run.controller().await? == (controller, epoch), "the controller changed while another broker was isolated");
@@ -69,7 +69,7 @@ pub(crate) async fn a_broker_is_cut_off_ten_times(site: &mut Site, name: &str) -
         if isolated == controller {
             run.wait_for_next_controller(epoch, fault).await?;
         }
-        run.wait_until_serving(SERVE_LIMIT).await.with_context(|| format!("while broker {isolated} is cut off"))?;
+        run.wait_until_serving(SERVE_TIMEOUT).await.with_context(|| format!("while broker {isolated} is cut off"))?;
         run.continue_for(SHORT_CUT.saturating_sub(fault.elapsed())).await;
         let healed = Instant::now();
         run.measure(&format!("gap without broker {isolated}"), run.longest_gap(fault, healed));
@@ -77,7 +77,7 @@ pub(crate) async fn a_broker_is_cut_off_ten_times(site: &mut Site, name: &str) -
         run.wait_until_in_sync().await?;
         run.measure("gap after its return", run.longest_gap(healed, Instant::now()));
     }
-    run.finish().await?.without_gap_above(GAP_LIMIT)
+    run.finish().await?.without_gap_above(GAP_TIMEOUT)
 }
 
 pub(crate) async fn packets_from_the_controller_are_lost(site: &mut Site, name: &str) -> Result<ScenarioOutcome> {
@@ -103,7 +103,7 @@ async fn one_direction_is_cut(
     }
     let next = run.wait_for_next_controller(epoch, fault).await?;
     ensure!(next != controller, "the isolated controller has a later epoch");
-    let served = run.wait_until_serving(SERVE_LIMIT).await.context("while one direction is cut")?;
+    let served = run.wait_until_serving(SERVE_TIMEOUT).await.context("while one direction is cut")?;
     run.measure("served without it after", served);
     run.continue_for(CUT.saturating_sub(fault.elapsed())).await;
     site.heal().await?;
@@ -118,7 +118,7 @@ pub(crate) async fn the_controller_cannot_reach_the_api_server(site: &mut Site, 
     let before = run.controller().await?;
     cut_both(Site::machine_of(before.0), Site::control()).await?;
     run.continue_for(CUT).await;
-    run.wait_until_serving(SERVE_LIMIT).await.context("while the controller cannot reach the API server")?;
+    run.wait_until_serving(SERVE_TIMEOUT).await.context("while the controller cannot reach the API server")?;
     ensure!(run.controller().await? == before, "the controller changed, though it is in contact with its voters");
     site.heal().await?;
     run.wait_until_recovered("served with the API server after").await?;
@@ -131,7 +131,7 @@ pub(crate) async fn two_brokers_cannot_reach_each_other(site: &mut Site, name: &
     let mut run = ScenarioRun::start(site, name, 2).await?;
     let fault = Instant::now();
     cut_both(Site::machine_of(0), Site::machine_of(1)).await?;
-    let served = run.wait_until_serving(SERVE_LIMIT).await.context("while the brokers cannot reach each other")?;
+    let served = run.wait_until_serving(SERVE_TIMEOUT).await.context("while the brokers cannot reach each other")?;
     run.measure("one broker served after", served);
     run.continue_for(CUT.saturating_sub(fault.elapsed())).await;
     site.heal().await?;

@@ -20,19 +20,19 @@ use odradek_e2e::wait::until;
 use serde_json::{Value, json};
 
 /// An empty cluster serves within a second, but compilers may run at the same time.
-const START_LIMIT: Duration = Duration::from_mins(1);
-/// Time limit until all partitions serve again after a fault: a session of 6 s, a Lease of 6 s, an election with
+const START_TIMEOUT: Duration = Duration::from_mins(1);
+/// Timeout until all partitions serve again after a fault: a session of 6 s, a Lease of 6 s, an election with
 /// its back-off, loading a coordinator, and the back-off of clients. Doubled for a busy machine.
-pub(crate) const SERVE_LIMIT: Duration = Duration::from_secs(45);
-/// Time limit for the next controller.
-pub(crate) const CONTROLLER_LIMIT: Duration = Duration::from_secs(40);
-/// Time limit until all replicas are in sync and all brokers are voters. Voters change one at a time, and a dead
+pub(crate) const SERVE_TIMEOUT: Duration = Duration::from_secs(45);
+/// Timeout for the next controller.
+pub(crate) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(40);
+/// Timeout until all replicas are in sync and all brokers are voters. Voters change one at a time, and a dead
 /// voter is replaced only after 30 s.
-const IN_SYNC_LIMIT: Duration = Duration::from_secs(90);
+const IN_SYNC_TIMEOUT: Duration = Duration::from_secs(90);
 /// `delivery.timeout.ms` of the producer, longer than all faults.
 const DELIVERY_TIMEOUT: Duration = Duration::from_mins(5);
-/// Time limit for reading the whole topic at the end.
-const LOG_LIMIT: Duration = Duration::from_mins(2);
+/// Timeout for reading the whole topic at the end.
+const LOG_TIMEOUT: Duration = Duration::from_mins(2);
 
 pub(crate) const TOPIC: &str = "orders";
 const NEXT_CONTROLLER: &str = "next controller after";
@@ -181,7 +181,7 @@ impl ScenarioRun {
         while let Err(error) = controllers.wait_for_one(Duration::from_secs(1)).await {
             // The log of a broker that has exited says more than the missing controller.
             processes.check_running()?;
-            ensure!(begun.elapsed() < START_LIMIT, "after {START_LIMIT:?}: {error:#}");
+            ensure!(begun.elapsed() < START_TIMEOUT, "after {START_TIMEOUT:?}: {error:#}");
         }
         let mut measured = vec![("first controller after".to_owned(), begun.elapsed())];
 
@@ -193,7 +193,7 @@ impl ScenarioRun {
             2 => (2, &[("min.insync.replicas", "1")]),
             _ => (3, &[("min.insync.replicas", "2")]),
         };
-        let deadline = Instant::now() + START_LIMIT;
+        let deadline = Instant::now() + START_TIMEOUT;
         let new_topic = topic.clone();
         tokio::task::spawn_blocking(move || keyed::create(&new_topic, replicas, settings, deadline))
             .await?
@@ -215,8 +215,8 @@ impl ScenarioRun {
             steady: Instant::now(),
             measured: Vec::new(),
         };
-        run.wait_until_serving(START_LIMIT).await.context("before any fault")?;
-        run.wait_until_groups_commit(START_LIMIT).await.context("before any fault")?;
+        run.wait_until_serving(START_TIMEOUT).await.context("before any fault")?;
+        run.wait_until_groups_commit(START_TIMEOUT).await.context("before any fault")?;
         measured.push(("all served after".to_owned(), begun.elapsed()));
         // With a sole voter, the cluster stops while that broker is down.
         run.wait_until_all_vote().await.context("before any fault")?;
@@ -278,12 +278,12 @@ impl ScenarioRun {
 
     /// The active controller and its epoch.
     pub(crate) async fn controller(&self) -> Result<(i32, i64)> {
-        self.controllers.wait_for_one(CONTROLLER_LIMIT).await
+        self.controllers.wait_for_one(CONTROLLER_TIMEOUT).await
     }
 
     /// Waits for a controller with a higher epoch, and measures the time from `fault` to its first report.
     pub(crate) async fn wait_for_next_controller(&mut self, epoch: i64, fault: Instant) -> Result<i32> {
-        let report = self.controllers.wait_for_epoch_above(epoch, CONTROLLER_LIMIT).await?;
+        let report = self.controllers.wait_for_epoch_above(epoch, CONTROLLER_TIMEOUT).await?;
         self.measure(NEXT_CONTROLLER, report.at.saturating_duration_since(fault));
         Ok(report.broker)
     }
@@ -291,11 +291,11 @@ impl ScenarioRun {
     /// Waits until all partitions and groups serve after a fault and there is one active controller. Measures the
     /// time until the partitions serve as `what`.
     pub(crate) async fn wait_until_recovered(&mut self, what: &str) -> Result<()> {
-        let served = self.wait_until_serving(SERVE_LIMIT).await?;
+        let served = self.wait_until_serving(SERVE_TIMEOUT).await?;
         self.measure(what, served);
-        self.wait_until_groups_commit(SERVE_LIMIT).await?;
+        self.wait_until_groups_commit(SERVE_TIMEOUT).await?;
         self.brokers.check_running()?;
-        self.controllers.wait_for_one(CONTROLLER_LIMIT).await?;
+        self.controllers.wait_for_one(CONTROLLER_TIMEOUT).await?;
         Ok(())
     }
 
@@ -303,7 +303,7 @@ impl ScenarioRun {
     /// may stop partitions. This also finds brokers that run but do not rejoin the cluster.
     pub(crate) async fn wait_until_in_sync(&mut self) -> Result<()> {
         let from = Instant::now();
-        until("every replica is in sync", IN_SYNC_LIMIT, async || {
+        until("every replica is in sync", IN_SYNC_TIMEOUT, async || {
             let topic = self.topic.clone();
             let ask = move || native::replicas_in_sync(&topic.bootstrap, &topic.name, topic.partitions);
             let partitions = tokio::task::spawn_blocking(ask).await??;
@@ -319,7 +319,7 @@ impl ScenarioRun {
     async fn wait_until_all_vote(&self) -> Result<()> {
         let brokers = self.brokers.ids().len();
         if brokers > 1 {
-            until(&format!("the Lease has {brokers} voters"), IN_SYNC_LIMIT, async || {
+            until(&format!("the Lease has {brokers} voters"), IN_SYNC_TIMEOUT, async || {
                 let newest = self.leases.newest().context("the Lease is deleted")?;
                 let voters = newest.voters.split(',').filter(|voter| !voter.is_empty()).count();
                 ensure!(voters == brokers, "its voters: {:?}", newest.voters);
@@ -337,9 +337,9 @@ impl ScenarioRun {
         let Self { mut brokers, leases, controllers, writer, groups, topic, folder, steady, .. } = self;
         let written = tokio::task::spawn_blocking(move || writer.finish()).await??;
         let reading = topic.clone();
-        let log = tokio::task::spawn_blocking(move || reading.read_log(LOG_LIMIT)).await??;
+        let log = tokio::task::spawn_blocking(move || reading.read_log(LOG_TIMEOUT)).await??;
         let end = log.len() as i64;
-        until("the groups have read all records", SERVE_LIMIT, async || {
+        until("the groups have read all records", SERVE_TIMEOUT, async || {
             let committed: Vec<_> = groups.iter().map(|group| group.committed_total(PARTITIONS)).collect();
             ensure!(committed.iter().all(|committed| *committed >= end), "committed: {committed:?} of {end} records");
             Ok(())

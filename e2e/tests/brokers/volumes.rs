@@ -11,21 +11,21 @@ use odradek_e2e::site::Site;
 use odradek_e2e::wait::until;
 
 use crate::api_server::{LEASE, leases};
-use crate::run::{SERVE_LIMIT, ScenarioOutcome, ScenarioRun, TOPIC};
+use crate::run::{SERVE_TIMEOUT, ScenarioOutcome, ScenarioRun, TOPIC};
 
 const SOME_LOAD: Duration = Duration::from_secs(3);
 /// Longer than a session (6 s) and than the renewal interval of a broker Lease (10 s).
 const BROKER_LEASE_RENEWED: Duration = Duration::from_secs(15);
 /// High watermarks are checkpointed every 5 s. A start compares the log with the checkpoint.
 const CHECKPOINTED: Duration = Duration::from_secs(7);
-/// Time limit for a log line after a start.
-const LOG_LIMIT: Duration = Duration::from_secs(30);
+/// Timeout for a log line after a start.
+const LOG_TIMEOUT: Duration = Duration::from_secs(30);
 /// Offsets in a record batch: the last byte of the leader epoch, which no checksum covers, and the first byte of
 /// the records.
 const LEADER_EPOCH_BYTE: usize = 15;
 const RECORDS_BYTE: usize = 61;
-/// Time limit until a broker with a new data folder is a voter again. It has to register and to catch up first.
-const VOTERS_LIMIT: Duration = Duration::from_secs(90);
+/// Timeout until a broker with a new data folder is a voter again. It has to register and to catch up first.
+const VOTERS_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// With an empty volume a broker has new replicas and is a new voter. First a broker that is not the controller
 /// loses its volume, then the controller.
@@ -48,7 +48,7 @@ pub(crate) async fn a_broker_restarts_with_an_empty_volume(site: &mut Site, name
         let new = voter(&run, broker)?;
         ensure!(new != old, "the empty volume is still voter {old}");
         run.leases
-            .wait_for("the new data folder has replaced the old one as a voter", VOTERS_LIMIT, |version| {
+            .wait_for("the new data folder has replaced the old one as a voter", VOTERS_TIMEOUT, |version| {
                 version.voters.split(',').any(|voter| voter == new) && !version.voters.contains(&old)
             })
             .await?;
@@ -86,7 +86,7 @@ pub(crate) async fn a_followers_log_is_damaged(site: &mut Site, name: &str) -> R
     run.wait_until_recovered("served without it after").await?;
     run.brokers.start(broker)?;
     for partition in 0..3 {
-        until(&format!("the broker reports the log of partition {partition}"), LOG_LIMIT, async || {
+        until(&format!("the broker reports the log of partition {partition}"), LOG_TIMEOUT, async || {
             let log = run.brokers.log(broker);
             let fields = format!("topic={TOPIC} partition={partition}");
             let is_reported =
@@ -129,7 +129,7 @@ pub(crate) async fn a_voter_and_the_lease_are_lost(site: &mut Site, name: &str) 
         run.brokers.start(broker)?;
     }
     for broker in remaining {
-        until("the broker names the voter that it waits for", LOG_LIMIT, async || {
+        until("the broker names the voter that it waits for", LOG_TIMEOUT, async || {
             let log = run.brokers.log(broker);
             let is_named = log.lines().any(|line| line.contains("until these voters respond") && line.contains(&voter));
             ensure!(is_named, "no such line has {voter}");
@@ -146,8 +146,8 @@ pub(crate) async fn a_voter_and_the_lease_are_lost(site: &mut Site, name: &str) 
     }
     run.wait_for_next_controller(epoch, fault).await?;
     let address = run.brokers.host(remaining[0])?.client;
-    until("leaders are elected", LOG_LIMIT, async || {
-        let elect = move || elect_leaders(address, Election::Unclean, LOG_LIMIT);
+    until("leaders are elected", LOG_TIMEOUT, async || {
+        let elect = move || elect_leaders(address, Election::Unclean, LOG_TIMEOUT);
         let elected = tokio::task::spawn_blocking(elect).await??;
         ensure!(elected > 0, "no partition needs an election yet");
         Ok(())
@@ -166,7 +166,7 @@ pub(crate) async fn a_second_process_has_the_same_broker_id(site: &mut Site, nam
     let broker = 1 - before.0;
     let mut second = run.brokers.start_duplicate(broker, &run.identity.broker_host(broker, 2, "second-pod")?)?;
     let log = || std::fs::read_to_string(second.log()).unwrap_or_default();
-    until("the second process logs what it waits for", LOG_LIMIT, async || {
+    until("the second process logs what it waits for", LOG_TIMEOUT, async || {
         ensure!(log().contains("another process holds the broker Lease; waiting until it ends"), "its log: {}", log());
         Ok(())
     })
@@ -174,7 +174,7 @@ pub(crate) async fn a_second_process_has_the_same_broker_id(site: &mut Site, nam
     run.continue_for(BROKER_LEASE_RENEWED).await;
     ensure!(!log().contains("serving"), "the second process serves: {}", log());
     second.check_running()?;
-    run.wait_until_serving(SERVE_LIMIT).await?;
+    run.wait_until_serving(SERVE_TIMEOUT).await?;
     ensure!(run.controller().await? == before, "the controller has changed");
     second.kill();
     run.continue_for(SOME_LOAD).await;

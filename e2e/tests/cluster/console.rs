@@ -21,8 +21,8 @@ const CONSOLE: &str = "shown-console";
 const FORWARDED_HOST: &str = "Host: localhost:9080";
 /// The header of a script in another pod.
 const SERVICE_HOST: &str = "Host: shown-console.console.svc:9080";
-/// Time limit of a request. Pages take milliseconds, and a login in a build for tests takes seconds.
-const REQUEST_LIMIT: Duration = Duration::from_mins(1);
+/// Timeout of a request. Pages take milliseconds, and a login in a build for tests takes seconds.
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A Cluster with TLS and ACLs, whose listener has peers, two Topics, and a User who may see one of them.
 fn manifests() -> String {
@@ -71,7 +71,7 @@ pub(crate) async fn a_console_comes_and_goes_with_its_field(cluster: &Cluster) -
     a_browser_logs_in_with_the_form(cluster, &password).await?;
 
     product::edit_cluster(cluster, NAMESPACE, NAME, json!({"console": null})).await?;
-    until("no object of the console is left", product::READY_LIMIT, async || {
+    until("no object of the console is left", product::READY_TIMEOUT, async || {
         let mut left = objects(cluster).await?;
         left.retain(|object| !before.contains(object));
         ensure!(left.is_empty(), "left: {}", left.join(", "));
@@ -87,7 +87,7 @@ pub(crate) async fn a_console_comes_and_goes_with_its_field(cluster: &Cluster) -
 async fn a_script_sees_what_its_account_may_see(cluster: &Cluster, password: &str) -> Result<()> {
     let topics = async |options: &[&str]| request(cluster, SERVICE_HOST, "/api/v1/topics", options).await;
     // The Service gets its endpoint shortly after the pod is ready.
-    let listed = until("the API answers", product::READY_LIMIT, async || {
+    let listed = until("the API answers", product::READY_TIMEOUT, async || {
         expect(topics(&["--user", &format!("alice:{password}")]).await?, 200)
     })
     .await?;
@@ -126,7 +126,7 @@ async fn request(cluster: &Cluster, host: &str, path: &str, options: &[&str]) ->
         host,
     ]);
     command.args(options).arg(format!("http://{CONSOLE}.{NAMESPACE}.svc.cluster.local:9080{path}"));
-    output(command, REQUEST_LIMIT).await
+    output(command, REQUEST_TIMEOUT).await
 }
 
 fn expect(response: String, status: u16) -> Result<String> {

@@ -26,7 +26,7 @@ const RECORDS_PER_SECOND: u32 = 300;
 /// Every broker twice. After more kills the kubelet waits longer before it restarts a container.
 const KILLS: u32 = 6;
 /// The longest time without an acknowledgement of a partition.
-const GAP_LIMIT: Duration = Duration::from_millis(500);
+const GAP_TIMEOUT: Duration = Duration::from_millis(500);
 /// For what was on its way before the kill, and until the longest gap has ended.
 const FAILOVER: Duration = Duration::from_secs(5);
 /// A broker leads again 10 s after its return.
@@ -125,10 +125,10 @@ pub(crate) async fn default_clients_hardly_notice_killed_brokers(cluster: &Clust
             of_java.as_secs_f64(),
             of_kcat.as_secs_f64()
         );
-        if of_java.max(of_kcat) > GAP_LIMIT {
+        if of_java.max(of_kcat) > GAP_TIMEOUT {
             exceeded.push(number + 1);
         }
-        until("all replicas are in sync", product::READY_LIMIT, async || {
+        until("all replicas are in sync", product::READY_TIMEOUT, async || {
             let status = product::object(cluster, NAMESPACE, "clusters.odradek.dev", NAME).await?["status"].clone();
             ensure!(status["readyReplicas"] == 3, "{} brokers are ready", status["readyReplicas"]);
             Ok(())
@@ -141,7 +141,7 @@ pub(crate) async fn default_clients_hardly_notice_killed_brokers(cluster: &Clust
     java.finish().await?;
     ensure!(
         exceeded.is_empty(),
-        "a partition had no acknowledgement for more than {GAP_LIMIT:?} after kills {exceeded:?}"
+        "a partition had no acknowledgement for more than {GAP_TIMEOUT:?} after kills {exceeded:?}"
     );
     Ok(())
 }

@@ -18,8 +18,8 @@ const TOPIC: &str = "orders";
 const KIND: &str = "clusters.odradek.dev";
 const RECORDS: usize = 20_000;
 const RECORD_BYTES: usize = 1000;
-/// Time limit of a step, which takes half a minute on an idle machine.
-const STEP_LIMIT: Duration = Duration::from_mins(4);
+/// Timeout of a step, which takes half a minute on an idle machine.
+const STEP_TIMEOUT: Duration = Duration::from_mins(4);
 
 pub(crate) async fn an_interrupted_scale_in_loses_nothing(cluster: &Cluster) -> Result<()> {
     cluster.apply(&product::namespace_manifest(NAMESPACE)).await?;
@@ -37,7 +37,7 @@ pub(crate) async fn an_interrupted_scale_in_loses_nothing(cluster: &Cluster) -> 
     let begun = Instant::now();
     let slow = json!({"replicas": 2, "rebalance": {"throttleBytesPerSec": 500_000}});
     product::edit_cluster(cluster, NAMESPACE, NAME, slow).await?;
-    until("replicas are being copied", STEP_LIMIT, async || {
+    until("replicas are being copied", STEP_TIMEOUT, async || {
         let rebalance = rebalance(cluster).await?;
         ensure!(rebalance["partitionsMoving"].as_i64() > Some(0), "status.rebalance is {rebalance}");
         Ok(())
@@ -64,7 +64,7 @@ pub(crate) async fn an_interrupted_scale_in_loses_nothing(cluster: &Cluster) -> 
     let lease = format!("{NAME}-controller");
     let uid = product::object(cluster, NAMESPACE, "lease", &lease).await?["metadata"]["uid"].clone();
     cluster.kubectl(["delete", "lease", &lease, "-n", NAMESPACE]).await?;
-    until("the broker has restored its Lease", STEP_LIMIT, async || {
+    until("the broker has restored its Lease", STEP_TIMEOUT, async || {
         let found = product::object(cluster, NAMESPACE, "lease", &lease).await?;
         ensure!(found["metadata"]["uid"] != uid, "the Lease still exists");
         Ok(())
@@ -85,7 +85,7 @@ async fn rebalance(cluster: &Cluster) -> Result<Value> {
 
 /// Waits until the Cluster has exactly these brokers, and nothing moves.
 async fn settled(cluster: &Cluster, generation: i64, brokers: &[i64]) -> Result<()> {
-    until("the Cluster has its brokers, and nothing moves", STEP_LIMIT, async || {
+    until("the Cluster has its brokers, and nothing moves", STEP_TIMEOUT, async || {
         product::check_settled(&product::object(cluster, NAMESPACE, KIND, NAME).await?, generation, brokers)
     })
     .await

@@ -18,8 +18,8 @@ const REPEATED_NAMESPACE: &str = "repeatedly-killed-broker";
 /// Six kills within 5 minutes. Without the operator, the pause before the last restart would be 160 s.
 const KILLS: u32 = 6;
 const KILL_INTERVAL: Duration = Duration::from_secs(50);
-/// Time limit until clients can write again.
-const RETURN_LIMIT: Duration = Duration::from_secs(15);
+/// Timeout until clients can write again.
+const RETURN_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) async fn no_acknowledged_record_is_lost(cluster: &Cluster) -> Result<()> {
     product::apply_cluster_and_topic(cluster, NAMESPACE, "kill", "orders", 1).await?;
@@ -31,7 +31,7 @@ pub(crate) async fn no_acknowledged_record_is_lost(cluster: &Cluster) -> Result<
     let broker = product::broker_process(cluster, NAMESPACE, "kill-0-0").await?;
     let killed = Instant::now();
     kill_process(broker, Signal::KILL)?;
-    until("the container is restarted", product::READY_LIMIT, async || {
+    until("the container is restarted", product::READY_TIMEOUT, async || {
         let count = self::restarts(cluster).await?;
         ensure!(count > restarts, "its restart count is {count}");
         Ok(())
@@ -60,7 +60,7 @@ pub(crate) async fn a_repeatedly_killed_broker_returns_soon(cluster: &Cluster) -
         load.wait_for(load.acknowledged() + 100).await?;
         let took = killed.elapsed();
         println!("  kill {number}: records are acknowledged after {:.1} s", took.as_secs_f64());
-        ensure!(took <= RETURN_LIMIT, "kill {number}: nothing was acknowledged for {took:?}");
+        ensure!(took <= RETURN_TIMEOUT, "kill {number}: nothing was acknowledged for {took:?}");
         tokio::time::sleep(KILL_INTERVAL.saturating_sub(killed.elapsed())).await;
     }
     let status = product::object(cluster, namespace, "clusters.odradek.dev", "kill").await?["status"].clone();

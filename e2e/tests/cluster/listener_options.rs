@@ -22,8 +22,8 @@ const BROKERS: &str = "open-brokers";
 /// Kubernetes chooses the lowest ports of the range last, so other scenarios do not have these.
 const BOOTSTRAP_PORT: i32 = 30010;
 const BROKER_PORT: i32 = 30020;
-/// Time limit of a request, which kcat repeats for 3 s if it fails.
-const REQUEST_LIMIT: Duration = Duration::from_secs(20);
+/// Timeout of a request, which kcat repeats for 3 s if it fails.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) async fn listeners_have_their_certificates_ports_and_peers(cluster: &Cluster) -> Result<()> {
     cluster.apply(&product::namespace_manifest(NAMESPACE)).await?;
@@ -80,7 +80,7 @@ async fn list_brokers(clients: &Clients<'_>, authority: &str) -> Result<String> 
     for setting in ["security.protocol=ssl", "ssl.endpoint.identification.algorithm=https", &trusted] {
         arguments.extend(["-X", setting]);
     }
-    output(clients.kcat(&arguments)?, REQUEST_LIMIT).await
+    output(clients.kcat(&arguments)?, REQUEST_TIMEOUT).await
 }
 
 struct Run<'a> {
@@ -114,7 +114,7 @@ impl Run<'_> {
             let address = format!("{}:{port}", self.nodes.first().context("there is no node")?);
             let clients = Clients::new(self.cluster, &address).await?.outside(&address);
             let ask = async || list_brokers(&clients, authority).await;
-            let brokers = until(&format!("a broker answers at {address}"), product::READY_LIMIT, ask).await?;
+            let brokers = until(&format!("a broker answers at {address}"), product::READY_TIMEOUT, ask).await?;
             let advertised = format!(":{BROKER_PORT}");
             let is_listed = brokers.lines().any(|line| line.contains("broker 0 at") && line.contains(&advertised));
             ensure!(is_listed, "the broker advertises another port: {brokers}");
@@ -135,7 +135,7 @@ impl Run<'_> {
         }
         let former = Clients::new(self.cluster, &format!("{}:9093", host("former"))).await?;
         let ask = async || list_brokers(&former, authority).await;
-        until("the alternative name is accepted", product::READY_LIMIT, ask).await?;
+        until("the alternative name is accepted", product::READY_TIMEOUT, ask).await?;
         let unknown = Clients::new(self.cluster, &format!("{}:9093", host("unknown"))).await?;
         ensure!(list_brokers(&unknown, authority).await.is_err(), "the client accepts every name");
         Ok(())
@@ -164,7 +164,7 @@ impl Run<'_> {
     async fn a_renewal_restarts_no_broker(&self) -> Result<String> {
         let before = product::broker_process(self.cluster, NAMESPACE, POD).await?;
         let authority = self.issue_certificate().await?;
-        until("the operator has copied the certificate", product::READY_LIMIT, async || {
+        until("the operator has copied the certificate", product::READY_TIMEOUT, async || {
             let trusted = self.object(KIND, NAME).await?["status"]["listeners"][1]["certificates"][0].take();
             ensure!(trusted == authority, "the status has the former CA");
             Ok(())
@@ -198,7 +198,7 @@ impl Run<'_> {
         self.cluster.kubectl(["delete", "pdb,networkpolicy", BROKERS, "-n", NAMESPACE]).await?;
         let open = json!({"listeners": listeners("public", &json!([])), "metricsNetworkPolicyPeers": null});
         product::edit_cluster(self.cluster, NAMESPACE, NAME, open).await?;
-        until("the new operator has reconciled the Cluster", product::READY_LIMIT, async || {
+        until("the new operator has reconciled the Cluster", product::READY_TIMEOUT, async || {
             let ready = product::wait_for_condition(self.cluster, NAMESPACE, KIND, NAME, "Ready", "True").await?;
             let (.., message) = product::condition(&ready, "ConfigurationApplied").unwrap_or_default();
             ensure!(message.contains("kubectl delete pdb open-brokers"), "ConfigurationApplied says: {message}");

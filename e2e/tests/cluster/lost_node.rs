@@ -49,7 +49,7 @@ pub(crate) async fn a_broker_returns_from_a_lost_node(cluster: &Cluster) -> Resu
     cluster.kubectl(command.split_whitespace()).await?;
     let release = format!("odradek.dev/release-volume={broker}");
     cluster.kubectl(["annotate", KIND, NAME, "-n", NAMESPACE, &release]).await?;
-    until("the broker has returned on another node", product::READY_LIMIT, async || {
+    until("the broker has returned on another node", product::READY_TIMEOUT, async || {
         let found = product::object(cluster, NAMESPACE, "pod", &pod).await?;
         ensure!(found["spec"]["nodeName"].as_str().is_some_and(|node| node != NODE), "{}", found["status"]);
         let ready = product::condition(&product::object(cluster, NAMESPACE, KIND, NAME).await?, "Ready");

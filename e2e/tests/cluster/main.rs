@@ -50,11 +50,11 @@ struct Scenario {
     run: for<'a> fn(&'a Cluster) -> LocalBoxFuture<'a, Result<()>>,
 }
 
-/// Time limit of a scenario; the longest takes five minutes on an idle machine. Each wait in a scenario has a shorter
+/// Timeout of a scenario; the longest takes five minutes on an idle machine. Each wait in a scenario has a shorter
 /// limit and a better error.
-const SCENARIO_LIMIT: Duration = Duration::from_mins(20);
-/// Time limit for importing images and installing charts, which takes seconds on an idle machine.
-const INSTALL_LIMIT: Duration = Duration::from_mins(10);
+const SCENARIO_TIMEOUT: Duration = Duration::from_mins(20);
+/// Timeout for importing images and installing charts, which takes seconds on an idle machine.
+const INSTALL_TIMEOUT: Duration = Duration::from_mins(10);
 
 const SCENARIOS: &[Scenario] = &[
     Scenario {
@@ -384,7 +384,7 @@ async fn run_on(cluster: &Cluster, scenarios: &[&Scenario], interruption: &mut I
     }
     if reachable.iter().any(|scenario| scenario.needs_operator) {
         let started = Instant::now();
-        if let (Err(error), _) = interruption.run(INSTALL_LIMIT, product::install(cluster)).await {
+        if let (Err(error), _) = interruption.run(INSTALL_TIMEOUT, product::install(cluster)).await {
             save(cluster, "install").await;
             return Err(error.context("installing the operator"));
         }
@@ -395,7 +395,7 @@ async fn run_on(cluster: &Cluster, scenarios: &[&Scenario], interruption: &mut I
         let started = Instant::now();
         let guarded = std::panic::AssertUnwindSafe((scenario.run)(cluster)).catch_unwind();
         let guarded = guarded.map(|outcome| outcome.unwrap_or_else(|_| Err(anyhow!("the scenario panicked"))));
-        let (outcome, is_interrupted) = interruption.run(SCENARIO_LIMIT, guarded).await;
+        let (outcome, is_interrupted) = interruption.run(SCENARIO_TIMEOUT, guarded).await;
         let seconds = started.elapsed().as_secs_f64();
         match outcome {
             Ok(()) => {

@@ -15,12 +15,12 @@ const NAMESPACE: &str = "many";
 const HEALTHY: &str = "healthy";
 const FAILING: usize = 199;
 const RESOURCES: usize = 2000;
-/// Time limit until all resources are ready, which takes nine minutes on two cores, most of it in the API server.
+/// Timeout until all resources are ready, which takes nine minutes on two cores, most of it in the API server.
 const LIMIT: Duration = Duration::from_mins(20);
-/// Time limit for a new Topic.
-const NEW_TOPIC_LIMIT: Duration = Duration::from_secs(5);
+/// Timeout for a new Topic.
+const NEW_TOPIC_TIMEOUT: Duration = Duration::from_secs(5);
 /// The limit in the chart's values.
-const MEMORY_KIB_MAX: u64 = 128 * 1024;
+const MAX_MEMORY_KIB: u64 = 128 * 1024;
 
 pub(crate) async fn failing_clusters_delay_no_other(cluster: &Cluster) -> Result<()> {
     cluster.apply(&product::namespace_manifest(NAMESPACE)).await?;
@@ -58,7 +58,7 @@ pub(crate) async fn failing_clusters_delay_no_other(cluster: &Cluster) -> Result
 
     for number in 0..5 {
         let took = time_for_a_new_topic(cluster, &format!("new-{number}")).await?;
-        ensure!(took < NEW_TOPIC_LIMIT, "a new Topic took {took:?}");
+        ensure!(took < NEW_TOPIC_TIMEOUT, "a new Topic took {took:?}");
     }
     check_memory(cluster).await?;
 
@@ -80,7 +80,7 @@ async fn time_for_a_new_topic(cluster: &Cluster, name: &str) -> Result<Duration>
 async fn check_memory(cluster: &Cluster) -> Result<()> {
     let memory = operator_memory_kib(cluster).await?;
     println!("  the operator has used at most {} MiB", memory / 1024);
-    ensure!(memory < MEMORY_KIB_MAX, "the operator has used {memory} KiB");
+    ensure!(memory < MAX_MEMORY_KIB, "the operator has used {memory} KiB");
     Ok(())
 }
 

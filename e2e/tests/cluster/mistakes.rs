@@ -147,7 +147,7 @@ async fn make_and_correct(cluster: &Cluster, mistake: &Mistake) -> Result<()> {
             ensure!(refused.contains(mistake.expected), "refused with another message: {refused}");
         }
         Ok(()) => {
-            until(&format!("{:?} is reported", mistake.expected), product::READY_LIMIT, async || {
+            until(&format!("{:?} is reported", mistake.expected), product::READY_TIMEOUT, async || {
                 let object = object(cluster, mistake.plural).await?;
                 let status = object["status"].to_string().replace("\\\"", "\"");
                 ensure!(status.contains(mistake.expected), "the status is {}", object["status"]["conditions"]);

@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 const NAMESPACE: &str = "new-authority";
 const NAME: &str = "trust";
 const RECORDS_PER_SECOND: u32 = 200;
-/// Time limit of a step. Another key signs five minutes after its publication, and a rollout takes one.
-const STEP_LIMIT: Duration = Duration::from_mins(10);
+/// Timeout of a step. Another key signs five minutes after its publication, and a rollout takes one.
+const STEP_TIMEOUT: Duration = Duration::from_mins(10);
 const REPLACE: &str = "odradek.dev/replace-cluster-ca";
 
 pub(crate) async fn clients_survive_another_authority(cluster: &Cluster) -> Result<()> {
@@ -77,13 +77,13 @@ spec:
 
     let begun = Instant::now();
     run.annotate(&format!("{REPLACE}=publish")).await?;
-    let published = until("the new certificate is published", STEP_LIMIT, async || {
+    let published = until("the new certificate is published", STEP_TIMEOUT, async || {
         let published = run.authorities().await?;
         ensure!(published.len() == 2, "{} certificates are published", published.len());
         Ok(published)
     })
     .await?;
-    until("the User's Secret has it", STEP_LIMIT, async || {
+    until("the User's Secret has it", STEP_TIMEOUT, async || {
         let text = Clients::of_user(cluster, NAMESPACE, "shop").await?.java_settings()?;
         ensure!(text.matches("BEGIN CERTIFICATE").count() == 2, "it has only the old one");
         Ok(())
@@ -96,7 +96,7 @@ spec:
     run.restart("2").await?;
     load.check()?;
     run.annotate(&format!("{REPLACE}=finish")).await?;
-    until("the old certificate is gone", STEP_LIMIT, async || {
+    until("the old certificate is gone", STEP_TIMEOUT, async || {
         let left = run.authorities().await?;
         ensure!(left == published[1..], "{} certificates are published", left.len());
         Ok(())
@@ -128,7 +128,7 @@ impl Run<'_> {
 
     /// Waits until all brokers present a certificate that this CA certificate verifies.
     async fn certificates_signed_by(&self, authority: impl AsyncFn() -> Result<String>) -> Result<()> {
-        until("all brokers have new certificates", STEP_LIMIT, async || {
+        until("all brokers have new certificates", STEP_TIMEOUT, async || {
             let file = tempfile::NamedTempFile::new()?;
             std::fs::write(file.path(), authority().await?)?;
             for broker in 0..3 {
@@ -145,7 +145,7 @@ impl Run<'_> {
     /// Restarts all brokers, one after the other.
     async fn restart(&self, value: &str) -> Result<()> {
         self.annotate(&format!("odradek.dev/restart={value}")).await?;
-        until("all brokers have restarted", STEP_LIMIT, async || {
+        until("all brokers have restarted", STEP_TIMEOUT, async || {
             let object = product::object(self.cluster, NAMESPACE, "clusters.odradek.dev", NAME).await?;
             let pods = ["get", "pods", "-n", NAMESPACE, "-o", "jsonpath={.items[*].metadata.annotations}"];
             let restarted = self.cluster.kubectl(pods).await?;

@@ -23,7 +23,7 @@ const KIND: &str = "clusters.odradek.dev";
 const BROKERS: u32 = 3;
 /// How long the node is cut off.
 const OUTAGE: Duration = Duration::from_mins(3);
-/// Time limit until the status names the lost broker.
+/// Timeout until the status names the lost broker.
 const NOTICED: Duration = Duration::from_secs(15);
 /// Validity of the certificates during the pause.
 const VALIDITY: Duration = Duration::from_mins(3);

@@ -38,7 +38,7 @@ async fn roll_out(cluster: &Cluster, spec: Value) -> Result<Value> {
 
 /// Waits until a broker is unschedulable for a reason that contains `expected`.
 async fn wait_for_unschedulable(cluster: &Cluster, name: &str, expected: &str) -> Result<()> {
-    until(&format!("a broker is unschedulable: {expected}"), product::READY_LIMIT, async || {
+    until(&format!("a broker is unschedulable: {expected}"), product::READY_TIMEOUT, async || {
         let object = product::object(cluster, NAMESPACE, KIND, name).await?;
         let brokers = &object["status"]["brokers"];
         let is_blocked = |broker: &Value| {

@@ -17,8 +17,8 @@ use serde_json::json;
 
 const NAMESPACE: &str = "company-ca";
 const NAME: &str = "guarded";
-/// Time limit of a request, which kcat repeats until then if the broker refuses it.
-const REQUEST_LIMIT: Duration = Duration::from_secs(20);
+/// Timeout of a request, which kcat repeats until then if the broker refuses it.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) async fn only_a_known_key_has_the_rights_of_the_operator(cluster: &Cluster) -> Result<()> {
     let root = Authority::generate()?;
@@ -78,12 +78,12 @@ impl Run<'_> {
         }
         let host = format!("{NAME}-0.{NAMESPACE}.svc.cluster.local:9090");
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        output(Clients::new(self.cluster, &host).await?.kcat(&arguments)?, REQUEST_LIMIT).await
+        output(Clients::new(self.cluster, &host).await?.kcat(&arguments)?, REQUEST_TIMEOUT).await
     }
 
     /// Waits until the broker has logged why it refuses a certificate.
     async fn is_refused(&self, identity: &Identity, reason: &str) -> Result<()> {
-        until(&format!("the broker refuses the certificate: {reason}"), product::READY_LIMIT, async || {
+        until(&format!("the broker refuses the certificate: {reason}"), product::READY_TIMEOUT, async || {
             ensure!(self.list_brokers(identity).await.is_err(), "the broker answers");
             let log = self.cluster.kubectl(["logs", &format!("{NAME}-0-0"), "-n", NAMESPACE]).await?;
             ensure!(log.contains(reason), "the broker has not logged the reason");
@@ -109,7 +109,7 @@ impl Run<'_> {
         // Now all certificates expire too soon.
         let long = json!({"clusterCa": {"validityDays": 365, "renewalDays": 30}});
         product::edit_cluster(self.cluster, NAMESPACE, NAME, long).await?;
-        let new = until("the operator has another key", product::READY_LIMIT, async || {
+        let new = until("the operator has another key", product::READY_TIMEOUT, async || {
             let new = self.operator().await?;
             ensure!(new.key != old.key, "it has the old one");
             Ok(new)

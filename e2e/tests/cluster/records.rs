@@ -46,7 +46,7 @@ pub(crate) async fn records_outlive_the_cluster_resource(cluster: &Cluster) -> R
 
     let volume = volume_of(cluster).await?;
     cluster.kubectl(["delete", "clusters.odradek.dev", "first", "-n", NAMESPACE, "--timeout=60s"]).await?;
-    until("the broker's objects are deleted", product::READY_LIMIT, async || {
+    until("the broker's objects are deleted", product::READY_TIMEOUT, async || {
         let left = cluster.kubectl(["get", "pods,statefulsets,services", "-n", NAMESPACE, "-o", "name"]).await?;
         ensure!(left.trim().is_empty(), "remaining objects: {left}");
         Ok(())

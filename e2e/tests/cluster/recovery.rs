@@ -101,7 +101,7 @@ pub(crate) async fn brokers_go_on_after_a_restore_without_owners(cluster: &Clust
     let restart = "odradek.dev/restart=after the restore";
     let begun = Instant::now();
     cluster.kubectl(["annotate", KIND, NAME, "-n", namespace, restart]).await?;
-    until("all brokers are restarted", product::READY_LIMIT, async || {
+    until("all brokers are restarted", product::READY_TIMEOUT, async || {
         let now = pods().await?;
         let kept = before.split_whitespace().filter(|uid| now.contains(uid)).count();
         ensure!(kept == 0, "{kept} pods are the old ones");

@@ -11,7 +11,7 @@ use odradek_e2e::clients::Clients;
 use odradek_e2e::cluster::Cluster;
 use odradek_e2e::command::output;
 use odradek_e2e::daemon::DaemonCommand;
-use odradek_e2e::product::{self, OPERATOR_NAMESPACE, READY_LIMIT, VERSION};
+use odradek_e2e::product::{self, OPERATOR_NAMESPACE, READY_TIMEOUT, VERSION};
 use odradek_e2e::wait::until;
 use odradek_e2e::{network, tools};
 use serde_json::json;
@@ -23,9 +23,9 @@ const CHARTS: [&str; 2] = ["odradek-crds", "odradek-operator"];
 /// Port of the registry. Its address exists only while the cluster runs.
 const REGISTRY_PORT: u16 = 5000;
 /// The goal for the time from the first `helm install` to the first acknowledged record, if the nodes have the images.
-const FIRST_RECORD_LIMIT: Duration = Duration::from_secs(15);
-/// Time limit for compressing and pushing an image, which takes seconds on an idle machine.
-const PUSH_LIMIT: Duration = Duration::from_mins(2);
+const FIRST_RECORD_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout for compressing and pushing an image, which takes seconds on an idle machine.
+const PUSH_TIMEOUT: Duration = Duration::from_mins(2);
 
 pub(crate) async fn a_release_is_installed_from_a_registry(cluster: &Cluster) -> Result<()> {
     let release = std::env::var_os("ODRADEK_RELEASE").context("ODRADEK_RELEASE is not set: run make check-release")?;
@@ -49,10 +49,10 @@ pub(crate) async fn a_release_is_installed_from_a_registry(cluster: &Cluster) ->
     }
     let installed = begun.elapsed();
     cluster.kubectl(["apply", "--namespace", NAMESPACE, "-f", &file("samples.yaml")]).await?;
-    let timeout = format!("--timeout={}s", READY_LIMIT.as_secs());
+    let timeout = format!("--timeout={}s", READY_TIMEOUT.as_secs());
     let ready = ["wait", "--namespace", NAMESPACE, "--for=condition=Ready", &timeout];
     let wait = cluster.kubectl_command([ready.as_slice(), &["odc/demo", "odt/orders", "odu/orders-app"]].concat())?;
-    output(wait, READY_LIMIT).await?;
+    output(wait, READY_TIMEOUT).await?;
     let clients = Clients::of_user(cluster, NAMESPACE, "orders-app").await?;
     let records = ["first".to_owned()];
     clients.produce_with_kcat("orders", &records).await?;
@@ -61,7 +61,7 @@ pub(crate) async fn a_release_is_installed_from_a_registry(cluster: &Cluster) ->
     ensure!(clients.read_all("orders").await? == records, "the record was not read");
 
     install_without_helm(cluster, &file("install.yaml")).await?;
-    ensure!(acknowledged <= FIRST_RECORD_LIMIT, "the first record took longer than {FIRST_RECORD_LIMIT:?}");
+    ensure!(acknowledged <= FIRST_RECORD_TIMEOUT, "the first record took longer than {FIRST_RECORD_TIMEOUT:?}");
     Ok(())
 }
 
@@ -72,7 +72,7 @@ async fn start_registry(folder: &Path, address: &str) -> Result<Process> {
     std::fs::write(&config, json!({"version": "0.1", "storage": storage, "http": {"addr": address}}).to_string())?;
     let program = tools::system("docker-registry")?;
     let mut registry = DaemonCommand::new("registry", program, [Path::new("serve"), &config]).start(folder)?;
-    until("the registry listens", READY_LIMIT, async || {
+    until("the registry listens", READY_TIMEOUT, async || {
         registry.check_running()?;
         Ok(TcpStream::connect(address).await?)
     })
@@ -92,7 +92,7 @@ async fn push_and_pull_images(cluster: &Cluster, release: &Path, folder: &Path, 
         let mut push = Command::new(tools::system("skopeo")?);
         push.args(["copy", "--dest-tls-verify=false", &format!("docker-archive:{archive}")]);
         push.arg(format!("docker://{address}{name}")).current_dir(release);
-        output(push, PUSH_LIMIT).await?;
+        output(push, PUSH_TIMEOUT).await?;
         std::fs::create_dir_all(hosts.join(host))?;
         let server = format!("server = \"http://{address}\"\n[host.\"http://{address}\"]\n");
         std::fs::write(hosts.join(host).join("hosts.toml"), server)?;
@@ -105,7 +105,7 @@ async fn push_and_pull_images(cluster: &Cluster, release: &Path, folder: &Path, 
 /// Replaces the operator with that of `install.yaml`, which then has to start the third image, for a console.
 async fn install_without_helm(cluster: &Cluster, manifest: &str) -> Result<()> {
     cluster.helm(["uninstall", "odradek-operator", "--namespace", OPERATOR_NAMESPACE, "--wait"]).await?;
-    until("the operator has stopped", READY_LIMIT, async || {
+    until("the operator has stopped", READY_TIMEOUT, async || {
         let pods = cluster.kubectl(["get", "pods", "--namespace", OPERATOR_NAMESPACE, "--output=name"]).await?;
         ensure!(pods.trim().is_empty(), "left: {pods}");
         Ok(())

@@ -18,8 +18,8 @@ const NAME: &str = "grow";
 const TOPIC: &str = "orders";
 const PARTITIONS: u32 = 12;
 const RECORDS_PER_SECOND: u32 = 300;
-/// Time limit of a step, which takes half a minute on an idle machine.
-const STEP_LIMIT: Duration = Duration::from_mins(4);
+/// Timeout of a step, which takes half a minute on an idle machine.
+const STEP_TIMEOUT: Duration = Duration::from_mins(4);
 
 /// The replicas of each partition.
 type Replicas = BTreeMap<i64, BTreeSet<i64>>;
@@ -84,7 +84,7 @@ impl Run<'_> {
     }
 
     async fn settled(&self, generation: i64, brokers: &[i64]) -> Result<()> {
-        until("the Cluster has its brokers, and nothing moves", STEP_LIMIT, async || {
+        until("the Cluster has its brokers, and nothing moves", STEP_TIMEOUT, async || {
             product::check_settled(&self.object().await?, generation, brokers)
         })
         .await
@@ -122,7 +122,7 @@ impl Run<'_> {
         let uid = product::object(self.cluster, NAMESPACE, "pvc", &claim).await?["metadata"]["uid"].clone();
         self.cluster.kubectl(["delete", "pvc", &claim, "-n", NAMESPACE, "--wait=false"]).await?;
         self.cluster.kubectl(["delete", "pod", &pod, "-n", NAMESPACE, "--wait=false"]).await?;
-        until("the broker has another volume and is in sync", STEP_LIMIT, async || {
+        until("the broker has another volume and is in sync", STEP_TIMEOUT, async || {
             let found = product::object(self.cluster, NAMESPACE, "pvc", &claim).await?;
             ensure!(found["metadata"]["uid"] != uid, "the volume still exists");
             let object = self.object().await?;

@@ -18,10 +18,10 @@ use tokio::time::timeout;
 
 const NAMESPACE: &str = "secured";
 const NAME: &str = "safe";
-/// Time limit of a client. A JVM starts within 2 s, or within 10 s while compilers run.
-const CLIENT_LIMIT: Duration = Duration::from_mins(2);
-/// Time limit of a request without credentials.
-const REFUSAL_LIMIT: Duration = Duration::from_secs(20);
+/// Timeout of a client. A JVM starts within 2 s, or within 10 s while compilers run.
+const CLIENT_TIMEOUT: Duration = Duration::from_mins(2);
+/// Timeout of a request without credentials.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The resources of the scenario: as the samples, with a listener for certificates.
 fn manifests() -> String {
@@ -100,7 +100,7 @@ async fn refused(mut command: Command, expected: &str) -> Result<()> {
     // The client may have failed before it reads its input.
     let _ = input.write_all(b"a\n").await;
     drop(input);
-    let output = timeout(CLIENT_LIMIT, child.wait_with_output()).await.context("no refusal in time")??;
+    let output = timeout(CLIENT_TIMEOUT, child.wait_with_output()).await.context("no refusal in time")??;
     let errors = String::from_utf8_lossy(&output.stderr);
     ensure!(errors.contains(expected), "expected {expected:?}, not {errors:?}");
     Ok(())
@@ -116,7 +116,7 @@ async fn clients_connect_from_outside(cluster: &Cluster) -> Result<()> {
     let clients = Clients::of_user(cluster, NAMESPACE, "shop").await?.outside(bootstrap);
     let lines = ["from outside".to_owned()];
     // The kubelet may take a minute until the broker has the certificate with the address of its node.
-    until("the certificate names the node", product::READY_LIMIT, async || {
+    until("the certificate names the node", product::READY_TIMEOUT, async || {
         clients.produce_with_java("orders", &lines).await.with_context(|| format!("writing to {bootstrap}"))
     })
     .await?;
@@ -133,7 +133,7 @@ async fn strangers_get_no_answer(cluster: &Cluster) -> Result<()> {
                 [format!("security.protocol={protocol}"), "enable.ssl.certificate.verification=false".into()];
             let mut arguments = vec!["-L", "-m", "3"];
             arguments.extend(settings.iter().flat_map(|setting| ["-X", setting]));
-            if let Ok(text) = output(clients.kcat(&arguments)?, REFUSAL_LIMIT).await {
+            if let Ok(text) = output(clients.kcat(&arguments)?, REFUSAL_TIMEOUT).await {
                 bail!("port {port} answers a stranger with {protocol}: {text}");
             }
         }
@@ -142,7 +142,7 @@ async fn strangers_get_no_answer(cluster: &Cluster) -> Result<()> {
         let mut command = cluster.client_command(tools::system("curl")?)?;
         let url = format!("http://{host}:9404{path}");
         command.args(["--silent", "--max-time", "10", "--output", "/dev/null", "--write-out", "%{http_code}", &url]);
-        output(command, REFUSAL_LIMIT).await
+        output(command, REFUSAL_TIMEOUT).await
     };
     for (path, expected) in [("/readyz", "200"), ("/cluster", "403"), ("/may-stop", "403")] {
         let status = get(path).await?;
@@ -155,7 +155,7 @@ async fn a_new_password_replaces_the_old_one(cluster: &Cluster) -> Result<()> {
     let old = Clients::of_user(cluster, NAMESPACE, "shop").await?;
     cluster.kubectl(["annotate", "users.odradek.dev", "shop", "-n", NAMESPACE, "odradek.dev/rotate=1"]).await?;
     let settings = old.java_settings()?;
-    let new = until("the Secret has another password", product::READY_LIMIT, async || {
+    let new = until("the Secret has another password", product::READY_TIMEOUT, async || {
         let new = Clients::of_user(cluster, NAMESPACE, "shop").await?;
         ensure!(new.java_settings()? != settings, "it has the old one");
         Ok(new)
@@ -170,7 +170,7 @@ async fn access_ends_with_the_user(cluster: &Cluster) -> Result<()> {
     let clients = Clients::of_user(cluster, NAMESPACE, "shop").await?;
     let reader = refused(read(&clients, "shop-reader")?, "invalid credentials");
     let deletion = async {
-        until("the consumer is a member of its group", product::READY_LIMIT, async || {
+        until("the consumer is a member of its group", product::READY_TIMEOUT, async || {
             let mut groups = clients.java("org.apache.kafka.tools.consumer.group.ConsumerGroupCommand")?;
             groups.args(["--describe", "--group", "shop-reader", "--members"]);
             let members = output(groups, Duration::from_mins(1)).await?;

@@ -16,9 +16,9 @@ const NAMESPACE: &str = "settings";
 const NAME: &str = "tuned";
 const BROKERS: u32 = 3;
 const RETENTION: &str = "log.retention.ms";
-/// Time limit of a run of `kafka-configs`, and until the operator, which asks every 30 s, reports its effect.
+/// Timeout of a run of `kafka-configs`, and until the operator, which asks every 30 s, reports its effect.
 const LIMIT: Duration = Duration::from_mins(1);
-/// Time limit until a changed spec has its effect. The kubelet would need up to a minute for a file.
+/// Timeout until a changed spec has its effect. The kubelet would need up to a minute for a file.
 const SOON: Duration = Duration::from_secs(15);
 
 pub(crate) async fn settings_change_while_the_brokers_run(cluster: &Cluster) -> Result<()> {
@@ -26,7 +26,7 @@ pub(crate) async fn settings_change_while_the_brokers_run(cluster: &Cluster) -> 
     let history = ClusterHistory::start(&cluster.client(), NAMESPACE, NAME).await?;
     let manifest = product::cluster_manifest(NAMESPACE, NAME, BROKERS);
     cluster.apply(&format!("{manifest}  config: {{{RETENTION}: 3600000}}\n")).await?;
-    history.wait_until_ready(1, product::READY_LIMIT).await?;
+    history.wait_until_ready(1, product::READY_TIMEOUT).await?;
     let clients = Clients::new(cluster, &product::bootstrap(NAMESPACE, NAME)).await?;
     let run = Run { cluster, history, clients };
     let advertised = format!("advertised.listeners=plain://{NAME}-1.{NAMESPACE}.svc:9092,");
@@ -84,7 +84,7 @@ impl Run<'_> {
     async fn restarted(&self) -> Result<()> {
         let spec = json!({"config": {"num.partitions": 3}});
         let generation = self.edit(spec, "RestartRequired", "changes of num.partitions need").await?;
-        self.history.wait_until_ready(generation, product::READY_LIMIT).await?;
+        self.history.wait_until_ready(generation, product::READY_TIMEOUT).await?;
         self.reported(generation, "Applied", "", SOON).await?;
         self.described(&["num.partitions=3 ", "log.retention.ms=7200000 "]).await
     }

@@ -23,8 +23,8 @@ const NAME: &str = "shop";
 const TOPIC: &str = "orders";
 const BROKERS: u32 = 3;
 const RECORDS_PER_SECOND: u32 = 300;
-/// Time limit of a rollout, which takes half a minute on an idle machine.
-const ROLLOUT_LIMIT: Duration = Duration::from_mins(3);
+/// Timeout of a rollout, which takes half a minute on an idle machine.
+const ROLLOUT_TIMEOUT: Duration = Duration::from_mins(3);
 /// How long a rollout has to stay stopped.
 const STOPPED: Duration = Duration::from_secs(5);
 
@@ -61,7 +61,7 @@ async fn create(cluster: &Cluster) -> Result<ClusterHistory> {
     let history = ClusterHistory::start(&cluster.client(), NAMESPACE, NAME).await?;
     let begun = Instant::now();
     cluster.apply(&manifest()).await?;
-    let ready = history.wait_until_ready(1, product::READY_LIMIT).await?;
+    let ready = history.wait_until_ready(1, product::READY_TIMEOUT).await?;
     println!("  ready after {:.1} s", ready.duration_since(begun).as_secs_f64());
     product::wait_for_condition(cluster, NAMESPACE, "topics.odradek.dev", TOPIC, "Ready", "True").await?;
     println!("  the Topic is ready after {:.1} s", begun.elapsed().as_secs_f64());
@@ -108,28 +108,28 @@ impl Run<'_> {
 
     /// Waits until the brokers that have failed since `begun` are back, and the Cluster is ready.
     async fn recovered(&self, begun: Instant) -> Result<()> {
-        self.history.wait_until_recovered(begun, product::READY_LIMIT).await?;
-        self.history.wait_until_ready(0, product::READY_LIMIT).await?;
+        self.history.wait_until_recovered(begun, product::READY_TIMEOUT).await?;
+        self.history.wait_until_ready(0, product::READY_TIMEOUT).await?;
         Ok(())
     }
 
     async fn new_setting_while_the_operator_is_replaced(&mut self) -> Result<()> {
         let begun = Instant::now();
         let generation = self.edit(json!({"config": {"log.retention.check.interval.ms": 60000}})).await?;
-        until("the first broker is restarted", ROLLOUT_LIMIT, async || {
+        until("the first broker is restarted", ROLLOUT_TIMEOUT, async || {
             ensure!(self.history.created_since(begun) > 0, "no pod was created");
             Ok(())
         })
         .await?;
         product::install_operator(self.cluster, &product::later_version(1)).await?;
-        self.history.wait_until_ready(generation, ROLLOUT_LIMIT).await?;
+        self.history.wait_until_ready(generation, ROLLOUT_TIMEOUT).await?;
         self.report("a new setting, with another operator in the middle", begun, 3, 1)
     }
 
     async fn other_version(&mut self, version: &str) -> Result<()> {
         let begun = Instant::now();
         let generation = self.edit(json!({"version": version})).await?;
-        self.history.wait_until_ready(generation, ROLLOUT_LIMIT).await?;
+        self.history.wait_until_ready(generation, ROLLOUT_TIMEOUT).await?;
         let object = product::object(self.cluster, NAMESPACE, "clusters.odradek.dev", NAME).await?;
         ensure!(object["status"]["version"] == version, "status.version is {}", object["status"]["version"]);
         let exec = ["exec", "shop-0-0", "-n", NAMESPACE, "--", "/usr/bin/odradek-broker", "--version"];
@@ -144,7 +144,7 @@ impl Run<'_> {
         let begun = Instant::now();
         for node in ["node-1", "node-2"] {
             let drain = ["drain", node, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout=120s"];
-            odradek_e2e::command::output(self.cluster.kubectl_command(drain)?, ROLLOUT_LIMIT).await?;
+            odradek_e2e::command::output(self.cluster.kubectl_command(drain)?, ROLLOUT_TIMEOUT).await?;
             self.cluster.kubectl(["uncordon", node]).await?;
         }
         self.recovered(begun).await?;
@@ -177,7 +177,7 @@ impl Run<'_> {
         self.edit(json!({"image": "localhost/odradek-broker:missing"})).await?;
         self.wait_until_stopped("image").await?;
         let generation = self.edit(json!({"image": null})).await?;
-        self.history.wait_until_ready(generation, ROLLOUT_LIMIT).await?;
+        self.history.wait_until_ready(generation, ROLLOUT_TIMEOUT).await?;
         // The other brokers never had another spec.
         self.report("an image that does not exist, then the correct one", begun, 2, 1)
     }
@@ -188,7 +188,7 @@ impl Run<'_> {
         self.edit(json!({"authorization": {"type": "simple", "superUsers": ["User:"]}})).await?;
         self.wait_until_stopped("super.users").await?;
         let generation = self.edit(json!({"authorization": null})).await?;
-        self.history.wait_until_ready(generation, ROLLOUT_LIMIT).await?;
+        self.history.wait_until_ready(generation, ROLLOUT_TIMEOUT).await?;
         self.report("settings that no broker accepts, then none", begun, 2, 1)
     }
 
@@ -201,7 +201,7 @@ impl Run<'_> {
             reasons.into_iter().find(|reason| reason.contains(expected)).map(str::to_owned)
         };
         let what = format!("a broker is blocked by {expected:?}");
-        let (_, object) = self.history.wait_for(&what, ROLLOUT_LIMIT, |object| reason(object).is_some()).await?;
+        let (_, object) = self.history.wait_for(&what, ROLLOUT_TIMEOUT, |object| reason(object).is_some()).await?;
         println!("  the rollout stops: {}", reason(&object).unwrap_or_default());
         tokio::time::sleep(STOPPED).await;
         let created = self.history.created_since(begun);
@@ -214,7 +214,7 @@ impl Run<'_> {
         // Otherwise the operator would remove the boot ids from the configuration again.
         let generation = self.edit(json!({"paused": true})).await?;
         self.history
-            .wait_for("the Cluster is paused", ROLLOUT_LIMIT, |object| {
+            .wait_for("the Cluster is paused", ROLLOUT_TIMEOUT, |object| {
                 object["status"]["observedGeneration"].as_i64() >= Some(generation)
             })
             .await?;
@@ -231,7 +231,7 @@ impl Run<'_> {
             let pod = format!("{name}-0");
             self.cluster.kubectl(["annotate", "pod", &pod, "-n", NAMESPACE, "odradek.dev/e2e=boot-id"]).await?;
             let process = product::broker_process(self.cluster, NAMESPACE, &pod).await?;
-            until(&format!("pod {pod} has its boot id"), ROLLOUT_LIMIT, async || {
+            until(&format!("pod {pod} has its boot id"), ROLLOUT_TIMEOUT, async || {
                 let mounted = format!("/proc/{}/root/etc/odradek/boot-id", process.as_raw_nonzero());
                 std::fs::read_to_string(mounted).context("no boot id").map(drop)
             })
@@ -242,10 +242,10 @@ impl Run<'_> {
         for process in processes {
             kill_process(process, Signal::KILL)?;
         }
-        self.history.wait_until_recovered(begun, product::READY_LIMIT).await?;
+        self.history.wait_until_recovered(begun, product::READY_TIMEOUT).await?;
         println!("  all brokers are back {:.1} s after the loss of power", begun.elapsed().as_secs_f64());
         let generation = self.edit(json!({"paused": null})).await?;
-        self.history.wait_until_ready(generation, product::READY_LIMIT).await?;
+        self.history.wait_until_ready(generation, product::READY_TIMEOUT).await?;
         self.report("all brokers lose power", begun, 0, 3)
     }
 }
@@ -260,7 +260,7 @@ async fn deleted_and_created_again(cluster: &Cluster, clients: &Clients<'_>, log
     let before = identity().await?;
     ensure!(before.iter().all(Value::is_string), "no ids: {before:?}");
     cluster.kubectl(["delete", "clusters.odradek.dev", NAME, "-n", NAMESPACE, "--timeout=60s"]).await?;
-    until("the brokers are deleted", product::READY_LIMIT, async || {
+    until("the brokers are deleted", product::READY_TIMEOUT, async || {
         let left = cluster.kubectl(["get", "pods,statefulsets,services", "-n", NAMESPACE, "-o", "name"]).await?;
         ensure!(left.trim().is_empty(), "remaining objects: {left}");
         Ok(())

@@ -31,7 +31,7 @@ async fn update_twice(cluster: &Cluster, versions: &[String; 3]) -> Result<()> {
     cluster.apply(&product::namespace_manifest(NAMESPACE)).await?;
     cluster.apply(&product::cluster_manifest(NAMESPACE, FIXED, 1)).await?;
     let fixed = ClusterHistory::start(&cluster.client(), NAMESPACE, FIXED).await?;
-    fixed.wait_until_ready(1, product::READY_LIMIT).await?;
+    fixed.wait_until_ready(1, product::READY_TIMEOUT).await?;
 
     let before = pods(cluster).await?;
     product::install_operator(cluster, &versions[1]).await?;
@@ -45,7 +45,7 @@ async fn update_twice(cluster: &Cluster, versions: &[String; 3]) -> Result<()> {
 
     for version in [&versions[1], &versions[0], &versions[1]] {
         let generation = product::edit_cluster(cluster, NAMESPACE, FIXED, json!({"version": version})).await?;
-        fixed.wait_until_ready(generation, product::READY_LIMIT).await?;
+        fixed.wait_until_ready(generation, product::READY_TIMEOUT).await?;
         expect(cluster, FIXED, version, Some(&versions[1]).filter(|newest| *newest != version)).await?;
     }
 

@@ -31,7 +31,7 @@ use crate::Error;
 
 /// Time for a broker's response, with a new connection. Metadata for 100,000 partitions takes about 0.1 s, and a
 /// connection with TLS and SCRAM six round trips.
-const RESPONSE_LIMIT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Successive requests for one result. A broker that fails to respond gets no further request, so it delays the result
 /// only once.
@@ -92,13 +92,13 @@ impl<'a> Survey<'a> {
 
     /// Sends a request to any broker, and to the next one if that does not respond.
     async fn ask_any<R: Request>(&mut self, request: impl Fn(i16) -> R) -> Result<R::Response, odradek_client::Error> {
-        self.client.call_within(RESPONSE_LIMIT, &mut self.silent, request).await
+        self.client.call_within(RESPONSE_TIMEOUT, &mut self.silent, request).await
     }
 
     /// Sends requests to several brokers at the same time, and returns the responses that arrive.
     async fn ask<R: Request>(&mut self, requests: BTreeMap<i32, R>) -> BTreeMap<i32, R::Response> {
         let requests = self.without_silent(requests);
-        let outcomes = self.client.call_brokers_within(RESPONSE_LIMIT, requests).await;
+        let outcomes = self.client.call_brokers_within(RESPONSE_TIMEOUT, requests).await;
         self.note_failures(outcomes)
     }
 

@@ -26,5 +26,5 @@ pub use reader::{Event, Progress, Query, Reader, Scope};
 pub use record::{Header, Record, RecordId};
 pub use stored::{missing_record, read_one};
 pub use write::{
-    COPY_BYTES_MAX, COPY_RECORDS_MAX, Copied, CopyRequest, NewHeader, WriteRequest, WrittenRecord, copy, write,
+    Copied, CopyRequest, MAX_COPY_BYTES, MAX_COPY_RECORDS, NewHeader, WriteRequest, WrittenRecord, copy, write,
 };

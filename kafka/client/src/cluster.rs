@@ -25,14 +25,14 @@ use crate::retry::Retry;
 
 /// How long a request is repeated while its coordinator starts, moves or does not respond. A coordinator moves
 /// within seconds, and loading its partition rarely takes longer.
-const COORDINATOR_LIMIT: Duration = Duration::from_secs(30);
-/// Time limit of most requests, Kafka's `request.timeout.ms`.
-pub(crate) const REQUEST_LIMIT: Duration = Duration::from_secs(30);
-/// Time limit of the slowest request: JoinGroup waits until all members have joined again, for which Kafka's consumers
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout of most requests, Kafka's `request.timeout.ms`.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout of the slowest request: JoinGroup waits until all members have joined again, for which Kafka's consumers
 /// have 5 minutes (`max.poll.interval.ms`).
-pub(crate) const JOIN_LIMIT: Duration = Duration::from_secs(310);
+pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(310);
 
-/// A client of one cluster. Has at most one connection to each address; each request has a time limit.
+/// A client of one cluster. Has at most one connection to each address; each request has a timeout.
 #[derive(Debug)]
 pub struct Client {
     config: Arc<ClientConfig>,
@@ -144,8 +144,8 @@ impl Client {
     /// Connects to the first bootstrap address that responds, and requests the addresses of all brokers.
     pub async fn connect(config: ClientConfig) -> Result<Self, Error> {
         let (brokers, connections) = (BTreeMap::new(), BTreeMap::new());
-        // Each call has its own time limit, see `Route::call`.
-        let options = ClientOptions { request_timeout: JOIN_LIMIT, ..ClientOptions::default() };
+        // Each call has its own timeout, see `Route::call`.
+        let options = ClientOptions { request_timeout: JOIN_TIMEOUT, ..ClientOptions::default() };
         let (config, isolation, memory) = (Arc::new(config), Isolation::default(), RecordMemory::default());
         let mut client = Self { config, options, brokers, connections, coordinator: None, isolation, memory };
         match client.metadata(Some(&[])).await {
@@ -225,7 +225,7 @@ impl Client {
         }
         let mut failure = None;
         for address in addresses {
-            let outcome = self.call_address(address, REQUEST_LIMIT, &request).await;
+            let outcome = self.call_address(address, REQUEST_TIMEOUT, &request).await;
             match outcome {
                 Err(error @ Error::Unreachable { .. }) if may_repeat(&error, R::KEY) => {
                     failure.get_or_insert(error);
@@ -252,7 +252,7 @@ impl Client {
         &mut self,
         requests: BTreeMap<i32, R>,
     ) -> BTreeMap<i32, Result<R::Response, Error>> {
-        let limit = REQUEST_LIMIT;
+        let limit = REQUEST_TIMEOUT;
         let mut responses = BTreeMap::new();
         let mut calls = JoinSet::new();
         for (broker, request) in requests {
@@ -304,7 +304,7 @@ impl Client {
         request: impl Fn(i16) -> R,
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, Error> {
-        let mut retry = Retry::within(COORDINATOR_LIMIT);
+        let mut retry = Retry::within(COORDINATOR_TIMEOUT);
         loop {
             let outcome = match self.coordinator_of(coordinated).await {
                 Ok(broker) => self.call_broker(broker, limit, &request).await,

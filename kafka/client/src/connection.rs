@@ -15,8 +15,8 @@ use crate::sasl::{self, ConnectError, Sasl};
 use crate::security_failure::SecurityFailure;
 use crate::tls::{Tls, tls_error};
 
-/// Time limit of SASL. Odradek's brokers allow a client as much.
-const AUTHENTICATION_LIMIT: Duration = Duration::from_secs(10);
+/// Timeout of SASL. Odradek's brokers allow a client as much.
+const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The part of a session's lifetime after which its connection is replaced. Kafka's client authenticates again after 85
 /// to 95 % (`SaslClientAuthenticator`).
 const SESSION_FACTOR: f64 = 0.85;
@@ -94,7 +94,7 @@ impl Connection {
             let mut wire = connect(address, config.tls.as_ref(), options).await?;
             let Some(exchange) = exchange else { return Ok(Self { wire, retires: None }) };
             let begun = Instant::now();
-            let lifetime = within(AUTHENTICATION_LIMIT, exchange.run(&mut wire)).await?;
+            let lifetime = within(AUTHENTICATION_TIMEOUT, exchange.run(&mut wire)).await?;
             Ok(Self {
                 wire,
                 retires: lifetime.and_then(|lifetime| begun.checked_add(lifetime.mul_f64(SESSION_FACTOR))),
@@ -155,7 +155,7 @@ async fn offered_mechanisms(
     expected: Option<&str>,
 ) -> Result<Vec<String>, ConnectError> {
     let mut connection = connect(address, tls, ClientOptions::default()).await?;
-    Ok(within(AUTHENTICATION_LIMIT, sasl::handshake(&mut connection, expected.unwrap_or(USUAL_MECHANISM))).await?)
+    Ok(within(AUTHENTICATION_TIMEOUT, sasl::handshake(&mut connection, expected.unwrap_or(USUAL_MECHANISM))).await?)
 }
 
 /// Connects and requests the API versions. Tells failures of TLS from those of the network.

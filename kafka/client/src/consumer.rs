@@ -24,12 +24,12 @@ pub use fetched::{ConsumedRecord, Fetched, LargeBatch};
 use leader_connection::LeaderConnection;
 
 /// How long a partition may fail before reading ends.
-const FAILURE_LIMIT: Duration = Duration::from_mins(1);
+const FAILURE_TIMEOUT: Duration = Duration::from_mins(1);
 /// Time between two requests for metadata while a partition has no working leader. Also the longest wait for a response
 /// in one call.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(500);
 /// Time for a broker's metadata, with a new connection. No partition is read meanwhile.
-const LOOKUP_LIMIT: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A leader that takes longer may have been replaced. It responds within [`MAX_WAIT_MS`] also without records.
 const LATE_AFTER: Duration = Duration::from_secs(2);
 /// How long a leader waits for new records.
@@ -193,7 +193,7 @@ impl Consumer {
         for partition in partitions {
             self.leaders.remove(&partition);
             if self.positions.contains_key(&partition) {
-                is_too_long |= self.failing.entry(partition).or_insert_with(Instant::now).elapsed() > FAILURE_LIMIT;
+                is_too_long |= self.failing.entry(partition).or_insert_with(Instant::now).elapsed() > FAILURE_TIMEOUT;
             }
         }
         if is_too_long {
@@ -211,7 +211,7 @@ impl Consumer {
         };
         let topics = Some(self.topics.iter().map(name).collect());
         let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..MetadataRequest::default() };
-        let outcome = client.call_within(LOOKUP_LIMIT, &mut self.silent, |_| request.clone()).await;
+        let outcome = client.call_within(LOOKUP_TIMEOUT, &mut self.silent, |_| request.clone()).await;
         let outcome = outcome.and_then(|metadata| Ok((leaders_in(&metadata)?, metadata)));
         let (leaders, error) = match outcome {
             Ok((leaders, metadata)) => {

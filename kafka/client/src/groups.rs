@@ -12,7 +12,7 @@ use odradek_wire::messages::{
     OffsetFetchRequestGroup,
 };
 
-use crate::cluster::{Client, REQUEST_LIMIT};
+use crate::cluster::{Client, REQUEST_TIMEOUT};
 use crate::error::{Error, Subject, check};
 
 /// The group generation and member that commit offsets.
@@ -45,7 +45,7 @@ impl Client {
         let response = self
             .call_coordinator(
                 group,
-                REQUEST_LIMIT,
+                REQUEST_TIMEOUT,
                 |version| DescribeGroupsRequest {
                     groups: vec![group.into()],
                     include_authorized_operations: version >= 3,
@@ -66,7 +66,7 @@ impl Client {
         let response = self
             .call_coordinator(
                 group,
-                REQUEST_LIMIT,
+                REQUEST_TIMEOUT,
                 |version| {
                     let group_id = group.into();
                     if version < 8 {
@@ -124,7 +124,7 @@ impl Client {
         let response = self
             .call_coordinator(
                 group,
-                REQUEST_LIMIT,
+                REQUEST_TIMEOUT,
                 |_| request.clone(),
                 |response| response.results.first().map_or(0, |deleted| deleted.error_code),
             )
@@ -170,7 +170,7 @@ impl Client {
         let response = self
             .call_coordinator(
                 group,
-                REQUEST_LIMIT,
+                REQUEST_TIMEOUT,
                 |_| request.clone(),
                 |response| {
                     let mut codes =

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::tls::Tls;
 
-/// Time limit of a request, including the connection and the whole response.
+/// Timeout of a request, including the connection and the whole response.
 const LIMIT: Duration = Duration::from_secs(10);
 
 type Cause = Box<dyn std::error::Error + Send + Sync>;

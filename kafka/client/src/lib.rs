@@ -4,7 +4,7 @@
 //! [`Client`] finds the broker for each request: any broker, the leader of a partition or the coordinator of a group
 //! or a transactional id.
 //! Requests that failed for a passing reason, such as an election, are repeated for a limited time. Each request has a
-//! time limit, and each buffer a bound.
+//! timeout, and each buffer a bound.
 //!
 //! [`ClientConfig`] has the addresses, [`Tls`] and [`Sasl`].
 //!

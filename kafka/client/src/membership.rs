@@ -13,7 +13,7 @@ use odradek_wire::messages::{
     LeaveGroupRequest, MemberIdentity, SyncGroupRequest, SyncGroupRequestAssignment,
 };
 
-use crate::cluster::{Client, JOIN_LIMIT, REQUEST_LIMIT};
+use crate::cluster::{Client, JOIN_TIMEOUT, REQUEST_TIMEOUT};
 use crate::error::{Error, Subject, check};
 use crate::groups::{Committer, partitions_of};
 use crate::retry::Retry;
@@ -21,9 +21,9 @@ use crate::retry::Retry;
 /// Interval of the heartbeats, Kafka's `heartbeat.interval.ms`.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 /// The coordinator removes a member without heartbeats after this time, Kafka's `session.timeout.ms`.
-const SESSION_LIMIT_MS: i32 = 45_000;
+const SESSION_TIMEOUT_MS: i32 = 45_000;
 /// How long the coordinator waits for a member to join again when the group rebalances.
-const REBALANCE_LIMIT_MS: i32 = 60_000;
+const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 /// Name of the range assignor.
 const RANGE: &str = "range";
 
@@ -56,7 +56,7 @@ impl Membership {
 
     /// Joins the group, or joins again. Returns the partitions that are assigned to this member.
     pub async fn join(&mut self, client: &mut Client) -> Result<Vec<TopicPartition>, Error> {
-        let mut retry = Retry::within(JOIN_LIMIT);
+        let mut retry = Retry::within(JOIN_TIMEOUT);
         loop {
             let error = match self.try_join(client).await {
                 Ok(partitions) => return Ok(partitions),
@@ -81,15 +81,15 @@ impl Membership {
         let metadata = consumer_protocol::encode(&subscription).map_err(|error| unreadable(error.to_string()))?;
         let request = JoinGroupRequest {
             group_id: self.group.as_str().into(),
-            session_timeout_ms: SESSION_LIMIT_MS,
-            rebalance_timeout_ms: REBALANCE_LIMIT_MS,
+            session_timeout_ms: SESSION_TIMEOUT_MS,
+            rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
             member_id: self.committer.member_id.as_str().into(),
             protocol_type: PROTOCOL_TYPE.into(),
             protocols: vec![JoinGroupRequestProtocol { name: RANGE.into(), metadata }],
             ..JoinGroupRequest::default()
         };
         let joined =
-            client.call_coordinator(&self.group, JOIN_LIMIT, |_| request.clone(), |joined| joined.error_code).await?;
+            client.call_coordinator(&self.group, JOIN_TIMEOUT, |_| request.clone(), |joined| joined.error_code).await?;
         if !joined.member_id.is_empty() {
             joined.member_id.as_str().clone_into(&mut self.committer.member_id);
         }
@@ -110,7 +110,7 @@ impl Membership {
             ..SyncGroupRequest::default()
         };
         let synced =
-            client.call_coordinator(&self.group, JOIN_LIMIT, |_| request.clone(), |synced| synced.error_code).await?;
+            client.call_coordinator(&self.group, JOIN_TIMEOUT, |_| request.clone(), |synced| synced.error_code).await?;
         check(|| self.subject(), synced.error_code, None)?;
         if synced.assignment.is_empty() {
             return Ok(Vec::new());
@@ -128,7 +128,7 @@ impl Membership {
             ..HeartbeatRequest::default()
         };
         let response =
-            client.call_coordinator(&self.group, REQUEST_LIMIT, |_| request.clone(), |response| response.error_code);
+            client.call_coordinator(&self.group, REQUEST_TIMEOUT, |_| request.clone(), |response| response.error_code);
         check(|| self.subject(), response.await?.error_code, None)
     }
 
@@ -156,7 +156,7 @@ impl Membership {
             LeaveGroupRequest { group_id, members: vec![member], ..LeaveGroupRequest::default() }
         };
         let response =
-            client.call_coordinator(&self.group, REQUEST_LIMIT, request, |response| response.error_code).await?;
+            client.call_coordinator(&self.group, REQUEST_TIMEOUT, request, |response| response.error_code).await?;
         check(|| self.subject(), response.error_code, None)
     }
 

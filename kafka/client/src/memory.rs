@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use odradek_records::DECOMPRESSED_BYTES_MAX;
+use odradek_records::MAX_DECOMPRESSED_BYTES;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Memory for the work on a batch, as a multiple of its records: a buffer that grows by doubling, and the window of zstd.
@@ -33,7 +33,7 @@ pub struct Reservation {
 impl Default for RecordMemory {
     /// For each batch that brokers accept.
     fn default() -> Self {
-        Self::new(DECOMPRESSED_BYTES_MAX)
+        Self::new(MAX_DECOMPRESSED_BYTES)
     }
 }
 

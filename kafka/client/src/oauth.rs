@@ -44,7 +44,7 @@ pub type TokenFuture<'a> = Pin<Box<dyn Future<Output = Result<String, TokenError
 
 /// Provides the token for each new connection.
 pub trait TokenSource: Send + Sync {
-    /// A token that is valid now. Must have a time limit.
+    /// A token that is valid now. Must have a timeout.
     fn token(&self) -> TokenFuture<'_>;
 }
 

@@ -16,7 +16,7 @@ use crate::retry::Retry;
 
 /// How long partitions without a leader are waited for. An election after the failure of a broker takes about as long
 /// as its session timeout, at most 18 s in Kafka.
-const LEADER_LIMIT: Duration = Duration::from_secs(30);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A position in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl Client {
         topics: &[TopicName],
         is_needed: impl Fn(&TopicPartition) -> bool,
     ) -> Result<BTreeMap<TopicPartition, i32>, Error> {
-        let mut retry = Retry::within(LEADER_LIMIT);
+        let mut retry = Retry::within(LEADER_TIMEOUT);
         loop {
             match self.current_leaders(topics, &is_needed).await {
                 Ok(leaders) => return Ok(leaders),
@@ -125,7 +125,7 @@ impl Client {
         let topics: Vec<TopicName> = topics.into_iter().collect();
         let isolation_level = self.isolation().level();
         let mut offsets = BTreeMap::new();
-        let mut retry = Retry::within(LEADER_LIMIT);
+        let mut retry = Retry::within(LEADER_TIMEOUT);
         while !missing.is_empty() {
             let leaders = self.leaders_of(&topics, |partition| missing.contains_key(partition)).await?;
             let mut requests: BTreeMap<i32, ListOffsetsRequest> = BTreeMap::new();

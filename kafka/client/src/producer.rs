@@ -19,9 +19,9 @@ use crate::partitioner::partition_of;
 use crate::retry::Retry;
 
 /// How long a batch is repeated after errors, Kafka's `delivery.timeout.ms`.
-const DELIVERY_LIMIT: Duration = Duration::from_mins(2);
+const DELIVERY_TIMEOUT: Duration = Duration::from_mins(2);
 /// `timeout.ms` of a request: how long the leader waits for its followers. Shorter than the limit of the request.
-const REPLICATION_LIMIT_MS: i32 = 20_000;
+const REPLICATION_TIMEOUT_MS: i32 = 20_000;
 /// Uncompressed size of a batch, unless a single record is larger. The brokers' default of `max.message.bytes` is 1
 /// MiB.
 const BATCH_BYTES: usize = 1_000_000;
@@ -117,7 +117,7 @@ impl Producer {
             return Err(Error::refused(Subject::Partition(partition), ErrorCode::UnknownTopicOrPartition));
         }
         if acks == Acks::All {
-            let mut retry = Retry::within(DELIVERY_LIMIT);
+            let mut retry = Retry::within(DELIVERY_TIMEOUT);
             producer.identity = loop {
                 let request = || InitProducerIdRequest { transactional_id: None, ..InitProducerIdRequest::default() };
                 let response = client.call(|_| request()).await?;
@@ -145,7 +145,7 @@ impl Producer {
                 retry = None;
                 continue;
             };
-            if !retry.get_or_insert_with(|| Retry::within(DELIVERY_LIMIT)).pause().await {
+            if !retry.get_or_insert_with(|| Retry::within(DELIVERY_TIMEOUT)).pause().await {
                 return Err(error);
             }
             match self.find_leaders(client).await {
@@ -254,7 +254,7 @@ impl Producer {
                 Acks::Leader => 1,
                 Acks::None => 0,
             },
-            timeout_ms: REPLICATION_LIMIT_MS,
+            timeout_ms: REPLICATION_TIMEOUT_MS,
             topic_data: vec![TopicProduceData {
                 name: self.topic.as_str().into(),
                 topic_id: self.topic_id,

@@ -11,13 +11,13 @@ use crate::retry::Retry;
 
 /// How long a change waits until all brokers have it. Brokers get new metadata within milliseconds, unless they are
 /// slow or gone; the change is complete without them.
-const METADATA_LIMIT: Duration = Duration::from_secs(5);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Client {
     /// Repeats a request to each broker until its response has the change, for a limited time. Does not wait for brokers
     /// that cannot be reached.
     pub(crate) async fn await_change<R: Request>(&mut self, request: R, has_change: impl Fn(&R::Response) -> bool) {
-        let mut retry = Retry::within(METADATA_LIMIT);
+        let mut retry = Retry::within(METADATA_TIMEOUT);
         let mut waiting: Vec<i32> = self.brokers().collect();
         let ask = async move {
             while !waiting.is_empty() {
@@ -29,6 +29,6 @@ impl Client {
                 }
             }
         };
-        let _ = timeout(METADATA_LIMIT, ask).await;
+        let _ = timeout(METADATA_TIMEOUT, ask).await;
     }
 }

@@ -115,7 +115,7 @@ impl Sasl {
         self.0.is_refused.load(Ordering::Relaxed)
     }
 
-    /// Gets what the exchange needs. That may take long, so it happens before the broker's time limit starts.
+    /// Gets what the exchange needs. That may take long, so it happens before the broker's timeout starts.
     pub(crate) async fn prepare(&self) -> Result<Exchange<'_>, SecurityFailure> {
         let first = match &self.0.proof {
             Proof::Scram(scram) => FirstMessage::Scram(scram),

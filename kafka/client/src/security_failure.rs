@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use crate::oauth::TokenError;
 
-/// See the module. Contains no secret.
+/// Contains no secret.
 #[derive(Debug, Error)]
 pub enum SecurityFailure {
     /// None of the trusted authorities has signed the broker's certificate.

@@ -10,7 +10,7 @@ use odradek_wire::messages::{
 };
 use odradek_wire::{ErrorCode, Text, requests};
 
-use crate::cluster::{Client, REQUEST_LIMIT};
+use crate::cluster::{Client, REQUEST_TIMEOUT};
 use crate::error::{Error, Subject, check};
 
 /// `timeout.ms` of requests that change topics. Shorter than the limit of the request, so that the broker responds
@@ -79,7 +79,7 @@ impl Client {
             return Err(Error::refused(Subject::Broker(broker), ErrorCode::BrokerNotAvailable));
         }
         let request = |version| settings_request(ConfigResourceType::Broker, &broker.to_string(), version);
-        settings_of(self.call_broker(broker, REQUEST_LIMIT, request).await?, &Subject::Broker(broker))
+        settings_of(self.call_broker(broker, REQUEST_TIMEOUT, request).await?, &Subject::Broker(broker))
     }
 
     /// Creates a topic, or only checks whether that is possible.

@@ -11,7 +11,7 @@ use odradek_wire::messages::{
     WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
 
-use crate::cluster::{Client, Coordinated, REQUEST_LIMIT};
+use crate::cluster::{Client, Coordinated, REQUEST_TIMEOUT};
 use crate::error::{Error, Subject, check};
 use crate::retry::Retry;
 
@@ -42,7 +42,7 @@ impl Client {
         request: &ListTransactionsRequest,
     ) -> Result<Vec<(ListedTransaction, i32)>, Error> {
         self.metadata(Some(&[])).await?;
-        let mut retry = Retry::within(REQUEST_LIMIT);
+        let mut retry = Retry::within(REQUEST_TIMEOUT);
         let mut brokers: BTreeSet<i32> = self.brokers().collect();
         let mut transactions = Vec::new();
         // Each broker lists the ids that it coordinates. Without one of the responses the list would be incomplete.
@@ -78,7 +78,7 @@ impl Client {
         let code = |response: &<DescribeTransactionsRequest as odradek_wire::Request>::Response| {
             response.transaction_states.first().map_or(0, |described| described.error_code)
         };
-        let response = self.call_coordinator_of(&key, REQUEST_LIMIT, |_| request.clone(), code).await?;
+        let response = self.call_coordinator_of(&key, REQUEST_TIMEOUT, |_| request.clone(), code).await?;
         let subject = || Subject::Transaction(id.to_owned());
         let described = response.transaction_states.into_iter().next();
         let described = described.ok_or_else(|| Error::refused(subject(), ErrorCode::TransactionalIdNotFound))?;
@@ -163,9 +163,10 @@ impl Client {
             transaction_timeout_ms: timeout_ms,
             ..InitProducerIdRequest::default()
         };
-        let mut retry = Retry::within(REQUEST_LIMIT);
+        let mut retry = Retry::within(REQUEST_TIMEOUT);
         loop {
-            let response = self.call_coordinator_of(&key, REQUEST_LIMIT, |_| request.clone(), |r| r.error_code).await?;
+            let response =
+                self.call_coordinator_of(&key, REQUEST_TIMEOUT, |_| request.clone(), |r| r.error_code).await?;
             match check(|| Subject::Transaction(id.to_owned()), response.error_code, None) {
                 // The transaction is being aborted.
                 Err(error) if error.code() == Some(ErrorCode::ConcurrentTransactions) && retry.pause().await => {}
@@ -196,7 +197,7 @@ impl Client {
             ..WritableTxnMarker::default()
         };
         let request = WriteTxnMarkersRequest { markers: vec![marker] };
-        let response = self.call_broker(leader, REQUEST_LIMIT, |_| request.clone()).await?;
+        let response = self.call_broker(leader, REQUEST_TIMEOUT, |_| request.clone()).await?;
         let topics = response.markers.iter().flat_map(|marker| &marker.topics);
         let mut codes = topics.flat_map(|topic| &topic.partitions).map(|written| written.error_code);
         check(subject, codes.find(|code| *code != 0).unwrap_or(0), None)

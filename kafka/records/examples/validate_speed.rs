@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use odradek_model::{StoredCompression, TimestampType};
 use odradek_records::{
-    BatchBuilder, BatchOptions, Compression, DECOMPRESSED_BYTES_MAX, ProduceRules, validate_produced,
+    BatchBuilder, BatchOptions, Compression, MAX_DECOMPRESSED_BYTES, ProduceRules, validate_produced,
 };
 
 const NOW_MS: i64 = 1_700_000_000_000;
@@ -25,7 +25,7 @@ fn main() {
         timestamp_after_max_ms: 3_600_000,
         compacted: false,
         transactions: false,
-        decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,
+        decompressed_bytes_max: MAX_DECOMPRESSED_BYTES,
     };
     println!("codec   plain bytes  records  stored bytes  ns/record  CPU s per plain GB");
     for compression in Compression::ALL {

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use crate::codec::{Compression, DECOMPRESSED_BYTES_MAX, decompress};
+use crate::codec::{Compression, MAX_DECOMPRESSED_BYTES, decompress};
 use crate::header::{BatchError, BatchHeader, HEADER_BYTES, checksum_of};
 use crate::record::{MalformedRecord, Record};
 
@@ -37,14 +37,14 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// The records, decompressed to at most [`DECOMPRESSED_BYTES_MAX`]. Does not verify the checksum.
+    /// The records, decompressed to at most [`MAX_DECOMPRESSED_BYTES`]. Does not verify the checksum.
     pub fn records(&self) -> Result<Records<'a>, BatchError> {
         let payload = &self.bytes[HEADER_BYTES..];
         let bytes = match self.header.compression()? {
             Compression::None => Cow::Borrowed(payload),
             // Compaction can leave a batch without records; its codec bits do not matter then.
             _ if self.header.record_count == 0 => Cow::Borrowed(&[][..]),
-            codec => Cow::Owned(decompress(codec, payload, DECOMPRESSED_BYTES_MAX)?),
+            codec => Cow::Owned(decompress(codec, payload, MAX_DECOMPRESSED_BYTES)?),
         };
         Ok(Records { count: self.header.record_count as u32, bytes })
     }

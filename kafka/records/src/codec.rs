@@ -21,7 +21,7 @@ use thiserror::Error;
 
 /// Limit of the decompressed records of a batch: 100 MiB, Kafka's `socket.request.max.bytes`, the limit for
 /// uncompressed records. With the default `max.message.bytes` it allows a compression ratio of 100.
-pub const DECOMPRESSED_BYTES_MAX: usize = 100 * 1024 * 1024;
+pub const MAX_DECOMPRESSED_BYTES: usize = 100 * 1024 * 1024;
 
 /// Compression codec. The discriminants are part of the batch format.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -114,7 +114,7 @@ impl DecompressorState {
 
     /// Frees a context that has become large.
     pub(crate) fn shrink(&mut self) {
-        if self.zstd.as_ref().is_some_and(|context| context.sizeof() > zstd::RETAINED_BYTES_MAX) {
+        if self.zstd.as_ref().is_some_and(|context| context.sizeof() > zstd::MAX_RETAINED_BYTES) {
             self.zstd = None;
         }
     }

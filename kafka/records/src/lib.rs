@@ -3,7 +3,7 @@
 //!
 //! A batch has a 61-byte header and records, which are compressed as a whole. Input is untrusted unless its type
 //! says otherwise ([`ValidatedBatch`]): lengths are checked against the available bytes before anything is
-//! allocated or skipped, and decompression is limited ([`DECOMPRESSED_BYTES_MAX`]).
+//! allocated or skipped, and decompression is limited ([`MAX_DECOMPRESSED_BYTES`]).
 //!
 //! Reading: [`Batches`] iterates over batches, [`Batch::verify`] verifies the checksum, [`Batch::records`] returns
 //! the records. Producing: [`validate_produced`] validates a client's batch and returns a [`ValidatedBatch`]; the
@@ -24,7 +24,7 @@ mod varint;
 
 pub use batch::{Batch, Batches, Records};
 pub use builder::{BatchBuilder, BatchOptions};
-pub use codec::{Compression, DECOMPRESSED_BYTES_MAX, DecompressError, compress, decompress};
+pub use codec::{Compression, DecompressError, MAX_DECOMPRESSED_BYTES, compress, decompress};
 pub use control::{ControlRecord, ControlRecordError, TransactionMarker};
 pub use header::{BatchError, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, assign, increment_sequence};
 pub use record::{MalformedRecord, Record, RecordHeader, RecordHeaders};

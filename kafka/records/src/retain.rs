@@ -6,7 +6,7 @@
 //! only with a new delete horizon.
 
 use crate::batch::Batch;
-use crate::codec::{Compression, DECOMPRESSED_BYTES_MAX, compress_into};
+use crate::codec::{Compression, MAX_DECOMPRESSED_BYTES, compress_into};
 use crate::header::{BatchError, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, checksum_of};
 use crate::record::{MalformedRecord, Record};
 use crate::varint::{Cursor, NextByte, read_varint, read_varlong, varlong_bytes, write_varlong};
@@ -28,7 +28,7 @@ impl Batch<'_> {
     /// Keeps the records for which `keep` returns true. If a tombstone or a control record remains and the batch has no
     /// delete horizon yet, it gets `delete_horizon_ms`, if given (KIP-534). Verify the checksum first: the new batch has a new one.
     ///
-    /// Allocates up to four times [`crate::DECOMPRESSED_BYTES_MAX`], for a batch that decompresses to that size.
+    /// Allocates up to four times [`crate::MAX_DECOMPRESSED_BYTES`], for a batch that decompresses to that size.
     ///
     /// # Errors
     /// The records are malformed.
@@ -121,7 +121,7 @@ impl<'a> KeptRecords<'a> {
             let shift = old.base_timestamp.wrapping_sub(delete_horizon_ms);
             let shifted = shift_timestamps(&batch[HEADER_BYTES..], shift)?;
             // Larger deltas must not make the batch too large to be read again. Without a horizon its tombstones stay.
-            if shifted.len() - HEADER_BYTES <= DECOMPRESSED_BYTES_MAX {
+            if shifted.len() - HEADER_BYTES <= MAX_DECOMPRESSED_BYTES {
                 batch = shifted;
                 header.set_delete_horizon(delete_horizon_ms);
             }

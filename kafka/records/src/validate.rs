@@ -26,7 +26,7 @@ use odradek_model::{
 };
 use thiserror::Error;
 
-use crate::codec::{Compression, DECOMPRESSED_BYTES_MAX, DecompressError, RecompressError, recompress};
+use crate::codec::{Compression, DecompressError, MAX_DECOMPRESSED_BYTES, RecompressError, recompress};
 use crate::control::TransactionMarker;
 use crate::header::{BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, MAGIC_AT, checksum_of, checksum_of_parts};
 use crate::record::MalformedRecord;
@@ -35,7 +35,7 @@ use crate::record::MalformedRecord;
 const LENGTH_MIN_ANY_MAGIC: i32 = 14;
 /// Limit of the record errors in a response. 100 errors of about 150 bytes keep it below 16 KiB, even for a 1-MiB
 /// batch of 150,000 records. Kafka has no limit.
-const RECORD_ERRORS_MAX: usize = 100;
+const MAX_RECORD_ERRORS: usize = 100;
 /// First version of Produce that supports zstd (KIP-110).
 const ZSTD_PRODUCE_VERSION: i16 = 7;
 /// First version of Produce of clients whose transactions have an epoch each (KIP-890).
@@ -81,7 +81,7 @@ impl ProduceRules {
             timestamp_after_max_ms: settings.timestamp_after_max_ms,
             compacted: settings.cleanup.compact,
             transactions: false,
-            decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,
+            decompressed_bytes_max: MAX_DECOMPRESSED_BYTES,
         }
     }
 }
@@ -496,7 +496,7 @@ impl<'a> RecordValidator<'a> {
     fn add_error(&mut self, batch_index: i32, timestamp: bool, message: impl FnOnce() -> String) {
         self.timestamps |= timestamp;
         self.total += 1;
-        if self.errors.len() < RECORD_ERRORS_MAX {
+        if self.errors.len() < MAX_RECORD_ERRORS {
             self.errors.push(RecordError { batch_index, message: message() });
         }
     }

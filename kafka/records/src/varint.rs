@@ -5,7 +5,7 @@
 //! excess bits are ignored.
 
 /// Maximum size of an encoded 32-bit integer.
-pub(crate) const VARINT_BYTES_MAX: usize = 5;
+pub(crate) const MAX_VARINT_BYTES: usize = 5;
 
 /// A source of bytes; `None` at its end.
 pub(crate) trait NextByte {

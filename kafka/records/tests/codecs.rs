@@ -6,7 +6,7 @@ use std::io::Write as _;
 use odradek_records::{Compression, DecompressError, compress, decompress};
 use proptest::prelude::*;
 
-const LIMIT: usize = 1024 * 1024;
+const MAX_BYTES: usize = 1024 * 1024;
 
 fn text(length: usize) -> Vec<u8> {
     (0..length).map(|i| b"odradek spool of thread "[(i + i / 700) % 24]).collect()
@@ -32,7 +32,7 @@ fn codecs_round_trip_and_detect_truncation() {
         assert!(packed.len() < 20_000, "{codec:?} compresses");
         for cut in 0..packed.len() {
             // A cut between two blocks or inside the trailer may return a prefix of the text.
-            match decompress(codec, &packed[..cut], LIMIT) {
+            match decompress(codec, &packed[..cut], MAX_BYTES) {
                 Err(DecompressError::Corrupt { .. }) => {}
                 Ok(begin) => assert!(
                     plain.starts_with(&begin) && (codec == Compression::Snappy || begin.is_empty()),
@@ -69,25 +69,29 @@ fn the_limit_is_exact() {
 
 #[test]
 fn decompression_bombs_stop_at_the_limit() {
-    let zeros = vec![0; 64 * LIMIT];
+    let zeros = vec![0; 64 * MAX_BYTES];
     for codec in [Compression::Gzip, Compression::Lz4, Compression::Zstd, Compression::Snappy] {
         let bomb = compress(codec, &zeros);
-        assert!(bomb.len() < 4 * LIMIT, "{codec:?}: {}", bomb.len());
-        assert_eq!(decompress(codec, &bomb, LIMIT), Err(DecompressError::TooLarge { limit: LIMIT }), "{codec:?}");
+        assert!(bomb.len() < 4 * MAX_BYTES, "{codec:?}: {}", bomb.len());
+        assert_eq!(
+            decompress(codec, &bomb, MAX_BYTES),
+            Err(DecompressError::TooLarge { limit: MAX_BYTES }),
+            "{codec:?}"
+        );
     }
     // A raw snappy block of five bytes that declares 4 GiB.
-    assert!(corrupt(&decompress(Compression::Snappy, &[0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0], LIMIT)));
+    assert!(corrupt(&decompress(Compression::Snappy, &[0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0], MAX_BYTES)));
 }
 
 #[test]
 fn snappy_accepts_a_raw_block_and_repeated_headers() {
     let plain = text(50_000);
     let raw = snap::raw::Encoder::new().compress_vec(&plain).expect("compresses");
-    assert_eq!(decompress(Compression::Snappy, &raw, LIMIT).as_ref(), Ok(&plain));
+    assert_eq!(decompress(Compression::Snappy, &raw, MAX_BYTES).as_ref(), Ok(&plain));
     let framed = compress(Compression::Snappy, &plain);
     assert_eq!(&framed[..16], b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01");
     let twice = [framed.clone(), framed].concat();
-    assert_eq!(decompress(Compression::Snappy, &twice, LIMIT), Ok([plain.clone(), plain].concat()));
+    assert_eq!(decompress(Compression::Snappy, &twice, MAX_BYTES), Ok([plain.clone(), plain].concat()));
 }
 
 #[test]
@@ -95,10 +99,10 @@ fn concatenated_gzip_members_and_zstd_frames_are_accepted() {
     for codec in [Compression::Gzip, Compression::Zstd] {
         let (one, two) = (text(1_000), text(70_000));
         let packed = [compress(codec, &one), compress(codec, &two)].concat();
-        assert!(decompress(codec, &packed, LIMIT) == Ok([one, two].concat()), "{codec:?}");
+        assert!(decompress(codec, &packed, MAX_BYTES) == Ok([one, two].concat()), "{codec:?}");
     }
     let trailing = [compress(Compression::Gzip, b"abc"), vec![0, 0, 0]].concat();
-    assert_eq!(decompress(Compression::Gzip, &trailing, LIMIT), Ok(b"abc".to_vec()));
+    assert_eq!(decompress(Compression::Gzip, &trailing, MAX_BYTES), Ok(b"abc".to_vec()));
 }
 
 #[test]
@@ -107,7 +111,7 @@ fn zstd_works_at_the_highest_level_without_a_declared_size() {
     let mut encoder = zstd::stream::Encoder::new(Vec::new(), 22).expect("an encoder");
     encoder.write_all(&plain).expect("memory");
     let packed = encoder.finish().expect("memory");
-    assert_eq!(decompress(Compression::Zstd, &packed, LIMIT), Ok(plain));
+    assert_eq!(decompress(Compression::Zstd, &packed, MAX_BYTES), Ok(plain));
 }
 
 #[test]
@@ -125,17 +129,17 @@ fn lz4_accepts_all_block_sizes_and_checksums_but_not_linked_blocks() {
             let info = info.block_checksums(checksums).content_checksum(checksums);
             let info = info.content_size(checksums.then_some(plain.len() as u64));
             let packed = pack(info);
-            assert_eq!(decompress(Compression::Lz4, &packed, LIMIT).as_ref(), Ok(&plain));
+            assert_eq!(decompress(Compression::Lz4, &packed, MAX_BYTES).as_ref(), Ok(&plain));
             let mut broken = packed.clone();
             broken[30] ^= 1;
-            assert!(!checksums || corrupt(&decompress(Compression::Lz4, &broken, LIMIT)));
+            assert!(!checksums || corrupt(&decompress(Compression::Lz4, &broken, MAX_BYTES)));
             broken = packed;
             broken[5] ^= 1;
-            assert!(corrupt(&decompress(Compression::Lz4, &broken, LIMIT)));
+            assert!(corrupt(&decompress(Compression::Lz4, &broken, MAX_BYTES)));
         }
     }
     let linked = pack(FrameInfo::new().block_mode(BlockMode::Linked).block_size(BlockSize::Max64KB));
-    assert!(corrupt(&decompress(Compression::Lz4, &linked, LIMIT)));
+    assert!(corrupt(&decompress(Compression::Lz4, &linked, MAX_BYTES)));
 }
 
 proptest! {

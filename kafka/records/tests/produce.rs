@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use odradek_model::{StoredCompression, TimestampType};
 use odradek_records::{
-    Batch, BatchBuilder, BatchHeader, BatchOptions, Compression, DECOMPRESSED_BYTES_MAX, HEADER_BYTES, MalformedRecord,
+    Batch, BatchBuilder, BatchHeader, BatchOptions, Compression, HEADER_BYTES, MAX_DECOMPRESSED_BYTES, MalformedRecord,
     ProduceError, ProduceRules, RecordHeader, compress, validate_produced,
 };
 use proptest::prelude::*;
@@ -23,7 +23,7 @@ fn rules() -> ProduceRules {
         timestamp_after_max_ms: HOUR,
         compacted: false,
         transactions: false,
-        decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,
+        decompressed_bytes_max: MAX_DECOMPRESSED_BYTES,
     }
 }
 

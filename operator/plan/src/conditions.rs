@@ -45,7 +45,7 @@ pub struct NewCondition {
 }
 
 /// Maximum length of a message. The schema allows 32,768 characters, but shorter messages are more readable.
-const MESSAGE_LENGTH_MAX: usize = 2048;
+const MAX_MESSAGE_LENGTH: usize = 2048;
 
 /// Creates a condition; truncates a long message.
 pub fn new_condition(
@@ -55,7 +55,7 @@ pub fn new_condition(
     message: impl Into<String>,
 ) -> NewCondition {
     let mut message: String = message.into();
-    if let Some((cut, _)) = message.char_indices().nth(MESSAGE_LENGTH_MAX) {
+    if let Some((cut, _)) = message.char_indices().nth(MAX_MESSAGE_LENGTH) {
         message.truncate(cut);
     }
     NewCondition { type_, status: status.into(), reason: reason.into(), message }
@@ -135,6 +135,6 @@ mod tests {
     #[test]
     fn a_long_message_is_truncated_at_a_character_boundary() {
         let long = new_condition("Ready", false, "Bad", "é".repeat(5000));
-        assert_eq!(long.message.chars().count(), MESSAGE_LENGTH_MAX);
+        assert_eq!(long.message.chars().count(), MAX_MESSAGE_LENGTH);
     }
 }

@@ -25,7 +25,7 @@ use crate::apply::{ApplyError, phase_failure};
 use crate::calls::{CallError, with_timeout};
 
 /// Maximum number of pods that are read to explain why the console is not ready. There is one, beside evicted ones.
-const PODS_MAX: u32 = 20;
+const MAX_PODS: u32 = 20;
 
 impl Writer<'_> {
     /// Brings the console in line with the spec. Returns the condition `ConsoleReady`; `None` if there is no console.
@@ -101,7 +101,7 @@ impl Writer<'_> {
             }
         }
         let selector = format!("{}={}", names::CONSOLE_LABEL, self.valid.name);
-        let (pods, params) = (self.api::<Pod>(), ListParams::default().labels(&selector).limit(PODS_MAX));
+        let (pods, params) = (self.api::<Pod>(), ListParams::default().labels(&selector).limit(MAX_PODS));
         let pods = with_timeout("list the pods of the console", pods.list(&params)).await?;
         Ok(condition::of_unavailable(live, &pods.items))
     }

@@ -23,7 +23,7 @@ use crate::calls::{CallError, with_timeout};
 
 /// Maximum number of objects of a kind: 200 brokers with a Service for each of 16 listeners, and volumes of retired
 /// ones.
-const OBJECTS_MAX: u32 = 4000;
+const MAX_OBJECTS: u32 = 4000;
 /// Page size for listing nodes. Each has up to 20 KB, so eight concurrent reconciliations receive at most 8 MB.
 const NODES_AT_ONCE: u32 = 50;
 
@@ -100,7 +100,7 @@ impl Source<'_> {
     {
         let api: Api<K> = Api::namespaced(self.client.clone(), self.namespace);
         let labelled =
-            ListParams::default().labels(&format!("{}={}", names::CLUSTER_LABEL, self.name)).limit(OBJECTS_MAX);
+            ListParams::default().labels(&format!("{}={}", names::CLUSTER_LABEL, self.name)).limit(MAX_OBJECTS);
         let what = format!("list {} of Cluster {}", K::plural(&()), self.name);
         Ok(with_timeout(what, api.list(&labelled)).await?.items)
     }
@@ -118,7 +118,7 @@ impl Source<'_> {
         let expected: BTreeSet<i32> = stateful_sets.keys().copied().chain(known).collect();
         let api: Api<PersistentVolumeClaim> = Api::namespaced(self.client.clone(), self.namespace);
         if expected.is_empty() {
-            let params = ListParams::default().limit(OBJECTS_MAX);
+            let params = ListParams::default().limit(MAX_OBJECTS);
             let all = with_timeout("list PersistentVolumeClaims", api.list(&params)).await?.items;
             claims.extend(by_id(all, |object| names::broker_of_volume_claim(self.name, object)));
         }

@@ -8,7 +8,7 @@ use odradek_e2e::{command, tools};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::kubectl::{PROGRAM_LIMIT, gitops, read};
+use crate::kubectl::{PROGRAM_TIMEOUT, gitops, read};
 
 /// The results for one object.
 #[derive(Debug, Deserialize)]
@@ -42,5 +42,5 @@ pub(crate) fn evaluate<'a>(requests: impl IntoIterator<Item = (&'a Value, &'a st
     let workspace = Workspace::create("gitops").unwrap();
     let mut program = Command::new(tools::built("gitops").unwrap());
     program.arg(workspace.write("requests.json", requests.to_string()).unwrap());
-    serde_json::from_str(&command::output_blocking(program, PROGRAM_LIMIT).unwrap()).unwrap()
+    serde_json::from_str(&command::output_blocking(program, PROGRAM_TIMEOUT).unwrap()).unwrap()
 }

@@ -12,8 +12,8 @@ use tokio::process::Command;
 
 use crate::support::{PATIENCE, until};
 
-/// Time limit of a program: more than that of `kubectl wait`, whose error names the object.
-pub(crate) const PROGRAM_LIMIT: Duration = PATIENCE.saturating_mul(2);
+/// Timeout of a program: more than that of `kubectl wait`, whose error names the object.
+pub(crate) const PROGRAM_TIMEOUT: Duration = PATIENCE.saturating_mul(2);
 
 /// A path in `manifests/gitops`.
 pub(crate) fn gitops(path: &str) -> PathBuf {
@@ -41,7 +41,7 @@ pub(crate) fn elements(value: &Value) -> impl Iterator<Item = &Value> {
 pub(crate) async fn kustomize(folder: &Path) -> Vec<Value> {
     let mut kubectl = Command::new(tools::kubernetes("kubectl").unwrap());
     kubectl.arg("kustomize").arg(folder);
-    objects(&command::output(kubectl, PROGRAM_LIMIT).await.unwrap())
+    objects(&command::output(kubectl, PROGRAM_TIMEOUT).await.unwrap())
 }
 
 /// Runs kubectl in the root of the repository. The words of `line` are its arguments.
@@ -50,7 +50,7 @@ pub(crate) async fn kubectl(plane: &ControlPlane, line: &str) -> Result<String> 
     kubectl.arg("--kubeconfig").arg(plane.kubeconfig());
     kubectl.arg("--cache-dir").arg(plane.kubeconfig().with_file_name("kubectl-cache"));
     kubectl.args(line.split_whitespace()).current_dir(tools::project_root()).env_remove("KUBECTL_EXTERNAL_DIFF");
-    command::output(kubectl, PROGRAM_LIMIT).await
+    command::output(kubectl, PROGRAM_TIMEOUT).await
 }
 
 /// Waits until kubectl can use all custom resources. `kubectl wait` fails for a definition that has no conditions yet.

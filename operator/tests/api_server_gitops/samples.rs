@@ -9,7 +9,7 @@ use odradek_e2e::{command, tools};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::kubectl::{PROGRAM_LIMIT, elements, gitops, kubectl, kustomize, read, wait_for_definitions};
+use crate::kubectl::{PROGRAM_TIMEOUT, elements, gitops, kubectl, kustomize, read, wait_for_definitions};
 use crate::support::install_definitions;
 
 /// The folders that both samples install after the operator, in this order.
@@ -78,7 +78,7 @@ async fn check_chart(name: &str, version: &Value, values: &Value) {
     // A Helm that is built from source has no default version.
     helm.args(["template", "--kube-version", "1.34.0"]).arg(folder);
     helm.arg("--values").arg(workspace.write("values.json", values.to_string()).unwrap());
-    command::output(helm, PROGRAM_LIMIT).await.unwrap();
+    command::output(helm, PROGRAM_TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]

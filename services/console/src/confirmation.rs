@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::Markup;
 
 /// Messages that wait for their page. A browser follows the redirect at once; only those of scripts remain.
-const WAITING_MAX: usize = 64;
+const MAX_WAITING: usize = 64;
 
 /// The response to a form whose change has succeeded.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ impl Waiting {
     pub(crate) fn insert(&self, content: Markup) -> Option<String> {
         let key = format!("{:016x}{:016x}", getrandom::u64().ok()?, getrandom::u64().ok()?);
         let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if waiting.len() == WAITING_MAX {
+        if waiting.len() == MAX_WAITING {
             waiting.pop_front();
         }
         waiting.push_back((key.clone(), content));

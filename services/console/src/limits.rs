@@ -10,28 +10,28 @@ const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
 /// Size of the records of a batch: what a broker with 512 MiB accepts. A record of 20 MB fits.
-pub(crate) const BATCH_BYTES_MAX: usize = 32 * MIB;
+pub(crate) const MAX_BATCH_BYTES: usize = 32 * MIB;
 /// Searches of all sessions. Each one can occupy a core.
-pub(crate) const SEARCHES_MAX: usize = 4;
+pub(crate) const MAX_SEARCHES: usize = 4;
 /// Tails of all sessions. Each one has a thread, a buffer, and a connection to each leader.
-pub(crate) const TAILS_MAX: usize = 64;
+pub(crate) const MAX_TAILS: usize = 64;
 /// Size of the lines in the buffer of a search or a tail, unless a single one is larger.
 pub(crate) const STREAM_BUFFER_BYTES: usize = MIB;
 /// Size of all downloads, copies, lists of the API and large responses, from their start until the peer has them: two of
 /// the largest records.
-pub(crate) const RESULT_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX;
+pub(crate) const MAX_RESULT_BYTES: usize = 2 * MAX_BATCH_BYTES;
 /// Open connections. A browser opens at most 6. Half of the usual limit of 1,024 descriptors remains for connections to
 /// brokers.
-pub(crate) const CONNECTIONS_MAX: usize = 512;
+pub(crate) const MAX_CONNECTIONS: usize = 512;
 /// Size of the head of a request, and of the buffers of a connection: a URL of 8 KiB, a token, and the cookies of all
 /// other programs on localhost.
-pub(crate) const HEAD_MAX: usize = 64 * KIB;
-/// A larger response counts in [`RESULT_BYTES_MAX`].
+pub(crate) const MAX_HEAD: usize = 64 * KIB;
+/// A larger response counts in [`MAX_RESULT_BYTES`].
 pub(crate) const LARGE_RESPONSE: usize = 128 * KIB;
 /// Size of the body of a request: a record of Kafka's default maximum, 1 MiB, of which a form encodes each byte as three.
-pub(crate) const BODY_MAX: usize = 4 * MIB;
-/// Size of all bodies that are larger than [`HEAD_MAX`] together.
-pub(crate) const BODIES_MAX: usize = 4 * BODY_MAX;
+pub(crate) const MAX_BODY: usize = 4 * MIB;
+/// Size of all bodies that are larger than [`MAX_HEAD`] together.
+pub(crate) const MAX_BODIES: usize = 4 * MAX_BODY;
 
 /// What the thread of a search or a tail keeps of zstd: the window of a small batch, a block, and tables.
 const THREAD_BYTES: usize = 2 * RecordMemory::SMALL_BATCH_BYTES;
@@ -40,11 +40,11 @@ const BASE_BYTES: usize = 48 * MIB;
 
 /// The memory of a console that has reached all of its limits at once. Not included are the metadata from
 /// which a page of topics, groups or brokers is built, the buffers of sockets, and what the allocator keeps.
-const MEMORY_MAX: usize = BASE_BYTES
-    + RecordMemory::total_bytes(BATCH_BYTES_MAX)
-    + (SEARCHES_MAX + TAILS_MAX) * (STREAM_BUFFER_BYTES + THREAD_BYTES)
-    + RESULT_BYTES_MAX
-    + CONNECTIONS_MAX * (HEAD_MAX + LARGE_RESPONSE)
-    + BODIES_MAX;
+const MAX_MEMORY: usize = BASE_BYTES
+    + RecordMemory::total_bytes(MAX_BATCH_BYTES)
+    + (MAX_SEARCHES + MAX_TAILS) * (STREAM_BUFFER_BYTES + THREAD_BYTES)
+    + MAX_RESULT_BYTES
+    + MAX_CONNECTIONS * (MAX_HEAD + LARGE_RESPONSE)
+    + MAX_BODIES;
 
-const _: () = assert!(MEMORY_MAX == 470 * MIB, "docs/console.md has this sum, and the pod of a console has 512 MiB");
+const _: () = assert!(MAX_MEMORY == 470 * MIB, "docs/console.md has this sum, and the pod of a console has 512 MiB");

@@ -23,7 +23,7 @@ const CONFIRMATION_COOKIE: &str = "odradek-confirmation";
 /// The cookie that `keys.js` sets.
 const THEME_COOKIE: &str = "odradek-theme";
 /// Longest message of an extractor that is shown. It can quote a field of a form.
-const REJECTION_MAX: usize = 4096;
+const MAX_REJECTION: usize = 4096;
 
 /// The name of the visitor's account, in the extensions of a response.
 #[derive(Clone)]
@@ -85,7 +85,7 @@ pub(crate) async fn render(
 
 /// The error of the router or of an extractor, which is plain text or empty.
 async fn rejection(status: StatusCode, body: Body) -> Problem {
-    let text = to_bytes(body, REJECTION_MAX).await.unwrap_or_default();
+    let text = to_bytes(body, MAX_REJECTION).await.unwrap_or_default();
     let detail = match status {
         _ if !text.is_empty() => String::from_utf8_lossy(&text).into_owned(),
         StatusCode::NOT_FOUND => "the console has nothing at this address".to_owned(),

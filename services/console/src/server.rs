@@ -35,7 +35,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tower::ServiceExt as _;
 
 use crate::limits::{
-    BODIES_MAX, BODY_MAX, CONNECTIONS_MAX, HEAD_MAX, Holder, LARGE_RESPONSE, Limit, Peer, Permit, Size,
+    Holder, LARGE_RESPONSE, Limit, MAX_BODIES, MAX_BODY, MAX_CONNECTIONS, MAX_HEAD, Peer, Permit, Size,
 };
 use crate::login::{Login, LoginOptions};
 use crate::options::Options;
@@ -48,14 +48,14 @@ use crate::{assets, guard, render};
 /// `odradek dev`. Searches and tails have threads of their own.
 const THREADS: usize = 2;
 /// Time for the head of a request, also for the next one on an idle connection. Live parts ask more often.
-const HEAD_LIMIT: Duration = Duration::from_secs(15);
-/// Time for the body of a request: [`BODY_MAX`] at about 1 Mbit/s.
-const BODY_LIMIT: Duration = Duration::from_secs(30);
+const HEAD_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time for the body of a request: [`MAX_BODY`] at about 1 Mbit/s.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a peer may accept no byte of a response. A tail has no other end if the browser has disappeared.
 #[cfg(target_os = "linux")]
-const WRITE_LIMIT_MS: u32 = 120_000;
+const WRITE_TIMEOUT_MS: u32 = 120_000;
 /// How long requests may go on after the stop. Pages and changes take milliseconds, and streams do not end by waiting.
-const STOP_LIMIT: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause after a failed `accept`, which usually means that no descriptor is free.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
@@ -144,7 +144,7 @@ fn run(
         // A file for single sign-on has no credentials.
         let own_account = (login.is_none() || cluster.borrow().sasl.is_some()).then(|| cluster.clone());
         let router = router(console, &Login::start(console, cluster, login), own_account);
-        accept(listeners, router, CONNECTIONS_MAX, console.stopping()).await;
+        accept(listeners, router, MAX_CONNECTIONS, console.stopping()).await;
         Ok(())
     });
     // A search on a blocking thread must not delay the end of the process.
@@ -162,13 +162,13 @@ fn router(console: &Console, login: &Login, own_account: Option<watch::Receiver<
         tokio::spawn(task);
     }
     // Only visitors with a session can send large bodies.
-    let bodies = Arc::new(Limit::new("large requests", Size::Bytes(BODIES_MAX)));
+    let bodies = Arc::new(Limit::new("large requests", Size::Bytes(MAX_BODIES)));
     let read_up_to = |size_max: usize| from_fn_with_state((Arc::clone(&bodies), size_max), read_body);
     login
-        .protect(routes.layer(read_up_to(BODY_MAX)).layer(from_fn(render::note_account)))
-        .merge(login.routes().layer(read_up_to(HEAD_MAX)))
+        .protect(routes.layer(read_up_to(MAX_BODY)).layer(from_fn(render::note_account)))
+        .merge(login.routes().layer(read_up_to(MAX_HEAD)))
         .route(assets::PATH, get(assets::serve))
-        .layer(DefaultBodyLimit::max(BODY_MAX))
+        .layer(DefaultBodyLimit::max(MAX_BODY))
         .layer(from_fn_with_state(console.clone(), guard::check_origin))
         .layer(from_fn_with_state((console.clone(), Arc::default()), render::render))
         .layer(from_fn_with_state(console.clone(), limit_response))
@@ -195,10 +195,11 @@ async fn read_body(
     if size > size_max as u64 {
         return Err(too_large());
     }
-    let is_large = size > HEAD_MAX as u64;
-    let _permit = if is_large { Some(bodies.acquire(&peer.holder(), size as usize, BODY_LIMIT).await?) } else { None };
-    let body = timeout(BODY_LIMIT, to_bytes(body, size_max)).await.map_err(|_| {
-        let detail = format!("the request did not arrive within {} s; send it again", BODY_LIMIT.as_secs());
+    let is_large = size > MAX_HEAD as u64;
+    let _permit =
+        if is_large { Some(bodies.acquire(&peer.holder(), size as usize, BODY_TIMEOUT).await?) } else { None };
+    let body = timeout(BODY_TIMEOUT, to_bytes(body, size_max)).await.map_err(|_| {
+        let detail = format!("the request did not arrive within {} s; send it again", BODY_TIMEOUT.as_secs());
         Problem::new(StatusCode::REQUEST_TIMEOUT, detail)
     })?;
     Ok(next.run(Request::from_parts(head, Body::from(body.map_err(|_| too_large())?))).await)
@@ -281,7 +282,7 @@ async fn accept(listeners: Vec<TcpListener>, router: Router, connections_max: us
         }
     }
     drop(listeners);
-    let _ = timeout(STOP_LIMIT, async { while connections.join_next().await.is_some() {} }).await;
+    let _ = timeout(STOP_TIMEOUT, async { while connections.join_next().await.is_some() {} }).await;
 }
 
 /// The connection with the oldest request of the visitor that has most. Against accounts, all connections without one
@@ -304,14 +305,14 @@ fn choose_displaced<'a, K>(peers: impl Iterator<Item = (K, &'a Peer)>) -> Option
 async fn serve(stream: TcpStream, peer: Peer, router: Router, stop: CancellationToken) {
     let _ = stream.set_nodelay(true);
     #[cfg(target_os = "linux")]
-    let _ = rustix::net::sockopt::set_tcp_user_timeout(&stream, WRITE_LIMIT_MS);
+    let _ = rustix::net::sockopt::set_tcp_user_timeout(&stream, WRITE_TIMEOUT_MS);
     let service = service_fn(move |mut request: Request<Incoming>| {
         peer.note_request(None);
         request.extensions_mut().insert(peer.clone());
         router.clone().oneshot(request)
     });
     let mut builder = http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(HEAD_LIMIT).max_buf_size(HEAD_MAX);
+    builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(MAX_HEAD);
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
     tokio::select! {
         _ = connection.as_mut() => return,

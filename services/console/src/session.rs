@@ -16,7 +16,7 @@ use odradek_client::{Client, ClientConfig, Error, RecordMemory, Sasl, Tls};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::limits::{Holder, Limit, Peer, Permit, SEARCHES_MAX, Size, TAILS_MAX};
+use crate::limits::{Holder, Limit, MAX_SEARCHES, MAX_TAILS, Peer, Permit, Size};
 use crate::problem::Problem;
 use pool::Pool;
 pub(crate) use pool::PooledClient;
@@ -51,8 +51,8 @@ struct Shared {
 
 impl Shared {
     fn new(cluster: watch::Receiver<ClientConfig>, memory: RecordMemory) -> Self {
-        let searches = Limit::new("searches", Size::Count(SEARCHES_MAX));
-        let tails = Limit::new("live tails", Size::Count(TAILS_MAX));
+        let searches = Limit::new("searches", Size::Count(MAX_SEARCHES));
+        let tails = Limit::new("live tails", Size::Count(MAX_TAILS));
         Self { cluster, searches, tails, idle_clients: permits(pool::MAX_IDLE_CLIENTS), memory }
     }
 

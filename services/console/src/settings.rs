@@ -11,8 +11,8 @@ use crate::format;
 use crate::html::{Column, Table, empty_state, search_form, section};
 use crate::problem::Problem;
 
-/// Time limit for reading settings. The client itself would wait 30 s for a broker that has stopped.
-const READ_LIMIT: Duration = Duration::from_secs(4);
+/// Timeout for reading settings. The client itself would wait 30 s for a broker that has stopped.
+const READ_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The parameters of a page with settings.
 #[derive(Debug, Default, Deserialize)]
@@ -27,7 +27,7 @@ pub(crate) async fn read(
     settings: impl Future<Output = Result<Vec<Setting>, odradek_admin::Error>>,
 ) -> Result<Vec<Setting>, Problem> {
     let late = |_| Problem::unavailable("the broker does not report the settings; the page Health shows its state");
-    Ok(timeout(READ_LIMIT, settings).await.map_err(late)??)
+    Ok(timeout(READ_TIMEOUT, settings).await.map_err(late)??)
 }
 
 /// A search, and the settings that match it. `owner` is `topic` or `broker`.

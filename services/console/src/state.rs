@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::{BATCH_BYTES_MAX, Holder, Limit, Permit, RESULT_BYTES_MAX, Size};
+use crate::limits::{Holder, Limit, MAX_BATCH_BYTES, MAX_RESULT_BYTES, Permit, Size};
 use crate::options::Options;
 use crate::platform::{ClusterStatus, Owner, Owners};
 use crate::problem::Problem;
@@ -17,8 +17,8 @@ use crate::problem::Problem;
 /// How long a result of the platform is used: the usual interval of live parts, so that any number of visitors causes
 /// the requests of one.
 const PLATFORM_CACHE: Duration = Duration::from_secs(5);
-/// Time limit of a call to the platform. A page waits for it, and kubectl needs about a second with a cold cache.
-const PLATFORM_LIMIT: Duration = Duration::from_secs(5);
+/// Timeout of a call to the platform. A page waits for it, and kubectl needs about a second with a cold cache.
+const PLATFORM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state of a running console. Clones share it.
 #[derive(Clone, Debug)]
@@ -37,8 +37,8 @@ struct Shared {
 impl Console {
     pub(crate) fn new(options: Options) -> Self {
         let (status, owners) = (Cached(Mutex::new(None)), Cached(Mutex::new(None)));
-        let results = Limit::new("downloads, copies and large responses", Size::Bytes(RESULT_BYTES_MAX));
-        let memory = RecordMemory::new(BATCH_BYTES_MAX);
+        let results = Limit::new("downloads, copies and large responses", Size::Bytes(MAX_RESULT_BYTES));
+        let memory = RecordMemory::new(MAX_BATCH_BYTES);
         Self(Arc::new(Shared { options, stop: CancellationToken::new(), status, owners, results, memory }))
     }
 
@@ -56,7 +56,7 @@ impl Console {
         &self.0.memory
     }
 
-    /// Counts bytes in [`RESULT_BYTES_MAX`] until the permit is dropped. Does not wait.
+    /// Counts bytes in [`MAX_RESULT_BYTES`] until the permit is dropped. Does not wait.
     pub(crate) fn reserve_result(&self, holder: &Holder, bytes: usize) -> Result<Permit, Problem> {
         self.0.results.try_acquire(holder, bytes)
     }
@@ -112,8 +112,8 @@ impl<T: Clone> Cached<T> {
         if let Some((_, result)) = latest.as_ref().filter(|(time, _)| time.elapsed() < PLATFORM_CACHE) {
             return result.clone();
         }
-        let late = |_| Err(format!("Kubernetes did not respond within {} s", PLATFORM_LIMIT.as_secs()));
-        let result = timeout(PLATFORM_LIMIT, call).await.unwrap_or_else(late);
+        let late = |_| Err(format!("Kubernetes did not respond within {} s", PLATFORM_TIMEOUT.as_secs()));
+        let result = timeout(PLATFORM_TIMEOUT, call).await.unwrap_or_else(late);
         *latest = Some((Instant::now(), result.clone()));
         result
     }

@@ -19,10 +19,10 @@ use std::time::{Duration, Instant};
 /// Replicas of every partition.
 pub(crate) const REPLICAS: i32 = 3;
 pub(crate) const TOPIC_SETTINGS: [(&str, &str); 1] = [("min.insync.replicas", "2")];
-/// Time limit until the replicas of a restarted broker are in sync. Apache Kafka needs long for ten thousand.
-const IN_SYNC_LIMIT: Duration = Duration::from_mins(3);
-/// Time limit until clients see the preferred leaders.
-const PREFERRED_LEADERS_LIMIT: Duration = Duration::from_secs(30);
+/// Timeout until the replicas of a restarted broker are in sync. Apache Kafka needs long for ten thousand.
+const IN_SYNC_TIMEOUT: Duration = Duration::from_mins(3);
+/// Timeout until clients see the preferred leaders.
+const PREFERRED_LEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time until an election is requested again if clients do not see its result.
 const ELECTION_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -44,7 +44,7 @@ fn results_of_kafka<T: Default>(results: Result<T>, settings: &mut Vec<String>) 
 /// Creates a topic with three replicas of each partition, and waits until all are in sync.
 fn create(brokers: &BrokerProcesses, topic: &str, partitions: i32) -> Result<()> {
     native::create_replicated_topic(&brokers.bootstrap(), topic, partitions, REPLICAS, &TOPIC_SETTINGS)?;
-    brokers.wait_until_in_sync(IN_SYNC_LIMIT)?;
+    brokers.wait_until_in_sync(IN_SYNC_TIMEOUT)?;
     Ok(())
 }
 
@@ -52,7 +52,7 @@ fn create(brokers: &BrokerProcesses, topic: &str, partitions: i32) -> Result<()>
 fn restart(brokers: &mut BrokerProcesses, id: i32) -> Result<()> {
     brokers.start(id)?;
     brokers.wait_until_ready()?;
-    brokers.wait_until_in_sync(IN_SYNC_LIMIT)?;
+    brokers.wait_until_in_sync(IN_SYNC_TIMEOUT)?;
     Ok(())
 }
 
@@ -70,8 +70,8 @@ fn elect_preferred_leaders(brokers: &BrokerProcesses, topic: &str) -> Result<()>
             if partitions.iter().all(|partition| partition.leader == partition.preferred) {
                 return Ok(());
             }
-            if begun.elapsed() >= PREFERRED_LEADERS_LIMIT {
-                let error = format!("not all preferred leaders within {PREFERRED_LEADERS_LIMIT:?}: {partitions:?}");
+            if begun.elapsed() >= PREFERRED_LEADERS_TIMEOUT {
+                let error = format!("not all preferred leaders within {PREFERRED_LEADERS_TIMEOUT:?}: {partitions:?}");
                 ensure!(brokers.flavor() == Flavor::ApacheKafka, error);
                 say(&format!("{:?}: {error}", brokers.flavor()));
                 return Ok(());

@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 
 /// Settings of the producer. Records are sent without delay, since latency is measured.
 pub(crate) const SETTINGS: [(&str, &str); 2] = [("enable.idempotence", "true"), ("linger.ms", "0")];
-/// Time limit until all records are acknowledged at the end.
-const FLUSH_LIMIT: Duration = Duration::from_mins(2);
+/// Timeout until all records are acknowledged at the end.
+const FLUSH_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The records and their rate.
 #[derive(Clone, Debug)]
@@ -169,10 +169,10 @@ impl SteadyProducer {
     /// Stops writing, waits until all records are acknowledged, and returns their number.
     ///
     /// # Errors
-    /// A record failed or was not sent, or the time limit is over.
+    /// A record failed or was not sent, or the timeout is over.
     pub(crate) fn finish(mut self) -> Result<u64> {
         self.stop_sending();
-        self.producer.flush(FLUSH_LIMIT)?;
+        self.producer.flush(FLUSH_TIMEOUT)?;
         let deliveries = self.recorder.deliveries();
         let failed = &deliveries.failed;
         ensure!(failed.is_empty(), "{} records failed, the first: {}", failed.len(), failed[0]);

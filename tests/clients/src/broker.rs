@@ -14,10 +14,10 @@ use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
-/// Time limit from the start until the broker answers clients. Apache Kafka needs 3 s on an idle machine.
-const START_LIMIT: Duration = Duration::from_secs(90);
-/// Time limit from SIGTERM to the exit.
-const STOP_LIMIT: Duration = Duration::from_mins(1);
+/// Timeout from the start until the broker answers clients. Apache Kafka needs 3 s on an idle machine.
+const START_TIMEOUT: Duration = Duration::from_secs(90);
+/// Timeout from SIGTERM to the exit.
+const STOP_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The implementation under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -192,10 +192,10 @@ impl Broker {
     /// Waits until the broker answers a metadata request.
     ///
     /// # Errors
-    /// The process exits, or the time limit is over; with the end of its log.
+    /// The process exits, or the timeout is over; with the end of its log.
     pub fn wait_until_ready(&mut self) -> Result<()> {
         let (bootstrap, properties) = (self.bootstrap(), self.client_properties());
-        let deadline = self.started_at + START_LIMIT;
+        let deadline = self.started_at + START_TIMEOUT;
         loop {
             let process = self.process.as_mut().context("the broker does not run")?;
             process.check_running()?;
@@ -212,7 +212,7 @@ impl Broker {
                 return Ok(());
             }
             let is_late = Instant::now() >= deadline;
-            ensure!(!is_late, "the broker was not ready within {START_LIMIT:?}: {}", process.log_tail());
+            ensure!(!is_late, "the broker was not ready within {START_TIMEOUT:?}: {}", process.log_tail());
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -296,7 +296,7 @@ impl Broker {
     /// # Errors
     /// The broker does not run, or does not exit within a minute.
     pub fn terminate(&mut self) -> Result<(ExitStatus, Duration)> {
-        self.take_process()?.terminate(STOP_LIMIT)
+        self.take_process()?.terminate(STOP_TIMEOUT)
     }
 }
 

@@ -21,17 +21,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
-/// Time limit from the start of all brokers until each of them knows all others. Apache Kafka needs 8 s on two idle
+/// Timeout from the start of all brokers until each of them knows all others. Apache Kafka needs 8 s on two idle
 /// processors.
-const START_LIMIT: Duration = Duration::from_mins(2);
-/// Time limit from SIGTERM to the exit, controlled shutdown included.
-const STOP_LIMIT: Duration = Duration::from_mins(1);
-/// Time limit of `odradek-broker recover`, which reads a few files and the Lease.
-const RECOVER_LIMIT: Duration = Duration::from_secs(30);
-/// Time limit for the election of a controller; Apache Kafka's may take several rounds.
-const CONTROLLER_LIMIT: Duration = Duration::from_mins(1);
-/// Time limit for the election of the preferred leaders.
-const ELECTION_LIMIT: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_mins(2);
+/// Timeout from SIGTERM to the exit, controlled shutdown included.
+const STOP_TIMEOUT: Duration = Duration::from_mins(1);
+/// Timeout of `odradek-broker recover`, which reads a few files and the Lease.
+const RECOVER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for the election of a controller; Apache Kafka's may take several rounds.
+const CONTROLLER_TIMEOUT: Duration = Duration::from_mins(1);
+/// Timeout for the election of the preferred leaders.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 const RACKS: [&str; 3] = ["a", "b", "c"];
 const LEASE_FILE: &str = "lease";
 
@@ -353,7 +353,7 @@ impl BrokerProcesses {
     pub fn recover(&self, id: i32, arguments: &[&str]) -> Result<String> {
         let log = self.log_file(&format!("{}-recover", name(id)));
         let mut process = self.spawn("recover", &name(id), self.host(id)?, arguments, &log)?;
-        let status = process.wait(RECOVER_LIMIT)?;
+        let status = process.wait(RECOVER_TIMEOUT)?;
         let output = read_log(&log);
         ensure!(status.success(), "{output}");
         Ok(output)
@@ -362,9 +362,9 @@ impl BrokerProcesses {
     /// Waits until each running broker answers clients and knows all other running ones.
     ///
     /// # Errors
-    /// A process exits, or the time limit is over; with the end of its log.
+    /// A process exits, or the timeout is over; with the end of its log.
     pub fn wait_until_ready(&mut self) -> Result<()> {
-        let deadline = Instant::now() + START_LIMIT;
+        let deadline = Instant::now() + START_TIMEOUT;
         self.check_running()?;
         let running = self.running();
         for id in &running {
@@ -375,7 +375,7 @@ impl BrokerProcesses {
                 self.check_running()?;
                 ensure!(
                     Instant::now() < deadline,
-                    "broker {id} does not know {} brokers within {START_LIMIT:?}: {}",
+                    "broker {id} does not know {} brokers within {START_TIMEOUT:?}: {}",
                     running.len(),
                     self.process(*id)?.log_tail()
                 );
@@ -431,7 +431,7 @@ impl BrokerProcesses {
     /// # Errors
     /// The broker does not run, or does not exit within a minute.
     pub fn terminate(&mut self, id: i32) -> Result<(ExitStatus, Duration)> {
-        self.take_process(id)?.terminate(STOP_LIMIT)
+        self.take_process(id)?.terminate(STOP_TIMEOUT)
     }
 
     /// The resources that a broker uses.
@@ -455,12 +455,12 @@ impl BrokerProcesses {
     /// # Errors
     /// There is no active controller within a minute.
     pub fn controller(&self) -> Result<i32> {
-        let deadline = Instant::now() + CONTROLLER_LIMIT;
+        let deadline = Instant::now() + CONTROLLER_TIMEOUT;
         loop {
             if let Some(id) = self.current_controller() {
                 return Ok(id);
             }
-            ensure!(Instant::now() < deadline, "no active controller within {CONTROLLER_LIMIT:?}");
+            ensure!(Instant::now() < deadline, "no active controller within {CONTROLLER_TIMEOUT:?}");
             std::thread::sleep(Duration::from_millis(5));
         }
     }
@@ -485,14 +485,14 @@ impl BrokerProcesses {
     /// No broker responds, or the election of a partition fails.
     pub fn elect_preferred_leaders(&self) -> Result<()> {
         let id = *self.running().first().context("no broker runs")?;
-        requests::elect_leaders(self.host(id)?.client, requests::Election::Preferred, ELECTION_LIMIT)?;
+        requests::elect_leaders(self.host(id)?.client, requests::Election::Preferred, ELECTION_TIMEOUT)?;
         Ok(())
     }
 
     /// Waits until all brokers report that all replicas of all partitions are in sync. Returns how long that took.
     ///
     /// # Errors
-    /// The time limit is over; with a partition that is not in sync.
+    /// The timeout is over; with a partition that is not in sync.
     pub fn wait_until_in_sync(&self, limit: Duration) -> Result<Duration> {
         native::wait_until_in_sync(&self.bootstrap(), limit)
     }

@@ -15,12 +15,12 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// Time limit from the start until all brokers serve.
-const START_LIMIT: Duration = Duration::from_mins(1);
-/// Time limit of `odradek dev broker`, a little above its own.
-const COMMAND_LIMIT: Duration = Duration::from_secs(90);
-/// Time limit from SIGTERM to the exit.
-const STOP_LIMIT: Duration = Duration::from_mins(1);
+/// Timeout from the start until all brokers serve.
+const START_TIMEOUT: Duration = Duration::from_mins(1);
+/// Timeout of `odradek dev broker`, a little above its own.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);
+/// Timeout from SIGTERM to the exit.
+const STOP_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A running cluster and its folder. Dropping it kills the process.
 #[derive(Debug)]
@@ -86,9 +86,9 @@ impl DevCluster {
             let _ = BufReader::new(stdout).read_line(&mut line);
             let _ = sender.send(line);
         });
-        let line = line.recv_timeout(START_LIMIT).unwrap_or_default();
+        let line = line.recv_timeout(START_TIMEOUT).unwrap_or_default();
         let ready: Ready = serde_json::from_str(&line)
-            .with_context(|| format!("not ready within {START_LIMIT:?}: {line:?}; log:\n{}", log_tail(&log)))?;
+            .with_context(|| format!("not ready within {START_TIMEOUT:?}: {line:?}; log:\n{}", log_tail(&log)))?;
         ensure!(ready.brokers.len() == usize::from(brokers), "ready with {ready:?}");
         Ok(Self { process, ready, folder })
     }
@@ -110,7 +110,7 @@ impl DevCluster {
         command.args(["dev", "broker", "--output", "json", "--control", &self.ready.control]).args(arguments);
         command.stdin(Stdio::null()).stdout(File::create(&output)?).stderr(File::create(&errors)?);
         let mut process = command.spawn()?;
-        let status = wait_with_deadline(&mut process, COMMAND_LIMIT, &format!("odradek dev broker {arguments:?}"))?;
+        let status = wait_with_deadline(&mut process, COMMAND_TIMEOUT, &format!("odradek dev broker {arguments:?}"))?;
         let errors = std::fs::read_to_string(&errors)?;
         ensure!(status.success(), "odradek dev broker {arguments:?} exited with {status}: {errors}");
         Ok(serde_json::from_slice(&std::fs::read(&output)?)?)
@@ -144,7 +144,7 @@ impl DevCluster {
     /// A single broker is not enough: its metadata may be behind. That of the broker that was started last is not.
     ///
     /// # Errors
-    /// The time limit is over; with a partition that is not in sync.
+    /// The timeout is over; with a partition that is not in sync.
     pub fn wait_until_in_sync(&self, limit: Duration) -> Result<Duration> {
         native::wait_until_in_sync(&self.bootstrap(), limit)
     }
@@ -154,7 +154,7 @@ impl DevCluster {
     /// # Errors
     /// The process fails, or does not exit within a minute.
     pub fn stop(mut self) -> Result<Duration> {
-        let (status, took) = self.process.terminate(STOP_LIMIT)?;
+        let (status, took) = self.process.terminate(STOP_TIMEOUT)?;
         ensure!(status.success(), "after SIGTERM the process exited with {status}");
         Ok(took)
     }

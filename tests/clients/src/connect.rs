@@ -13,12 +13,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// Time limit from the start of a worker until it accepts connectors. It takes 10 s on two idle processors.
-const START_LIMIT: Duration = Duration::from_mins(2);
-/// Time limit from SIGTERM to the exit.
-const STOP_LIMIT: Duration = Duration::from_mins(1);
-/// Time limit of a request. The worker itself gives up after 90 s.
-const REQUEST_LIMIT: Duration = Duration::from_secs(100);
+/// Timeout from the start of a worker until it accepts connectors. It takes 10 s on two idle processors.
+const START_TIMEOUT: Duration = Duration::from_mins(2);
+/// Timeout from SIGTERM to the exit.
+const STOP_TIMEOUT: Duration = Duration::from_mins(1);
+/// Timeout of a request. The worker itself gives up after 90 s.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(100);
 /// The main class of MirrorMaker 2.
 const MIRROR_MAKER: &str = "org.apache.kafka.connect.mirror.MirrorMaker";
 /// Names of the worker's three internal topics. They are compacted.
@@ -83,18 +83,18 @@ impl ConnectWorker {
         let command = command("org.apache.kafka.connect.cli.ConnectDistributed", &properties, folder, "connect")?;
         let process = Process::start("Kafka Connect", command, &folder.join("connect.log"))?;
         let mut worker = Self { process, rest };
-        let deadline = Instant::now() + START_LIMIT;
+        let deadline = Instant::now() + START_TIMEOUT;
         // Until the worker has joined its group, it answers 500 or 503.
         while !worker.request("GET", "/connectors", "").is_ok_and(|response| response.status == 200) {
             worker.check_running()?;
-            ensure!(Instant::now() < deadline, "not ready within {START_LIMIT:?}: {}", worker.process.log_tail());
+            ensure!(Instant::now() < deadline, "not ready within {START_TIMEOUT:?}: {}", worker.process.log_tail());
             std::thread::sleep(Duration::from_millis(50));
         }
         Ok(worker)
     }
 
     fn request(&self, method: &str, path: &str, json: &str) -> Result<Response> {
-        http::request(self.rest, REQUEST_LIMIT, method, path, json)
+        http::request(self.rest, REQUEST_TIMEOUT, method, path, json)
     }
 
     /// Creates a connector, and waits until it and its task run.
@@ -147,7 +147,7 @@ impl ConnectWorker {
     /// # Errors
     /// It has exited before, or does not exit within a minute.
     pub fn stop(mut self) -> Result<()> {
-        self.process.terminate(STOP_LIMIT).map(drop)
+        self.process.terminate(STOP_TIMEOUT).map(drop)
     }
 
     /// Kills the worker (SIGKILL).

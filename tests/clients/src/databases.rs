@@ -15,12 +15,12 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
-/// Time limit until a database accepts connections. Both need a second or two on an idle machine.
-const START_LIMIT: Duration = Duration::from_mins(1);
-/// Time limit of a stop.
-const STOP_LIMIT: Duration = Duration::from_secs(20);
-/// Time limit of a statement.
-const STATEMENT_LIMIT: Duration = Duration::from_mins(1);
+/// Timeout until a database accepts connections. Both need a second or two on an idle machine.
+const START_TIMEOUT: Duration = Duration::from_mins(1);
+/// Timeout of a stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+/// Timeout of a statement.
+const STATEMENT_TIMEOUT: Duration = Duration::from_mins(1);
 /// The account that runs PostgreSQL when the tests run as root, which it refuses.
 const POSTGRES_ACCOUNT: &str = "postgres";
 /// The name of the user, the password and the database.
@@ -103,7 +103,7 @@ impl DatabaseServer {
     }
 
     fn wait_until_ready(&mut self, database: &str) -> Result<()> {
-        let deadline = Instant::now() + START_LIMIT;
+        let deadline = Instant::now() + START_TIMEOUT;
         while let Err(error) = self.connect_to(database).and_then(|mut session| session.run("SELECT 1;")) {
             self.process.check_running()?;
             ensure!(Instant::now() < deadline, "{error:#}; log: {}", self.process.log_tail());
@@ -135,7 +135,7 @@ impl DatabaseServer {
 impl Drop for DatabaseServer {
     fn drop(&mut self) {
         // An orderly stop also removes PostgreSQL's shared memory. If it fails, the process is killed.
-        let _ = self.process.signal(Signal::QUIT).and_then(|()| self.process.wait(STOP_LIMIT).map(drop));
+        let _ = self.process.signal(Signal::QUIT).and_then(|()| self.process.wait(STOP_TIMEOUT).map(drop));
     }
 }
 
@@ -223,7 +223,7 @@ impl SqlSession {
             writeln!(self.statements, "{statements}\nSELECT '{END_OF_ROWS}';").and_then(|()| self.statements.flush());
         let mut rows = Vec::new();
         loop {
-            match self.rows.recv_timeout(STATEMENT_LIMIT) {
+            match self.rows.recv_timeout(STATEMENT_TIMEOUT) {
                 Ok(row) if row == END_OF_ROWS => return Ok(rows),
                 Ok(row) => rows.push(row),
                 Err(error) => bail!("{statements}: {error}: {}", log_tail(self.errors.path())),

@@ -10,8 +10,8 @@ use std::process::{Child, ChildStdin, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 
-/// Default time limit of a tool. A round trip of 10,000 records takes seconds.
-const RUN_LIMIT: Duration = Duration::from_mins(3);
+/// Default timeout of a tool. A round trip of 10,000 records takes seconds.
+const RUN_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// A JVM that runs tools one after another. Dropping it kills the JVM.
 #[derive(Debug)]
@@ -95,10 +95,10 @@ impl JavaTools {
     /// # Errors
     /// The JVM has exited, or the tool takes longer than three minutes.
     pub fn run(&mut self, main_class: &str, args: &[&str], input: &str) -> Result<ToolRun> {
-        self.run_within(RUN_LIMIT, main_class, args, input)
+        self.run_within(RUN_TIMEOUT, main_class, args, input)
     }
 
-    /// As [`JavaTools::run`], with another time limit.
+    /// As [`JavaTools::run`], with another timeout.
     ///
     /// # Errors
     /// The JVM has exited, or the tool takes longer than `limit`.

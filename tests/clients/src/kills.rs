@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 pub const KILL_INTERVAL: Duration = Duration::from_secs(20);
 /// How long a killed broker is away: longer than its session, so that it loses its leaderships. (Apache Kafka: 9 s.)
 const DOWN: Duration = Duration::from_secs(10);
-/// Time limit until all replicas are in sync after a restart.
-const IN_SYNC_LIMIT: Duration = Duration::from_mins(2);
+/// Timeout until all replicas are in sync after a restart.
+const IN_SYNC_TIMEOUT: Duration = Duration::from_mins(2);
 
 const SETTINGS: [(&str, &str); 3] = [
     ("group.initial.rebalance.delay.ms", "0"),
@@ -82,7 +82,7 @@ fn kill_next(brokers: &mut BrokerProcesses, round: u32, check: &mut dyn FnMut() 
         std::thread::sleep(DOWN);
         brokers.start(id)?;
         brokers.wait_until_ready()?;
-        brokers.wait_until_in_sync(IN_SYNC_LIMIT)
+        brokers.wait_until_in_sync(IN_SYNC_TIMEOUT)
     })();
     killed.with_context(|| format!("broker {id}"))?;
     println!("kill {round}: broker {id}, all in sync after {:.1} s", begun.elapsed().as_secs_f64());

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use crate::history::Acknowledgement;
 
-/// Time limit of a request, which includes the restart of a killed broker.
+/// Timeout of a request, which includes the restart of a killed broker.
 const LIMIT: Duration = Duration::from_mins(2);
 
 /// The settings of all clients. The back-off is short, so that clients reconnect soon after a restart.

@@ -10,7 +10,7 @@ use std::process::Stdio;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
-/// Time limit for the start of the JVM and the comparison of some megabytes.
+/// Timeout for the start of the JVM and the comparison of some megabytes.
 const LIMIT: Duration = Duration::from_mins(1);
 
 /// Compares all replicas of the topics that match the regular expression `topics`, up to the high watermark.

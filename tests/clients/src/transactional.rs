@@ -13,7 +13,7 @@ use rdkafka::{ClientContext, TopicPartitionList};
 
 use crate::native;
 
-/// Time limit of each step. The first one creates `__transaction_state`, and a coordinator may have to move.
+/// Timeout of each step. The first one creates `__transaction_state`, and a coordinator may have to move.
 const LIMIT: Duration = Duration::from_mins(1);
 
 /// The number of records without an acknowledgement. librdkafka's own `flush` has a resolution of 100 ms.
@@ -47,7 +47,7 @@ impl ProducerContext for Unacknowledged {
     }
 }
 
-/// See the module. Dropping it leaves its transaction open.
+/// Dropping it leaves its transaction open.
 pub struct TransactionalProducer {
     client: ThreadedProducer<Unacknowledged>,
     unacknowledged: Unacknowledged,

@@ -15,20 +15,20 @@ use std::time::{Duration, Instant};
 
 const PARTITIONS: i32 = 12;
 const REPLICAS: i32 = 3;
-/// Time limit until all clients write. A JVM and Node.js start slowly on a busy machine.
-const START_LIMIT: Duration = Duration::from_mins(1);
-/// Time limit of a failover.
-const FAILOVER_LIMIT: Duration = Duration::from_mins(2);
-const IN_SYNC_LIMIT: Duration = Duration::from_mins(1);
+/// Timeout until all clients write. A JVM and Node.js start slowly on a busy machine.
+const START_TIMEOUT: Duration = Duration::from_mins(1);
+/// Timeout of a failover.
+const FAILOVER_TIMEOUT: Duration = Duration::from_mins(2);
+const IN_SYNC_TIMEOUT: Duration = Duration::from_mins(1);
 /// Pause before each kill, so that it finds clients as they usually are. franz-go requests metadata at most every 5 s.
 const PAUSE_BEFORE: Duration = Duration::from_secs(6);
-/// Time limit until a broker that is back leads its partitions again, which takes 10 s.
-const RETURN_LIMIT: Duration = Duration::from_secs(30);
+/// Timeout until a broker that is back leads its partitions again, which takes 10 s.
+const RETURN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause after each event. A partition that acknowledges a record afterwards has no open gap; earlier ones may have been on
 /// their way before the event.
 const PAUSE_AFTER: Duration = Duration::from_millis(500);
-/// Time limit for reading a topic.
-const READ_LIMIT: Duration = Duration::from_mins(1);
+/// Timeout for reading a topic.
+const READ_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The longest gaps of a client, in seconds, one for each event.
 #[derive(Debug, Serialize)]
@@ -77,7 +77,7 @@ pub(crate) fn run(clients: &[Client], fault: Fault, times: u32, flavor: Flavor) 
         native::create_replicated_topic(&brokers.bootstrap(), topic, PARTITIONS, REPLICAS, &[])?;
         writers.push(Writer::start(client, &brokers.bootstrap(), topic, PARTITIONS, &folder)?);
     }
-    wait_for_acknowledgements(&mut writers, Instant::now() + START_LIMIT)?;
+    wait_for_acknowledgements(&mut writers, Instant::now() + START_TIMEOUT)?;
     let mut gaps: Vec<ClientGaps> = clients.iter().copied().map(ClientGaps::new).collect();
     for number in 0..times {
         lose_broker(&mut brokers, fault, &mut writers, &mut gaps, number % 2 == 1)
@@ -132,7 +132,7 @@ fn lose_broker(
         Fault::Pause => brokers.pause(victim)?,
     }
     std::thread::sleep(PAUSE_AFTER);
-    wait_for_acknowledgements(writers, lost + FAILOVER_LIMIT)?;
+    wait_for_acknowledgements(writers, lost + FAILOVER_TIMEOUT)?;
     let mut line = String::new();
     for ((writer, gaps), leaders) in writers.iter().zip(&mut *gaps).zip(&leaders) {
         let of_partitions = writer.gaps();
@@ -154,10 +154,10 @@ fn lose_broker(
         Fault::Pause => brokers.resume(victim)?,
     }
     brokers.wait_until_ready()?;
-    brokers.wait_until_in_sync(IN_SYNC_LIMIT)?;
+    brokers.wait_until_in_sync(IN_SYNC_TIMEOUT)?;
     wait_for_leaderships(brokers, writers, victim)?;
     std::thread::sleep(PAUSE_AFTER);
-    wait_for_acknowledgements(writers, Instant::now() + FAILOVER_LIMIT)?;
+    wait_for_acknowledgements(writers, Instant::now() + FAILOVER_TIMEOUT)?;
     line += "; back:";
     for (writer, gaps) in writers.iter().zip(gaps) {
         let longest = writer.gaps().into_iter().max().unwrap_or_default().as_secs_f64();
@@ -175,9 +175,9 @@ fn wait_for_leaderships(brokers: &BrokerProcesses, writers: &[Writer], broker: i
         // By itself it checks that every 5 minutes.
         return brokers.elect_preferred_leaders();
     }
-    let deadline = Instant::now() + RETURN_LIMIT;
+    let deadline = Instant::now() + RETURN_TIMEOUT;
     while !leaders(&brokers.bootstrap(), writers)?.iter().all(|of_topic| of_topic.contains(&broker)) {
-        ensure!(Instant::now() < deadline, "broker {broker} leads nothing {RETURN_LIMIT:?} after its return");
+        ensure!(Instant::now() < deadline, "broker {broker} leads nothing {RETURN_TIMEOUT:?} after its return");
         std::thread::sleep(Duration::from_millis(100));
     }
     Ok(())
@@ -211,9 +211,9 @@ fn check_log(bootstrap: &str, writer: &Writer) -> Result<usize> {
     }
     consumer.assign(&assignment)?;
     let mut log = vec![Vec::<u32>::new(); PARTITIONS as usize];
-    let deadline = Instant::now() + READ_LIMIT;
+    let deadline = Instant::now() + READ_TIMEOUT;
     while unread > 0 {
-        ensure!(Instant::now() < deadline, "{unread} records were not read within {READ_LIMIT:?}");
+        ensure!(Instant::now() < deadline, "{unread} records were not read within {READ_TIMEOUT:?}");
         let Some(Ok(record)) = consumer.poll(Duration::from_millis(100)) else { continue };
         let number = std::str::from_utf8(record.payload().unwrap_or_default())?.parse()?;
         log[record.partition() as usize].push(number);

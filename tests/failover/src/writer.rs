@@ -25,9 +25,9 @@ use std::time::{Duration, Instant};
 
 /// Each partition gets a record in this interval, which is the resolution of a gap.
 const INTERVAL: Duration = Duration::from_millis(20);
-/// Time limit for the last records of a writer: the timeouts of all clients are shorter by default, except for those that
+/// Timeout for the last records of a writer: the timeouts of all clients are shorter by default, except for those that
 /// try again for ever.
-const END_LIMIT: Duration = Duration::from_mins(3);
+const END_TIMEOUT: Duration = Duration::from_mins(3);
 /// The folder that `tools/setup/failover-writers` prints.
 const WRITERS_VARIABLE: &str = "ODRADEK_FAILOVER_WRITERS";
 
@@ -220,7 +220,7 @@ impl Writer {
     /// It fails, or takes too long.
     pub(crate) fn finish(&mut self) -> Result<()> {
         drop(self.input.take());
-        let status = self.process.wait(END_LIMIT)?;
+        let status = self.process.wait(END_TIMEOUT)?;
         ensure!(status.success(), "{}: {status}\n{}", self.client.name(), self.process.log_tail());
         let reader = self.reader.take().context("a client ends once")?;
         reader.join().expect("the reader does not panic").with_context(|| self.client.name())
@@ -277,5 +277,5 @@ pub(crate) fn write(bootstrap: &str, topic: &str, partitions: i32, interval: Dur
         number += 1;
         std::thread::sleep((begun + interval * number).saturating_duration_since(Instant::now()));
     }
-    Ok(producer.flush(END_LIMIT)?)
+    Ok(producer.flush(END_TIMEOUT)?)
 }

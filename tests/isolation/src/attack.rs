@@ -32,8 +32,8 @@ use std::time::{Duration, Instant};
 const LOWEST_PRIORITY: i32 = 19;
 /// Time until an attack is considered as started, if the broker accepts its connections slowly.
 const EFFECT_TIME: Duration = Duration::from_secs(12);
-/// Time limit for the preparation of requests, which have some hundred megabytes, and for the start of the attack.
-const START_LIMIT: Duration = Duration::from_mins(1);
+/// Timeout for the preparation of requests, which have some hundred megabytes, and for the start of the attack.
+const START_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// What an attacker does.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -206,7 +206,7 @@ impl Attacker {
     /// The process fails, which it explains on the standard error.
     pub(crate) fn start(&mut self, endpoints: &Endpoints) -> Result<()> {
         writeln!(self.input, "{}", serde_json::to_string(endpoints)?)?;
-        let line = self.lines.recv_timeout(START_LIMIT).context("the attack does not start")?;
+        let line = self.lines.recv_timeout(START_TIMEOUT).context("the attack does not start")?;
         ensure!(line == "started", "unexpected output of an attacker: {line}");
         Ok(())
     }

@@ -8,7 +8,6 @@ use crate::victim::Operation;
 use odradek_wire::api_versions;
 use std::net::Ipv4Addr;
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
     /// For people and for filters.

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 /// Interval in which the broker's memory is read. It grows by at most a gigabyte a second.
 const MEMORY_INTERVAL: Duration = Duration::from_millis(10);
-/// Time limit for the end of an attacker after its time.
-const FINISH_LIMIT: Duration = Duration::from_secs(10);
+/// Timeout for the end of an attacker after its time.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What was measured in a case.
 #[derive(Clone, Debug, Serialize)]
@@ -52,7 +52,7 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64) -> 
         (measured, memory.join().expect("reading the memory does not panic"))
     });
     let victims = measured?;
-    let attack = attacker.map_or_else(|| Ok(AttackSummary::default()), |attacker| attacker.finish(FINISH_LIMIT))?;
+    let attack = attacker.map_or_else(|| Ok(AttackSummary::default()), |attacker| attacker.finish(FINISH_TIMEOUT))?;
     let mut failures: Vec<String> = victims.iter().filter_map(|victim| victim.exceeded.clone()).collect();
     let (memory_mib, limit_mib) = (memory >> 20, cluster.memory_limit >> 20);
     if memory_mib > limit_mib {

@@ -22,10 +22,10 @@ use std::time::{Duration, Instant};
 
 /// `memoryLimitBytes` of the broker. The check fails if the broker uses more, since a pod would be killed.
 pub(crate) const MEMORY_LIMIT: u64 = 512 << 20;
-/// Time limit of a start. Usually it takes less than a second.
-pub(crate) const START_LIMIT: Duration = Duration::from_secs(30);
-/// Time limit of each request that creates topics and accounts.
-const SETUP_LIMIT: Duration = Duration::from_secs(20);
+/// Timeout of a start. Usually it takes less than a second.
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout of each request that creates topics and accounts.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Partitions of [`PUBLIC_TOPIC`]. Responses about it are much larger than requests.
 pub(crate) const PUBLIC_PARTITIONS: i32 = 50;
 /// Topics that only the administrator may see.
@@ -96,7 +96,7 @@ impl Cluster {
         let mut cluster = Self { process, endpoints, memory_limit: MEMORY_LIMIT, folder };
         cluster.wait_until_ready()?;
         let tls = files(signed.administrator).load()?;
-        let stream = connect(Ipv4Addr::LOCALHOST, certificates, SETUP_LIMIT)?;
+        let stream = connect(Ipv4Addr::LOCALHOST, certificates, SETUP_TIMEOUT)?;
         set_up(&mut Connection::encrypted(stream, &tls)?).context("creating topics and accounts")?;
         Ok(cluster)
     }
@@ -118,11 +118,11 @@ impl Cluster {
     }
 
     fn wait_until_ready(&mut self) -> Result<()> {
-        let deadline = Instant::now() + START_LIMIT;
-        let is_ready = |http| http::request(http, START_LIMIT, "GET", "/readyz", "").is_ok_and(|r| r.status == 200);
+        let deadline = Instant::now() + START_TIMEOUT;
+        let is_ready = |http| http::request(http, START_TIMEOUT, "GET", "/readyz", "").is_ok_and(|r| r.status == 200);
         while !is_ready(self.endpoints.http) {
             self.process.check_running()?;
-            ensure!(Instant::now() < deadline, "not ready within {START_LIMIT:?}: {}", self.process.log_tail());
+            ensure!(Instant::now() < deadline, "not ready within {START_TIMEOUT:?}: {}", self.process.log_tail());
             std::thread::sleep(Duration::from_millis(20));
         }
         Ok(())

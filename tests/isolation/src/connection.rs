@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A blocking client connection: from a chosen source address, with or without TLS, one request at a time. Each system
-//! call has a time limit.
+//! call has a timeout.
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 /// More than the largest response to the requests that are read here: an assignment of 30 MiB.
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
-/// Time limit for the creation of an internal topic, and the load of its coordinators.
+/// Timeout for the creation of an internal topic, and the load of its coordinators.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The files that a client needs for TLS, in PEM format.
@@ -56,7 +56,7 @@ impl TlsFiles {
 /// The broker refuses the connection, or its queue of new connections is full until the limit.
 pub(crate) fn connect(source: Ipv4Addr, address: SocketAddr, limit: Duration) -> io::Result<TcpStream> {
     let socket = rustix::net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-    // Linux applies the time limit of writes to the connection too (socket(7)).
+    // Linux applies the timeout of writes to the connection too (socket(7)).
     sockopt::set_socket_timeout(&socket, sockopt::Timeout::Send, Some(limit))?;
     sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(limit))?;
     if source != Ipv4Addr::LOCALHOST {
@@ -68,7 +68,6 @@ pub(crate) fn connect(source: Ipv4Addr, address: SocketAddr, limit: Duration) ->
     Ok(stream)
 }
 
-/// See the module.
 pub(crate) struct Connection {
     stream: Stream,
 }
@@ -158,7 +157,7 @@ impl Connection {
             Stream::Plain(stream) => stream.read_exact(buffer),
             Stream::Tls(stream) => stream.read_exact(buffer),
         };
-        // The result of a read after its time limit.
+        // The result of a read after its timeout.
         ensure!(!read.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock), "no response in time");
         Ok(read?)
     }

@@ -14,10 +14,9 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Time limit of a login, and of each read and write. The largest requests take some seconds.
-const STEP_LIMIT: Duration = Duration::from_secs(30);
+/// Timeout of a login, and of each read and write. The largest requests take some seconds.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// See the module.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Cost {
@@ -55,7 +54,7 @@ pub(crate) fn measure(key: ApiKey, account: Account, start: fn() -> Result<Clust
 }
 
 fn one(cluster: &Cluster, account: Account, name: String, request: &[u8]) -> Result<Cost> {
-    let connection = Connection::scram(Ipv4Addr::LOCALHOST, cluster.endpoints.scram, account, STEP_LIMIT)?;
+    let connection = Connection::scram(Ipv4Addr::LOCALHOST, cluster.endpoints.scram, account, STEP_TIMEOUT)?;
     let stream = connection.into_socket().context("a connection without TLS")?;
     let (before, has_ended, begun) = (cluster.usage()?, AtomicBool::new(false), Instant::now());
     let (response, memory) = std::thread::scope(|scope| {
@@ -73,7 +72,7 @@ fn one(cluster: &Cluster, account: Account, name: String, request: &[u8]) -> Res
         response_bytes: *response.as_ref().unwrap_or(&0),
         memory_mib: memory.saturating_sub(before.resident_bytes) >> 20,
         failure: response.err().map(|error| match cluster.usage() {
-            Ok(_) if error.kind() == io::ErrorKind::WouldBlock => format!("no response within {STEP_LIMIT:?}"),
+            Ok(_) if error.kind() == io::ErrorKind::WouldBlock => format!("no response within {STEP_TIMEOUT:?}"),
             Ok(_) => error.to_string(),
             Err(_) => "the broker used too much memory and was killed".to_owned(),
         }),

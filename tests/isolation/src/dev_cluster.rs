@@ -2,7 +2,7 @@
 //! `odradek dev` in place of `odradek-broker`: the same attacks on the program of developers.
 
 use crate::accounts::Endpoints;
-use crate::cluster::{Cluster, MEMORY_LIMIT, START_LIMIT, ending_with_this_process};
+use crate::cluster::{Cluster, MEMORY_LIMIT, START_TIMEOUT, ending_with_this_process};
 use crate::connection::TlsFiles;
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::{Process, ports, program};
@@ -40,7 +40,7 @@ impl Cluster {
         command.arg(file).arg("--data-dir").arg(folder.path().join("data"));
         command.arg("--control").arg(folder.path().join("control"));
         let mut process = Process::start("odradek dev", command, &folder.path().join("dev.log"))?;
-        let deadline = Instant::now() + START_LIMIT;
+        let deadline = Instant::now() + START_TIMEOUT;
         let ready: Ready = loop {
             // The log has the line among others.
             let log = std::fs::read_to_string(process.log())?;
@@ -48,7 +48,7 @@ impl Cluster {
                 break serde_json::from_str(line).with_context(|| line.to_owned())?;
             }
             process.check_running()?;
-            ensure!(Instant::now() < deadline, "not ready within {START_LIMIT:?}: {}", process.log_tail());
+            ensure!(Instant::now() < deadline, "not ready within {START_TIMEOUT:?}: {}", process.log_tail());
             std::thread::sleep(std::time::Duration::from_millis(20));
         };
         let listener = |name: &str| ready.listeners.get(name).copied().with_context(|| format!("{ready:?}"));

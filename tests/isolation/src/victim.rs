@@ -19,9 +19,9 @@ use serde::Serialize;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Time limit of each step of an operation. Above all limits of the check, and short enough that a broker that does not
+/// Timeout of each step of an operation. Above all limits of the check, and short enough that a broker that does not
 /// respond delays a run by seconds.
-const STEP_LIMIT: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval of requests on an open connection: 250 in 5 s, so the 99th percentile is the third-slowest.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval of logins, and of requests to the controller. Each costs the broker a millisecond or two.
@@ -29,7 +29,7 @@ const LOGIN_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of probes in a measurement.
 const PROBES: u32 = 200;
 /// The timeout of the pods' probes (`timeoutSeconds`).
-const PROBE_LIMIT: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Size of the victim's records.
 const RECORD_BYTES: usize = 20_000;
 /// The last version of Produce that names topics.
@@ -99,7 +99,7 @@ impl Operation {
             Self::CreateTopics | Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => {
                 Limit { percentile: 99, latency: Duration::from_millis(500) }
             }
-            Self::Livez => Limit { percentile: 100, latency: PROBE_LIMIT },
+            Self::Livez => Limit { percentile: 100, latency: PROBE_TIMEOUT },
         }
     }
 
@@ -114,7 +114,7 @@ impl Operation {
     /// The operation as a function, which keeps its connection open if the operation does.
     fn client(self, endpoints: &Endpoints) -> Result<Run> {
         let endpoints = endpoints.clone();
-        let scram = move || Connection::scram(Ipv4Addr::LOCALHOST, endpoints.scram, Account::Victim, STEP_LIMIT);
+        let scram = move || Connection::scram(Ipv4Addr::LOCALHOST, endpoints.scram, Account::Victim, STEP_TIMEOUT);
         Ok(match self {
             Self::ApiVersions => on_open_connection(scram, request_versions),
             Self::Produce => {
@@ -131,7 +131,7 @@ impl Operation {
                 let tls = endpoints.files.load()?;
                 Box::new(move || {
                     let mut connection =
-                        Connection::before_password(Ipv4Addr::LOCALHOST, endpoints.plain, &tls, STEP_LIMIT)?;
+                        Connection::before_password(Ipv4Addr::LOCALHOST, endpoints.plain, &tls, STEP_TIMEOUT)?;
                     connection.password(Account::Victim.name(), PASSWORD)?;
                     request_versions(&mut connection)
                 })
@@ -139,12 +139,12 @@ impl Operation {
             Self::CertificateLogin => {
                 let tls = endpoints.files.load()?;
                 Box::new(move || {
-                    let stream = connect(Ipv4Addr::LOCALHOST, endpoints.certificates, STEP_LIMIT)?;
+                    let stream = connect(Ipv4Addr::LOCALHOST, endpoints.certificates, STEP_TIMEOUT)?;
                     request_versions(&mut Connection::encrypted(stream, &tls)?)
                 })
             }
             Self::Livez => Box::new(move || {
-                let response = http::request(endpoints.http, PROBE_LIMIT, "GET", "/livez", "")?;
+                let response = http::request(endpoints.http, PROBE_TIMEOUT, "GET", "/livez", "")?;
                 ensure!(response.status == 200, "status {}", response.status);
                 Ok(())
             }),
@@ -274,7 +274,7 @@ impl Victim {
         while planned < start + duration {
             std::thread::sleep(planned.saturating_duration_since(Instant::now()));
             // If nothing works any more, the rest counts as failed without a try, which would take minutes.
-            let is_hopeless = failures > 0 && start.elapsed() > duration + STEP_LIMIT;
+            let is_hopeless = failures > 0 && start.elapsed() > duration + STEP_TIMEOUT;
             if is_hopeless {
                 failures += 1;
             } else if let Err(error) = (self.run)() {

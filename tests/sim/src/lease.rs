@@ -5,7 +5,6 @@
 use odradek_model::{BrokerIncarnation, ClusterId};
 use odradek_quorum::{LeaseChange, LeaseView, WriteOutcome};
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct ControllerLease {
     object: Option<LeaseView>,

@@ -82,7 +82,7 @@ enum Scheduled<I, E> {
     Own(E),
 }
 
-/// See the module. `I` is the input of a broker's process, `E` an event of one simulation alone.
+/// `I` is the input of a broker's process, `E` an event of one simulation alone.
 #[derive(Debug)]
 pub(crate) struct Simulation<I, E> {
     pub(crate) now: u64,

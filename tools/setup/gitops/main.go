@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/cli-utils/pkg/kstatus/status"
 )
 
-// The time limit of a script. Argo CD has 1 s; a busy test machine gets more.
+// The timeout of a script. Argo CD has 1 s; a busy test machine gets more.
 const scriptLimit = 10 * time.Second
 
 type request struct {

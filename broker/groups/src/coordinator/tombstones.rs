@@ -13,7 +13,6 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 /// The least that a tombstone has beside its names: the other fields of its key and of its record.
 const BYTES_PER_TOMBSTONE: usize = 17;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Tombstones {
     keys: BTreeSet<RecordKey>,

@@ -9,7 +9,6 @@ use super::{GroupCoordinator, Timer};
 use crate::GroupError;
 use crate::messages::{GroupRequest, GroupResponse};
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct WaitingRequest {
     /// The last append whose outcome the request needs.

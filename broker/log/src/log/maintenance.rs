@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Maximum number of segments that one call deletes: their files stay open ([`Log::take_deleted_files`]).
-const DELETED_SEGMENTS_MAX: usize = 256;
+const MAX_DELETED_SEGMENTS: usize = 256;
 /// Files that a truncation opens at a time, with a margin: segment, copy, directory, snapshot and index.
 const TRUNCATION_FILES: usize = 8;
 
@@ -79,14 +79,14 @@ impl Log {
             }
             excess = excess.saturating_sub(size);
             count += 1;
-            if count == DELETED_SEGMENTS_MAX {
+            if count == MAX_DELETED_SEGMENTS {
                 break;
             }
         }
         let active_too = count == self.segments.len();
         // Delete sealed segments first: on a full disk, the roll needs their space.
         let mut deleted = self.delete_oldest_segments(count - usize::from(active_too))?;
-        deleted.is_incomplete = count == DELETED_SEGMENTS_MAX;
+        deleted.is_incomplete = count == MAX_DELETED_SEGMENTS;
         if active_too {
             deleted.add(self.delete_active_segment(now_ms)?);
         }
@@ -187,7 +187,7 @@ impl Log {
         let mut deleted = DeletedSegments::default();
         let mut outcome = Ok(());
         for segment in &self.segments[..count] {
-            if self.deleted_files.0.len() < DELETED_SEGMENTS_MAX {
+            if self.deleted_files.0.len() < MAX_DELETED_SEGMENTS {
                 self.deleted_files.0.extend(self.disk.open(&segment.path, OpenMode::Read));
             }
             outcome = remove_segment_files(&*self.disk, &self.dir, segment.base_offset);

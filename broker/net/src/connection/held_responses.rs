@@ -10,7 +10,6 @@ use super::{ConnectionLimits, UNCHARGED_RESPONSE};
 use crate::ConnectionContext;
 use crate::budget::Charge;
 
-/// See the module.
 pub(super) struct HeldResponses<'a> {
     limits: &'a ConnectionLimits,
     connection: &'a ConnectionContext,

@@ -162,7 +162,7 @@ struct IsrMessage {
 }
 
 /// Most ISR changes or outcomes in flight; beyond that, leaders wait.
-const ISR_MESSAGES_MAX: usize = 3;
+const MAX_ISR_MESSAGES: usize = 3;
 
 /// State of the cluster.
 #[derive(Clone, Debug)]
@@ -303,7 +303,7 @@ impl Cluster {
             None => partition.become_leaderless(),
         });
         let brokers_changed = before.is_some_and(|before| before.brokers != metadata.brokers);
-        if brokers_changed && self.isr_changes.len() < ISR_MESSAGES_MAX {
+        if brokers_changed && self.isr_changes.len() < MAX_ISR_MESSAGES {
             self.on(id, |partition| partition.handle_broker_changes(now));
         }
     }
@@ -342,7 +342,7 @@ impl Cluster {
                     if partition.pending_isr_change().is_some() && budget.faults > 0 {
                         actions.push(Action::RepeatMetadata(id));
                     }
-                    if partition.pending_isr_change().is_none() && self.isr_changes.len() < ISR_MESSAGES_MAX {
+                    if partition.pending_isr_change().is_none() && self.isr_changes.len() < MAX_ISR_MESSAGES {
                         actions.push(Action::Tick(id));
                     }
                 }
@@ -399,7 +399,7 @@ impl Cluster {
         for (at, message) in self.isr_changes.iter().enumerate() {
             actions.push(Action::ServeIsrChange(at));
             let waits = self.replica(message.sender).and_then(Partition::pending_isr_change) == Some(&message.change);
-            if budget.faults > 0 && waits && self.isr_changes.len() < ISR_MESSAGES_MAX {
+            if budget.faults > 0 && waits && self.isr_changes.len() < MAX_ISR_MESSAGES {
                 actions.push(Action::TimeOutIsrChange(at));
             }
         }

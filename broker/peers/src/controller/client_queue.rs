@@ -10,7 +10,7 @@ const MAX_QUEUED_BYTES: usize = 32 << 20;
 /// last one waits for some seconds, well below the timeout of its reply.
 const COMMAND_BYTES: usize = MAX_QUEUED_BYTES / 1024;
 
-/// See the module. `K` identifies a client, and `T` is a command.
+/// `K` identifies a client, and `T` is a command.
 #[derive(Debug)]
 pub(super) struct ClientQueue<K, T> {
     /// No client is without a command.

@@ -15,7 +15,7 @@ use crate::fields::{
 use crate::settings::LeaseSettings;
 
 /// The most voters of a metadata quorum.
-const VOTERS_MAX: usize = 5;
+const MAX_VOTERS: usize = 5;
 const TRANSITIONS: &str = "spec.leaseTransitions";
 
 /// The controller Lease of a new cluster, as the operator creates it before the first volume
@@ -65,10 +65,10 @@ fn voters(text: &str) -> Result<Vec<Voter>, LeaseError> {
         return Ok(Vec::new());
     }
     let wrong = |what: String| malformed_annotation(VOTERS_ANNOTATION, what);
-    let mut voters = Vec::with_capacity(VOTERS_MAX);
+    let mut voters = Vec::with_capacity(MAX_VOTERS);
     for part in text.split(',') {
-        if voters.len() == VOTERS_MAX {
-            return Err(wrong(format!("more than {VOTERS_MAX} voters")));
+        if voters.len() == MAX_VOTERS {
+            return Err(wrong(format!("more than {MAX_VOTERS} voters")));
         }
         voters.push(part.parse::<Voter>().map_err(|error| wrong(error.to_string()))?);
     }
@@ -90,7 +90,7 @@ pub(crate) fn change(
 ) -> Result<Lease, LeaseError> {
     let epoch = i32::try_from(change.epoch)
         .map_err(|_| malformed(TRANSITIONS, format!("epoch {} is too large", change.epoch)))?;
-    assert!(change.voters.len() <= VOTERS_MAX, "{} voters", change.voters.len());
+    assert!(change.voters.len() <= MAX_VOTERS, "{} voters", change.voters.len());
     let voters: Vec<_> = change.voters.iter().map(Voter::to_string).collect();
     let annotations = object.metadata.annotations.get_or_insert_default();
     for (name, text) in [

@@ -18,7 +18,7 @@ pub const DIRECTORY_ID_ANNOTATION: &str = "odradek.dev/directory-id";
 
 /// The longest accepted text of a field. Five voters of 33 characters and four commas are 169; uids and
 /// versions have fewer than 64 characters, a holder at most 75.
-const TEXT_LENGTH_MAX: usize = 256;
+const MAX_TEXT_LENGTH: usize = 256;
 
 /// An error that names the field.
 pub(crate) fn malformed(field: &str, what: impl std::fmt::Display) -> LeaseError {
@@ -27,8 +27,8 @@ pub(crate) fn malformed(field: &str, what: impl std::fmt::Display) -> LeaseError
 
 fn bounded<'a>(field: &str, text: Option<&'a String>) -> Result<&'a str, LeaseError> {
     let text = text.ok_or_else(|| malformed(field, "missing"))?;
-    if text.len() > TEXT_LENGTH_MAX {
-        return Err(malformed(field, format!("{} bytes, more than {TEXT_LENGTH_MAX}", text.len())));
+    if text.len() > MAX_TEXT_LENGTH {
+        return Err(malformed(field, format!("{} bytes, more than {MAX_TEXT_LENGTH}", text.len())));
     }
     Ok(text)
 }

@@ -18,8 +18,8 @@ use crate::store::{LeaseStore, deadline_in};
 
 /// The shortest and longest back-off after a failure. A restarted API server gets at most two requests a second
 /// from each watch, which reconnects within the longest back-off.
-const BACKOFF_MIN: Duration = Duration::from_millis(500);
-const BACKOFF_MAX: Duration = Duration::from_secs(4);
+const MIN_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(4);
 
 /// The API server ends each watch after this time. A read follows.
 const WATCH_SECONDS: u32 = 240;
@@ -68,7 +68,7 @@ enum State {
 impl LeaseWatch {
     pub(crate) fn new(store: LeaseStore, name: String, cluster_id: ClusterId, settings: LeaseSettings) -> Self {
         let next_request_at = Instant::now();
-        Self { store, name, cluster_id, settings, state: State::Read, backoff: BACKOFF_MIN, next_request_at }
+        Self { store, name, cluster_id, settings, state: State::Read, backoff: MIN_BACKOFF, next_request_at }
     }
 
     /// Waits for the next event. Dropping the future loses no event.
@@ -123,7 +123,7 @@ impl LeaseWatch {
     fn handle_event(&mut self, event: kube::Result<Option<WatchEvent<Lease>>>) -> Option<LeaseWatchEvent> {
         match event {
             Ok(Some(WatchEvent::Added(lease) | WatchEvent::Modified(lease))) => {
-                self.backoff = BACKOFF_MIN;
+                self.backoff = MIN_BACKOFF;
                 Some(self.parse(&lease))
             }
             Ok(Some(WatchEvent::Deleted(_))) => Some(LeaseWatchEvent::Missing),
@@ -133,8 +133,8 @@ impl LeaseWatch {
             // back-off, in case a server ends each watch at once.
             Ok(None) => {
                 self.state = State::Read;
-                self.backoff = BACKOFF_MIN;
-                self.next_request_at = Instant::now() + BACKOFF_MIN.min(self.settings.watch_silence / 2);
+                self.backoff = MIN_BACKOFF;
+                self.next_request_at = Instant::now() + MIN_BACKOFF.min(self.settings.watch_silence / 2);
                 None
             }
             Err(error) => self.handle_failure(classify(&error, &self.name)),
@@ -146,7 +146,7 @@ impl LeaseWatch {
             // The resourceVersion was compacted: read again.
             Failure::Expired => {
                 self.state = State::Read;
-                self.next_request_at = Instant::now() + BACKOFF_MIN;
+                self.next_request_at = Instant::now() + MIN_BACKOFF;
                 None
             }
             Failure::Throttled(wait, reason) => {
@@ -163,7 +163,7 @@ impl LeaseWatch {
     fn back_off(&mut self, reason: String) -> LeaseWatchEvent {
         self.state = State::Read;
         self.next_request_at = Instant::now() + self.backoff;
-        self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
+        self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
         LeaseWatchEvent::Unavailable(reason)
     }
 

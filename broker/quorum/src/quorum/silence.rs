@@ -20,7 +20,7 @@ use super::storage::QuorumStorage;
 
 /// Maximum number of brokers that the controller asks. One response decides, so more are needed only if some of them
 /// are lost too.
-const WITNESSES_MAX: usize = 5;
+const MAX_WITNESSES: usize = 5;
 /// A check without enough responses ends after this time. A probe takes half a second.
 const CHECK_MS: u64 = 1_500;
 
@@ -96,7 +96,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
         let others = self.contacts.iter().filter(|(id, contact)| {
             **id != broker && self.brokers.contains_key(id) && contact.last_contact_at.is_some_and(is_heard)
         });
-        let witnesses: Vec<BrokerId> = others.map(|(id, _)| *id).take(WITNESSES_MAX).collect();
+        let witnesses: Vec<BrokerId> = others.map(|(id, _)| *id).take(MAX_WITNESSES).collect();
         if witnesses.is_empty() {
             self.end_check(broker);
             return;

@@ -18,7 +18,6 @@ const SHARDS: usize = 8;
 #[repr(align(64))]
 struct Shard([(AtomicU64, AtomicU64); BUCKETS]);
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct Histogram(Box<[Shard; SHARDS]>);
 

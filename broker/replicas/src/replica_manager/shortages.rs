@@ -15,7 +15,6 @@ use odradek_replication::MetadataDelta;
 use super::ReplicaManager;
 use super::metadata_applier::Applier;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Shortages {
     /// The replicas to open later, and whether each is new on this broker. Entries of deleted ones stay until the next retry.

@@ -15,7 +15,6 @@ use crate::kubernetes::KubernetesLeases;
 use crate::metadata_node::lease::{LeaseClient, LocalLeaseClient};
 use crate::storage::{Storage, StorageError};
 
-/// See the module.
 #[derive(Debug)]
 pub(super) enum Leases {
     /// The controller Lease, in a file or in memory.

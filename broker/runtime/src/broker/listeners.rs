@@ -21,7 +21,6 @@ use super::sockets::ListenerSocket;
 use crate::error::StartError;
 use crate::{cluster_secret, listener_security};
 
-/// See the module.
 pub(super) struct Listeners {
     pub(super) private: ListenerGroup,
     pub(super) clients: ListenerGroup,

@@ -19,7 +19,6 @@ use crate::memory::{self, MemoryPlan};
 use crate::system::{SystemClock, SystemRandom, pod_uid};
 use crate::threads::raise_open_files;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Process {
     pub(super) config: Arc<Config>,

@@ -17,7 +17,6 @@ use crate::error::RunError;
 use crate::lifecycle::task::LifecycleHandle;
 use crate::storage::Storage;
 
-/// See the module.
 #[derive(Debug)]
 pub struct RunningBroker {
     pub(super) broker: Arc<Broker>,

@@ -128,7 +128,6 @@ struct ActiveEpoch {
     controller: ActiveController,
 }
 
-/// See the module.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct MetadataNode {

@@ -43,7 +43,7 @@ impl StorageError for QuorumLogError {
     }
 }
 
-/// See the module. Keeps the decoded voter sets.
+/// Keeps the decoded voter sets.
 pub struct QuorumLog {
     log: MetadataLog,
     voter_sets: VoterSets,

@@ -18,7 +18,6 @@ pub(super) fn created(partitions: usize) -> usize {
     if partitions > MAX_PARTITIONS_PER_REQUEST { 0 } else { partitions }
 }
 
-/// See the module.
 pub(super) struct MutationQuota<'a> {
     broker: &'a Broker,
     /// `None` if no quota applies.

@@ -14,7 +14,6 @@ use tokio::sync::mpsc;
 
 use super::shared_responses::SharedRequests;
 
-/// See the module.
 #[derive(Debug)]
 pub struct Transactions {
     /// The coordinators.

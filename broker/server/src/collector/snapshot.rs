@@ -16,7 +16,6 @@ use crate::transactions::late_after_ms;
 /// With more topics, the replicas of each are not counted. Their four series are 20,000 at this number.
 pub(super) const MAX_DESCRIBED_TOPICS: usize = 5_000;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Snapshot {
     pub(super) now: MonotonicTime,

@@ -20,7 +20,6 @@ pub(super) const MAX_GROUP_ID_BYTES: usize = 255;
 pub(crate) const GROUP_STATES: [GroupState; 4] =
     [GroupState::Empty, GroupState::PreparingRebalance, GroupState::CompletingRebalance, GroupState::Stable];
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct LagReport {
     /// By partition of `__consumer_offsets`.

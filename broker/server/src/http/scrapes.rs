@@ -27,7 +27,6 @@ const MAX_UNREAD: usize = 8;
 /// series of short names, and up to 44 MB with 10,000 pairs of a group and a topic whose ids have 255 bytes.
 const MAX_UNREAD_BYTES: usize = 32 << 20;
 
-/// See the module.
 pub struct Scrapes {
     collector: Arc<Collector>,
     pending: PendingScrapes,

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use crate::support::cluster::Cluster;
 
 /// Half of the budget for reads in these tests.
-const RESPONSE_BYTES_MAX: usize = 32 << 20;
+const MAX_RESPONSE_BYTES: usize = 32 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_beyond_the_maximum_have_to_be_requested_again() {
@@ -52,7 +52,7 @@ async fn settings_beyond_the_maximum_have_to_be_requested_again() {
     while !missing.is_empty() {
         let requested = missing.len();
         let response = describe(missing).await;
-        assert!(response.to_bytes(4).unwrap().len() < RESPONSE_BYTES_MAX);
+        assert!(response.to_bytes(4).unwrap().len() < MAX_RESPONSE_BYTES);
         assert_eq!(response.results.len(), requested);
         let (refused, described): (Vec<_>, Vec<_>) = response.results.iter().partition(|one| one.error_code != 0);
         assert!(!described.is_empty() && described.iter().all(|one| one.configs.len() > 20));

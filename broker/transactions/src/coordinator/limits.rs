@@ -16,7 +16,6 @@ use crate::records::partitions_bytes;
 /// What each AddPartitionsToTxn may repeat at any rate: 8,000 partitions, or 700 topics with usual names.
 const FREE_REWRITE_BYTES: usize = 32 << 10;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Limits {
     pub(super) bytes_in_flight: BytesInFlight,

@@ -10,9 +10,9 @@ use super::field::Document;
 use crate::{Conversion, Severity, names};
 
 /// Maximum size of all files together. `kubectl get` prints up to 3 KiB for a topic, so 20,000 of them fit.
-pub const BYTES_MAX: usize = 64 << 20;
-/// Maximum number of values in a file, also after aliases are replaced: one for 16 bytes of [`BYTES_MAX`].
-const NODES_MAX: usize = BYTES_MAX / 16;
+pub const MAX_BYTES: usize = 64 << 20;
+/// Maximum number of values in a file, also after aliases are replaced: one for 16 bytes of [`MAX_BYTES`].
+const MAX_NODES: usize = MAX_BYTES / 16;
 
 const GROUP: &str = "kafka.strimzi.io";
 const VERSIONS: [&str; 2] = ["v1", "v1beta2"];
@@ -61,7 +61,7 @@ pub(super) fn parse(files: &[File], conversion: &mut Conversion) -> Result<Vec<D
 /// The documents of a file and the items of its lists, each with its source.
 fn values(file: &File) -> Result<Vec<(String, Value)>, InputError> {
     let options = serde_yaml::options! {
-        budget: serde_yaml::budget! { max_nodes: NODES_MAX, max_events: 2 * NODES_MAX, max_documents: NODES_MAX },
+        budget: serde_yaml::budget! { max_nodes: MAX_NODES, max_events: 2 * MAX_NODES, max_documents: MAX_NODES },
         // As kubectl reads them.
         legacy_octal_numbers: true,
     };

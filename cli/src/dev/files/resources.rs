@@ -16,7 +16,7 @@ use crate::manifest_files;
 /// Namespace of resources without one, if the Cluster has none either.
 const DEFAULT_NAMESPACE: &str = "default";
 /// Maximum length of a resource's name.
-const NAME_LENGTH_MAX: usize = 253;
+const MAX_NAME_LENGTH: usize = 253;
 
 /// A resource, and where it was found: file, document, kind and name.
 #[derive(Clone, Debug, PartialEq)]
@@ -157,7 +157,7 @@ pub(super) fn check_name(field: &str, name: &str) -> Result<()> {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-' || byte == b'.';
     let is_name = name.bytes().all(is_allowed) && name.starts_with(|first: char| first.is_ascii_alphanumeric());
     ensure!(
-        is_name && name.len() <= NAME_LENGTH_MAX,
+        is_name && name.len() <= MAX_NAME_LENGTH,
         "{field}: {name:?} is not a name on Kubernetes; use lower-case letters, digits, - and ."
     );
     Ok(())

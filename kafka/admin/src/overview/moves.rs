@@ -55,7 +55,7 @@ impl Survey<'_> {
         // One attempt: all brokers forward the request to the same controller. A late response says nothing about the
         // broker itself.
         let Some(broker) = self.client.brokers().find(|id| !self.silent.contains(id)) else { return Vec::new() };
-        let listed = match self.client.call_broker_within(super::RESPONSE_LIMIT, broker, request).await {
+        let listed = match self.client.call_broker_within(super::RESPONSE_TIMEOUT, broker, request).await {
             Ok(listed) if listed.error_code == 0 => listed.topics,
             Ok(refusal) => {
                 self.note_refusal(WHAT, refusal.error_code);

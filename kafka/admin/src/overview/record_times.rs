@@ -14,7 +14,7 @@ use odradek_wire::{ErrorCode, Records};
 
 use super::groups::{Group, LagSource, LagTime, PartitionLag};
 use super::layout::{find_topic, name_of};
-use super::{RESPONSE_LIMIT, Survey};
+use super::{RESPONSE_TIMEOUT, Survey};
 use crate::acl::Operation;
 use crate::rights::Rights;
 
@@ -103,7 +103,7 @@ impl Survey<'_> {
             let (requests, asked) = requests(&open);
             let (mut ended, mut deleted) = (BTreeSet::new(), BTreeSet::new());
             let requests = self.without_silent(requests);
-            let outcomes = self.client.fetch_starts_within(RESPONSE_LIMIT, PARTITION_BYTES as usize, requests).await;
+            let outcomes = self.client.fetch_starts_within(RESPONSE_TIMEOUT, PARTITION_BYTES as usize, requests).await;
             for topic in self.note_failures(outcomes).into_values().flat_map(|response| response.responses) {
                 for data in topic.partitions {
                     let place = (topic.topic.to_string(), data.partition_index);

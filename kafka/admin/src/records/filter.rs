@@ -16,12 +16,12 @@ use super::json::{self, Found};
 use super::mask::Masked;
 
 /// Maximum length of a filter. It fits into a URL of 8 KB also if each byte is percent-encoded.
-const FILTER_BYTES_MAX: usize = 2000;
+const MAX_FILTER_BYTES: usize = 2000;
 /// Maximum number of terms, each of which reads the record once.
-const TERMS_MAX: usize = 16;
+const MAX_TERMS: usize = 16;
 /// Maximum size of a compiled regular expression, and of its cache. Its time for each byte is at most proportional to
 /// this size. `\w` for all of Unicode takes 50 KB.
-const REGEX_BYTES_MAX: usize = 512 << 10;
+const MAX_REGEX_BYTES: usize = 512 << 10;
 
 /// Terms that all must match. The default has none, and matches each record.
 #[derive(Clone, Debug, Default)]
@@ -63,8 +63,8 @@ impl FromStr for Filter {
     type Err = FilterError;
 
     fn from_str(text: &str) -> Result<Self, FilterError> {
-        if text.len() > FILTER_BYTES_MAX {
-            return Err(FilterError(format!("a filter has at most {FILTER_BYTES_MAX} bytes; shorten it")));
+        if text.len() > MAX_FILTER_BYTES {
+            return Err(FilterError(format!("a filter has at most {MAX_FILTER_BYTES} bytes; shorten it")));
         }
         let (mut terms, mut rest) = (Vec::new(), text.trim());
         while !rest.is_empty() {
@@ -76,8 +76,8 @@ impl FromStr for Filter {
             terms.push(term);
             rest = after.trim_start();
         }
-        if terms.len() > TERMS_MAX {
-            return Err(FilterError(format!("a filter has at most {TERMS_MAX} terms; remove some")));
+        if terms.len() > MAX_TERMS {
+            return Err(FilterError(format!("a filter has at most {MAX_TERMS} terms; remove some")));
         }
         Ok(Self { terms })
     }
@@ -227,7 +227,7 @@ impl Test {
 }
 
 fn compile(pattern: &str) -> Result<Regex, String> {
-    let built = RegexBuilder::new(pattern).size_limit(REGEX_BYTES_MAX).dfa_size_limit(REGEX_BYTES_MAX).build();
+    let built = RegexBuilder::new(pattern).size_limit(MAX_REGEX_BYTES).dfa_size_limit(MAX_REGEX_BYTES).build();
     built.map_err(|error| match error {
         // The lines before the last one repeat the pattern.
         regex::Error::Syntax(text) => {

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 /// Maximum nesting of objects and arrays, as in `serde_json`. Bounds the recursion; deeper text counts as not JSON.
-const DEPTH_MAX: usize = 128;
+const MAX_DEPTH: usize = 128;
 /// Most strings, such as the names of members, end within these bytes. For them a loop is faster than `memchr`.
 const SHORT_STRING_BYTES: usize = 16;
 
@@ -56,7 +56,7 @@ impl<F: FnMut(Found, Range<usize>)> Scanner<'_, F> {
         let first = self.peek()?;
         let start = self.at;
         match first {
-            b'{' | b'[' if depth == DEPTH_MAX => return None,
+            b'{' | b'[' if depth == MAX_DEPTH => return None,
             b'{' => self.object(path, depth + 1)?,
             b'[' => self.array(path, depth + 1)?,
             b'"' => self.at = string_end(self.text, start)?,

@@ -28,10 +28,10 @@ const WAITING_AFTER: Duration = Duration::from_secs(2);
 /// How long a list or a search waits for a leader. An election takes at most 18 s in Kafka.
 const PATIENCE: Duration = Duration::from_secs(25);
 /// How long a search goes on without any new offset. Longer than the consumer's retries, whose error has the cause.
-const STALL_LIMIT: Duration = Duration::from_secs(90);
+const STALL_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a search or a tail works on one response. Then it requests the rest again, so that other readers get the
 /// memory of the response.
-const HOLD_LIMIT: Duration = Duration::from_secs(2);
+const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a tail looks for further partitions.
 const PARTITIONS_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -261,14 +261,14 @@ impl Reader {
                 listed = Instant::now();
             }
             let Some(responses) = self.fetch(&mut report).await? else { return Ok(()) };
-            let deadline = Instant::now() + HOLD_LIMIT;
+            let deadline = Instant::now() + HOLD_TIMEOUT;
             for fetched in responses.into_iter().take_while(|_| Instant::now() < deadline) {
                 if self.report_matches(fetched, deadline, &mut report).await?.is_break() {
                     return Ok(());
                 }
                 moved = Instant::now();
             }
-            if !self.is_tail && moved.elapsed() > STALL_LIMIT {
+            if !self.is_tail && moved.elapsed() > STALL_TIMEOUT {
                 let (subject, code) = (Subject::Topic(self.query.topic.clone()), ErrorCode::RequestTimedOut.code());
                 let message = Some("the leaders return no records for the rest of the range".to_owned());
                 return Err(odradek_client::Error::Refused { subject, code, message }.into());

@@ -18,7 +18,7 @@ const RESPONSE_BYTES: i32 = 1 << 20;
 /// Pause before an unknown topic is requested again.
 const UNKNOWN_TOPIC_PAUSE: Duration = Duration::from_millis(500);
 /// How long an unknown topic is requested again. A broker that starts may not have its metadata yet.
-const UNKNOWN_TOPIC_LIMIT: Duration = Duration::from_secs(3);
+const UNKNOWN_TOPIC_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Reads committed records, like `odradek consume`.
 #[derive(Debug)]
@@ -120,7 +120,7 @@ impl Scan {
             };
             let is_unknown = error.code() == Some(ErrorCode::UnknownTopicOrPartition);
             let is_late =
-                if is_unknown { begun.elapsed() > UNKNOWN_TOPIC_LIMIT } else { self.moved.elapsed() > patience };
+                if is_unknown { begun.elapsed() > UNKNOWN_TOPIC_TIMEOUT } else { self.moved.elapsed() > patience };
             if !error.is_retriable() || is_late {
                 return Err(error);
             }

@@ -18,9 +18,9 @@ use crate::position::now_ms;
 use crate::{Command, Error};
 
 /// Maximum number of records of a copy. Each takes a Fetch request, and the addresses of all fit into a URL.
-pub const COPY_RECORDS_MAX: usize = 100;
+pub const MAX_COPY_RECORDS: usize = 100;
 /// Maximum size of the records of a copy. All are in memory, so that none is written if one is missing.
-pub const COPY_BYTES_MAX: usize = 32 << 20;
+pub const MAX_COPY_BYTES: usize = 32 << 20;
 
 /// A record to write.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
@@ -125,8 +125,8 @@ impl CopyRequest {
 /// partition. The copies have the present time: with the original one, retention could delete them at once.
 pub async fn copy(client: Client, source: &TopicName, request: &CopyRequest, masks: &[Mask]) -> Result<Copied, Error> {
     let target = TopicName::new(&request.target).map_err(|error| Error::invalid("target", error))?;
-    if !(1..=COPY_RECORDS_MAX).contains(&request.records.len()) {
-        return Err(Error::invalid("records", format!("choose 1 to {COPY_RECORDS_MAX} records")));
+    if !(1..=MAX_COPY_RECORDS).contains(&request.records.len()) {
+        return Err(Error::invalid("records", format!("choose 1 to {MAX_COPY_RECORDS} records")));
     }
     let mut scan = Scan::new(client, source.clone());
     let mut producer = new_producer(&mut scan.client, &target, None).await?;
@@ -153,7 +153,7 @@ async fn read_all(scan: &mut Scan, ids: &BTreeSet<RecordId>, mask: &TopicMask) -
             size += record.headers().map(|header| header.key.len() + length(header.value) + in_memory).sum::<usize>();
             size += length(record.key.as_deref()) + length(record.value.as_deref());
             let copied = Bytes::copy_from_slice;
-            (size <= COPY_BYTES_MAX).then(|| NewRecord {
+            (size <= MAX_COPY_BYTES).then(|| NewRecord {
                 key: record.key.as_deref().map(copied),
                 value: record.value.as_deref().map(copied),
                 headers: record.headers().map(|header| (copied(header.key), header.value.map(copied))).collect(),
@@ -163,7 +163,7 @@ async fn read_all(scan: &mut Scan, ids: &BTreeSet<RecordId>, mask: &TopicMask) -
         let Some(record) = read_stored(scan, &stored, *id, mask, &mut convert).await? else {
             return Err(Error::Conflict(format!("{}; nothing was copied", missing_record(&scan.topic, *id))));
         };
-        let too_large = || format!("the records have more than {} MiB; choose fewer", COPY_BYTES_MAX >> 20);
+        let too_large = || format!("the records have more than {} MiB; choose fewer", MAX_COPY_BYTES >> 20);
         records.push(record.ok_or_else(|| Error::invalid("records", too_large()))?);
     }
     Ok(records)

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Requests that only read, with a short time limit that includes the time to connect. They are for callers that prefer
+//! Requests that only read, with a short timeout that includes the time to connect. They are for callers that prefer
 //! a partial result to a late one.
 
 use std::collections::{BTreeMap, BTreeSet};

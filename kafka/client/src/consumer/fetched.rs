@@ -7,7 +7,7 @@ use std::thread;
 use bytes::Bytes;
 use odradek_model::{Offset, Timestamp, TopicPartition};
 use odradek_records::{
-    Batch, BatchError, BatchHeader, Batches, Compression, DECOMPRESSED_BYTES_MAX, DecompressError, HEADER_BYTES,
+    Batch, BatchError, BatchHeader, Batches, Compression, DecompressError, HEADER_BYTES, MAX_DECOMPRESSED_BYTES,
     RecordHeaders, decompress,
 };
 use odradek_wire::messages::AbortedTransaction;
@@ -152,7 +152,7 @@ fn content(batch: &Batch<'_>, limit: usize) -> Result<Content, BatchError> {
     if codec == Compression::None || batch.header.record_count == 0 {
         return Ok(if payload.len() > limit { Content::Large { bytes: payload.len() } } else { Content::Stored });
     }
-    let run = || decompress(codec, payload, limit.min(DECOMPRESSED_BYTES_MAX));
+    let run = || decompress(codec, payload, limit.min(MAX_DECOMPRESSED_BYTES));
     // A thread keeps up to 4 MiB of zstd's window for its next batch, which no reservation would count.
     let outcome = if codec == Compression::Zstd && limit > RecordMemory::SMALL_BATCH_BYTES {
         thread::scope(|scope| scope.spawn(run).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))

@@ -14,7 +14,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
 
-use crate::cluster::{REQUEST_LIMIT, Route};
+use crate::cluster::{REQUEST_TIMEOUT, Route};
 use crate::connection::Connection;
 use crate::error::{Error, Subject};
 use crate::memory::RecordMemory;
@@ -64,7 +64,7 @@ impl LeaderConnection {
             && pin!(self.stream.closed()).poll(&mut Context::from_waker(Waker::noop())).is_pending()
     }
 
-    /// Sends a request, and returns the response and the connection. The wait for memory has no time limit of its own.
+    /// Sends a request, and returns the response and the connection. The wait for memory has no timeout of its own.
     pub(super) async fn fetch(
         mut self,
         request: &FetchRequest,
@@ -110,6 +110,6 @@ impl LeaderConnection {
 }
 
 async fn in_time<T>(step: impl Future<Output = Result<T, ClientError>>) -> Result<T, ClientError> {
-    let late = ClientError::TimedOut { step: ApiKey::Fetch.name(), limit: REQUEST_LIMIT };
-    timeout(REQUEST_LIMIT, step).await.unwrap_or(Err(late))
+    let late = ClientError::TimedOut { step: ApiKey::Fetch.name(), limit: REQUEST_TIMEOUT };
+    timeout(REQUEST_TIMEOUT, step).await.unwrap_or(Err(late))
 }

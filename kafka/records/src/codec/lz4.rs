@@ -21,7 +21,7 @@ const FLAG_RESERVED: u8 = 0x02;
 const FLAG_DICTIONARY: u8 = 0x01;
 
 /// Maximum compression ratio: each further byte of a match length adds 255 bytes.
-const RATIO_MAX: usize = 255;
+const MAX_RATIO: usize = 255;
 
 pub(super) struct Lz4<'i> {
     input: &'i [u8],
@@ -93,7 +93,7 @@ impl<'i> Lz4<'i> {
                 return Err(corrupt("wrong block checksum"));
             }
             let written = if head & BLOCK_STORED == 0 {
-                let size_max = self.block_bytes_max.min(length.saturating_mul(RATIO_MAX));
+                let size_max = self.block_bytes_max.min(length.saturating_mul(MAX_RATIO));
                 let spare = &mut buffer.spare(size_max)[..size_max];
                 lz4_flex::block::decompress_into(block, spare).map_err(|_| corrupt("invalid block"))?
             } else {

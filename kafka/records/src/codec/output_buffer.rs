@@ -11,7 +11,7 @@ pub(crate) struct OutputBuffer {
 
 impl OutputBuffer {
     /// Memory kept per thread between batches: two 1-MiB LZ4 blocks, the largest common size.
-    pub(crate) const RETAINED_BYTES_MAX: usize = 2 * 1024 * 1024;
+    pub(crate) const MAX_RETAINED_BYTES: usize = 2 * 1024 * 1024;
 
     pub(crate) fn new() -> Self {
         Self { buffer: Vec::new(), start: 0, end: 0 }
@@ -68,7 +68,7 @@ impl OutputBuffer {
 
     /// Frees the memory of an unusually large batch.
     pub(crate) fn shrink(&mut self) {
-        if self.buffer.len() > Self::RETAINED_BYTES_MAX {
+        if self.buffer.len() > Self::MAX_RETAINED_BYTES {
             *self = Self::new();
         }
     }

@@ -16,7 +16,7 @@ const MAGIC_HEAD: u32 = 0x8253_4e41;
 /// Block size of Xerial's writer.
 const BLOCK_BYTES: usize = 32 * 1024;
 /// Maximum compression ratio: a copy writes at most 64 bytes for 3, or 11 for 2.
-const RATIO_MAX: usize = 22;
+const MAX_RATIO: usize = 22;
 
 pub(super) struct Snappy<'s, 'i> {
     decoder: &'s mut Decoder,
@@ -62,7 +62,7 @@ impl<'s, 'i> Snappy<'s, 'i> {
                 return Ok(false);
             }
             let size = decompress_len(block).map_err(|_| corrupt("invalid data"))?;
-            if size > block.len().saturating_mul(RATIO_MAX) {
+            if size > block.len().saturating_mul(MAX_RATIO) {
                 return Err(corrupt("the declared size of a block is too large"));
             }
             if size > remaining {

@@ -13,7 +13,7 @@ use super::{DecompressError, OutputBuffer};
 const STEP_BYTES: usize = 64 * 1024;
 /// Largest context that is reused. A context grows to the window size of its frame: 2 MiB at the default level,
 /// 128 MiB at the highest. Untouched pages of a large window use no memory.
-pub(super) const RETAINED_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub(super) const MAX_RETAINED_BYTES: usize = 4 * 1024 * 1024;
 
 pub(super) struct Zstd<'s, 'i> {
     context: &'s mut DCtx<'static>,

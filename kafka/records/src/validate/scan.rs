@@ -7,12 +7,12 @@ use std::cell::RefCell;
 use super::{ProduceError, RecordValidator};
 use crate::codec::{Compression, DecompressError, Decompressor, DecompressorState, OutputBuffer};
 use crate::record::{MalformedRecord, Record};
-use crate::varint::{Cursor, NextByte, VARINT_BYTES_MAX, read_varint, read_varlong};
+use crate::varint::{Cursor, MAX_VARINT_BYTES, NextByte, read_varint, read_varlong};
 
 /// Records up to this size are decompressed completely and parsed in place. Larger ones are skipped piece by
 /// piece, so that the buffer does not grow to a size that a client chooses. Codecs have blocks of 64 KiB (LZ4 of
 /// Java) to 128 KiB (zstd).
-const WHOLE_RECORD_BYTES_MAX: usize = 128 * 1024;
+const MAX_WHOLE_RECORD_BYTES: usize = 128 * 1024;
 
 thread_local! {
     /// Codec contexts and output buffer, reused by all batches on this thread. `shrink` limits their size.
@@ -148,13 +148,13 @@ fn scan_stream(
     validator: &mut RecordValidator<'_>,
 ) -> Result<(), ProduceError> {
     for _ in 0..count {
-        stream.ensure(VARINT_BYTES_MAX);
+        stream.ensure(MAX_VARINT_BYTES);
         let mut cursor = Cursor::new(stream.buffer.bytes());
         let length = read_varint(&mut cursor).ok_or_else(|| malformed(validator, MalformedRecord::Truncated))?;
         let prefix = stream.buffer.available() - cursor.rest().len();
         let length = usize::try_from(length).map_err(|_| malformed(validator, MalformedRecord::Number("length")))?;
         stream.consume(prefix);
-        if length <= WHOLE_RECORD_BYTES_MAX {
+        if length <= MAX_WHOLE_RECORD_BYTES {
             stream.ensure(length);
             let body = stream.buffer.bytes().get(..length);
             let body = body.ok_or_else(|| malformed(validator, MalformedRecord::Truncated))?;

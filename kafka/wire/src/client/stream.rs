@@ -13,7 +13,6 @@ use tokio_rustls::client::TlsStream;
 /// Segments per system call. Linux allows 1,024; 64 fill a socket buffer.
 const MAX_SLICES: usize = 64;
 
-/// See the module.
 #[derive(Debug)]
 pub enum ClientStream {
     /// Without encryption.

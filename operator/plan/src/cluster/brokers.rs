@@ -17,7 +17,7 @@ use super::volume::{self, Adoption};
 use super::{ObservedCluster, pod};
 
 /// Number of volumes in a message.
-const NAMED_MAX: usize = 10;
+const MAX_NAMED: usize = 10;
 
 /// The brokers of a Cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -89,7 +89,7 @@ pub fn determine(cluster: &Cluster, observed: &ObservedCluster, own_id: &str) ->
         Some(format!(
             "the volumes belong to different Kafka clusters: {}; correct the annotation {} of those where it is wrong, or \
              choose another name for this Cluster",
-            listed.take(NAMED_MAX).collect::<Vec<_>>().join(", "),
+            listed.take(MAX_NAMED).collect::<Vec<_>>().join(", "),
             names::CLUSTER_ID_ANNOTATION
         ))
     } else if ids.len() != wanted {
@@ -274,7 +274,7 @@ fn annotation<'a>(claim: &'a PersistentVolumeClaim, key: &str) -> Option<&'a str
 
 fn claim_names<'a>(cluster: &Cluster, ids: impl Iterator<Item = &'a i32>) -> String {
     let name = cluster.name_any();
-    ids.take(NAMED_MAX).map(|id| names::volume_claim(&name, *id)).collect::<Vec<_>>().join(", ")
+    ids.take(MAX_NAMED).map(|id| names::volume_claim(&name, *id)).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

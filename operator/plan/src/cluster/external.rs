@@ -19,9 +19,9 @@ pub const NODE_IP_VARIABLE: &str = "NODE_IP";
 const NODE_IP: &str = "${NODE_IP}";
 
 /// Maximum number of nodes in `bootstrapServers`. Clients need one that answers.
-const BOOTSTRAP_NODES_MAX: usize = 3;
+const MAX_BOOTSTRAP_NODES: usize = 3;
 /// Maximum number of Services in a message.
-const NAMED_MAX: usize = 3;
+const MAX_NAMED: usize = 3;
 
 /// Whether clients outside of Kubernetes use the listener.
 pub fn is_external(listener: &Listener) -> bool {
@@ -155,7 +155,7 @@ impl ExternalAddresses<'_> {
         let (hosts, port) = match listener.type_ {
             ListenerType::Internal => return String::new(),
             ListenerType::NodePort => (
-                self.nodes().into_iter().take(BOOTSTRAP_NODES_MAX).collect(),
+                self.nodes().into_iter().take(MAX_BOOTSTRAP_NODES).collect(),
                 service.and_then(|service| node_port(service, listener)),
             ),
             ListenerType::LoadBalancer => {
@@ -187,9 +187,9 @@ impl ExternalAddresses<'_> {
         let bootstrap = names::external_bootstrap_service(self.cluster, &listener.name);
         let missing: Vec<String> = of_brokers.chain([bootstrap]).filter(|name| !has_address(name)).collect();
         let first = missing.first()?;
-        let more = missing.len().saturating_sub(NAMED_MAX);
+        let more = missing.len().saturating_sub(MAX_NAMED);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        let listed = missing.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join(", ");
+        let listed = missing.iter().take(MAX_NAMED).cloned().collect::<Vec<_>>().join(", ");
         let (what, hint) = match listener.type_ {
             ListenerType::LoadBalancer => {
                 ("load balancer", "; use the type nodeport if this Kubernetes cluster has no load balancers")

@@ -68,12 +68,12 @@ pub(super) const CONTAINER: &str = "kafka";
 pub(super) const CONSOLE_CONTAINER: &str = "console";
 
 /// Maximum length of messages copied from containers, the scheduler or conditions.
-const MESSAGE_MAX: usize = 400;
+const MAX_MESSAGE: usize = 400;
 /// Maximum length of a state in the schema.
-const STATE_MAX: usize = 128;
+const MAX_STATE: usize = 128;
 
 pub(super) fn truncated(text: &str) -> String {
-    text.trim().chars().take(MESSAGE_MAX).collect()
+    text.trim().chars().take(MAX_MESSAGE).collect()
 }
 
 pub(super) fn broker_container(pod: &Pod) -> Option<&ContainerStatus> {
@@ -110,7 +110,7 @@ pub(super) fn describe_container(pod: &Pod, name: &str) -> (String, Option<Strin
             // The program's last message is more useful than "back-off restarting failed container".
             let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
             let last_message = last.and_then(|ended| ended.message.as_deref()).filter(|text| !text.trim().is_empty());
-            let reason = reason.chars().take(STATE_MAX).collect();
+            let reason = reason.chars().take(MAX_STATE).collect();
             return (reason, last_message.or(waiting.message.as_deref()).map(truncated));
         }
         if container.ready && !is_ready(pod) {

@@ -26,7 +26,7 @@ pub const ADDITIONS_ANNOTATION: &str = "odradek.dev/pod-additions";
 /// Path of the fields in a Cluster.
 const PATH: &str = "spec.template.pod";
 /// Maximum number of faults in a message.
-const NAMED_MAX: usize = 10;
+const MAX_NAMED: usize = 10;
 
 /// What the user adds to the pod of a broker.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -63,7 +63,7 @@ impl Additions {
         match parse(cluster) {
             Ok(additions) => Self::Accepted(Box::new(additions)),
             Err(mut faults) => {
-                faults.truncate(NAMED_MAX);
+                faults.truncate(MAX_NAMED);
                 errors.push(ValidationError { reason: "InvalidPodTemplate", message: faults.join("; ") });
                 let present = observed.stateful_sets.iter();
                 Self::Present(present.filter_map(|(id, live)| Some((*id, recorded(live)?))).collect())

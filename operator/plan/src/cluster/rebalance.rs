@@ -31,9 +31,9 @@ pub mod state {
 }
 
 /// Number of moves in the result of a dry run.
-const PREVIEW_MAX: usize = 10;
+const MAX_PREVIEW: usize = 10;
 /// Number of partitions in a message.
-const NAMED_MAX: usize = 3;
+const MAX_NAMED: usize = 3;
 
 /// Why replicas may have to move.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -219,7 +219,7 @@ fn progress(status: &mut RebalanceStatus, previous: &RebalanceStatus, bytes: u64
 
 fn preview(plan: &Plan) -> RebalancePreview {
     let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let moves = plan.moves.iter().take(PREVIEW_MAX).map(|next| {
+    let moves = plan.moves.iter().take(MAX_PREVIEW).map(|next| {
         format!(
             "{}-{}: {} -> {} ({})",
             next.topic,
@@ -270,7 +270,7 @@ fn blocked(leaving: &BTreeSet<i32>, obstacles: &[Obstacle]) -> Option<PhaseFailu
     };
     let others = obstacles.len() - 1;
     let more = if others > 0 { format!(" ({others} more partitions are affected)") } else { String::new() };
-    let ids = leaving.iter().take(NAMED_MAX).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let ids = leaving.iter().take(MAX_NAMED).map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let message = format!("broker(s) {ids} cannot leave: {problem}{more}; {fix}");
     Some(PhaseFailure { reason, message, stalled: true })
 }

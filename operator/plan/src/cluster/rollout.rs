@@ -216,12 +216,12 @@ pub fn stop_decision(broker: i32, ready: bool, answer: &Result<Option<StopCheck>
 }
 
 /// Maximum number of partitions in a message.
-const PARTITIONS_MAX: usize = 5;
+const MAX_PARTITIONS: usize = 5;
 
 fn partitions(blockers: &[StopBlocker], count: u32) -> String {
     let mut listed: Vec<String> = blockers
         .iter()
-        .take(PARTITIONS_MAX)
+        .take(MAX_PARTITIONS)
         .map(|blocker| format!("{}-{} ({})", blocker.topic, blocker.partition, blocker.reason))
         .collect();
     let more = count as usize - listed.len().min(count as usize);

@@ -21,7 +21,7 @@ const OPERATOR_SETTINGS: &[(&str, &str)] = &[
 ];
 
 /// Maximum number of errors in a message.
-const ERRORS_MAX: usize = 8;
+const MAX_ERRORS: usize = 8;
 
 /// The keys of a Cluster's `spec.config`, each either accepted or refused.
 #[derive(Clone, Debug, Default)]
@@ -145,9 +145,9 @@ fn broker_name_hint(name: &str) -> String {
 }
 
 fn limit_errors(mut errors: Vec<String>) -> Vec<String> {
-    if errors.len() > ERRORS_MAX {
-        let more = errors.len() - ERRORS_MAX;
-        errors.truncate(ERRORS_MAX);
+    if errors.len() > MAX_ERRORS {
+        let more = errors.len() - MAX_ERRORS;
+        errors.truncate(MAX_ERRORS);
         errors.push(format!("and {more} more"));
     }
     errors

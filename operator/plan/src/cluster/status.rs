@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use odradek_crds::cluster::{
-    BrokerStatus, LISTENER_CERTIFICATES_MAX, Listener, ListenerAddress, ListenerStatus, RebalanceStatus, RolloutStatus,
+    BrokerStatus, Listener, ListenerAddress, ListenerStatus, MAX_LISTENER_CERTIFICATES, RebalanceStatus, RolloutStatus,
 };
 use odradek_crds::{Cluster, ClusterStatus, names};
 
@@ -411,7 +411,7 @@ fn listeners(valid: &ValidatedCluster, report: &ReconcileReport, previous: &[Lis
         // While the certificates cannot be read, those of the previous status stay.
         let known = previous.iter().find(|status| status.name == listener.name && state.authority.is_empty());
         // The schema allows no longer list. The Secret has all certificates.
-        known.map_or(read, |status| &status.certificates).iter().take(LISTENER_CERTIFICATES_MAX).cloned().collect()
+        known.map_or(read, |status| &status.certificates).iter().take(MAX_LISTENER_CERTIFICATES).cloned().collect()
     };
     valid
         .listeners

@@ -107,7 +107,7 @@ pub fn difference(cluster: &str, storage: &Storage, brokers: &[Broker], observed
         if parts.is_empty() {
             continue;
         }
-        if named.len() < NAMED_MAX {
+        if named.len() < MAX_NAMED {
             named.push(format!("{} has {}", names::volume_claim(cluster, broker.id), parts.join(" and ")));
         } else {
             others += 1;
@@ -186,7 +186,7 @@ pub fn find_fault(
 }
 
 /// Number of volumes in a message.
-const NAMED_MAX: usize = 5;
+const MAX_NAMED: usize = 5;
 /// Reason of a claim that does not exist although the broker had one.
 pub const MISSING: &str = "VolumeMissing";
 

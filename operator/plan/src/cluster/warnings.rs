@@ -14,7 +14,7 @@ use crate::placement::{Layout, LayoutPartition, Space};
 /// a few.
 const STUCK_SECONDS: i64 = 60;
 /// Number of partitions in a message.
-const NAMED_MAX: usize = 5;
+const MAX_NAMED: usize = 5;
 
 /// A pod that should have ended long ago: its node no longer answers. Kubernetes never replaces such a pod by itself,
 /// since it may still run and write.
@@ -50,7 +50,7 @@ pub fn nearly_full(spaces: &BTreeMap<i32, Space>, layout: Option<&Layout>) -> Op
     on_volume.sort_by_key(|partition| std::cmp::Reverse(partition.bytes));
     let largest: Vec<String> = on_volume
         .iter()
-        .take(NAMED_MAX)
+        .take(MAX_NAMED)
         .map(|partition| format!("{} ({})", partition.name(), size(partition.bytes)))
         .collect();
     let partitions =

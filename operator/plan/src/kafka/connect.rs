@@ -20,10 +20,10 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout of a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of a response. A topic with 100,000 partitions has about 5 MB of metadata.
-const RESPONSE_SIZE_MAX: usize = 8 * 1024 * 1024;
+const MAX_RESPONSE_SIZE: usize = 8 * 1024 * 1024;
 /// Maximum size of an answer about the cluster: 200 brokers with 200 bytes each, and 20 partitions with names of up to
 /// 249 bytes.
-const ANSWER_SIZE_MAX: usize = 128 * 1024;
+const MAX_ANSWER_SIZE: usize = 128 * 1024;
 /// How long a certificate is used until it is read again. Brokers accept the former one for five minutes, and a new CA
 /// is published five minutes before it signs.
 const CERTIFICATE_TIME: Duration = Duration::from_mins(1);
@@ -43,7 +43,7 @@ impl WireKafka {
             client_id: Text::from_static(crate::OPERATOR),
             connect_timeout: CONNECT_TIMEOUT,
             request_timeout: REQUEST_TIMEOUT,
-            max_response_size: RESPONSE_SIZE_MAX,
+            max_response_size: MAX_RESPONSE_SIZE,
         };
         let certificate = self.certificate(cluster).await?;
         let connected = Connection::connect_encrypted(address, &certificate, options).await;
@@ -95,7 +95,7 @@ impl WireKafka {
     ) -> Result<ClusterStatusResponse, KafkaError> {
         let mut connection = self.connect_to(cluster, broker).await?;
         let request = ClusterStatusRequest { path: Text::from(path) };
-        let answer = connection.call_peer(&request, REQUEST_TIMEOUT, ANSWER_SIZE_MAX).await;
+        let answer = connection.call_peer(&request, REQUEST_TIMEOUT, MAX_ANSWER_SIZE).await;
         let answer = answer.map_err(|error| unreachable(&self.addresses.private(cluster, broker), &error))?;
         // With these, another broker may know the answer.
         if answer.status >= SERVER_ERRORS || answer.status == FORBIDDEN {

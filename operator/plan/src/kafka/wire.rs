@@ -29,7 +29,7 @@ use crate::placement::{Layout, Move, Space};
 /// How long calls fail at once after one without a response. Shorter than the minimum requeue interval.
 const FAIL_FAST_TIME: Duration = Duration::from_millis(1500);
 /// Maximum number of idle connections per Cluster. Bounds the sockets of an operator with many Clusters.
-const IDLE_CONNECTIONS_MAX: usize = 4;
+const MAX_IDLE_CONNECTIONS: usize = 4;
 /// `timeout.ms` of requests that change topics. A broker that creates a topic waits at most this long until the leaders
 /// respond.
 const TOPIC_TIMEOUT_MS: i32 = 1000;
@@ -124,7 +124,7 @@ impl WireKafka {
         let response = connection.call(request).await.map_err(|error| self.record_failure(cluster, &error))?;
         if let Some(connections) = self.lock().get_mut(cluster) {
             connections.failed = None;
-            if connections.idle.len() < IDLE_CONNECTIONS_MAX {
+            if connections.idle.len() < MAX_IDLE_CONNECTIONS {
                 connections.idle.push(connection);
             }
         }

@@ -13,11 +13,11 @@ use super::plan::{Broker, Planner};
 /// Loads within this part of the mean count as even: 1/20. New records and topics change the loads all the time.
 const TOLERANCE: u64 = 20;
 /// Maximum number of passes. One is enough, unless a replica could move only after another one of its partition.
-const PASSES_MAX: usize = 5;
+const MAX_PASSES: usize = 5;
 
 pub(super) fn balance(planner: &mut Planner<'_>) {
     spread_over_racks(planner);
-    for _ in 0..PASSES_MAX {
+    for _ in 0..MAX_PASSES {
         if !(even_out_racks(planner) | even_out_brokers(planner)) {
             break;
         }

@@ -4,7 +4,7 @@
 use super::plan::{Broker, Planner};
 
 /// Maximum number of passes over the partitions. Each halves what is left, roughly.
-const PASSES_MAX: usize = 10;
+const MAX_PASSES: usize = 10;
 
 /// Orders the replicas of all partitions, or only of those that move anyway. A change of the preferred leader moves
 /// the leadership, which clients notice as a retry.
@@ -23,7 +23,7 @@ pub(super) fn balance(planner: &mut Planner<'_>, all: bool) {
     let staying = planner.brokers.iter().filter(|broker| broker.is_staying).count().max(1);
     // Small differences come and go with topics.
     let slack = (planner.replicas.len() / staying / 20).max(1);
-    for _ in 0..PASSES_MAX {
+    for _ in 0..MAX_PASSES {
         let mut has_changed = false;
         for partition in partitions.iter().copied() {
             has_changed |= prefer_least_leading(planner, &mut leaders, partition, slack);

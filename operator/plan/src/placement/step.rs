@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Layout, Move, Plan};
 
 /// Bytes that a broker copies at a time, unless a single partition is larger. Some ten seconds on a usual network.
-const COPYING_BYTES_MAX: u64 = 1024 * 1024 * 1024;
+const MAX_COPYING_BYTES: u64 = 1024 * 1024 * 1024;
 /// Partitions that a broker copies at a time. Small ones take about a tenth of a second each.
-const COPYING_PARTITIONS_MAX: usize = 50;
+const MAX_COPYING_PARTITIONS: usize = 50;
 /// Partitions that change without a copy at a time. Each may move a leadership, of which clients have to learn.
-const REORDERED_MAX: usize = 200;
+const MAX_REORDERED: usize = 200;
 
 /// What a broker copies.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,7 +23,7 @@ struct Copying {
 impl Copying {
     fn has_room_for(self, bytes: u64) -> bool {
         self.partitions == 0
-            || (self.partitions < COPYING_PARTITIONS_MAX && self.bytes.saturating_add(bytes) <= COPYING_BYTES_MAX)
+            || (self.partitions < MAX_COPYING_PARTITIONS && self.bytes.saturating_add(bytes) <= MAX_COPYING_BYTES)
     }
 
     fn add(&mut self, bytes: u64) {
@@ -56,7 +56,7 @@ pub fn next_step<'a>(layout: &Layout, plan: &'a Plan) -> Vec<&'a Move> {
         }
         let added: Vec<i32> = next.added().collect();
         if added.is_empty() {
-            if reordered < REORDERED_MAX {
+            if reordered < MAX_REORDERED {
                 reordered += 1;
                 step.push(next);
             }

@@ -20,7 +20,7 @@ use crate::cluster::certificates::text_of;
 /// Letters of generated passwords: 32, so that each has 5 random bits, and none that URLs, shells or YAML interpret.
 const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
 /// Maximum length of a password that the user chooses. kcat reads no lines of more than 511 bytes.
-const PASSWORD_LENGTH_MAX: usize = 256;
+const MAX_PASSWORD_LENGTH: usize = 256;
 
 /// Random bytes for a new credential.
 #[derive(Clone, Copy)]
@@ -109,8 +109,8 @@ pub fn generate(random: &[u8; 32]) -> String {
 /// What is wrong, without the password.
 pub fn check(password: &str) -> Result<(), String> {
     let is_allowed = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'\\');
-    if password.is_empty() || password.len() > PASSWORD_LENGTH_MAX {
-        return Err(format!("the password must have 1 to {PASSWORD_LENGTH_MAX} characters"));
+    if password.is_empty() || password.len() > MAX_PASSWORD_LENGTH {
+        return Err(format!("the password must have 1 to {MAX_PASSWORD_LENGTH} characters"));
     }
     if password.ends_with('\n') {
         return Err("the password ends with a line break; create the Secret without it (echo -n)".into());

@@ -203,7 +203,7 @@ impl Change {
     /// Makes the change with the visitor's account, unless its object belongs to a resource, and logs the result.
     pub(super) async fn apply(self, console: Console, visitor: Visitor) -> Result<Done, Failure> {
         // A task of its own: a browser that disconnects must neither interrupt a change nor keep it out of the log. The
-        // time limits of the session's clients end it.
+        // timeouts of the session's clients end it.
         let task = tokio::spawn(async move {
             let result = self.check_and_execute(&console, &visitor).await;
             let (operation, object) = self.log_entry();

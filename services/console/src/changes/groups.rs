@@ -15,9 +15,9 @@ use crate::format::{NONE, count, number};
 use crate::html::{Column, Field, Table, Tone, empty_state, facts, notice, section};
 
 /// Rows of a preview: about 200 KB of HTML. The sentence above them counts all partitions.
-const PREVIEW_ROWS_MAX: usize = 500;
+const MAX_PREVIEW_ROWS: usize = 500;
 /// Members that are named. More than that do not help to find the application.
-const MEMBERS_MAX: usize = 20;
+const MAX_MEMBERS: usize = 20;
 
 pub(super) static RESET: Form = Form {
     label: "Reset offsets",
@@ -93,7 +93,7 @@ fn preview(plan: &ResetPlan, input: &Input) -> Markup {
     let total = |sign: i64| -> i128 {
         plan.partitions.iter().filter_map(distance).map(|distance| i128::from((distance * sign).max(0))).sum()
     };
-    let rows = plan.partitions.iter().take(PREVIEW_ROWS_MAX).map(|change| {
+    let rows = plan.partitions.iter().take(MAX_PREVIEW_ROWS).map(|change| {
         let effect = match distance(change) {
             None => "new".to_owned(),
             Some(0) => "unchanged".to_owned(),
@@ -123,8 +123,8 @@ fn preview(plan: &ResetPlan, input: &Input) -> Markup {
                 ("Skipped", up_to(total(1))),
             ]))
             (table)
-            @if plan.partitions.len() > PREVIEW_ROWS_MAX {
-                p.muted { "These are the first " (PREVIEW_ROWS_MAX) " partitions. The reset changes all of them." }
+            @if plan.partitions.len() > MAX_PREVIEW_ROWS {
+                p.muted { "These are the first " (MAX_PREVIEW_ROWS) " partitions. The reset changes all of them." }
             }
             div.actions { button.primary type="submit" { "Reset offsets" } }
         }
@@ -142,7 +142,7 @@ fn up_to(records: i128) -> Markup {
 
 /// The members that keep the coordinator from accepting a change.
 fn running_members(members: &[Member]) -> Markup {
-    let rows = members.iter().take(MEMBERS_MAX);
+    let rows = members.iter().take(MAX_MEMBERS);
     let rows = rows.map(|member| [&member.client, &member.host, &member.id].map(|text| html! { bdi { (text) } }));
     let table = Table::new("Running members", ["Client", "Host", "Member id"].map(Column::long)).rows(rows);
     html! {

@@ -15,7 +15,7 @@ use crate::html::{Column, Field, Table, section};
 use crate::urls;
 
 /// Partitions that are listed beside the form: about one screen. The tab "Partitions" has all.
-const LISTED_MAX: usize = 24;
+const MAX_LISTED: usize = 24;
 
 pub(super) static MOVE: Form = Form {
     label: "Move replicas",
@@ -73,8 +73,8 @@ async fn load_move(client: &mut Client, input: &mut Input) -> Result<Context, Er
         input.preset("replicas", broker_list(&partitions[index].replica_nodes));
     }
 
-    let first = chosen.unwrap_or(0) / LISTED_MAX * LISTED_MAX;
-    let rows = partitions.iter().skip(first).take(LISTED_MAX).map(|partition| {
+    let first = chosen.unwrap_or(0) / MAX_LISTED * MAX_LISTED;
+    let rows = partitions.iter().skip(first).take(MAX_LISTED).map(|partition| {
         let index = partition.partition_index.to_string();
         let url = urls::with_query(&MOVE.url(input), &[("partition", &index)]);
         [
@@ -101,7 +101,7 @@ async fn load_move(client: &mut Client, input: &mut Input) -> Result<Context, Er
             (section("This topic on the running brokers", Table::new("Running brokers", columns).rows(rows)))
             (section("Replicas now", html! {
                 (placement)
-                @if partitions.len() > LISTED_MAX {
+                @if partitions.len() > MAX_LISTED {
                     @let url = urls::topic_page(input.get("name"), "partitions");
                     p { a href=(url) { "All " (count(partitions.len(), "partition")) } }
                 }

@@ -24,12 +24,12 @@ use crate::session::{Account, SessionKey, Sessions, Use, Visitor};
 /// Logins at the same time. Each has a connection to a broker or to the provider. A broker delays a refusal by 100 ms, so
 /// this also limits guesses to 160 a second. An address gets half of them.
 const MAX_LOGINS: usize = 16;
-/// How long a login waits for its turn: the time limit of one that runs.
+/// How long a login waits for its turn: the timeout of one that runs.
 const LOGIN_WAIT: Duration = Duration::from_secs(10);
 /// Maximum size of user name and password together. Brokers accept names of 255 characters.
 pub(super) const MAX_PASSWORD_BYTES: usize = 4096;
 /// Characters of a user name in the log of a failure.
-const LOGGED_NAME_MAX: usize = 255;
+const MAX_LOGGED_NAME: usize = 255;
 /// The account of a token whose subject only the brokers can read.
 const UNKNOWN_SUBJECT: &str = "token";
 
@@ -48,7 +48,6 @@ pub(super) struct Accepted {
     lifetime: Option<Duration>,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Accounts {
     pub(super) sessions: Sessions,
@@ -247,7 +246,7 @@ impl Drop for Failure<'_> {
 
 /// The start of a name that any peer can choose. The log quotes it, so it cannot forge a line.
 fn logged_name(name: &str) -> String {
-    name.chars().take(LOGGED_NAME_MAX).collect()
+    name.chars().take(MAX_LOGGED_NAME).collect()
 }
 
 /// The error says why the listener takes no password.

@@ -14,10 +14,10 @@ use crate::options::is_loopback;
 use crate::render::cookie;
 
 /// Time for the login at the provider, including a second factor.
-pub(super) const FLOW_LIMIT: Duration = Duration::from_mins(10);
+pub(super) const FLOW_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// How long a browser is known after a login.
-const BROWSER_LIMIT: Duration = Duration::from_hours(30 * 24);
+const BROWSER_TIMEOUT: Duration = Duration::from_hours(30 * 24);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Cookie {
@@ -63,8 +63,8 @@ impl Cookie {
         let host = host(request);
         let (same_site, max_age) = match self {
             Self::Session => ("Strict", None),
-            Self::Flow => ("Lax", Some(FLOW_LIMIT.as_secs())),
-            Self::Browser => ("Strict", Some(BROWSER_LIMIT.as_secs())),
+            Self::Flow => ("Lax", Some(FLOW_TIMEOUT.as_secs())),
+            Self::Browser => ("Strict", Some(BROWSER_TIMEOUT.as_secs())),
         };
         let max_age = if value.is_empty() { Some(0) } else { max_age };
         let max_age = max_age.map(|seconds| format!("; Max-Age={seconds}")).unwrap_or_default();

@@ -21,7 +21,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::cached::Cached;
-use super::cookies::{FLOW_LIMIT, random_id};
+use super::cookies::{FLOW_TIMEOUT, random_id};
 use super::return_path::ReturnPath;
 use crate::options::is_loopback;
 use crate::problem::Problem;
@@ -147,7 +147,7 @@ impl Provider {
     /// `RANDOM.EXPIRY.PATH`
     fn new_cookie(&self, next: &ReturnPath) -> String {
         let path = Some(next.as_str()).filter(|path| path.len() <= MAX_PATH_BYTES).unwrap_or("/");
-        let expires = self.started.elapsed() + FLOW_LIMIT;
+        let expires = self.started.elapsed() + FLOW_TIMEOUT;
         format!("{}.{}.{}", random_id(), expires.as_secs(), URL_SAFE_NO_PAD.encode(path))
     }
 

@@ -27,18 +27,18 @@ use crate::state::Console;
 /// Default size of a preview.
 const PREVIEW_BYTES: usize = 1024;
 /// Largest preview. A line then has less than a third of the buffer, also if each byte is escaped in 6.
-const PREVIEW_BYTES_MAX: usize = 16 << 10;
+const MAX_PREVIEW_BYTES: usize = 16 << 10;
 /// Default number of the newest records.
 const NEWEST: u64 = 100;
 /// Maximum number of the newest records. They are in memory until all partitions are read.
-const NEWEST_MAX: u64 = 1000;
+const MAX_NEWEST: u64 = 1000;
 /// Maximum of that number times the size of a preview: [`NEWEST`] of the largest previews fit.
-const NEWEST_PREVIEW_BYTES_MAX: usize = 2 << 20;
+const MAX_NEWEST_PREVIEW_BYTES: usize = 2 << 20;
 /// The memory for the newest records, as a multiple of their previews. Key, value and headers each have a preview, and
 /// up to three times as many records are read.
 const NEWEST_MEMORY_FACTOR: usize = 9;
 /// Longest search. Other visitors may wait for its permit; the last line says how to continue.
-const SEARCH_LIMIT: Duration = Duration::from_mins(10);
+const SEARCH_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// How much to return.
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
@@ -115,8 +115,8 @@ pub(super) async fn search(
 ) -> Result<Response, Problem> {
     let query = check(&console, &reads, &visitor, &name, &selection, sizes).await?;
     if query.filter.is_empty() && query.from.is_none() {
-        let limit = sizes.limit.unwrap_or(NEWEST).min(NEWEST_MAX) as usize;
-        let limit = limit.min(NEWEST_PREVIEW_BYTES_MAX / query.preview_bytes.max(1));
+        let limit = sizes.limit.unwrap_or(NEWEST).min(MAX_NEWEST) as usize;
+        let limit = limit.min(MAX_NEWEST_PREVIEW_BYTES / query.preview_bytes.max(1));
         let permits = (
             reads.permit(&visitor).await?,
             console.reserve_result(visitor.holder(), NEWEST_MEMORY_FACTOR * limit * query.preview_bytes)?,
@@ -150,8 +150,8 @@ async fn check(
 ) -> Result<Query, Problem> {
     console.require_records()?;
     let (topic, preview_bytes) = (topic_name(name)?, sizes.preview.unwrap_or(PREVIEW_BYTES));
-    if preview_bytes > PREVIEW_BYTES_MAX || sizes.limit == Some(0) {
-        return Err(Problem::bad_request(format!("`preview` is at most {PREVIEW_BYTES_MAX}, and `limit` at least 1")));
+    if preview_bytes > MAX_PREVIEW_BYTES || sizes.limit == Some(0) {
+        return Err(Problem::bad_request(format!("`preview` is at most {MAX_PREVIEW_BYTES}, and `limit` at least 1")));
     }
     let query = reads.parse(visitor, || selection.query(console.options(), &topic, preview_bytes)).await??;
     require(rights_on(visitor, &topic).await?, Operation::Read, &topic)?;
@@ -212,7 +212,7 @@ async fn start(
 /// Writes records and progress into the buffer.
 async fn send(reader: &mut Reader, kind: Kind, buffer: &Buffer) -> Result<(), Problem> {
     let (mut left, deadline) = match kind {
-        Kind::Search { limit } => (limit, Some(Instant::now() + SEARCH_LIMIT)),
+        Kind::Search { limit } => (limit, Some(Instant::now() + SEARCH_TIMEOUT)),
         Kind::Tail => (u64::MAX, None),
         Kind::Newest { limit } => {
             let records = worker::in_time(async { Ok(reader.newest(limit).await?) }).await?;

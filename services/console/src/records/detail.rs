@@ -29,7 +29,7 @@ const WHOLE_BYTES: usize = 256 << 10;
 /// What is shown of a larger one, and as hex.
 const START_BYTES: usize = 1024;
 /// Headers on a page. The preview of a record can have thousands.
-const HEADERS_MAX: usize = 200;
+const MAX_HEADERS: usize = 200;
 
 /// Reads a record, and converts it on the reading thread.
 async fn read<T: Send + 'static>(
@@ -175,7 +175,7 @@ fn part(name: &str, content: Option<Content>, record_url: &str) -> Markup {
 
 fn headers(record: &Record) -> Markup {
     let count = record.header_count.unwrap_or(record.headers.len());
-    let shown = &record.headers[..record.headers.len().min(HEADERS_MAX)];
+    let shown = &record.headers[..record.headers.len().min(MAX_HEADERS)];
     let rows = shown.iter().map(|header| {
         let name = Content { bytes: header.key.clone().into(), size: header.key.len() };
         [Some(name), Content::header(header)].map(|content| html! { span.mono { (content::inline(content.as_ref())) } })

@@ -69,7 +69,7 @@ impl Context {
     }
 
     /// Makes a change and logs it. A browser that disconnects neither interrupts it nor keeps it out of the log; the
-    /// time limits of the producer and the consumer end it.
+    /// timeouts of the producer and the consumer end it.
     async fn change<T: Send + 'static, F: Future<Output = Result<T, Error>> + Send>(
         &self,
         operation: &'static str,
@@ -95,9 +95,9 @@ impl Context {
     async fn copy(&self, request: CopyRequest) -> Result<Copied, Failure> {
         let (topic, masks) = (self.topic.clone(), self.console.options().masks.clone());
         let target = TopicName::new(&request.target).map_err(|error| Error::invalid("target", error))?;
-        let ids = request.records.iter().take(records::COPY_RECORDS_MAX).map(RecordId::to_string);
+        let ids = request.records.iter().take(records::MAX_COPY_RECORDS).map(RecordId::to_string);
         let object = format!("{topic} ({}) to {target}", ids.collect::<Vec<_>>().join(" "));
-        let memory = self.console.reserve_result(self.visitor.holder(), records::COPY_BYTES_MAX)?;
+        let memory = self.console.reserve_result(self.visitor.holder(), records::MAX_COPY_BYTES)?;
         let copy = move |client| async move {
             let _memory = memory;
             records::copy(client, &topic, &request, &masks).await

@@ -15,7 +15,7 @@ use crate::urls;
 
 /// Longest text of unread offsets in a URL: about 800 partitions. With the rest it stays below the limit of a request's
 /// head, also percent-encoded and repeated in `Referer`.
-const UNREAD_BYTES_MAX: usize = 20_000;
+const MAX_UNREAD_BYTES: usize = 20_000;
 
 /// Which records to read. An empty parameter is like a missing one.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
@@ -83,8 +83,8 @@ pub(super) fn parse_partition(text: &str) -> Result<Option<i32>, Error> {
 /// The parameter `unread` for these offsets. `None` if there are none, or too many for a URL.
 pub(super) fn unread_parameter(unread: &Ranges) -> Option<String> {
     // Each range has at least 5 characters.
-    let text = (1..UNREAD_BYTES_MAX / 5).contains(&unread.partitions()).then(|| unread.to_string());
-    text.filter(|text| text.len() <= UNREAD_BYTES_MAX)
+    let text = (1..MAX_UNREAD_BYTES / 5).contains(&unread.partitions()).then(|| unread.to_string());
+    text.filter(|text| text.len() <= MAX_UNREAD_BYTES)
 }
 
 /// What the visitor may do with a topic. Fails if the topic does not exist.

@@ -16,13 +16,13 @@ use crate::session::Visitor;
 use crate::state::Console;
 
 /// Lists, single records and changes at the same time. Each has a thread.
-const READS_MAX: usize = 8;
+const MAX_READS: usize = 8;
 /// Filters that are parsed at the same time, each on a core.
-const PARSES_MAX: usize = 2;
+const MAX_PARSES: usize = 2;
 /// How long a request waits for a permit. Most reads take milliseconds.
 const PERMIT_WAIT: Duration = Duration::from_secs(5);
-/// Time limit of a read that is no stream. It includes an election, which takes at most 18 s in Kafka.
-const READ_LIMIT: Duration = Duration::from_secs(30);
+/// Timeout of a read that is no stream. It includes an election, which takes at most 18 s in Kafka.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Bounds the work that is neither a search nor a tail. Sessions bound those.
 #[derive(Clone, Debug)]
@@ -34,8 +34,8 @@ pub(super) struct Reads {
 impl Default for Reads {
     fn default() -> Self {
         Self {
-            requests: Arc::new(Limit::new("requests for records", Size::Count(READS_MAX))),
-            parses: Arc::new(Limit::new("new filters", Size::Count(PARSES_MAX))),
+            requests: Arc::new(Limit::new("requests for records", Size::Count(MAX_READS))),
+            parses: Arc::new(Limit::new("new filters", Size::Count(MAX_PARSES))),
         }
     }
 }
@@ -62,7 +62,7 @@ pub(super) fn spawn<T: Send + 'static>(
     async { thread.await.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))? }
 }
 
-/// Like [`spawn`], for a read: it has a time limit, and ends when the returned future is dropped. `permit` is kept
+/// Like [`spawn`], for a read: it has a timeout, and ends when the returned future is dropped. `permit` is kept
 /// until the thread is free.
 pub(super) async fn read<T: Send + 'static>(
     console: &Console,
@@ -79,13 +79,13 @@ pub(super) async fn read<T: Send + 'static>(
     .await
 }
 
-/// Gives `work` the time limit of a read.
+/// Gives `work` the timeout of a read.
 pub(super) async fn in_time<T>(work: impl Future<Output = Result<T, Problem>>) -> Result<T, Problem> {
-    timeout(READ_LIMIT, Box::pin(work)).await.unwrap_or_else(|_| {
+    timeout(READ_TIMEOUT, Box::pin(work)).await.unwrap_or_else(|_| {
         Err(Problem::unavailable(format!(
             "the records did not arrive within {} s: a leader does not respond, or other readers use the console's memory \
              for records; the page Partitions shows the leaders",
-            READ_LIMIT.as_secs()
+            READ_TIMEOUT.as_secs()
         )))
     })
 }

@@ -4,7 +4,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
-use crate::limits::RESULT_BYTES_MAX;
+use crate::limits::MAX_RESULT_BYTES;
 
 struct Running {
     server: Server,
@@ -71,7 +71,7 @@ async fn each_response_has_the_policy_and_errors_have_the_format_of_their_path()
 async fn large_responses_count_until_they_are_sent() {
     let console = Console::new(Options::default());
     let [slow, other] = ["slow", "other"].map(|name| Holder::Account(name.into()));
-    let _earlier = console.reserve_result(&slow, RESULT_BYTES_MAX / 2 - 3 * LARGE_RESPONSE).unwrap();
+    let _earlier = console.reserve_result(&slow, MAX_RESULT_BYTES / 2 - 3 * LARGE_RESPONSE).unwrap();
     let respond_to = |holder, size| count_response(&console, holder, vec![0_u8; size].into_response());
     let respond = |size| respond_to(&slow, size);
     let waiting = respond(2 * LARGE_RESPONSE).await;
@@ -126,7 +126,7 @@ async fn the_stop_does_not_wait_for_an_incomplete_request() {
         "POST /topics HTTP/1.1\r\nhost: localhost\r\nsec-fetch-site: same-origin\r\ncontent-length: 9\r\n\r\n";
     stream.write_all(request.as_bytes()).await.unwrap();
     send(&server, "GET /livez", "localhost", "").await;
-    assert_eq!(timeout(BODY_LIMIT / 2, server.server.stop()).await, Ok(()));
+    assert_eq!(timeout(BODY_TIMEOUT / 2, server.server.stop()).await, Ok(()));
 }
 
 #[tokio::test]
@@ -146,7 +146,7 @@ async fn idle_connections_keep_no_visitor_out() {
     };
     tokio::select! {
         () = accept(vec![listener], Router::new().route("/", get(async || "ok")), 4, &stop) => unreachable!(),
-        visited = timeout(HEAD_LIMIT / 2, visit) => visited.unwrap(),
+        visited = timeout(HEAD_TIMEOUT / 2, visit) => visited.unwrap(),
     }
 }
 

@@ -21,8 +21,8 @@ pub(super) const MAX_IDLE_CLIENTS: usize = 128;
 /// How long a client is reused. Brokers check a password only for new connections, so a session outlives its password
 /// by at most this time.
 const MAX_AGE: Duration = Duration::from_mins(5);
-/// How long a request waits for a client: the time limit of the request that holds one.
-const WAIT_LIMIT: Duration = Duration::from_secs(30);
+/// How long a request waits for a client: the timeout of the request that holds one.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 struct IdleClient {
@@ -73,9 +73,9 @@ pub(crate) struct PooledClient {
 
 impl PooledClient {
     pub(super) async fn take(session: Arc<Session>) -> Result<Self, Error> {
-        let Ok(Ok(permit)) = timeout(WAIT_LIMIT, Arc::clone(&session.pool.in_use).acquire_owned()).await else {
+        let Ok(Ok(permit)) = timeout(WAIT_TIMEOUT, Arc::clone(&session.pool.in_use).acquire_owned()).await else {
             let address = session.shared.cluster.borrow().bootstrap.join(",");
-            let cause = ClientError::TimedOut { step: "waiting for earlier requests", limit: WAIT_LIMIT };
+            let cause = ClientError::TimedOut { step: "waiting for earlier requests", limit: WAIT_TIMEOUT };
             return Err(Error::Unreachable { address, cause });
         };
         session.pool.close_old_clients();

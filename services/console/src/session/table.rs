@@ -18,7 +18,7 @@ const MAX_SESSIONS: usize = 1000;
 /// Sessions of one account: enough for a team that shares it, while it takes 50 accounts to fill the table.
 const MAX_ACCOUNT_SESSIONS: usize = 20;
 /// A session ends after this time without a request.
-const IDLE_LIMIT: Duration = Duration::from_mins(30);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
 /// A session ends this long after the login: a working day.
 const LIFETIME: Duration = Duration::from_hours(8);
 
@@ -43,14 +43,13 @@ impl Entry {
         if Arc::strong_count(&self.session.activity) > 1 {
             self.session.mark_used();
         }
-        if Instant::now() >= self.expires || self.session.last_use().elapsed() >= IDLE_LIMIT {
+        if Instant::now() >= self.expires || self.session.last_use().elapsed() >= IDLE_TIMEOUT {
             self.session.end();
         }
         !self.session.has_ended()
     }
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     shared: Arc<Shared>,
@@ -189,7 +188,7 @@ mod tests {
         let visitors = [0, 1, 2, 3].map(|number| log_in(&sessions, number, "alice").unwrap());
         let [idle, streaming, old, leaving] = visitors;
         for visitor in [&idle, &streaming] {
-            *visitor.session.last_use.lock().unwrap() -= IDLE_LIMIT;
+            *visitor.session.last_use.lock().unwrap() -= IDLE_TIMEOUT;
         }
         let _refresh = Visitor::new(Arc::clone(&idle.session), Use::Refresh);
         drop(idle);

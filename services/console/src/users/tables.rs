@@ -12,7 +12,7 @@ use crate::urls;
 /// Rows on a page of a list: about two screens.
 pub(super) const PAGE_SIZE: usize = 50;
 /// Rows of a table about one user or topic. A `User` resource has at most 128 rules, usually with a few operations.
-pub(super) const ROWS_MAX: usize = 500;
+pub(super) const MAX_ROWS: usize = 500;
 
 /// The next step where there is no ACL.
 pub(super) const USUAL_ACLS: &str =
@@ -28,11 +28,11 @@ pub(super) fn limits_of_acls() -> Markup {
     }
 }
 
-/// Says that a table ends after [`ROWS_MAX`] rows.
+/// Says that a table ends after [`MAX_ROWS`] rows.
 pub(super) fn left_out(rows: usize) -> Markup {
     html! {
-        @if rows > ROWS_MAX {
-            p.muted { "These are the first " (ROWS_MAX) " of " (format::number(rows)) " rows. The API returns all." }
+        @if rows > MAX_ROWS {
+            p.muted { "These are the first " (MAX_ROWS) " of " (format::number(rows)) " rows. The API returns all." }
         }
     }
 }
@@ -79,7 +79,7 @@ pub(super) fn operations(operations: &[Operation]) -> Markup {
 /// What ACLs amount to. `first` is the label of the first column, and `name` its content.
 pub(super) fn access_table(caption: &str, first: &str, entries: &[Access], name: fn(&Access) -> Markup) -> Markup {
     let columns = [Column::long(first), Column::long("Allowed"), Column::long("Denied"), Column::text("From host")];
-    let rows = entries.iter().take(ROWS_MAX).map(|entry| {
+    let rows = entries.iter().take(MAX_ROWS).map(|entry| {
         let is_all = entry.allowed.len() > 1 && entry.allowed == entry.resource_type.operations();
         let allowed = if is_all {
             html! { "All operations" }
@@ -100,7 +100,7 @@ pub(super) fn acl_table(acls: &[&Acl], may_change: bool) -> Markup {
         Column::text("From host"),
     ];
     let mut table = Table::new("ACLs", columns.into_iter().chain(may_change.then(|| Column::number("Change"))));
-    for acl in acls.iter().take(ROWS_MAX) {
+    for acl in acls.iter().take(MAX_ROWS) {
         let tone = if acl.permission == Permission::Allow { Tone::Good } else { Tone::Bad };
         let Acl { permission, operation, resource_type, pattern_type, resource_name, .. } = acl;
         let fields = [
@@ -134,7 +134,7 @@ pub(super) fn quota_table(quotas: &[&Quota]) -> Markup {
         Column::number("Consume"),
         Column::long("Other limits"),
     ];
-    let rows = quotas.iter().take(ROWS_MAX).map(|quota| {
+    let rows = quotas.iter().take(MAX_ROWS).map(|quota| {
         let entity = html! {
             @for (index, part) in quota.entity.iter().enumerate() {
                 @if index > 0 { " with " }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 const TOPIC: &str = "missed";
 const PARTITIONS: i32 = 6;
-/// Time limit from the follower's start until it is in sync.
+/// Timeout from the follower's start until it is in sync.
 const LIMIT: Duration = Duration::from_mins(3);
 /// How often the sizes of the follower's files are read.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);

@@ -27,8 +27,8 @@ const VALUE_BYTES: usize = 100;
 const PAUSE_BEFORE: Duration = Duration::from_millis(1_500);
 /// How long gaps are measured after all partitions have acknowledged again.
 const PAUSE_AFTER: Duration = Duration::from_millis(300);
-/// Time limit of a failover. Apache Kafka's session alone is 9 s.
-const FAILOVER_LIMIT: Duration = Duration::from_mins(2);
+/// Timeout of a failover. Apache Kafka's session alone is 9 s.
+const FAILOVER_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// How many events are measured.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -158,7 +158,7 @@ fn kill_leader(brokers: &mut BrokerProcesses, producer: &SteadyProducer, results
     producer.begin_window();
     let killed = Instant::now();
     brokers.kill(victim)?;
-    wait_for_failover(&watch, producer, victim, killed + FAILOVER_LIMIT)?;
+    wait_for_failover(&watch, producer, victim, killed + FAILOVER_TIMEOUT)?;
     let gap = longest_gap(&producer.window(), |_| true);
     say(&format!(
         "{:?}: leader {victim} of {} partitions killed, longest gap {gap:.3} s",
@@ -185,10 +185,10 @@ fn kill_controller(
     producer.begin_window();
     let killed = Instant::now();
     brokers.kill(victim)?;
-    let deadline = killed + FAILOVER_LIMIT;
+    let deadline = killed + FAILOVER_TIMEOUT;
     let (mut lease_acquired, mut controller_elected) = (None, None);
     while controller_elected.is_none() {
-        ensure!(Instant::now() < deadline, "no other controller within {FAILOVER_LIMIT:?}");
+        ensure!(Instant::now() < deadline, "no other controller within {FAILOVER_TIMEOUT:?}");
         if lease_acquired.is_none()
             && lease_before.is_some()
             && lease_transitions(&brokers.lease_file()) != lease_before
@@ -223,7 +223,7 @@ fn wait_for_failover(watch: &MetadataWatch, producer: &SteadyProducer, victim: i
     watch.wait_until_without(TOPIC, PARTITIONS, victim, deadline)?;
     let elected = Instant::now();
     while !producer.all_acknowledged_after(elected) {
-        ensure!(Instant::now() < deadline, "a partition did not acknowledge within {FAILOVER_LIMIT:?}");
+        ensure!(Instant::now() < deadline, "a partition did not acknowledge within {FAILOVER_TIMEOUT:?}");
         std::thread::sleep(Duration::from_millis(5));
     }
     std::thread::sleep(PAUSE_AFTER);

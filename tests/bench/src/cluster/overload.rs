@@ -25,8 +25,8 @@ const BROKER_SETTINGS: [(&str, &str); 1] = [("log.retention.check.interval.ms", 
 const UNREAD: &str = "unread";
 /// A broker leads a third, 40 MB. The kernel buffers at most 10 MB of a response that is not read.
 const UNREAD_MEGABYTES: u64 = 120;
-/// Time limit of an idle broker for the start of a response.
-const FETCH_LIMIT: Duration = Duration::from_secs(30);
+/// Timeout of an idle broker for the start of a response.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 const QUIET: &str = "quiet";
 /// The quiet client sends a record in this interval.
 const QUIET_INTERVAL: Duration = Duration::from_millis(10);
@@ -171,7 +171,7 @@ fn one(plan: &OverloadPlan, flavor: Flavor) -> Result<Run> {
 /// Requests records, and returns the connection once the response has begun to arrive.
 fn unread_response(brokers: &BrokerProcesses, number: usize) -> Result<TcpStream> {
     let ids = brokers.ids();
-    let stream = start_fetch(brokers.host(ids[number % ids.len()])?.client, UNREAD, PARTITIONS, FETCH_LIMIT)?;
+    let stream = start_fetch(brokers.host(ids[number % ids.len()])?.client, UNREAD, PARTITIONS, FETCH_TIMEOUT)?;
     let mut size = [0; 4];
     ensure!(stream.peek(&mut size)? == size.len(), "the size of a response is incomplete");
     let size = u32::from_be_bytes(size);

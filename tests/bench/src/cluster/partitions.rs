@@ -15,12 +15,12 @@ use serde::Serialize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Time limit until all partitions are created and have acknowledged a record.
-const CREATION_LIMIT: Duration = Duration::from_mins(5);
-/// Time limit until one record of each partition is acknowledged.
-const ROUND_LIMIT: Duration = Duration::from_mins(2);
-/// Time limit until the broker leads its share of the partitions.
-const PREFERRED_LEADERS_LIMIT: Duration = Duration::from_mins(1);
+/// Timeout until all partitions are created and have acknowledged a record.
+const CREATION_TIMEOUT: Duration = Duration::from_mins(5);
+/// Timeout until one record of each partition is acknowledged.
+const ROUND_TIMEOUT: Duration = Duration::from_mins(2);
+/// Timeout until the broker leads its share of the partitions.
+const PREFERRED_LEADERS_TIMEOUT: Duration = Duration::from_mins(1);
 /// Time until an election is requested again if the metadata does not show its result.
 const ELECTION_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -107,11 +107,11 @@ fn one(plan: &PartitionsPlan, flavor: Flavor, kills: u32) -> Result<Times> {
         let (bootstrap, partitions) = (brokers.bootstrap(), plan.partitions_of_each);
         native::create_replicated_topic(&bootstrap, topic, partitions, REPLICAS, &TOPIC_SETTINGS)?;
     }
-    brokers.wait_until_in_sync(CREATION_LIMIT)?;
+    brokers.wait_until_in_sync(CREATION_TIMEOUT)?;
     say(&format!("{flavor:?}: {} partitions created", plan.partitions()));
     let writer = Writer::new(&brokers.bootstrap(), topics, plan.partitions_of_each)?;
     // Also a warm-up: the client connects to all brokers and learns the leaders.
-    writer.round(CREATION_LIMIT, |_| true)?;
+    writer.round(CREATION_TIMEOUT, |_| true)?;
     times.creation.push(begun.elapsed().as_secs_f64());
     say(&format!(
         "{flavor:?}: all partitions acknowledged {:.1} s after the first creation request",
@@ -144,13 +144,13 @@ fn kill(
     let victim = ids[number as usize % ids.len()];
     let leaders = wait_for_leaderships(plan, brokers, victim)?;
     let begun = Instant::now();
-    writer.round(ROUND_LIMIT, |_| true)?;
+    writer.round(ROUND_TIMEOUT, |_| true)?;
     let without_kill = begun.elapsed().as_secs_f64();
     let led = leaders.iter().filter(|leader| **leader == victim).count();
     let controller = brokers.controller()?;
     let killed = Instant::now();
     brokers.kill(victim)?;
-    let last = writer.round(ROUND_LIMIT, |index| written == Written::All || leaders[index] == victim)?;
+    let last = writer.round(ROUND_TIMEOUT, |index| written == Written::All || leaders[index] == victim)?;
     let acknowledged = last.duration_since(killed).as_secs_f64();
     let begun = Instant::now();
     restart(brokers, victim)?;
@@ -176,7 +176,7 @@ fn kill(
 /// Waits until the broker leads about a third of the partitions, so that kills are comparable. Returns the leaders.
 fn wait_for_leaderships(plan: &PartitionsPlan, brokers: &BrokerProcesses, broker: i32) -> Result<Vec<i32>> {
     let watch = MetadataWatch::new(&brokers.bootstrap())?;
-    let deadline = Instant::now() + PREFERRED_LEADERS_LIMIT;
+    let deadline = Instant::now() + PREFERRED_LEADERS_TIMEOUT;
     let mut requested = None::<Instant>;
     loop {
         if requested.is_none_or(|requested| requested.elapsed() >= ELECTION_INTERVAL) {

@@ -19,8 +19,8 @@ const JOURNAL: &str = "__transaction_state";
 const PRODUCERS: [u32; 2] = [1, 50];
 /// Connections to each coordinator, since Apache Kafka handles the requests of each connection one after another.
 const CONNECTIONS: usize = 16;
-/// Time limit until all ids have a coordinator again.
-const SERVED_LIMIT: Duration = Duration::from_mins(2);
+/// Timeout until all ids have a coordinator again.
+const SERVED_TIMEOUT: Duration = Duration::from_mins(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The duration of each load, and the number of transactional ids.
@@ -196,7 +196,7 @@ fn kill_a_coordinator(plan: &TransactionsPlan, brokers: &mut BrokerProcesses) ->
     }
     let addresses = brokers.ids().iter().map(|id| Ok(brokers.host(*id)?.client)).collect::<Result<Vec<_>>>()?;
     let codes = in_threads(shares.iter().enumerate(), |(share, ids)| {
-        init_producers(addresses[share / CONNECTIONS], ids, SERVED_LIMIT)
+        init_producers(addresses[share / CONNECTIONS], ids, SERVED_TIMEOUT)
     })?;
     let failed = codes.iter().flatten().filter(|code| **code != 0).count();
     ensure!(failed == 0, "{failed} transactional ids were refused");
@@ -206,7 +206,11 @@ fn kill_a_coordinator(plan: &TransactionsPlan, brokers: &mut BrokerProcesses) ->
     let begun = Instant::now();
     let mut waiting: BTreeMap<usize, &str> = ids.iter().map(|(journal, ids)| (*journal, ids[0].as_str())).collect();
     while !waiting.is_empty() {
-        ensure!(begun.elapsed() < SERVED_LIMIT, "{} journals are not served within {SERVED_LIMIT:?}", waiting.len());
+        ensure!(
+            begun.elapsed() < SERVED_TIMEOUT,
+            "{} journals are not served within {SERVED_TIMEOUT:?}",
+            waiting.len()
+        );
         for (journal, partition) in watch.partitions(JOURNAL).unwrap_or_default().iter().enumerate() {
             let Some(id) = waiting.get(&journal) else { continue };
             if partition.leader < 0 || partition.leader == killed {

@@ -16,7 +16,7 @@ use rdkafka::{Offset, TopicPartitionList};
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-/// Time limit of each step, which includes the restart of a killed broker and the end of a predecessor's transaction.
+/// Timeout of each step, which includes the restart of a killed broker and the end of a predecessor's transaction.
 const LIMIT: Duration = Duration::from_mins(2);
 const ACCOUNTS: u32 = 12;
 /// One in this number of transactions is aborted after its first record.

@@ -22,10 +22,10 @@ const JAVA_TOPIC: &str = "failed-over-java";
 const GROUP: &str = "movers";
 const PARTITIONS: i32 = 6;
 const REPLICAS: i32 = 3;
-/// Time limit until all replicas are in sync, after the creation of `__consumer_offsets` or the restart of a broker.
-const IN_SYNC_LIMIT: Duration = Duration::from_mins(1);
-/// More than twenty kills can take within their own time limits.
-const JAVA_LIMIT: Duration = Duration::from_mins(45);
+/// Timeout until all replicas are in sync, after the creation of `__consumer_offsets` or the restart of a broker.
+const IN_SYNC_TIMEOUT: Duration = Duration::from_mins(1);
+/// More than twenty kills can take within their own timeouts.
+const JAVA_TIMEOUT: Duration = Duration::from_mins(45);
 
 /// The progress of all members of the group together.
 #[derive(Debug, Default)]
@@ -127,7 +127,7 @@ fn kill_brokers(cluster: &DevCluster, producer: &RecordingProducer, random: &mut
         let restart = Instant::now();
         cluster.restart(victim.id).with_context(context)?;
         let restart = restart.elapsed();
-        let in_sync = cluster.wait_until_in_sync(IN_SYNC_LIMIT).with_context(context)?;
+        let in_sync = cluster.wait_until_in_sync(IN_SYNC_TIMEOUT).with_context(context)?;
         println!(
             "kill {round:2}: broker {}{}, led {:2}, down {:4} ms, started in {:4} ms, in sync {:5} ms later, longest gap \
              {:5} ms",
@@ -157,7 +157,7 @@ fn victim<'a>(brokers: &'a [BrokerStatus], random: &mut Random) -> Result<&'a Br
 fn java_clients(bootstrap: &str, stop_file: &std::path::Path) -> Result<String> {
     let mut tools = JavaTools::start()?;
     let stop = stop_file.to_str().context("temporary folder's name")?;
-    let run = tools.run_within(JAVA_LIMIT, "FailoverChecks", &[bootstrap, JAVA_TOPIC, stop], "")?;
+    let run = tools.run_within(JAVA_TIMEOUT, "FailoverChecks", &[bootstrap, JAVA_TOPIC, stop], "")?;
     Ok(run.succeeded("FailoverChecks")?.stdout)
 }
 
@@ -191,12 +191,12 @@ fn check_failover(kills: u32, with_java: bool) -> Result<()> {
         let java = with_java.then(|| scope.spawn(|| java_clients(&bootstrap, &stop_java)));
         let rounds = (|| {
             // Before the first kill `__consumer_offsets` must exist, with a commit to continue at.
-            let deadline = Instant::now() + IN_SYNC_LIMIT;
+            let deadline = Instant::now() + IN_SYNC_TIMEOUT;
             while group.progress().commits == 0 {
                 ensure!(Instant::now() < deadline, "the group commits nothing: {:?}", group.progress());
                 std::thread::sleep(Duration::from_millis(20));
             }
-            cluster.wait_until_in_sync(IN_SYNC_LIMIT)?;
+            cluster.wait_until_in_sync(IN_SYNC_TIMEOUT)?;
             kill_brokers(&cluster, &producer, &mut random, kills)
         })();
         // Also after an error, since the scope waits for these threads.

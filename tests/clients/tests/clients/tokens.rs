@@ -13,9 +13,9 @@ use std::process::Command;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 const ISSUER: &str = "https://id.example";
-/// Time limit until the broker uses changed keys. It reads the file every two seconds, and fetches unknown keys every
+/// Timeout until the broker uses changed keys. It reads the file every two seconds, and fetches unknown keys every
 /// ten.
-const KEYS_LIMIT: Duration = Duration::from_secs(30);
+const KEYS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Base64 with the alphabet for URLs and without padding.
 fn base64_url(bytes: &[u8]) -> String {
@@ -175,7 +175,7 @@ fn check_tokens(source: impl Fn(&Path) -> Result<String>) -> Result<()> {
     provider.write_token("second", "kafka")?;
     ensure!(is_refused(&list_topics()?), "a token with an unknown key was accepted");
     provider.publish(&[&first, &second])?;
-    let deadline = Instant::now() + KEYS_LIMIT;
+    let deadline = Instant::now() + KEYS_TIMEOUT;
     while list_topics()?.status != 0 {
         ensure!(Instant::now() < deadline, "the new key is not used: {}", broker.log_tail());
     }

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 const TOPIC: &str = "lines";
-/// Time limit of each step. Most takes the start of a worker, which has its own.
+/// Timeout of each step. Most takes the start of a worker, which has its own.
 const LIMIT: Duration = Duration::from_mins(1);
 const OPTIONS: WorkerOptions = WorkerOptions { replicas: 1, has_databases: false, is_exactly_once: false };
 

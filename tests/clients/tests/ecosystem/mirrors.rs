@@ -13,7 +13,7 @@ const KEYS: u32 = 17;
 const PER_SECOND: u32 = 500;
 /// A setting that MirrorMaker copies, before and after its change.
 const RETENTION: [&str; 2] = ["700000000", "800000000"];
-/// Time limit until a step has reached the other cluster.
+/// Timeout until a step has reached the other cluster.
 const LIMIT: Duration = Duration::from_mins(5);
 
 /// Both directions; each topic gets the name of its cluster as a prefix. A replication factor of -1 is the default of

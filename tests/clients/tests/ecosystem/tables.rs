@@ -26,10 +26,10 @@ const CREATE_TABLE: &str = "CREATE TABLE items (id bigint PRIMARY KEY, name text
 const SELECT: &str = "SELECT id, name, price, amount, CASE WHEN sold THEN 'yes' ELSE 'no' END FROM items ORDER BY id;";
 /// Time between two transactions of ten changes each.
 const TRANSACTION_INTERVAL: Duration = Duration::from_millis(50);
-/// Time limit for the start of a connector.
-const CONNECTOR_LIMIT: Duration = Duration::from_mins(2);
-/// Time limit for the last changes, once all brokers run.
-const ARRIVAL_LIMIT: Duration = Duration::from_mins(3);
+/// Timeout for the start of a connector.
+const CONNECTOR_TIMEOUT: Duration = Duration::from_mins(2);
+/// Timeout for the last changes, once all brokers run.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_mins(3);
 
 fn source(database: &DatabaseServer) -> Value {
     json!({
@@ -125,8 +125,8 @@ fn a_table_is_copied_exactly_while_brokers_are_killed() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let options = WorkerOptions { replicas: 3, has_databases: true, is_exactly_once: false };
     let mut worker = ConnectWorker::start(&bootstrap, options, folder.path())?;
-    worker.create("source", &source(&postgres), CONNECTOR_LIMIT)?;
-    worker.create("sink", &sink(&mariadb), CONNECTOR_LIMIT)?;
+    worker.create("source", &source(&postgres), CONNECTOR_TIMEOUT)?;
+    worker.create("sink", &sink(&mariadb), CONNECTOR_TIMEOUT)?;
 
     let stop = AtomicBool::new(false);
     let [inserted, updated, deleted] = std::thread::scope(|scope| {
@@ -144,9 +144,9 @@ fn a_table_is_copied_exactly_while_brokers_are_killed() -> Result<()> {
     })?;
 
     let expected = session.run(SELECT)?;
-    let (mut copy, deadline) = (mariadb.connect()?, Instant::now() + ARRIVAL_LIMIT);
+    let (mut copy, deadline) = (mariadb.connect()?, Instant::now() + ARRIVAL_TIMEOUT);
     while let Some(difference) = difference(&expected, &copy.run(SELECT)?) {
-        ensure!(Instant::now() < deadline, "after {ARRIVAL_LIMIT:?} {difference}; worker: {}", worker.log_tail());
+        ensure!(Instant::now() < deadline, "after {ARRIVAL_TIMEOUT:?} {difference}; worker: {}", worker.log_tail());
         std::thread::sleep(Duration::from_millis(500));
     }
     println!(

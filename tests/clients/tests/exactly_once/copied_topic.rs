@@ -8,7 +8,7 @@ use odradek_client_tests::native::{self, RecordingProducer};
 use rdkafka::message::Message;
 use std::time::{Duration, Instant};
 
-/// Time limit of each step.
+/// Timeout of each step.
 const LIMIT: Duration = Duration::from_mins(5);
 
 pub(crate) struct CopiedTopic {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// More than the two members and a killed one, since a copier that gets no partition exits.
 const PARTITIONS: i32 = 6;
-/// Time limit of each step.
+/// Timeout of each step.
 const LIMIT: Duration = Duration::from_mins(5);
 
 fn start_copier(copy: &CopiedTopic, id: u32, folder: &Path) -> Result<Process> {

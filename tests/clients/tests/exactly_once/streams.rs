@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Time limit of each step.
+/// Timeout of each step.
 const LIMIT: Duration = Duration::from_mins(5);
 const LINES: u32 = 3_000;
 /// All lines take a minute, so that brokers are killed meanwhile.
@@ -36,7 +36,7 @@ const SMOKE_TEST_TOPICS: [&str; 14] = [
     "tagg",
 ];
 /// The driver writes for 90 s and verifies for 16 minutes at most.
-const DRIVER_LIMIT: Duration = Duration::from_mins(20);
+const DRIVER_TIMEOUT: Duration = Duration::from_mins(20);
 /// When the processor is killed.
 const PROCESSOR_RUN: Duration = Duration::from_secs(40);
 
@@ -163,7 +163,7 @@ fn streams_smoke_test_succeeds_while_its_processor_and_brokers_are_killed() -> R
         processor.check_running()?;
         processor.kill();
         let mut processor = program.start(&["process"])?;
-        let status = driver.wait(DRIVER_LIMIT)?;
+        let status = driver.wait(DRIVER_TIMEOUT)?;
         let output = std::fs::read_to_string(driver.log())?;
         let is_success = status.success() && output.lines().any(|line| line == "SUCCESS");
         ensure!(is_success, "{}\nprocessor: {}", driver.log_tail(), processor.log_tail());

@@ -19,7 +19,7 @@ const PARTITIONS: i32 = 4;
 const WRITERS: usize = 3;
 /// Fewer transfers would not say much. Apache Kafka commits about 20 in a second on two busy processors.
 const MINIMUM: u32 = 30;
-/// Time limit until all transactions have ended. Those of the last writers end by their timeout, which the coordinator
+/// Timeout until all transactions have ended. Those of the last writers end by their timeout, which the coordinator
 /// checks every 10 s.
 const LIMIT: Duration = Duration::from_mins(2);
 

@@ -10,9 +10,9 @@ const TOPIC: &str = "events";
 const TRANSACTIONAL: &str = "payments";
 const PARTITIONS: i32 = 6;
 const FEATURES: &str = "org.apache.kafka.tools.FeatureCommand";
-/// Time limit of Java's clients: that of the upgrade, and some time to read everything.
-const CLIENTS_LIMIT: Duration = Duration::from_mins(5);
-const IN_SYNC_LIMIT: Duration = Duration::from_mins(1);
+/// Timeout of Java's clients: that of the upgrade, and some time to read everything.
+const CLIENTS_TIMEOUT: Duration = Duration::from_mins(5);
+const IN_SYNC_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Replaces one broker after another by the present version.
 #[expect(clippy::print_stdout, reason = "the schedule of a run helps to diagnose its failure")]
@@ -23,7 +23,7 @@ fn upgrade(brokers: &mut BrokerProcesses) -> Result<()> {
         brokers.host_mut(id)?.launcher.clear();
         brokers.start(id)?;
         brokers.wait_until_ready()?;
-        brokers.wait_until_in_sync(IN_SYNC_LIMIT)?;
+        brokers.wait_until_in_sync(IN_SYNC_TIMEOUT)?;
         println!("broker {id} has the present version, all in sync after {:.1} s", begun.elapsed().as_secs_f64());
     }
     Ok(())
@@ -69,7 +69,7 @@ fn a_cluster_has_its_records_and_transactions_after_an_upgrade_under_load() -> R
         let clients = scope.spawn(|| -> Result<String> {
             let stop = stop.to_str().context("the name of a temporary folder")?;
             let arguments = [&bootstrap, TOPIC, stop];
-            let run = JavaTools::start()?.run_within(CLIENTS_LIMIT, "FailoverChecks", &arguments, "")?;
+            let run = JavaTools::start()?.run_within(CLIENTS_TIMEOUT, "FailoverChecks", &arguments, "")?;
             Ok(run.succeeded("FailoverChecks")?.stdout)
         });
         let upgraded =

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-/// Time limit of each request that builds the state.
+/// Timeout of each request that builds the state.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Connections that each have a command in the controller's queue: seconds of work together.
 const CONNECTIONS: usize = 400;

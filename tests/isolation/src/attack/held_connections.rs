@@ -12,8 +12,8 @@ use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-/// Time limit for a connection. The kernel refuses none on the loopback address unless the broker stops accepting.
-const CONNECT_LIMIT: Duration = Duration::from_secs(1);
+/// Timeout for a connection. The kernel refuses none on the loopback address unless the broker stops accepting.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for the first connections. Then the attack counts as started, with those that there are.
 const FILL_TIME: Duration = Duration::from_secs(10);
 /// Closed connections are replaced in this interval ...
@@ -67,7 +67,7 @@ impl Plan {
     }
 
     fn open(&self, number: usize, source: Ipv4Addr) -> io::Result<TcpStream> {
-        let mut stream = connect(source, self.addresses[number % self.addresses.len()], CONNECT_LIMIT)?;
+        let mut stream = connect(source, self.addresses[number % self.addresses.len()], CONNECT_TIMEOUT)?;
         stream.write_all(&self.first_bytes)?;
         stream.set_nonblocking(true)?;
         Counters::add(&COUNTERS.connections, 1);

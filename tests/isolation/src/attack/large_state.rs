@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// Time limit of each request that builds the state.
+/// Timeout of each request that builds the state.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The sizes that an assignment is tried with: the first one that the broker accepts stays.
 const ASSIGNMENT_BYTES: [usize; 3] = [30 << 20, 7 << 20, 900 << 10];

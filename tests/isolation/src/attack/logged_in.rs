@@ -20,8 +20,8 @@ const UNREAD_CONNECTIONS: usize = 64;
 const IN_FLIGHT: usize = 128;
 /// Pause before a connection is opened again, so that refused clients do not use up the ports.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(20);
-/// Time limit of each step of a login.
-const LOGIN_LIMIT: Duration = Duration::from_secs(10);
+/// Timeout of each step of a login.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection whose requests are refused reads responses in parts of this size.
 const READ_BUFFER: usize = 256 << 10;
 /// A stalled request announces as much as `socket.request.max.bytes` allows, and sends this part of it.
@@ -44,7 +44,7 @@ fn connect_repeatedly(
             let (source, address) = (sources[number % sources.len()], endpoints.scram);
             std::thread::spawn(move || {
                 loop {
-                    let connected = Connection::scram(source, address, account, LOGIN_LIMIT);
+                    let connected = Connection::scram(source, address, account, LOGIN_TIMEOUT);
                     if let Ok(Some(stream)) = connected.map(Connection::into_socket) {
                         Counters::add(&COUNTERS.connections, 1);
                         // The caller may have stopped waiting.
@@ -60,8 +60,8 @@ fn connect_repeatedly(
     })
 }
 
-/// Removes the time limits of a login: the broker may hold up an attacker as long as it likes.
-fn without_time_limits(stream: &TcpStream) -> io::Result<()> {
+/// Removes the timeouts of a login: the broker may hold up an attacker as long as it likes.
+fn without_timeouts(stream: &TcpStream) -> io::Result<()> {
     stream.set_read_timeout(None)?;
     stream.set_write_timeout(None)
 }
@@ -69,7 +69,7 @@ fn without_time_limits(stream: &TcpStream) -> io::Result<()> {
 /// Sends each of the requests on a connection of its own, as fast as the broker reads them, and reads the responses.
 pub(super) fn send_requests(sources: Vec<Ipv4Addr>, account: Account, requests: Vec<EncodedRequests>) -> Start {
     connect_repeatedly(sources, account, CONNECTIONS, move |number, mut stream| {
-        without_time_limits(&stream)?;
+        without_timeouts(&stream)?;
         let responses = stream.try_clone()?;
         let reader = std::thread::spawn(move || read_responses(responses));
         let EncodedRequests { bytes, count, .. } = &requests[number % requests.len()];
@@ -90,7 +90,7 @@ pub(super) fn keep_requests_in_flight(
     requests: EncodedRequests,
 ) -> Start {
     connect_repeatedly(sources, account, connections, move |_, mut stream| {
-        without_time_limits(&stream)?;
+        without_timeouts(&stream)?;
         let EncodedRequests { bytes, count, .. } = &requests;
         let mut responses = BufReader::new(stream.try_clone()?);
         stream.write_all(&bytes.repeat(IN_FLIGHT))?;
@@ -125,7 +125,7 @@ pub(super) fn stall_requests(sources: Vec<Ipv4Addr>, account: Account) -> Start 
     request.extend([0, 3, 0, 4, 0, 0, 0, 1, 0, 0]);
     request.resize(STALLED_PART, 0);
     connect_repeatedly(sources, account, CONNECTIONS, move |number, mut stream| {
-        without_time_limits(&stream)?;
+        without_timeouts(&stream)?;
         stream.write_all(&request)?;
         let (drip, pause) = DRIP;
         if number % 2 == 0 {
@@ -147,7 +147,7 @@ pub(super) fn leave_responses_unread(
     requests: Vec<EncodedRequests>,
 ) -> Start {
     connect_repeatedly(sources, account, UNREAD_CONNECTIONS, move |number, mut stream| {
-        without_time_limits(&stream)?;
+        without_timeouts(&stream)?;
         let EncodedRequests { bytes, count, .. } = &requests[number % requests.len()];
         loop {
             stream.write_all(bytes)?;

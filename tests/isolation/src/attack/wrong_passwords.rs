@@ -13,8 +13,8 @@ const THREADS: usize = 4;
 const PASSWORDS: usize = 500;
 /// A client has 10 s for its login, so a thread stops opening connections after this time.
 const CONNECT_TIME: Duration = Duration::from_secs(7);
-/// Time limit of each step.
-const STEP_LIMIT: Duration = Duration::from_secs(5);
+/// Timeout of each step.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn send(sources: Vec<Ipv4Addr>) -> Start {
     Box::new(move |endpoints, has_effect| {
@@ -23,7 +23,7 @@ pub(super) fn send(sources: Vec<Ipv4Addr>) -> Start {
             let (has_effect, sources, tls) = (has_effect.clone(), sources.clone(), tls.clone());
             std::thread::spawn(move || {
                 let connect = |source: Ipv4Addr| {
-                    let connection = Connection::before_password(source, address, &tls, STEP_LIMIT).ok()?;
+                    let connection = Connection::before_password(source, address, &tls, STEP_TIMEOUT).ok()?;
                     Counters::add(&COUNTERS.connections, 1);
                     Some(connection)
                 };

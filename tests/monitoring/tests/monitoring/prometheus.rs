@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::sources::{self, elements, text};
 use crate::wait::{PATIENCE, until};
 
-const QUERY_LIMIT: Duration = Duration::from_secs(30);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A series with its value.
 #[derive(Clone, Debug)]
@@ -111,7 +111,7 @@ impl Prometheus {
     }
 
     fn get(&self, path: &str) -> Result<Value> {
-        let response = http::request(self.address, QUERY_LIMIT, "GET", path, "")?;
+        let response = http::request(self.address, QUERY_TIMEOUT, "GET", path, "")?;
         ensure!(response.status == 200, "status {}: {}", response.status, response.body);
         Ok(serde_json::from_str::<Value>(&response.body)?["data"].take())
     }

@@ -15,8 +15,8 @@ use crate::{brokers, load};
 
 const PARTITIONS_PER_TOPIC: u64 = 100;
 const TOPIC_PREFIX: &str = "many-";
-/// Time limit until the brokers have created all logs.
-const CREATION_LIMIT: Duration = Duration::from_mins(10);
+/// Timeout until the brokers have created all logs.
+const CREATION_TIMEOUT: Duration = Duration::from_mins(10);
 /// Enough scrapes for the kernel's steps of 10 ms of processor time.
 const MEASURED_SCRAPES: u32 = 100;
 const PRODUCE_INTERVAL: Duration = Duration::from_millis(5);
@@ -41,9 +41,9 @@ fn start_brokers() -> Result<(BrokerProcesses, usize)> {
             &[],
         )?;
     }
-    brokers.wait_until_in_sync(CREATION_LIMIT)?;
+    brokers.wait_until_in_sync(CREATION_TIMEOUT)?;
     let addresses = brokers::http_addresses(&brokers)?;
-    until(CREATION_LIMIT, || expect_all_partitions(&addresses, partitions))?;
+    until(CREATION_TIMEOUT, || expect_all_partitions(&addresses, partitions))?;
     Ok((brokers, partitions))
 }
 

@@ -11,8 +11,8 @@ use odradek_e2e::command::output_blocking;
 use odradek_monitoring::CHART_FILES;
 use serde_json::Value;
 
-/// Time limit of a program. Go builds controller-gen in about three minutes on two cores.
-const PROGRAM_LIMIT: Duration = Duration::from_mins(20);
+/// Timeout of a program. Go builds controller-gen in about three minutes on two cores.
+const PROGRAM_TIMEOUT: Duration = Duration::from_mins(20);
 
 /// Root of the checkout in which the test runs. It may differ from the one in which it was built.
 pub(crate) fn root() -> PathBuf {
@@ -49,5 +49,5 @@ pub(crate) fn objects(yaml: &str) -> Result<Vec<Value>> {
 pub(crate) fn run(program: impl AsRef<OsStr>, arguments: &[&str]) -> Result<String> {
     let mut command = Command::new(program);
     command.args(arguments).current_dir(root());
-    output_blocking(command, PROGRAM_LIMIT)
+    output_blocking(command, PROGRAM_TIMEOUT)
 }

@@ -15,7 +15,7 @@ use crate::{brokers, load};
 
 const IDLE_GROUP: &str = "archive";
 /// Longest time for which no broker may report a partition.
-const GAP_MAX: Duration = Duration::from_secs(30);
+const MAX_GAP: Duration = Duration::from_secs(30);
 /// Time for which the owners are watched after each change: longer than the gap.
 const WATCH_DURATION: Duration = Duration::from_secs(35);
 
@@ -102,7 +102,7 @@ fn watch_owners(brokers: &BrokerProcesses, names: &[String]) -> Result<Duration>
         let now = Instant::now();
         for (name, last_seen) in names.iter().zip(&mut last_seen) {
             longest_gap = longest_gap.max(now - *last_seen);
-            ensure!(longest_gap <= GAP_MAX, "no broker has reported {name} for {longest_gap:?}");
+            ensure!(longest_gap <= MAX_GAP, "no broker has reported {name} for {longest_gap:?}");
             if reported.contains_key(name) {
                 *last_seen = now;
             }

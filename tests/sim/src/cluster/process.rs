@@ -275,7 +275,6 @@ fn node_settings(profile: &Profile) -> NodeSettings {
     }
 }
 
-/// See the module.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "flags of different modules")]
 pub(super) struct Process {

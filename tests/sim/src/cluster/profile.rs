@@ -116,7 +116,7 @@ impl Refusals {
     }
 }
 
-/// See the module. Chances are per mille.
+/// Chances are per mille.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is there or not, whatever the others")]
 pub struct Profile {

@@ -71,7 +71,6 @@ pub(super) enum Event {
     Fault(Fault),
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct World {
     pub(super) sim: Simulation<Input, Event>,

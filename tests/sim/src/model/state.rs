@@ -121,7 +121,6 @@ pub(super) struct Broker {
     pub(super) role: Role,
 }
 
-/// See the module.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct State {
     pub(super) lease: Option<Lease>,

@@ -16,7 +16,7 @@ pub enum Planted {
     LostFolderKeepsIdentity,
 }
 
-/// See the module. Chances are per mille.
+/// Chances are per mille.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "kinds of faults, each there or not")]
 pub struct Profile {

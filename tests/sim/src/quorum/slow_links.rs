@@ -15,7 +15,7 @@ const SETTLE_MS: u64 = 10_000;
 const MARGIN_MS: u64 = 10_000;
 
 impl World {
-    /// See the module. To be called before the first fault.
+    /// To be called before the first fault.
     pub(super) fn check_slow_links(&mut self) {
         self.run_until(SETTLE_MS);
         let brokers = self.profile.brokers;

@@ -34,7 +34,6 @@ struct Broker {
     is_cordoned: bool,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct World {
     pub(super) sim: Simulation<QuorumInput, Event>,

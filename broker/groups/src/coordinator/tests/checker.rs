@@ -33,7 +33,7 @@ enum Open {
     Read,
 }
 
-/// See the module. Each check panics if it fails.
+/// Each check panics if it fails.
 #[derive(Default)]
 pub(super) struct Checker {
     open: BTreeMap<RequestToken, Open>,

@@ -46,7 +46,7 @@ const CLIENTS_CA: &str = "clients-ca";
 const BROKERS: &str = "brokers";
 
 /// Maximum number of addresses in a certificate that are not in use any more.
-const FORMER_ADDRESSES_MAX: usize = 64;
+const MAX_FORMER_ADDRESSES: usize = 64;
 
 const DEFAULT_VALIDITY_DAYS: i32 = 365;
 const DEFAULT_RENEWAL_DAYS: i32 = 30;
@@ -342,7 +342,7 @@ impl Planner<'_> {
             let mut hosts = self.hosts(*id);
             let mut former = self.certified_addresses(secret);
             former.retain(|address| !hosts.contains(address));
-            if former.len() <= FORMER_ADDRESSES_MAX {
+            if former.len() <= MAX_FORMER_ADDRESSES {
                 hosts.extend(former);
             }
             let request = CertificateRequest { name: names::broker(&self.valid.name, *id), hosts, validity, renewal };

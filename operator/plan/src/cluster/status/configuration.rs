@@ -15,7 +15,7 @@ use crate::kafka::ClusterView;
 
 const TYPE: &str = "ConfigurationApplied";
 /// Maximum number of overrides in a message, each of which has about 200 characters.
-const OVERRIDES_MAX: usize = 3;
+const MAX_OVERRIDES: usize = 3;
 
 /// Whether the operator could write everything. This part of the condition is a part of `Ready`.
 pub(super) fn written(valid: &ValidatedCluster, report: &ReconcileReport) -> NewCondition {
@@ -91,8 +91,8 @@ fn overridden(valid: &ValidatedCluster, view: &ClusterView) -> Option<String> {
              --entity-type brokers {entity} --delete-config {name}"
         )
     };
-    let mut messages: Vec<String> = overrides.iter().take(OVERRIDES_MAX).map(describe).collect();
-    if overrides.len() > OVERRIDES_MAX {
+    let mut messages: Vec<String> = overrides.iter().take(MAX_OVERRIDES).map(describe).collect();
+    if overrides.len() > MAX_OVERRIDES {
         messages.push("and more".to_owned());
     }
     (!messages.is_empty()).then(|| messages.join("; "))

@@ -12,7 +12,7 @@ use crate::cluster::validate::ValidatedCluster;
 use crate::conditions::{NewCondition, new_condition};
 
 /// Maximum number of nodes in a message.
-const NAMED_MAX: usize = 5;
+const MAX_NAMED: usize = 5;
 
 /// The conditions that hold now. They do not affect `Ready`.
 pub(super) fn warnings(valid: &ValidatedCluster, observed: &ObservedCluster) -> impl Iterator<Item = NewCondition> {
@@ -26,7 +26,7 @@ fn node_shared(spread: HostSpread, observed: &ObservedCluster) -> Option<NewCond
             by_node.entry(node).or_default().push(id.to_string());
         }
     }
-    let shared = by_node.iter().filter(|(_, brokers)| brokers.len() > 1).take(NAMED_MAX);
+    let shared = by_node.iter().filter(|(_, brokers)| brokers.len() > 1).take(MAX_NAMED);
     let shared: Vec<String> =
         shared.map(|(node, brokers)| format!("brokers {} run on node {node}", brokers.join(", "))).collect();
     let next_step = match spread {

@@ -10,7 +10,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use std::time::{Duration, Instant};
 
-/// Time limit for a rebalance.
+/// Timeout for a rebalance.
 const LIMIT: Duration = Duration::from_mins(1);
 
 pub(crate) fn groups(script: &mut Script<'_>) -> Result<()> {

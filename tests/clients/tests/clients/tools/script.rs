@@ -11,7 +11,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 
 use std::time::{Duration, Instant};
 
-/// Time limit for changes of the cluster: a session of Apache Kafka (9 s), the election of its controller, and the
+/// Timeout for changes of the cluster: a session of Apache Kafka (9 s), the election of its controller, and the
 /// start of a node on a busy machine.
 const LIMIT: Duration = Duration::from_mins(2);
 /// Settings of both clusters, so that steps do not wait for a rebalance, and ACLs can be created.

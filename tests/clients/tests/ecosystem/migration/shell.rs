@@ -10,7 +10,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 const PAGE: &str = include_str!("../../../../../docs/migrate.md");
-/// Time limit of each step.
+/// Timeout of each step.
 pub(super) const LIMIT: Duration = Duration::from_mins(5);
 
 /// The scripts of Kafka's tools, with their main classes.
@@ -111,7 +111,7 @@ impl Shell {
     }
 }
 
-/// Repeats an attempt until it succeeds. Returns the last error after the time limit.
+/// Repeats an attempt until it succeeds. Returns the last error after the timeout.
 pub(super) fn wait<T>(expectation: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let deadline = Instant::now() + LIMIT;
     loop {

@@ -13,7 +13,7 @@ const LINES: u32 = 20_000;
 /// Lines of a transaction.
 const BATCH: u32 = 50;
 const KILLS: u32 = 3;
-/// Time limit of each step.
+/// Timeout of each step.
 const LIMIT: Duration = Duration::from_mins(3);
 
 /// Waits until the topic has at least this number of records. Markers count as records.

@@ -9,7 +9,7 @@ use std::time::Duration;
 const RECORDS: u32 = 20_000;
 /// One for each subtask at least.
 const PARTITIONS: i32 = 4;
-/// Time limit of the job. It takes about 20 s for the records, and up to 10 s for each restart.
+/// Timeout of the job. It takes about 20 s for the records, and up to 10 s for each restart.
 const LIMIT: Duration = Duration::from_mins(5);
 /// Flink asks for one hour, which Apache Kafka refuses by default.
 const KAFKAS_MAX_TIMEOUT_MS: &str = "900000";

@@ -25,7 +25,6 @@ pub(in crate::cluster) struct AcceptedFetch {
     pub(in crate::cluster) proposed: Option<IsrChange>,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Fetches {
     /// Of the accepted fetches the one that was sent last, by partition, leader and follower. They may arrive in any order.

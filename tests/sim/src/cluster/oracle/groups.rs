@@ -21,7 +21,6 @@ struct Group {
     late_before: BTreeSet<Offset>,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Groups {
     by_client: BTreeMap<usize, Group>,

@@ -16,7 +16,6 @@ type Summary = (ControllerEpoch, usize, usize, i64, Option<BrokerId>);
 /// The leader, leader epoch, ISR, ELR and replicas of a partition.
 type PartitionSummary = (Option<BrokerId>, LeaderEpoch, Vec<BrokerId>, Vec<BrokerId>, Vec<BrokerId>);
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Metadata {
     controllers: BTreeMap<ControllerEpoch, (BrokerId, String)>,

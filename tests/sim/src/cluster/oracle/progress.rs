@@ -27,7 +27,6 @@ struct Producer {
     open: Option<(u64, Vec<TopicIdPartition>)>,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Progress {
     /// By client.

@@ -9,7 +9,6 @@ use odradek_partition::IsrChange;
 
 use super::{Violation, name};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Proposals {
     /// The last proposal of each process that was not refused.

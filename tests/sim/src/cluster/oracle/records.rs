@@ -85,7 +85,6 @@ struct PartitionHistory {
     passes: Passes,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Records {
     partitions: BTreeMap<TopicIdPartition, PartitionHistory>,

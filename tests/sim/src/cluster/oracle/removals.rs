@@ -181,7 +181,7 @@ pub(in crate::cluster) struct Removed {
     pub(in crate::cluster) kept: u64,
 }
 
-/// See the module. Replicas are known by a number, which is another after each start of their broker.
+/// Replicas are known by a number, which is another after each start of their broker.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Removals {
     partitions: BTreeMap<TopicIdPartition, History>,

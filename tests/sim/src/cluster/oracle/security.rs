@@ -8,7 +8,6 @@ use odradek_metadata::Image;
 use super::Violation;
 use crate::cluster::workload::security::{SecurityChange, credential_number, has_acl, quota_number};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct SecurityChanges {
     /// Changes with an unknown outcome. They may take effect at any time.

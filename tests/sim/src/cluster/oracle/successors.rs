@@ -24,7 +24,6 @@ struct Received {
     successor: Option<Term>,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Successors {
     /// The latest coordinator of each journal that has acknowledged a change.

@@ -51,7 +51,6 @@ struct Seen {
     records: BTreeMap<Offset, u64>,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(in crate::cluster) struct Transactions {
     by_number: BTreeMap<u64, Transaction>,

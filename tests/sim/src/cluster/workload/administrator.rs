@@ -82,7 +82,6 @@ enum Pending {
     Command(AdminCommand),
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(in crate::cluster) struct Administrator {
     plan: Plan,

@@ -28,7 +28,6 @@ enum Pending {
     Fetch,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(in crate::cluster) struct Committer {
     group: String,

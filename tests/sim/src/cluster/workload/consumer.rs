@@ -24,7 +24,6 @@ enum Pending {
     End(TopicIdPartition),
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(in crate::cluster) struct Consumer {
     metadata: ClientMetadata,

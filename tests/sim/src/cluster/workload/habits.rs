@@ -3,7 +3,6 @@
 
 use crate::cluster::profile::{Emphasis, Profile};
 
-/// See the module.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::cluster) struct Habits {
     /// Chance that an instance has the protocol of KIP-98.

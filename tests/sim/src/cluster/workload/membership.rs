@@ -17,7 +17,6 @@ enum Phase {
     Stable,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Membership {
     /// Empty for a new member.

@@ -17,7 +17,6 @@ pub(super) fn group_of(transactional_id: &str) -> Arc<str> {
     format!("group-of-{transactional_id}").into()
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(in crate::cluster) struct OffsetReader {
     group: Arc<str>,

@@ -47,7 +47,6 @@ struct PartitionState {
     late_until: u64,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(in crate::cluster) struct Producer {
     id: u64,

@@ -72,7 +72,6 @@ struct Batch {
     expires: u64,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(in crate::cluster) struct TransactionalProducer {
     id: u64,
