@@ -28,7 +28,7 @@ const TOPICS_AND_USERS: &str = "topics.odradek.dev,users.odradek.dev";
 /// How long kubectl waits for a response of the API server.
 const REQUEST_TIMEOUT: &str = "--request-timeout=10s";
 /// How long kubectl may take: one request, before it the discovery of the API, and a plugin that renews credentials.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum size of kubectl's output: a list of 10,000 Topics, each about 3 KiB with its status and indentation.
 const MAX_OUTPUT: u64 = 32 * 1024 * 1024;
 /// Number of existing objects that an error names, so that it fits into three lines of a terminal.
@@ -152,14 +152,14 @@ impl KubectlOptions {
         let mut command = Command::new("kubectl");
         command.args(self.arguments(call));
         let failure = call.failure(subject);
-        let finished = match timeout(LIMIT, finish(command)).await {
+        let finished = match timeout(TIMEOUT, finish(command)).await {
             Ok(Err(error)) if error.kind() == io::ErrorKind::NotFound => bail!(
                 "{failure} without kubectl, which is not on the PATH; install it: https://kubernetes.io/docs/tasks/tools/"
             ),
             Ok(finished) => finished.with_context(|| format!("{failure} with kubectl"))?,
             Err(_) => bail!(
                 "{failure}: kubectl did not end within {} s; `kubectl get {}` shows what it waits for",
-                LIMIT.as_secs(),
+                TIMEOUT.as_secs(),
                 call.resources
             ),
         };

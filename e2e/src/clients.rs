@@ -19,7 +19,7 @@ use crate::command::output;
 use crate::tools;
 
 /// A JVM starts within 2 s, or within 10 s while compilers run. The first rebalance of a group takes another 3 s.
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Clients with one bootstrap address.
 pub struct Clients<'a> {
@@ -35,7 +35,7 @@ impl<'a> Clients<'a> {
     pub async fn new(cluster: &'a Cluster, bootstrap: &str) -> Result<Self> {
         let mut command = Command::new(tools::project_root().join("tools/setup/clients.sh"));
         command.arg("--jars");
-        let jars = PathBuf::from(output(command, LIMIT).await?.trim_end());
+        let jars = PathBuf::from(output(command, TIMEOUT).await?.trim_end());
         ensure!(jars.is_dir(), "Apache Kafka's jars are missing: run tools/setup/install clients");
         Ok(Self { cluster, bootstrap: bootstrap.to_owned(), jars, files: None, is_outside: false })
     }
@@ -157,10 +157,10 @@ async fn run_with_input(command: Command, lines: &[String]) -> Result<()> {
         writeln!(file, "{line}")?;
     }
     let input = std::fs::File::open(file.path())?;
-    crate::command::output_with_input(command, input.into(), LIMIT).await?;
+    crate::command::output_with_input(command, input.into(), TIMEOUT).await?;
     Ok(())
 }
 
 async fn lines_of(command: Command) -> Result<Vec<String>> {
-    Ok(output(command, LIMIT).await?.lines().map(str::to_owned).collect())
+    Ok(output(command, TIMEOUT).await?.lines().map(str::to_owned).collect())
 }

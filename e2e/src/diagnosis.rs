@@ -13,7 +13,7 @@ use crate::artifacts::{copy_files, new_folder, save_logs};
 use crate::cluster::Cluster;
 
 /// Timeout for all requests to the API server, which may be the component that failed.
-const LIMIT: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 const REQUEST_TIMEOUT: &str = "--request-timeout=20s";
 /// Lines of each pod's log: a few megabytes, and more than a scenario's pod writes.
 const TAIL: &str = "--tail=20000";
@@ -47,10 +47,10 @@ pub async fn save(cluster: &Cluster, name: &str) -> Result<PathBuf> {
         }
         anyhow::Ok(())
     };
-    if let Ok(outcome) = tokio::time::timeout(LIMIT, requests).await {
+    if let Ok(outcome) = tokio::time::timeout(TIMEOUT, requests).await {
         outcome?;
     } else {
-        fs::write(folder.join("incomplete.txt"), format!("Not all requests were answered within {LIMIT:?}.\n"))?;
+        fs::write(folder.join("incomplete.txt"), format!("Not all requests were answered within {TIMEOUT:?}.\n"))?;
     }
     Ok(folder)
 }

@@ -13,7 +13,7 @@ use crate::command::output;
 use crate::tools;
 
 /// Timeout of a block of commands. kubectl waits for nothing in them.
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The commands of a page, with a folder for the files that they write.
 pub struct DocumentedCommands {
@@ -32,7 +32,7 @@ impl DocumentedCommands {
         let default = format!("--namespace={namespace}");
         let mut command = cluster.kubectl_command(["config", "set-context", "--current", &default])?;
         command.env("KUBECONFIG", config);
-        output(command, LIMIT).await?;
+        output(command, TIMEOUT).await?;
         Ok(Self { page, folder })
     }
 
@@ -51,7 +51,7 @@ impl DocumentedCommands {
         command.args(["-euo", "pipefail", "-c", commands]).current_dir(self.folder.path());
         command.env("PATH", env::join_paths(folders.flat_map(|path| env::split_paths(&path).collect::<Vec<_>>()))?);
         command.env("KUBECONFIG", self.folder.path().join("kubeconfig"));
-        output(command, LIMIT).await
+        output(command, TIMEOUT).await
     }
 }
 

@@ -14,7 +14,7 @@ use crate::namespaces::{OPERATOR_NAMESPACE, TEST_LABEL, scenario_namespaces};
 use crate::tools;
 
 /// Timeout for deleting a namespace, whose pods have a grace period of up to two minutes.
-const LIMIT: Duration = Duration::from_mins(4);
+const TIMEOUT: Duration = Duration::from_mins(4);
 const DEFINITIONS: [&str; 2] = ["clusters.odradek.dev", "topics.odradek.dev"];
 
 /// A given cluster.
@@ -59,7 +59,7 @@ impl GivenCluster {
             let mut command = Command::new(tools::built("helm")?);
             command.env("KUBECONFIG", &self.kubeconfig);
             command.args(["uninstall", release, "--namespace", OPERATOR_NAMESPACE, "--ignore-not-found", "--wait"]);
-            output(command, LIMIT).await?;
+            output(command, TIMEOUT).await?;
         }
         // Helm keeps the definitions, so that an uninstall deletes no data. The namespace is last, since its label
         // marks all of this as created by tests.
@@ -84,7 +84,7 @@ impl GivenCluster {
     async fn kubectl(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new(tools::kubernetes("kubectl")?);
         command.env("KUBECONFIG", &self.kubeconfig).args(arguments);
-        output(command, LIMIT).await
+        output(command, TIMEOUT).await
     }
 }
 

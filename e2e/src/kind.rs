@@ -15,7 +15,7 @@ use crate::tools;
 const NAME: &str = "odradek-e2e";
 /// Timeout for the creation, which includes pulling the node image.
 const CREATE_TIMEOUT: Duration = Duration::from_mins(10);
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A running cluster of kind, deleted on drop.
 pub struct KindCluster {
@@ -34,7 +34,7 @@ pub async fn works() -> bool {
     let Ok(docker) = tools::system("docker") else { return false };
     let mut info = Command::new(docker);
     info.arg("info");
-    output(info, LIMIT).await.is_ok()
+    output(info, TIMEOUT).await.is_ok()
 }
 
 impl KindCluster {
@@ -58,11 +58,11 @@ impl KindCluster {
 
         let mut inspect = Command::new(tools::system("docker")?);
         inspect.args(["inspect", "--format", "{{.State.Pid}}", &format!("{NAME}-worker")]);
-        output(inspect, LIMIT).await?.trim().clone_into(&mut cluster.node_process);
+        output(inspect, TIMEOUT).await?.trim().clone_into(&mut cluster.node_process);
         let mut dns = Command::new(tools::kubernetes("kubectl")?);
         dns.env("KUBECONFIG", &cluster.kubeconfig);
         dns.args(["-n", "kube-system", "get", "service", "kube-dns", "-o", "jsonpath={.spec.clusterIP}"]);
-        cluster.dns = output(dns, LIMIT).await.context("reading the address of the cluster's DNS")?;
+        cluster.dns = output(dns, TIMEOUT).await.context("reading the address of the cluster's DNS")?;
         Ok(cluster)
     }
 
@@ -84,7 +84,7 @@ impl KindCluster {
     pub async fn import(&self, archive: &Path) -> Result<()> {
         let mut load = Command::new(tools::system("kind")?);
         load.args(["load", "image-archive", "--name", NAME]).arg(archive);
-        output(load, LIMIT).await?;
+        output(load, TIMEOUT).await?;
         Ok(())
     }
 }
@@ -99,7 +99,7 @@ fn delete() {
     let delete = || -> Result<String> {
         let mut command = std::process::Command::new(tools::system("kind")?);
         command.args(["delete", "cluster", "--name", NAME]);
-        output_blocking(command, LIMIT)
+        output_blocking(command, TIMEOUT)
     };
     // Deleting a missing cluster succeeds.
     if let Err(error) = delete() {

@@ -26,7 +26,7 @@ const KEYS: u32 = 24;
 pub const GROUP: &str = "load";
 /// Timeout until the clients have started, or have processed what is pending. A JVM starts within 2 s, or within
 /// 10 s while compilers run, and requests time out after 30 s.
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A running producer and consumer.
 pub struct Load<'a> {
@@ -78,7 +78,7 @@ impl<'a> Load<'a> {
 
     /// Waits until this many records are acknowledged.
     pub async fn wait_for(&mut self, count: usize) -> Result<()> {
-        until(&format!("{count} records are acknowledged"), LIMIT, async || {
+        until(&format!("{count} records are acknowledged"), TIMEOUT, async || {
             self.check()?;
             let acknowledged = self.acknowledged();
             ensure!(acknowledged >= count, "{acknowledged} are");
@@ -125,7 +125,7 @@ impl<'a> Load<'a> {
         self.check()?;
         self.producer.stop().await?;
         let log = read_log(self.clients, &self.topic).await?;
-        until("the group has read all records", LIMIT, async || {
+        until("the group has read all records", TIMEOUT, async || {
             self.consumer.check_running()?;
             history::check_read(&log, &lock(&self.events).read)
         })
@@ -141,7 +141,7 @@ impl<'a> Load<'a> {
 /// Reads all records that a load has written to a topic.
 pub async fn read_log(clients: &Clients<'_>, topic: &str) -> Result<Vec<LogRecord>> {
     let command = clients.kcat(&["-q", "-C", "-t", topic, "-o", "beginning", "-e", "-f", "%p %o %k %s\n"])?;
-    let text = crate::command::output(command, LIMIT).await?;
+    let text = crate::command::output(command, TIMEOUT).await?;
     text.lines()
         .map(|line| {
             let [partition, offset, key, number] = line.split(' ').collect::<Vec<_>>()[..] else {
@@ -235,9 +235,9 @@ impl JavaClient {
             self.child.wait().await?;
             (&mut self.reader).await.context("reading its output")
         };
-        match tokio::time::timeout(LIMIT, stopped).await {
+        match tokio::time::timeout(TIMEOUT, stopped).await {
             Ok(outcome) => outcome,
-            Err(_) => bail!("{} does not exit within {LIMIT:?}\n{}", self.name, self.log_tail()),
+            Err(_) => bail!("{} does not exit within {TIMEOUT:?}\n{}", self.name, self.log_tail()),
         }
     }
 

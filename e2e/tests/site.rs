@@ -18,7 +18,7 @@ use odradek_e2e::site::Site;
 use odradek_e2e::{kubeconfig, network};
 use serde_json::json;
 
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether a node reaches the API server within two seconds.
 async fn reaches_api_server(site: &Site, node: u8) -> bool {
@@ -102,7 +102,7 @@ async fn leases_and_etcd(site: &mut Site) {
     leases.get("c-controller").await.expect_err("the API server is stopped");
     site.plane.start_api_server().await.unwrap();
     write(&leases, "2/c", 3).await;
-    history.wait_for("the third holder is seen", LIMIT, |version| version.epoch == 3).await.unwrap();
+    history.wait_for("the third holder is seen", TIMEOUT, |version| version.epoch == 3).await.unwrap();
     let epochs: Vec<_> = history.versions().iter().map(|version| version.epoch).collect();
     assert_eq!(epochs, [0, 1, 2, 3]);
 
@@ -113,13 +113,13 @@ async fn leases_and_etcd(site: &mut Site) {
     assert!(maps.get_opt("after").await.unwrap().is_none());
     assert!(maps.get_opt("before").await.unwrap().is_some());
     let is_restored = |version: &LeaseVersion| version.seen > begun && version.epoch == 1;
-    history.wait_for("the restored version is seen", LIMIT, is_restored).await.unwrap();
+    history.wait_for("the restored version is seen", TIMEOUT, is_restored).await.unwrap();
     write(&leases, "0/a", 4).await;
-    history.wait_for("the repair is seen", LIMIT, |version| version.epoch == 4).await.unwrap();
+    history.wait_for("the repair is seen", TIMEOUT, |version| version.epoch == 4).await.unwrap();
     history.check().unwrap();
     // After the repair only a foreign write may skip an epoch.
     write(&leases, "0/a", 6).await;
-    history.wait_for("the skipped epoch is seen", LIMIT, |version| version.epoch == 6).await.unwrap();
+    history.wait_for("the skipped epoch is seen", TIMEOUT, |version| version.epoch == 6).await.unwrap();
     assert!(history.check().unwrap_err().to_string().contains("the epoch did not rise by one"));
     history.mark_foreign(&leases.get("c-controller").await.unwrap().resource_version().unwrap());
     history.check().unwrap();

@@ -20,7 +20,7 @@ fetch_browser_packages() {
   say "downloading the npm packages of the browser checks, once"
   rm -rf "$folder.new"
   mkdir -p "$folder.new"
-  cp "$root"/console/browser-tests/package*.json "$folder.new/"
+  cp "$root"/tests/browser/package*.json "$folder.new/"
   if ! (cd "$folder.new" && npm ci --ignore-scripts --no-audit --no-fund) >"$log" 2>&1 </dev/null; then
     tail -n 20 "$log" >&2
     fail "npm could not download the packages of the browser checks; the whole log is $log"

@@ -335,7 +335,7 @@ mod tests {
 
     /// Long enough for a thread to make progress if it can.
     const A_WHILE: Duration = Duration::from_millis(50);
-    const LIMIT: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
     fn gated() -> (SimulatedDisk, GatedDisk) {
         let below = SimulatedDisk::new(1);
@@ -414,7 +414,7 @@ mod tests {
             } else {
                 disk.gate().resume();
             }
-            assert_eq!(outcome.recv_timeout(LIMIT).unwrap().is_ok(), !close);
+            assert_eq!(outcome.recv_timeout(TIMEOUT).unwrap().is_ok(), !close);
             writer.join().unwrap();
             assert_eq!(below.file_len(path).unwrap(), Some(u64::from(!close)));
         }
@@ -429,12 +429,12 @@ mod tests {
         below.before_calls(move |call| {
             if matches!(call, DiskCall::Sync(_)) {
                 entered.send(()).unwrap();
-                left.lock().unwrap().recv_timeout(LIMIT).unwrap();
+                left.lock().unwrap().recv_timeout(TIMEOUT).unwrap();
             }
         });
         let file = disk.open(Path::new("/d/a"), OpenMode::Create).unwrap();
         let syncing = thread::spawn(move || file.sync());
-        inside.recv_timeout(LIMIT).unwrap();
+        inside.recv_timeout(TIMEOUT).unwrap();
         let (done, closed) = channel();
         let closing = thread::spawn(move || {
             disk.close();
@@ -442,7 +442,7 @@ mod tests {
         });
         assert_eq!(closed.recv_timeout(A_WHILE).unwrap_err(), RecvTimeoutError::Timeout);
         leave.send(()).unwrap();
-        closed.recv_timeout(LIMIT).unwrap();
+        closed.recv_timeout(TIMEOUT).unwrap();
         closing.join().unwrap();
         syncing.join().unwrap().unwrap();
     }

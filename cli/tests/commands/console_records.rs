@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::http::{Console, NOTHING, Response};
 use crate::process::Dev;
-use crate::{LIMIT, wait_until};
+use crate::{TIMEOUT, wait_until};
 
 /// A console with these options.
 fn start(dev: &Dev, arguments: &[&str]) -> Console {
@@ -30,12 +30,12 @@ impl Console {
         response.body
     }
 
-    /// Follows topic `t`. Returns the lines behind `start`, this number of records and the progress of twice [`LIMIT`].
+    /// Follows topic `t`. Returns the lines behind `start`, this number of records and the progress of twice [`TIMEOUT`].
     fn follow(&self, records: usize) -> impl Iterator<Item = Value> + use<> {
         let mut tail = BufReader::new(self.open("GET /api/v1/topics/t/tail", &[], "")).lines().map(Result::unwrap);
         assert!(tail.any(|line| line.starts_with(r#"{"type":"start""#)));
         // A progress line comes four times a second.
-        tail.take(records + 2 * 4 * LIMIT.as_secs() as usize).map(|line| serde_json::from_str(&line).unwrap())
+        tail.take(records + 2 * 4 * TIMEOUT.as_secs() as usize).map(|line| serde_json::from_str(&line).unwrap())
     }
 
     /// Calls an operation of the API for topic `t`.

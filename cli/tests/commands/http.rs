@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use crate::LIMIT;
+use crate::TIMEOUT;
 use crate::process::{BINARY, Dev};
 
 pub(crate) struct Console {
@@ -60,7 +60,7 @@ impl Console {
 
     pub(crate) fn open(&self, request: &str, headers: &[&str], body: &str) -> TcpStream {
         let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.set_read_timeout(Some(LIMIT)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let headers: String = headers.iter().flat_map(|header| [header, "\r\n"]).collect();
         let (host, length) = (&self.address, body.len());
         // In one write: the console may refuse a request by its head and close, and a late body then causes a reset.

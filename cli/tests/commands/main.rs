@@ -28,7 +28,7 @@ use process::{BINARY, Dev, error_line, run};
 use serde_json::Value;
 
 /// Longer than any of these commands takes, also on a busy machine.
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// A broker lists no group while it loads any partition of `__consumer_offsets`. A single one is loaded at the first
 /// commit.
 const ONE_OFFSETS_PARTITION: &str = "--set=offsets.topic.num.partitions=1";
@@ -88,7 +88,7 @@ impl Dev {
 fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !condition() {
-        assert!(begun.elapsed() < LIMIT, "{what}");
+        assert!(begun.elapsed() < TIMEOUT, "{what}");
         std::thread::park_timeout(Duration::from_millis(50));
     }
 }

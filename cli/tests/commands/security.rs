@@ -230,6 +230,6 @@ async fn a_connection_is_replaced_before_its_session_ends() {
     for pause in [0, 2100] {
         tokio::time::sleep(Duration::from_millis(pause)).await;
         // This call is not retried.
-        client.call_broker(broker, crate::LIMIT, |_| MetadataRequest::default()).await.unwrap();
+        client.call_broker(broker, crate::TIMEOUT, |_| MetadataRequest::default()).await.unwrap();
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::process::{Dev, error_line, run};
 
-const LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer than the response time of a running broker.
 const A_WHILE: Duration = Duration::from_millis(300);
 
@@ -78,7 +78,7 @@ async fn a_killed_broker_closes_its_connections_and_restarts_with_its_records() 
         let brokers = dev.brokers(&["kill", "0"]);
         assert_eq!((&brokers[0]["state"], &brokers[0]["controller"]), (&"stopped".into(), &false.into()), "{brokers}");
         // Existing connections are closed, and new ones are refused.
-        assert!(timeout(LIMIT, client.call(ApiVersionsRequest::default())).await.unwrap().is_err());
+        assert!(timeout(TIMEOUT, client.call(ApiVersionsRequest::default())).await.unwrap().is_err());
         assert!(Connection::connect(dev.bootstrap(), ClientOptions::default()).await.is_err());
         assert!(error_line(&dev.broker(&["kill", "0"])).contains("is not running"));
         let brokers = dev.brokers(&["restart", "0"]);
@@ -107,11 +107,11 @@ async fn a_paused_broker_accepts_connections_and_responds_after_it_is_resumed() 
         let mut answer = Box::pin(produce(&mut client, "t", b"late"));
         assert!(timeout(A_WHILE, &mut answer).await.is_err(), "a paused broker answered");
         assert_eq!(dev.brokers(&["resume", "0"])[0]["state"], "running");
-        assert_eq!(timeout(LIMIT, answer).await.unwrap(), round);
+        assert_eq!(timeout(TIMEOUT, answer).await.unwrap(), round);
     }
     dev.brokers(&["pause", "0"]);
     assert_eq!(dev.brokers(&["kill", "0"])[0]["state"], "stopped");
-    assert!(timeout(LIMIT, client.call(ApiVersionsRequest::default())).await.unwrap().is_err());
+    assert!(timeout(TIMEOUT, client.call(ApiVersionsRequest::default())).await.unwrap().is_err());
     for verb in ["pause", "resume"] {
         assert!(error_line(&dev.broker(&[verb, "0"])).contains("is not running"));
     }
@@ -146,7 +146,7 @@ async fn acknowledged_records_survive_kills_under_load() {
         tokio::time::sleep(Duration::from_millis(100 + 37 * round)).await;
         let dev = &dev;
         tokio::task::block_in_place(|| dev.brokers(&["restart", "0"]));
-        acknowledged = acknowledged.max(timeout(LIMIT, load.join_next()).await.unwrap().unwrap().unwrap() + 1);
+        acknowledged = acknowledged.max(timeout(TIMEOUT, load.join_next()).await.unwrap().unwrap().unwrap() + 1);
         client = connect(dev).await;
         let there = count(&mut client, "t").await;
         assert!(there >= acknowledged && acknowledged > 0, "{acknowledged} acknowledged, {there} there");
@@ -160,7 +160,7 @@ fn invalid_requests_are_refused_and_the_socket_is_removed_at_exit() {
     let control = dev.ready["control"].as_str().unwrap().to_owned();
     let ask = |bytes: &[u8]| {
         let mut stream = UnixStream::connect(&control).unwrap();
-        stream.set_read_timeout(Some(LIMIT)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         // The server may close the connection before it has received everything.
         let _ = stream.write_all(bytes);
         let _ = stream.shutdown(std::net::Shutdown::Write);

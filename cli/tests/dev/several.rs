@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::process::{Dev, error_line, run};
 
 /// A failover takes a few seconds; the machine may be busy.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn controllers(brokers: &Value) -> Vec<i64> {
     let is_controller = |broker: &&Value| broker["controller"] == true;
@@ -31,7 +31,7 @@ fn next_controller(dev: &Dev, before: i64) -> i64 {
         {
             return controller;
         }
-        assert!(begun.elapsed() < LIMIT, "no other controller: {brokers}");
+        assert!(begun.elapsed() < TIMEOUT, "no other controller: {brokers}");
         std::thread::park_timeout(Duration::from_millis(50));
     }
 }

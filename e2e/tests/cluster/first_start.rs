@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 const NAMESPACE: &str = "first-start";
 const NAME: &str = "fresh";
 const BROKERS: u32 = 3;
-const LIMIT: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 pub(crate) async fn a_corrected_spec_reaches_brokers_that_never_started(cluster: &Cluster) -> Result<()> {
     cluster.apply(&product::namespace_manifest(NAMESPACE)).await?;
@@ -32,7 +32,7 @@ pub(crate) async fn a_corrected_spec_reaches_brokers_that_never_started(cluster:
     let begun = Instant::now();
     let spec = json!({"authorization": null});
     let generation = product::edit_cluster(cluster, NAMESPACE, NAME, spec).await?;
-    history.wait_until_ready(generation, LIMIT).await?;
+    history.wait_until_ready(generation, TIMEOUT).await?;
     println!("  ready {:.1} s after the correction", begun.elapsed().as_secs_f64());
     history.check()?;
     Ok(())
@@ -45,6 +45,6 @@ async fn all_blocked(history: &ClusterHistory, expected: &str) -> Result<()> {
         let brokers = object["status"]["brokers"].as_array().map(Vec::as_slice).unwrap_or_default();
         brokers.len() == BROKERS as usize && brokers.iter().all(is_blocked)
     };
-    history.wait_for(&format!("all brokers are blocked by {expected:?}"), LIMIT, all).await?;
+    history.wait_for(&format!("all brokers are blocked by {expected:?}"), TIMEOUT, all).await?;
     Ok(())
 }

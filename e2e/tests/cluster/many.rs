@@ -16,7 +16,7 @@ const HEALTHY: &str = "healthy";
 const FAILING: usize = 199;
 const RESOURCES: usize = 2000;
 /// Timeout until all resources are ready, which takes nine minutes on two cores, most of it in the API server.
-const LIMIT: Duration = Duration::from_mins(20);
+const TIMEOUT: Duration = Duration::from_mins(20);
 /// Timeout for a new Topic.
 const NEW_TOPIC_TIMEOUT: Duration = Duration::from_secs(5);
 /// The limit in the chart's values.
@@ -45,7 +45,7 @@ pub(crate) async fn failing_clusters_delay_no_other(cluster: &Cluster) -> Result
     }
     apply_all(cluster, &manifests).await?;
     for kind in ["topics.odradek.dev", "users.odradek.dev"] {
-        until(&format!("all {kind} are ready"), LIMIT, async || {
+        until(&format!("all {kind} are ready"), TIMEOUT, async || {
             let ready = "jsonpath={.items[*].status.conditions[?(@.type==\"Ready\")].status}";
             let ready = cluster.kubectl(["get", kind, "-n", NAMESPACE, "-o", ready]).await?;
             let count = ready.split_whitespace().filter(|status| *status == "True").count();
@@ -90,7 +90,7 @@ async fn apply_all(cluster: &Cluster, manifests: &str) -> Result<()> {
     std::fs::write(file.path(), manifests)?;
     let mut command = cluster.kubectl_command(["create", "--save-config=false", "-f"])?;
     command.arg(file.path());
-    odradek_e2e::command::output(command, LIMIT).await.map(drop)
+    odradek_e2e::command::output(command, TIMEOUT).await.map(drop)
 }
 
 /// The most memory that the operator's process has used so far.

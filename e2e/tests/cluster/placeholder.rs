@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use odradek_e2e::cluster::Cluster;
 use odradek_e2e::wait::until;
 
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 const MANIFEST: &str = r"
 apiVersion: v1
@@ -53,7 +53,7 @@ pub(crate) async fn stateful_set_keeps_its_volume(cluster: &Cluster) -> Result<(
         ensure!(count == "3", "{count:?} of 3 pods are ready");
         Ok(())
     };
-    until("three pods run", LIMIT, ready).await?;
+    until("three pods run", TIMEOUT, ready).await?;
     let nodes = get(cluster, "pods", "{.items[*].spec.nodeName}").await?;
     let mut nodes: Vec<&str> = nodes.split_whitespace().collect();
     nodes.sort_unstable();
@@ -62,7 +62,7 @@ pub(crate) async fn stateful_set_keeps_its_volume(cluster: &Cluster) -> Result<(
     let volume = get(cluster, "pvc/data-web-1", "{.spec.volumeName}").await?;
     let uid = get(cluster, "pod/web-1", "{.metadata.uid}").await?;
     cluster.kubectl(["-n", "placeholder", "delete", "pod", "web-1", "--wait=false"]).await?;
-    until("the pod is replaced", LIMIT, async || {
+    until("the pod is replaced", TIMEOUT, async || {
         ensure!(get(cluster, "pod/web-1", "{.metadata.uid}").await? != uid, "the old pod still exists");
         ready().await
     })
@@ -70,10 +70,10 @@ pub(crate) async fn stateful_set_keeps_its_volume(cluster: &Cluster) -> Result<(
     ensure!(get(cluster, "pvc/data-web-1", "{.spec.volumeName}").await? == volume, "the volume was replaced");
 
     let address = get(cluster, "pod/web-0", "{.status.podIP}").await?;
-    until("DNS has the pod's address", LIMIT, async || {
+    until("DNS has the pod's address", TIMEOUT, async || {
         let mut getent = cluster.client_command("getent")?;
         getent.args(["hosts", "web-0.web.placeholder.svc"]);
-        let found = odradek_e2e::command::output(getent, LIMIT).await?;
+        let found = odradek_e2e::command::output(getent, TIMEOUT).await?;
         ensure!(found.contains(&address), "the pod has {address}, DNS has {found:?}");
         Ok(())
     })

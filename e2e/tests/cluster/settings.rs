@@ -17,7 +17,7 @@ const NAME: &str = "tuned";
 const BROKERS: u32 = 3;
 const RETENTION: &str = "log.retention.ms";
 /// Timeout of a run of `kafka-configs`, and until the operator, which asks every 30 s, reports its effect.
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// Timeout until a changed spec has its effect. The kubelet would need up to a minute for a file.
 const SOON: Duration = Duration::from_secs(15);
 
@@ -75,7 +75,7 @@ impl Run<'_> {
 
     async fn overridden(&self) -> Result<()> {
         self.kafka_configs(&["--alter", "--add-config", "log.retention.ms=60000"]).await?;
-        self.reported(0, "Overridden", "--entity-name 1 --delete-config log.retention.ms", LIMIT).await?;
+        self.reported(0, "Overridden", "--entity-name 1 --delete-config log.retention.ms", TIMEOUT).await?;
         self.described(&["log.retention.ms=60000 "]).await?;
         self.kafka_configs(&["--alter", "--delete-config", RETENTION]).await?;
         self.described(&["log.retention.ms=7200000 "]).await
@@ -111,12 +111,12 @@ impl Run<'_> {
     async fn kafka_configs(&self, arguments: &[&str]) -> Result<String> {
         let mut tool = self.clients.java(CONFIGS)?;
         tool.args(["--entity-type", "brokers", "--entity-name", "1"]).args(arguments);
-        command::output(tool, LIMIT).await
+        command::output(tool, TIMEOUT).await
     }
 
     /// Waits until the description of broker 1 has a line that begins with each of these texts.
     async fn described(&self, expected: &[&str]) -> Result<()> {
-        until("broker 1 has the settings", LIMIT, async || {
+        until("broker 1 has the settings", TIMEOUT, async || {
             let all = self.kafka_configs(&["--describe", "--all"]).await?;
             for start in expected {
                 ensure!(all.lines().any(|line| line.trim_start().starts_with(start)), "{start:?} is not in\n{all}");

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use crate::tls::Tls;
 
 /// Timeout of a request, including the connection and the whole response.
-const LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 type Cause = Box<dyn std::error::Error + Send + Sync>;
 
@@ -43,7 +43,7 @@ fn host_and_port(url: &Uri) -> &str {
 /// scheme `https` needs `tls`. Takes at most 10 s.
 pub async fn send(request: Request<Bytes>, tls: Option<&Tls>, max_bytes: usize) -> Result<Response<Bytes>, HttpError> {
     let url = request.uri().clone();
-    let exchanged = timeout(LIMIT, async {
+    let exchanged = timeout(TIMEOUT, async {
         let (tls, default_port) = match url.scheme_str() {
             Some("https") => (Some(tls.ok_or("no authority is trusted")?), 443),
             Some("http") => (None, 80),
@@ -56,7 +56,7 @@ pub async fn send(request: Request<Bytes>, tls: Option<&Tls>, max_bytes: usize) 
             None => exchange(socket, request, max_bytes).await,
         }
     });
-    let response = exchanged.await.unwrap_or_else(|_| Err(format!("no complete response within {LIMIT:?}").into()));
+    let response = exchanged.await.unwrap_or_else(|_| Err(format!("no complete response within {TIMEOUT:?}").into()));
     response.map_err(|cause| HttpError { url: printable(&url), reason: cause.to_string() })
 }
 

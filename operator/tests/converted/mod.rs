@@ -21,7 +21,7 @@ use tokio::process::Command;
 use crate::support::{TestEnvironment, cluster_condition};
 
 /// Longer than any of the scripts takes, also on a busy machine.
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 const STRIMZI: &str = "
 apiVersion: kafka.strimzi.io/v1beta2
@@ -81,7 +81,7 @@ async fn shell(plane: &ControlPlane, script: &str, input: &str) -> Result<String
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().unwrap();
     child.stdin.take().unwrap().write_all(input.as_bytes()).await.unwrap();
-    let output = tokio::time::timeout(LIMIT, child.wait_with_output()).await.unwrap().unwrap();
+    let output = tokio::time::timeout(TIMEOUT, child.wait_with_output()).await.unwrap().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
 }

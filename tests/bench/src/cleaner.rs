@@ -23,7 +23,7 @@ const TOPIC: [(&str, &str); 3] =
 const VALUE_BYTES: [usize; 2] = [1_024, 100];
 /// Records for each key.
 const DUPLICATES: u64 = 5;
-const LIMIT: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The amount of data and the number of runs.
 #[derive(Clone, Debug, Serialize)]
@@ -125,7 +125,7 @@ fn compact(plan: &CleanerPlan, broker: &Broker, topic: &str, value_bytes: usize,
     native::set_topic_settings(&bootstrap, topic, &settings("compact"))?;
     let mut peak = before.resident_bytes;
     while first_dirty_offset(&broker.data_dir(), topic) != Some(active) {
-        ensure!(start.elapsed() < LIMIT, "{topic} was not compacted within {LIMIT:?}");
+        ensure!(start.elapsed() < TIMEOUT, "{topic} was not compacted within {TIMEOUT:?}");
         peak = peak.max(broker.usage()?.resident_bytes);
         std::thread::sleep(Duration::from_millis(10));
     }

@@ -31,7 +31,7 @@ pub(crate) const CLIENT: [(&str, &str); 3] = [
     ("reconnect.backoff.max.ms", "100"),
     ("topic.metadata.refresh.fast.interval.ms", "10"),
 ];
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Counts acknowledged and failed records, and wakes the waiting thread after the last one.
 #[derive(Clone, Debug)]
@@ -54,10 +54,10 @@ impl Counter {
 
     /// Waits for the last acknowledgement and returns its time. `flush` of the producer has a resolution of 100 ms.
     fn wait(&self) -> Result<Instant> {
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + TIMEOUT;
         while self.done() < self.expected {
             let left = deadline.saturating_duration_since(Instant::now());
-            ensure!(!left.is_zero(), "{} of {} records acknowledged within {LIMIT:?}", self.done(), self.expected);
+            ensure!(!left.is_zero(), "{} of {} records acknowledged within {TIMEOUT:?}", self.done(), self.expected);
             std::thread::park_timeout(left);
         }
         let (end, failed) = (Instant::now(), self.failed.load(Ordering::Relaxed));
@@ -108,7 +108,7 @@ fn producer(bootstrap: &str, settings: &[(&str, &str)], records: u64) -> Result<
 /// # Errors
 /// This takes longer than two minutes.
 pub(crate) fn first_acknowledgement(bootstrap: &str, topic: &str) -> Result<Instant> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     // Check the port first, since a client backs off after a refused connection.
     while std::net::TcpStream::connect(bootstrap).is_err() {
         ensure!(Instant::now() < deadline, "the port is still closed");
@@ -272,7 +272,7 @@ fn read(consumer: &BaseConsumer, records: u64) -> Result<Instant> {
                 done += 1;
                 last = Instant::now();
             }
-            None => ensure!(last.elapsed() < LIMIT, "{done} of {records} records read, then nothing for {LIMIT:?}"),
+            None => ensure!(last.elapsed() < TIMEOUT, "{done} of {records} records read, then nothing for {TIMEOUT:?}"),
         }
     }
     Ok(Instant::now())

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Runs kcat with `args`, and returns its output, which is first written to the file `stdout`.
 ///
@@ -25,7 +25,7 @@ pub fn kcat(args: &[&str], stdout: &Path) -> Result<String> {
         .stderr(std::fs::File::create(&errors)?)
         .spawn()
         .context("running kcat (`tools/setup/install clients` installs it)")?;
-    let status = wait_with_deadline(&mut process, LIMIT, "kcat");
+    let status = wait_with_deadline(&mut process, TIMEOUT, "kcat");
     let errors = std::fs::read_to_string(&errors).unwrap_or_default();
     let status = status.with_context(|| format!("kcat {args:?}; stderr: {errors}"))?;
     ensure!(status.success(), "kcat {args:?} exited with {status}; stderr: {errors}");

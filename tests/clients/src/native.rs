@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use crate::history::Acknowledgement;
 
 /// Timeout of a request, which includes the restart of a killed broker.
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The settings of all clients. The back-off is short, so that clients reconnect soon after a restart.
 pub fn configuration(bootstrap: &str) -> ClientConfig {
@@ -75,7 +75,7 @@ pub fn create_replicated_topic(
 /// # Errors
 /// The broker refuses, or does not respond.
 pub fn delete_topic(bootstrap: &str, topic: &str) -> Result<()> {
-    let options = AdminOptions::new().request_timeout(Some(LIMIT)).operation_timeout(Some(LIMIT));
+    let options = AdminOptions::new().request_timeout(Some(TIMEOUT)).operation_timeout(Some(TIMEOUT));
     for result in block_on(Admin::new(bootstrap)?.0.delete_topics(&[topic], &options))? {
         result.map_err(|(name, code)| anyhow::anyhow!("deleting {name}: {code}"))?;
     }
@@ -119,7 +119,7 @@ impl Admin {
         for (name, value) in settings {
             new = new.set(name, value);
         }
-        let options = AdminOptions::new().request_timeout(Some(LIMIT)).operation_timeout(Some(LIMIT));
+        let options = AdminOptions::new().request_timeout(Some(TIMEOUT)).operation_timeout(Some(TIMEOUT));
         let results = block_on(self.0.create_topics([&new], &options))?;
         for result in results {
             result.map_err(|(name, code)| {
@@ -136,7 +136,7 @@ impl Admin {
 /// The broker does not respond, or does not know the topic or the setting.
 pub fn topic_setting(bootstrap: &str, topic: &str, name: &str) -> Result<String> {
     let admin: AdminClient<_> = configuration(bootstrap).create()?;
-    let options = AdminOptions::new().request_timeout(Some(LIMIT));
+    let options = AdminOptions::new().request_timeout(Some(TIMEOUT));
     let topics = [ResourceSpecifier::Topic(topic)];
     let described = block_on(admin.describe_configs(&topics, &options))?.pop().context("no topic described")??;
     let setting = described.get(name).with_context(|| format!("topic {topic} has no setting {name}"))?;
@@ -149,7 +149,7 @@ pub fn topic_setting(bootstrap: &str, topic: &str, name: &str) -> Result<String>
 /// The broker refuses, or does not respond.
 pub fn set_topic_settings(bootstrap: &str, topic: &str, settings: &[(&str, &str)]) -> Result<()> {
     let admin: AdminClient<_> = configuration(bootstrap).create()?;
-    let options = AdminOptions::new().request_timeout(Some(LIMIT));
+    let options = AdminOptions::new().request_timeout(Some(TIMEOUT));
     let mut change = AlterConfig::new(ResourceSpecifier::Topic(topic));
     for (name, value) in settings {
         change = change.set(name, value);
@@ -167,7 +167,7 @@ pub fn set_topic_settings(bootstrap: &str, topic: &str, settings: &[(&str, &str)
 pub fn committed_offsets(bootstrap: &str, group: &str, topic: &str, partitions: i32) -> Result<Vec<Option<i64>>> {
     let mut list = TopicPartitionList::new();
     list.add_partition_range(topic, 0, partitions - 1);
-    let committed = consumer(bootstrap, group, &[])?.committed_offsets(list, LIMIT)?;
+    let committed = consumer(bootstrap, group, &[])?.committed_offsets(list, TIMEOUT)?;
     Ok(committed.elements().iter().map(|element| element.offset().to_raw().filter(|offset| *offset >= 0)).collect())
 }
 
@@ -294,7 +294,7 @@ impl RecordingProducer {
     /// # Errors
     /// The producer rejects the record, or its queue stays full for two minutes.
     pub fn send(&self, topic: &str, number: u32, key: &[u8], value: &[u8]) -> Result<()> {
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + TIMEOUT;
         let mut record = BaseRecord::with_opaque_to(topic, Box::new(number)).key(key).payload(value);
         loop {
             match self.producer.send(record) {
@@ -314,7 +314,7 @@ impl RecordingProducer {
     /// # Errors
     /// This takes longer than two minutes.
     pub fn flush(&self) -> Result<()> {
-        self.producer.flush(LIMIT).context("waiting for acknowledgements")
+        self.producer.flush(TIMEOUT).context("waiting for acknowledgements")
     }
 
     /// The acknowledgements and failures so far.
@@ -342,7 +342,7 @@ pub fn consumer(bootstrap: &str, group: &str, settings: &[(&str, &str)]) -> Resu
 /// The broker does not respond.
 pub fn topics(bootstrap: &str) -> Result<Vec<String>> {
     let client: BaseConsumer = configuration(bootstrap).create()?;
-    let metadata = client.fetch_metadata(None, LIMIT)?;
+    let metadata = client.fetch_metadata(None, TIMEOUT)?;
     Ok(metadata.topics().iter().map(|topic| topic.name().to_owned()).collect())
 }
 
@@ -352,7 +352,7 @@ pub fn topics(bootstrap: &str) -> Result<Vec<String>> {
 /// The broker does not respond.
 pub fn offsets(bootstrap: &str, topic: &str, partition: i32) -> Result<(i64, i64)> {
     let client: BaseConsumer = configuration(bootstrap).create()?;
-    Ok(client.fetch_watermarks(topic, partition, LIMIT)?)
+    Ok(client.fetch_watermarks(topic, partition, TIMEOUT)?)
 }
 
 /// The number of replicas and of in-sync replicas of each partition, in the metadata of each broker. A single

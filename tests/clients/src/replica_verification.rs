@@ -11,7 +11,7 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 /// Timeout for the start of the JVM and the comparison of some megabytes.
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Compares all replicas of the topics that match the regular expression `topics`, up to the high watermark.
 /// Returns the number of compared partitions.
@@ -37,11 +37,11 @@ pub fn replica_verification(bootstrap: &str, topics: &str) -> Result<u32> {
             }
         }
     });
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     let mut output = Vec::new();
     let outcome = loop {
         let Ok(line) = lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) else {
-            break Err(anyhow::anyhow!("not all replicas were compared within {LIMIT:?}: {output:?}"));
+            break Err(anyhow::anyhow!("not all replicas were compared within {TIMEOUT:?}: {output:?}"));
         };
         output.push(line.clone());
         match parse_report(&line) {

@@ -14,7 +14,7 @@ use rdkafka::{ClientContext, TopicPartitionList};
 use crate::native;
 
 /// Timeout of each step. The first one creates `__transaction_state`, and a coordinator may have to move.
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The number of records without an acknowledgement. librdkafka's own `flush` has a resolution of 100 ms.
 #[derive(Clone, Debug, Default)]
@@ -30,9 +30,9 @@ impl Unacknowledged {
     fn wait(&self) -> Result<()> {
         let (count, changed) = &*self.0;
         let count = count.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = changed.wait_timeout_while(count, LIMIT, |count| *count > 0);
+        let waited = changed.wait_timeout_while(count, TIMEOUT, |count| *count > 0);
         let (count, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        ensure!(*count == 0, "{} records without an acknowledgement after {LIMIT:?}", *count);
+        ensure!(*count == 0, "{} records without an acknowledgement after {TIMEOUT:?}", *count);
         Ok(())
     }
 }
@@ -69,7 +69,7 @@ impl TransactionalProducer {
         configuration.set("transactional.id", transactional_id).set("linger.ms", "0");
         let unacknowledged = Unacknowledged::default();
         let client: ThreadedProducer<_> = configuration.create_with_context(unacknowledged.clone())?;
-        client.init_transactions(LIMIT)?;
+        client.init_transactions(TIMEOUT)?;
         Ok(Self { client, unacknowledged })
     }
 
@@ -110,7 +110,7 @@ impl TransactionalProducer {
     /// The transaction was aborted, or the producer fenced.
     pub fn commit(&self) -> Result<()> {
         self.unacknowledged.wait()?;
-        Ok(self.client.commit_transaction(LIMIT)?)
+        Ok(self.client.commit_transaction(TIMEOUT)?)
     }
 }
 
@@ -123,7 +123,7 @@ pub fn read_committed(bootstrap: &str, topic: &str, partition: i32, last: &str) 
     let mut position = TopicPartitionList::new();
     position.add_partition_offset(topic, partition, Offset::Beginning)?;
     consumer.assign(&position)?;
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     let mut values = Vec::new();
     while Instant::now() < deadline {
         let Some(message) = consumer.poll(Duration::from_millis(100)) else { continue };
@@ -132,5 +132,5 @@ pub fn read_committed(bootstrap: &str, topic: &str, partition: i32, last: &str) 
             return Ok(values);
         }
     }
-    bail!("{last} did not arrive in {topic}-{partition} within {LIMIT:?}, only {values:?}")
+    bail!("{last} did not arrive in {topic}-{partition} within {TIMEOUT:?}, only {values:?}")
 }

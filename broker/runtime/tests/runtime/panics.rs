@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use crate::support::cluster::{Cluster, create as create_replicated};
 use crate::support::{batch, config, connect, create, now_ms, produce};
 
-const LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A disk on which these calls panic.
 fn host(folder: &Path, panics: impl Fn(DiskCall<'_>) -> bool + Send + Sync + 'static) -> HostResources {
@@ -40,10 +40,10 @@ async fn a_panic_while_metadata_is_applied_stops_the_broker() {
     let mut client = connect(broker.address("plain").unwrap()).await;
     create(&mut client, "good", 1, &[]).await;
     let creation = tokio::spawn(async move { create(&mut client, "bad", 1, &[]).await });
-    let reason = timeout(LIMIT, failed).await.expect("the broker stops").to_string();
+    let reason = timeout(TIMEOUT, failed).await.expect("the broker stops").to_string();
     assert_eq!(reason, "panic in thread \"images\": panic of the test");
     creation.abort();
-    timeout(LIMIT, broker.shutdown()).await.unwrap();
+    timeout(TIMEOUT, broker.shutdown()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,12 +53,12 @@ async fn a_panic_during_an_append_takes_only_that_partition_offline() {
     create(&mut client, "good", 1, &[]).await;
     create(&mut client, "bad", 1, &[]).await;
     for _ in 0..2 {
-        let refused = timeout(LIMIT, produce(&mut client, "bad", batch(&[b"x"], now_ms()))).await.unwrap();
+        let refused = timeout(TIMEOUT, produce(&mut client, "bad", batch(&[b"x"], now_ms()))).await.unwrap();
         assert_ne!(refused.error_code, 0);
         assert_eq!(produce(&mut client, "good", batch(&[b"x"], now_ms())).await.error_code, 0);
     }
     assert!(timeout(Duration::ZERO, broker.failed()).await.is_err(), "the broker goes on");
-    timeout(LIMIT, broker.shutdown()).await.unwrap();
+    timeout(TIMEOUT, broker.shutdown()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

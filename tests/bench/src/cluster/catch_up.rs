@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 const TOPIC: &str = "missed";
 const PARTITIONS: i32 = 6;
 /// Timeout from the follower's start until it is in sync.
-const LIMIT: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 /// How often the sizes of the follower's files are read.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Block size for the measurements of disk and loopback.
@@ -127,11 +127,11 @@ fn one(plan: &CatchUpPlan, brokers: &mut BrokerProcesses) -> Result<Run> {
             break first.elapsed().as_secs_f64();
         }
         brokers.check_running()?;
-        ensure!(begun.elapsed() < LIMIT, "{has} of {wanted} bytes within {LIMIT:?}");
+        ensure!(begun.elapsed() < TIMEOUT, "{has} of {wanted} bytes within {TIMEOUT:?}");
         std::thread::sleep(POLL_INTERVAL);
     };
     brokers.wait_until_ready()?;
-    brokers.wait_until_in_sync(LIMIT)?;
+    brokers.wait_until_in_sync(TIMEOUT)?;
     let catch_up = wanted.saturating_sub(at_first) as f64 / 1e6 / seconds;
     Ok(Run {
         catch_up,

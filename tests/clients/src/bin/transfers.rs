@@ -17,7 +17,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 /// Timeout of each step, which includes the restart of a killed broker and the end of a predecessor's transaction.
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 const ACCOUNTS: u32 = 12;
 /// One in this number of transactions is aborted after its first record.
 const ABORTED: u32 = 5;
@@ -48,7 +48,7 @@ impl Transfers {
     fn next(&self) -> Result<u32> {
         let mut list = TopicPartitionList::new();
         list.add_partition(&self.topic, self.writer);
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let committed = self.group.committed_offsets(list.clone(), Duration::from_secs(5));
             // The error of a single partition is in its element.
@@ -81,7 +81,7 @@ impl Transfers {
         self.send(number, from, -amount)?;
         if is_aborted || number.is_multiple_of(2) {
             // The log has half a transfer now.
-            self.producer.flush(LIMIT)?;
+            self.producer.flush(TIMEOUT)?;
         }
         if is_aborted {
             return Ok(false);
@@ -90,13 +90,13 @@ impl Transfers {
         let mut offsets = TopicPartitionList::new();
         offsets.add_partition_offset(&self.topic, self.writer, Offset::Offset(i64::from(number) + 1))?;
         let group = self.group.group_metadata().expect("the consumer has a group");
-        repeat(|| self.producer.send_offsets_to_transaction(&offsets, &group, LIMIT))?;
-        repeat(|| self.producer.commit_transaction(LIMIT))?;
+        repeat(|| self.producer.send_offsets_to_transaction(&offsets, &group, TIMEOUT))?;
+        repeat(|| self.producer.commit_transaction(TIMEOUT))?;
         Ok(true)
     }
 
     fn run(&self) -> Result<()> {
-        repeat(|| self.producer.init_transactions(LIMIT)).context("init_transactions")?;
+        repeat(|| self.producer.init_transactions(TIMEOUT)).context("init_transactions")?;
         let mut number = self.next()?;
         writeln!(std::io::stdout(), "continuing at {number}")?;
         for attempt in 1_u32.. {
@@ -116,7 +116,7 @@ impl Transfers {
                     std::thread::sleep(BACKOFF);
                 }
             }
-            repeat(|| self.producer.abort_transaction(LIMIT)).with_context(|| format!("aborting transfer {number}"))?;
+            repeat(|| self.producer.abort_transaction(TIMEOUT)).with_context(|| format!("aborting transfer {number}"))?;
         }
         Ok(())
     }
@@ -124,7 +124,7 @@ impl Transfers {
 
 /// Repeats a step after an error that librdkafka calls retriable: its outcome is not known yet.
 fn repeat(mut step: impl FnMut() -> KafkaResult<()>) -> KafkaResult<()> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match step() {
             Err(KafkaError::Transaction(error)) if error.is_retriable() && Instant::now() < deadline => {

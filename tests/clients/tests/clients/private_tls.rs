@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 const TOPIC: &str = "encrypted";
 const PARTITIONS: i32 = 6;
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -69,7 +69,7 @@ fn response_in_clear_text(brokers: &BrokerProcesses, id: i32) -> Result<u8> {
 
 /// Waits until the log of a broker has a line with all of these words, after `from` bytes.
 fn wait_for_log(brokers: &BrokerProcesses, id: i32, from: usize, words: &[&str]) -> Result<()> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let log = brokers.log(id);
         let lines = log.get(from..).unwrap_or_default();
@@ -88,7 +88,7 @@ fn a_cluster_under_load_changes_to_mutual_tls() -> Result<()> {
     let authority = Authority::new(folder.path(), "authority")?;
     let written = topic(&brokers.bootstrap(), TOPIC, PARTITIONS);
     native::create_replicated_topic(&written.bootstrap, TOPIC, PARTITIONS, 3, &[("min.insync.replicas", "2")])?;
-    let writer = KeyedWriter::start(&written, 500, LIMIT)?;
+    let writer = KeyedWriter::start(&written, 500, TIMEOUT)?;
     let group = KeyedGroup::start(&written, "readers", 1)?;
     for allows_plaintext in [true, false] {
         for id in brokers.ids() {
@@ -96,7 +96,7 @@ fn a_cluster_under_load_changes_to_mutual_tls() -> Result<()> {
             let tls = authority.tls(&format!("broker-{id}"), false, allows_plaintext)?;
             stop_and_start(&mut brokers, id, tls)?;
             brokers.wait_until_ready()?;
-            brokers.wait_until_in_sync(LIMIT)?;
+            brokers.wait_until_in_sync(TIMEOUT)?;
             let alert = 21;
             let expected = if allows_plaintext { 0 } else { alert };
             ensure!(response_in_clear_text(&brokers, id)? == expected, "broker {id}");
@@ -108,7 +108,7 @@ fn a_cluster_under_load_changes_to_mutual_tls() -> Result<()> {
     let results = writer.finish()?;
     ensure!(results.failed.is_empty(), "{:?}", results.failed);
     check_records(&written, &results.acknowledged, results.sent)?;
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     while group.committed_total(PARTITIONS) < i64::from(results.sent) {
         ensure!(Instant::now() < deadline, "the group has not read all records");
         std::thread::sleep(Duration::from_millis(50));
@@ -128,5 +128,5 @@ fn a_cluster_under_load_changes_to_mutual_tls() -> Result<()> {
     }
     stop_and_start(&mut brokers, last, authority.tls("valid", false, false)?)?;
     brokers.wait_until_ready()?;
-    brokers.wait_until_in_sync(LIMIT).map(drop)
+    brokers.wait_until_in_sync(TIMEOUT).map(drop)
 }

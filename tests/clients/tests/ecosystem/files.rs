@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 
 const TOPIC: &str = "lines";
 /// Timeout of each step. Most takes the start of a worker, which has its own.
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 const OPTIONS: WorkerOptions = WorkerOptions { replicas: 1, has_databases: false, is_exactly_once: false };
 
 /// Waits until the file has exactly these lines.
 fn wait_for_lines(worker: &mut ConnectWorker, file: &Path, expected: &str) -> Result<()> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let lines = std::fs::read_to_string(file).unwrap_or_default();
         if lines == expected {
@@ -53,12 +53,12 @@ fn connect_copies_a_file_and_continues_after_a_restart() -> Result<()> {
         "connector.class": "org.apache.kafka.connect.file.FileStreamSourceConnector",
         "file": source, "topic": TOPIC, "key.converter": text, "value.converter": text,
     });
-    worker.create("source", &source_settings, LIMIT)?;
+    worker.create("source", &source_settings, TIMEOUT)?;
     let sink_settings = json!({
         "connector.class": "org.apache.kafka.connect.file.FileStreamSinkConnector",
         "file": target, "topics": TOPIC, "key.converter": text, "value.converter": text,
     });
-    worker.create("sink", &sink_settings, LIMIT)?;
+    worker.create("sink", &sink_settings, TIMEOUT)?;
     wait_for_lines(&mut worker, &target, &lines(0..1_000))?;
     for topic in INTERNAL_TOPICS {
         let policy = native::topic_setting(&broker.bootstrap(), topic, "cleanup.policy")?;

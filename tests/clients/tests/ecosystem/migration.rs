@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use clients::{Run, Stopped, connection};
 use odradek_client_tests::{Broker, Flavor, Process, StartOptions, TLS_AND_SCRAM};
 use serde::Deserialize;
-use shell::{LIMIT, Page, Shell, wait};
+use shell::{TIMEOUT, Page, Shell, wait};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -136,7 +136,7 @@ impl Migration {
     /// The first three steps of the return. Returns both MirrorMakers.
     fn copy_back(&self, mut first: Process) -> Result<[Process; 2]> {
         self.follow("topics.exclude")?;
-        first.terminate(LIMIT)?;
+        first.terminate(TIMEOUT)?;
         self.shell.run("mv mirror-maker.log mirror-maker.first.log")?;
         let first = self.start_mirror_maker("mirror-maker.properties")?;
         self.shell.repeat(self.page.block("grep 'replicating")?, |line| !line.contains("orders-"))?;
@@ -295,7 +295,7 @@ fn clients_move_from_kafka_and_back_as_documented() -> Result<()> {
     shell.repeat(page.block("remaining.sh odradek kafka")?, |output| output == NOTHING_REMAINS)?;
     let returned = migration.orders("kafka")?;
     let producer = Run::producer(shell, "shop.kafka.properties", 3)?;
-    back.terminate(LIMIT)?;
+    back.terminate(TIMEOUT)?;
     // The first MirrorMaker still copies the other topics, so it would have copied `orders` by then.
     shell.run("echo after:2 | odradek produce Audit_Log --key-separator : --command-config kafka.properties")?;
     shell
@@ -309,7 +309,7 @@ fn clients_move_from_kafka_and_back_as_documented() -> Result<()> {
     let consumers = [first_consumer, second_consumer, consumer.stop()?];
 
     // Step 7.
-    forward.terminate(LIMIT)?;
+    forward.terminate(TIMEOUT)?;
     migration.follow("topic delete")?;
     let topics = shell.run("odradek topic list -o json --command-config odradek.properties | jq -r '.[].name'")?;
     // The page names this topic, which a return leaves.

@@ -14,7 +14,7 @@ const PER_SECOND: u32 = 500;
 /// A setting that MirrorMaker copies, before and after its change.
 const RETENTION: [&str; 2] = ["700000000", "800000000"];
 /// Timeout until a step has reached the other cluster.
-const LIMIT: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Both directions; each topic gets the name of its cluster as a prefix. A replication factor of -1 is the default of
 /// the cluster. Without idempotence, which Kafka Connect disables, a retry could write a record twice.
@@ -73,7 +73,7 @@ impl Mirrored {
         wait(mirror_maker, &format!("{} has offsets {expected:?}", self.copy.name), || {
             Ok(ends(&self.copy)? == expected)
         })?;
-        let (original, copy) = (self.original.read_log(LIMIT)?, self.copy.read_log(LIMIT)?);
+        let (original, copy) = (self.original.read_log(TIMEOUT)?, self.copy.read_log(TIMEOUT)?);
         let difference = original.iter().zip(&copy).find(|(original, copy)| original != copy);
         ensure!(original.len() == copy.len() && difference.is_none(), "{} differs: {difference:?}", self.copy.name);
         Ok(original.len())
@@ -97,7 +97,7 @@ impl Mirrored {
 
 /// Waits until `is_done`. An error of the last attempt is part of the message.
 fn wait(mirror_maker: &mut Process, expectation: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         mirror_maker.check_running()?;
         let outcome = is_done();
@@ -106,7 +106,7 @@ fn wait(mirror_maker: &mut Process, expectation: &str, mut is_done: impl FnMut()
         }
         ensure!(
             Instant::now() < deadline,
-            "not within {LIMIT:?}: {expectation}; {outcome:?}; MirrorMaker: {}",
+            "not within {TIMEOUT:?}: {expectation}; {outcome:?}; MirrorMaker: {}",
             mirror_maker.log_tail()
         );
         std::thread::sleep(Duration::from_millis(200));
@@ -125,7 +125,7 @@ fn mirror_maker_copies_both_ways_while_brokers_are_killed() -> Result<()> {
     let (kills, kafka, mut brokers) = (kills::count()?, start_kafka()?, kills::start_brokers()?);
     let (west, east) = (kafka.bootstrap(), brokers.bootstrap());
     let mirrored = [Mirrored::new("west", &west, &east), Mirrored::new("east", &east, &west)];
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     keyed::create(&mirrored[0].original, 1, &[("retention.ms", RETENTION[0])], deadline)?;
     let settings = [("retention.ms", RETENTION[0]), ("min.insync.replicas", "2")];
     keyed::create(&mirrored[1].original, 3, &settings, deadline)?;
@@ -135,7 +135,7 @@ fn mirror_maker_copies_both_ways_while_brokers_are_killed() -> Result<()> {
     let mut mirror_maker = start_mirror_maker(&properties, folder.path())?;
     let start = |mirrored: &Mirrored| -> Result<_> {
         let topic = &mirrored.original;
-        Ok((KeyedWriter::start(topic, PER_SECOND, LIMIT)?, KeyedGroup::start(topic, &mirrored.group, 1)?))
+        Ok((KeyedWriter::start(topic, PER_SECOND, TIMEOUT)?, KeyedGroup::start(topic, &mirrored.group, 1)?))
     };
     let clients = [start(&mirrored[0])?, start(&mirrored[1])?];
     for mirrored in &mirrored {

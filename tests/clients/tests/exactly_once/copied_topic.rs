@@ -9,7 +9,7 @@ use rdkafka::message::Message;
 use std::time::{Duration, Instant};
 
 /// Timeout of each step.
-const LIMIT: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 
 pub(crate) struct CopiedTopic {
     pub(crate) original: Topic,
@@ -20,7 +20,7 @@ pub(crate) struct CopiedTopic {
 /// The values of each partition.
 fn read(topic: &Topic, isolation: Isolation) -> Result<Vec<Vec<String>>> {
     let mut values = vec![Vec::new(); topic.partitions as usize];
-    topic.read(isolation, LIMIT, |message| {
+    topic.read(isolation, TIMEOUT, |message| {
         let value = std::str::from_utf8(message.payload().context("no value")?)?;
         values[message.partition() as usize].push(value.to_owned());
         Ok(())
@@ -52,7 +52,7 @@ impl CopiedTopic {
 
     /// Waits until about a third is copied. Calls `check` meanwhile.
     pub(crate) fn wait_for_a_third(&self, mut check: impl FnMut() -> Result<()>) -> Result<()> {
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             // The ends include markers and aborted records. There is an error while a broker is down.
             let offsets = native::topic_offsets(&self.copy.bootstrap, self.copy.name, self.copy.partitions);
@@ -61,7 +61,7 @@ impl CopiedTopic {
                 return Ok(());
             }
             check()?;
-            ensure!(Instant::now() < deadline, "only {size} of {} records within {LIMIT:?}", self.records);
+            ensure!(Instant::now() < deadline, "only {size} of {} records within {TIMEOUT:?}", self.records);
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -70,17 +70,17 @@ impl CopiedTopic {
     /// aborted transactions. Calls `check_running` meanwhile.
     #[expect(clippy::print_stdout, reason = "the numbers show that there was work")]
     pub(crate) fn check(&self, mut check_running: impl FnMut() -> Result<()>) -> Result<()> {
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + TIMEOUT;
         let copy = loop {
             let copy = read(&self.copy, Isolation::Committed)?;
             if count(&copy) >= self.records as usize {
                 break copy;
             }
             check_running()?;
-            ensure!(Instant::now() < deadline, "{} of {} records within {LIMIT:?}", count(&copy), self.records);
+            ensure!(Instant::now() < deadline, "{} of {} records within {TIMEOUT:?}", count(&copy), self.records);
             std::thread::sleep(Duration::from_millis(500));
         };
-        self.copy.wait_for_the_last_transaction(LIMIT)?;
+        self.copy.wait_for_the_last_transaction(TIMEOUT)?;
         let original = read(&self.original, Isolation::Committed)?;
         for (partition, (original, copy)) in original.iter().zip(&copy).enumerate() {
             let difference = original.iter().zip(copy).find(|(original, copy)| original != copy);

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// More than the two members and a killed one, since a copier that gets no partition exits.
 const PARTITIONS: i32 = 6;
 /// Timeout of each step.
-const LIMIT: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 
 fn start_copier(copy: &CopiedTopic, id: u32, folder: &Path) -> Result<Process> {
     let (name, partition) = (format!("copier-{id}"), "-1");
@@ -39,7 +39,7 @@ fn check_copiers(bootstrap: &str, replicas: i32, records: u32) -> Result<()> {
     copy.wait_for_a_third(|| killed.check_running().and_then(|()| other.check_running()))?;
     killed.kill();
     for mut copier in [start(0)?, other] {
-        let status = copier.wait(LIMIT)?;
+        let status = copier.wait(TIMEOUT)?;
         ensure!(status.success(), "a copier exited with {status}: {}", copier.log_tail());
     }
     copy.check(|| Ok(()))

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// Timeout of each step.
-const LIMIT: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 const LINES: u32 = 3_000;
 /// All lines take a minute, so that brokers are killed meanwhile.
 const LINE_INTERVAL: Duration = Duration::from_millis(20);
@@ -78,7 +78,7 @@ fn words(line: u32) -> [String; 3] {
 /// All counts of each word, in the order of the log.
 fn read_counts(output: &Topic) -> Result<BTreeMap<String, Vec<i64>>> {
     let mut counts: BTreeMap<String, Vec<i64>> = BTreeMap::new();
-    output.read(Isolation::Committed, LIMIT, |message| {
+    output.read(Isolation::Committed, TIMEOUT, |message| {
         let word = std::str::from_utf8(message.key().context("no key")?)?;
         let count = i64::from_be_bytes(message.payload().context("no value")?.try_into()?);
         counts.entry(word.to_owned()).or_default().push(count);
@@ -112,7 +112,7 @@ fn check_word_count(input: &Topic, output: &Topic) -> Result<()> {
     producer.flush()?;
     let failed = &producer.deliveries().failed;
     ensure!(failed.is_empty(), "lines failed: {:?}", failed.first());
-    let (deadline, total) = (Instant::now() + LIMIT, LINES as usize * 3);
+    let (deadline, total) = (Instant::now() + TIMEOUT, LINES as usize * 3);
     let counts = loop {
         let counts = read_counts(output)?;
         let read: usize = counts.values().map(Vec::len).sum();
@@ -120,7 +120,7 @@ fn check_word_count(input: &Topic, output: &Topic) -> Result<()> {
             break counts;
         }
         running.check_running()?;
-        ensure!(Instant::now() < deadline, "{read} of {total} counts within {LIMIT:?}: {}", running.log_tail());
+        ensure!(Instant::now() < deadline, "{read} of {total} counts within {TIMEOUT:?}: {}", running.log_tail());
         std::thread::sleep(Duration::from_secs(1));
     };
     for (word, expected) in &expected {

@@ -21,7 +21,7 @@ const WRITERS: usize = 3;
 const MINIMUM: u32 = 30;
 /// Timeout until all transactions have ended. Those of the last writers end by their timeout, which the coordinator
 /// checks every 10 s.
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// How the writers run.
 struct Workload<'a> {
@@ -70,11 +70,11 @@ impl<'a> Writers<'a> {
 
     /// Waits until each writer has committed a transfer, so that the internal topics exist.
     fn wait_for_the_first(&mut self) -> Result<()> {
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + TIMEOUT;
         for writer in 0..WRITERS {
             while self.acknowledged(writer)? == 0 {
                 self.running[writer].check_running()?;
-                ensure!(Instant::now() < deadline, "writer {writer} has committed nothing within {LIMIT:?}");
+                ensure!(Instant::now() < deadline, "writer {writer} has committed nothing within {TIMEOUT:?}");
                 std::thread::sleep(Duration::from_millis(20));
             }
         }
@@ -110,7 +110,7 @@ impl<'a> Writers<'a> {
     /// Kills all writers. Those that were replaced must have exited by themselves.
     fn finish(&mut self) -> Result<()> {
         for replaced in &mut self.replaced {
-            let status = replaced.wait(LIMIT).context("a writer whose transactional id has a successor")?;
+            let status = replaced.wait(TIMEOUT).context("a writer whose transactional id has a successor")?;
             ensure!(!status.success(), "a writer ended without an error");
         }
         for writer in &mut self.running {
@@ -141,9 +141,9 @@ impl<'a> Writers<'a> {
 fn finish(writers: &mut Writers<'_>) -> Result<Ledger> {
     writers.finish()?;
     let topic = writers.workload.topic;
-    let took = topic.wait_for_the_last_transaction(LIMIT)?;
+    let took = topic.wait_for_the_last_transaction(TIMEOUT)?;
     println!("the last transactions ended after {:.1} s", took.as_secs_f64());
-    let ledger = Ledger::read(topic, Isolation::Committed, LIMIT)?;
+    let ledger = Ledger::read(topic, Isolation::Committed, TIMEOUT)?;
     ledger.check()?;
     let offsets = native::committed_offsets(&topic.bootstrap, "transfers", topic.name, WRITERS as i32)?;
     let mut total = 0;
@@ -156,7 +156,7 @@ fn finish(writers: &mut Writers<'_>) -> Result<Ledger> {
     }
     ensure!(total >= MINIMUM, "there were only {total} transfers");
     // Without transactions the same check fails.
-    let uncommitted = Ledger::read(topic, Isolation::Uncommitted, LIMIT)?.check();
+    let uncommitted = Ledger::read(topic, Isolation::Uncommitted, TIMEOUT)?.check();
     println!("read_uncommitted: {}", uncommitted.err().context("no transaction was aborted")?);
     Ok(ledger)
 }
@@ -175,10 +175,10 @@ fn check_transfers(workload: &Workload<'_>) -> Result<()> {
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| {
             let is_last = |seen: &Ledger| {
-                let is_complete = |(last, at): &(Ledger, Instant)| last == seen || at.elapsed() > LIMIT;
+                let is_complete = |(last, at): &(Ledger, Instant)| last == seen || at.elapsed() > TIMEOUT;
                 last.get().is_some_and(is_complete) || has_failed.load(Ordering::Relaxed)
             };
-            Ledger::follow(workload.topic, LIMIT, is_last)
+            Ledger::follow(workload.topic, TIMEOUT, is_last)
         });
         let written = (|| {
             writers.wait_for_the_first()?;

@@ -10,14 +10,14 @@ use anyhow::{Context, Result, ensure};
 use odradek_client_tests::http;
 
 /// The default `scrape_timeout` of Prometheus.
-const LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The text of a scrape.
 pub(crate) struct Scrape(String);
 
 impl Scrape {
     pub(crate) fn of(address: SocketAddr) -> Result<Self> {
-        let response = http::request(address, LIMIT, "GET", "/metrics", "")?;
+        let response = http::request(address, TIMEOUT, "GET", "/metrics", "")?;
         ensure!(response.status == 200, "status {}: {}", response.status, response.body);
         Ok(Self(response.body))
     }
@@ -58,8 +58,8 @@ impl Scrape {
 
 /// Scrapes with the headers of Prometheus, and returns the bytes of the compressed response.
 pub(crate) fn scrape_compressed(address: SocketAddr) -> Result<usize> {
-    let mut stream = TcpStream::connect_timeout(&address, LIMIT)?;
-    stream.set_read_timeout(Some(LIMIT))?;
+    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     let accept = "Accept: application/openmetrics-text;version=1.0.0\r\nAccept-Encoding: gzip";
     stream.write_all(format!("GET /metrics HTTP/1.0\r\n{accept}\r\n\r\n").as_bytes())?;
     let mut response = Vec::new();

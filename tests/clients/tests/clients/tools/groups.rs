@@ -11,7 +11,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use std::time::{Duration, Instant};
 
 /// Timeout for a rebalance.
-const LIMIT: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(crate) fn groups(script: &mut Script<'_>) -> Result<()> {
     commit(script, "readers", &[(1, 7), (2, 5)])?;
@@ -136,7 +136,7 @@ fn with_members(script: &mut Script<'_>) -> Result<()> {
     commit(script, "active", &[(1, 7)])?;
     let consumer: BaseConsumer = native::consumer(&script.bootstrap(), "active", &[])?;
     consumer.subscribe(&[MOVED])?;
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     while consumer.assignment()?.count() == 0 {
         ensure!(Instant::now() < deadline, "the consumer got no partitions");
         if let Some(Err(error)) = consumer.poll(Duration::from_millis(100)) {

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 /// Timeout for changes of the cluster: a session of Apache Kafka (9 s), the election of its controller, and the
 /// start of a node on a busy machine.
-const LIMIT: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// Settings of both clusters, so that steps do not wait for a rebalance, and ACLs can be created.
 const SETTINGS: [(&str, &str); 3] = [
     ("group.initial.rebalance.delay.ms", "0"),
@@ -170,14 +170,14 @@ impl<'a> Script<'a> {
         args: &[&str],
         is_expected: impl Fn(&[String]) -> bool,
     ) -> Result<ToolRun> {
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let run = self.run(tool, args)?;
             if run.status == 0 && is_expected(&self.names.step(name, &run).lines) {
                 self.record(name, &run)?;
                 return Ok(run);
             }
-            ensure!(Instant::now() < deadline, "{name}: not the expected output within {LIMIT:?}: {run:?}");
+            ensure!(Instant::now() < deadline, "{name}: not the expected output within {TIMEOUT:?}: {run:?}");
             std::thread::sleep(Duration::from_millis(100));
         }
     }
@@ -209,7 +209,7 @@ impl<'a> Script<'a> {
     /// Waits until the metadata fulfils a condition.
     pub(crate) fn wait_for(&self, what: &str, condition: impl Fn(&rdkafka::metadata::Metadata) -> bool) -> Result<()> {
         let client: BaseConsumer = odradek_client_tests::native::configuration(&self.bootstrap()).create()?;
-        let deadline = Instant::now() + LIMIT;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             // This may fail while brokers start or stop.
             let metadata = client.fetch_metadata(None, Duration::from_secs(5));
@@ -217,7 +217,7 @@ impl<'a> Script<'a> {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                bail!("waiting for {what}: not within {LIMIT:?}");
+                bail!("waiting for {what}: not within {TIMEOUT:?}");
             }
             std::thread::sleep(Duration::from_millis(100));
         }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The applications that move: Kafka's verifiable producer and consumer, which print each of their records.
 
-use super::shell::{LIMIT, Shell, wait};
+use super::shell::{TIMEOUT, Shell, wait};
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::Process;
 use serde::Deserialize;
@@ -72,7 +72,7 @@ impl Run {
 
     /// Stops the program. A producer waits for its acknowledgements, a consumer commits its offsets.
     pub(super) fn stop(mut self) -> Result<Stopped> {
-        self.process.terminate(LIMIT)?;
+        self.process.terminate(TIMEOUT)?;
         let at = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis().try_into()?;
         Ok(Stopped { events: self.events()?, at })
     }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 const PAGE: &str = include_str!("../../../../../docs/migrate.md");
 /// Timeout of each step.
-pub(super) const LIMIT: Duration = Duration::from_mins(5);
+pub(super) const TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The scripts of Kafka's tools, with their main classes.
 const SCRIPTS: [(&str, &str); 5] = [
@@ -96,7 +96,7 @@ impl Shell {
         self.write("stderr", "")?;
         let command = self.command(&format!("exec >stdout\n{script}"))?;
         let mut process = Process::start(script, command, &self.path("stderr"))?;
-        let status = process.wait(LIMIT)?;
+        let status = process.wait(TIMEOUT)?;
         ensure!(status.success(), "{status}: {script}\n{}", process.log_tail());
         self.read("stdout")
     }
@@ -113,11 +113,11 @@ impl Shell {
 
 /// Repeats an attempt until it succeeds. Returns the last error after the timeout.
 pub(super) fn wait<T>(expectation: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match attempt() {
             Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(500)),
-            outcome => return outcome.with_context(|| format!("not within {LIMIT:?}: {expectation}")),
+            outcome => return outcome.with_context(|| format!("not within {TIMEOUT:?}: {expectation}")),
         }
     }
 }

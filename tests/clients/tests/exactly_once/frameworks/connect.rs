@@ -14,14 +14,14 @@ const LINES: u32 = 20_000;
 const BATCH: u32 = 50;
 const KILLS: u32 = 3;
 /// Timeout of each step.
-const LIMIT: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Waits until the topic has at least this number of records. Markers count as records.
 fn wait_for_records(worker: &mut ConnectWorker, topic: &Topic, records: u32) -> Result<()> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     while native::offsets(&topic.bootstrap, topic.name, 0)?.1 < i64::from(records) {
         worker.check_running()?;
-        ensure!(Instant::now() < deadline, "less than {records} records within {LIMIT:?}: {}", worker.log_tail());
+        ensure!(Instant::now() < deadline, "less than {records} records within {TIMEOUT:?}: {}", worker.log_tail());
         std::thread::sleep(Duration::from_millis(10));
     }
     Ok(())
@@ -29,7 +29,7 @@ fn wait_for_records(worker: &mut ConnectWorker, topic: &Topic, records: u32) -> 
 
 fn read(topic: &Topic) -> Result<Vec<String>> {
     let mut lines = Vec::new();
-    topic.read(Isolation::Committed, LIMIT, |message| {
+    topic.read(Isolation::Committed, TIMEOUT, |message| {
         lines.push(std::str::from_utf8(message.payload().context("no value")?)?.to_owned());
         Ok(())
     })?;
@@ -56,7 +56,7 @@ fn connect_copies_each_line_once_although_its_worker_is_killed() -> Result<()> {
         "exactly.once.support": "required",
         "file": file, "topic": topic.name, "batch.size": BATCH, "key.converter": text, "value.converter": text,
     });
-    worker.create("source", &settings, LIMIT)?;
+    worker.create("source", &settings, TIMEOUT)?;
     for kill in 1..=KILLS {
         wait_for_records(&mut worker, &topic, LINES / (KILLS + 1) * kill)?;
         worker.kill();
@@ -64,13 +64,13 @@ fn connect_copies_each_line_once_although_its_worker_is_killed() -> Result<()> {
     }
     wait_for_records(&mut worker, &topic, LINES)?;
     // Markers count as records above, so the last lines may still be missing.
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     let copied = loop {
         let copied = read(&topic)?;
         if copied.len() >= lines.len() {
             break copied;
         }
-        ensure!(Instant::now() < deadline, "{} of {LINES} lines within {LIMIT:?}: {}", copied.len(), worker.log_tail());
+        ensure!(Instant::now() < deadline, "{} of {LINES} lines within {TIMEOUT:?}: {}", copied.len(), worker.log_tail());
         std::thread::sleep(Duration::from_millis(500));
     };
     let difference = lines.iter().zip(&copied).find(|(line, copied)| line != copied);

@@ -10,7 +10,7 @@ const RECORDS: u32 = 20_000;
 /// One for each subtask at least.
 const PARTITIONS: i32 = 4;
 /// Timeout of the job. It takes about 20 s for the records, and up to 10 s for each restart.
-const LIMIT: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 /// Flink asks for one hour, which Apache Kafka refuses by default.
 const KAFKAS_MAX_TIMEOUT_MS: &str = "900000";
 
@@ -25,7 +25,7 @@ fn flink_copies_each_record_once_although_its_job_fails() -> Result<()> {
     let timeout = if flavor == Flavor::Odradek { "0" } else { KAFKAS_MAX_TIMEOUT_MS };
     let arguments = [&copy.original.bootstrap, copy.original.name, copy.copy.name, timeout];
     let mut job = programs::start_flink(&arguments, &folder.path().join("flink.log"))?;
-    let status = job.wait(LIMIT)?;
+    let status = job.wait(TIMEOUT)?;
     ensure!(status.success(), "the job exited with {status}: {}", job.log_tail());
     copy.check(|| Ok(()))
 }
