@@ -222,7 +222,7 @@ impl Reader {
         }
     }
 
-    /// Starts to read partitions, at the committed offsets if there are any. Returns the present ends if the command
+    /// Starts to read partitions, at the committed offsets if there are any. Returns the current ends if the command
     /// ends there.
     async fn start(
         &mut self,

@@ -12,6 +12,7 @@ mod login;
 mod plan;
 mod ports;
 mod ready;
+mod reconciler;
 mod security;
 
 use std::ffi::OsString;
@@ -31,14 +32,19 @@ use odradek_runtime::{logging, signals};
 use cluster::Cluster;
 use console::{Console, ConsoleOptions};
 use control::ControlSocket;
-use files::{FileOptions, Files, Overrides, Reconciler};
+use files::{FileOptions, Files, Overrides};
 use plan::Plan;
 use ports::{ExtraListener, ListenAddress};
 use ready::Ready;
+use reconciler::Reconciler;
 use security::SecurityOptions;
 
 use crate::output::{Output, UsageError};
 use crate::runtime;
+
+/// Broker settings that differ from Kafka's defaults. Each test of a developer waits for this delay, so it is short. It
+/// still lets members that start together join the same generation.
+const BROKER_DEFAULTS: [(&str, &str); 1] = [("group.initial.rebalance.delay.ms", "100")];
 
 /// Maximum number of brokers in one process. Each has its own threads and memory budgets. Only five brokers vote on
 /// metadata, so larger clusters behave alike.

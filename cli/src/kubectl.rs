@@ -111,7 +111,7 @@ impl KubectlOptions {
     }
 
     /// Changes an object by a JSON merge patch (RFC 7386), and returns the result. With `dry_run` the API server checks
-    /// the change and the user's rights, and stores nothing.
+    /// the change and the user's permissions, and stores nothing.
     pub(crate) async fn patch(&self, object: &Object, patch: &Value, dry_run: bool) -> anyhow::Result<Resource> {
         let (manager, patch) = (format!("--field-manager={FIELD_MANAGER}"), format!("--patch={patch}"));
         let options = &["--type=merge", &manager, &patch, if dry_run { "--dry-run=server" } else { "--dry-run=none" }];

@@ -6,6 +6,7 @@ use std::os::fd::AsFd as _;
 
 use anyhow::bail;
 use clap::ValueEnum;
+pub(crate) use odradek_admin::format_bytes as size;
 use serde::Serialize;
 use thiserror::Error;
 use tokio::io::Interest;
@@ -92,18 +93,6 @@ pub(crate) fn duration(seconds: i64) -> String {
         seconds @ 7200..172_800 => format!("{}h", seconds / 3600),
         seconds => format!("{}d", seconds / 86_400),
     }
-}
-
-/// A number of bytes in the largest unit that it fills.
-pub(crate) fn size(bytes: i64) -> String {
-    let (mut amount, mut unit) = (bytes as f64, "B");
-    for larger in ["KiB", "MiB", "GiB", "TiB"] {
-        if amount < 1024.0 {
-            break;
-        }
-        (amount, unit) = (amount / 1024.0, larger);
-    }
-    if amount < 10.0 && unit != "B" { format!("{amount:.1} {unit}") } else { format!("{amount:.0} {unit}") }
 }
 
 /// The value, or `-` if there is none.

@@ -15,9 +15,7 @@ use kube::runtime::watcher::Event;
 /// Identifies an object by namespace and name; a re-created object has the same one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct NamespacedName {
-    /// The namespace.
     pub namespace: String,
-    /// The name.
     pub name: String,
 }
 

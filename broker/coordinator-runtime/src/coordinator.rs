@@ -48,7 +48,6 @@ pub enum Output<C, R, A> {
         token: AppendToken,
         /// The records.
         batch: ValidatedBatch,
-        /// The leader epoch.
         leader_epoch: LeaderEpoch,
     },
     /// Do what only this kind of coordinator asks for. The leader epoch is that of the coordinator.

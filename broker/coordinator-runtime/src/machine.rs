@@ -20,9 +20,7 @@ pub trait CoordinatorMachine: Debug + Sized + Send + 'static {
     const TOPIC: &'static str;
     /// The settings of this kind of coordinator.
     type Settings: Clone + Debug + Send + Sync;
-    /// A request.
     type Request;
-    /// Its response.
     type Response: Debug + Send;
     /// What only this kind asks its caller to do; [`std::convert::Infallible`] if there is nothing.
     type Action: Debug + Send;
@@ -121,7 +119,6 @@ pub enum Effect<R, A = Infallible> {
     Reply {
         /// The request. Each token gets exactly one reply.
         token: RequestToken,
-        /// The response.
         response: R,
     },
     /// Append the records to the journal as one batch (acks=all). The journal has the batches in the order of the effects.
@@ -137,7 +134,6 @@ pub enum Effect<R, A = Infallible> {
     AppendMarker {
         /// Passed back with the outcome.
         token: AppendToken,
-        /// The marker.
         marker: TransactionMarker,
     },
     /// Something that only this kind of coordinator asks for.

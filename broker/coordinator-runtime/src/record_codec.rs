@@ -29,7 +29,7 @@ impl<'a> RecordReader<'a> {
         Self { what, bytes, position: 0 }
     }
 
-    /// The error for an invalid value before the present position.
+    /// The error for an invalid value before the current position.
     pub fn malformed(&self) -> MalformedRecord {
         MalformedRecord { what: self.what, position: self.position }
     }
@@ -183,7 +183,6 @@ impl RecordWriter {
         self.bytes.put_slice(bytes);
     }
 
-    /// An unsigned varint.
     pub fn unsigned_varint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.bytes.put_u8(value as u8 | 0x80);

@@ -15,7 +15,6 @@ pub struct JournalGroups {
     pub journal: i32,
     /// Rebalances since its coordinator was loaded.
     pub rebalances: u64,
-    /// The groups.
     pub groups: Vec<GroupSize>,
 }
 

@@ -11,6 +11,7 @@ mod describing;
 mod expiry;
 mod group_record;
 mod join;
+mod journal_change;
 mod journalling;
 mod member;
 mod memory;

@@ -16,7 +16,6 @@ pub type GroupEffect = Effect<GroupResponse>;
 
 /// A request for one group. Its type determines that of the response.
 pub trait TypedRequest: Into<GroupRequest> {
-    /// The response.
     type Response;
 
     /// The response to a request of this type; `None` if it belongs to another type.
@@ -219,7 +218,6 @@ pub struct MemberIdentity {
 pub struct LeaveGroup {
     /// The group.
     pub group_id: Arc<str>,
-    /// The members.
     pub members: Vec<MemberIdentity>,
 }
 
@@ -252,7 +250,6 @@ pub struct TopicCommit {
     pub topic: Arc<str>,
     /// The topic's id, [`TopicId::ZERO`] if unknown.
     pub topic_id: TopicId,
-    /// The partitions.
     pub partitions: Vec<PartitionCommit>,
 }
 
@@ -281,7 +278,6 @@ pub struct OffsetCommit {
 /// member before that (KAFKA-15784).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TxnOffsetCommit {
-    /// The producer.
     pub producer: ProducerIdAndEpoch,
     /// The group.
     pub group_id: Arc<str>,
@@ -322,7 +318,6 @@ pub struct TopicFetch {
     pub topic: Arc<str>,
     /// The topic's current id; [`TopicId::ZERO`] matches any stored id.
     pub topic_id: TopicId,
-    /// The partitions.
     pub partitions: Vec<i32>,
 }
 
@@ -361,7 +356,6 @@ pub struct TopicOffsets {
     pub topic: Arc<str>,
     /// As in the request, or zero if all topics were requested: the server sets the current id.
     pub topic_id: TopicId,
-    /// The partitions.
     pub partitions: Vec<FetchedOffset>,
 }
 

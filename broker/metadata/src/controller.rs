@@ -26,6 +26,7 @@ mod create_topics;
 mod delete_topics;
 mod elect_leaders;
 mod feature_level;
+mod heartbeat;
 mod internal_topics;
 mod maintenance;
 mod manual_assignment;
@@ -36,10 +37,10 @@ mod partition_health;
 mod partition_updates;
 mod placement;
 mod planted;
+mod previous_process;
 mod reassignment;
 mod register_broker;
 mod sessions;
-mod stop_proof;
 mod topic_settings;
 mod transition;
 mod typed_command;
@@ -61,12 +62,11 @@ pub use alter_settings::{AlterSettings, AlterSettingsError, ResourceChanges, Set
 pub use broker_state::{BrokerState, BrokerStateError, ChangeBrokerState, UnregisterBroker};
 pub use capacity::{CapacityError, MAX_METADATA_BYTES};
 pub use create_partitions::{CreatePartitions, CreatePartitionsError, NewPartitions};
-pub use create_topics::{
-    CreateTopicError, CreateTopics, CreatedTopic, MAX_PARTITIONS_PER_REQUEST, NewTopic, default_replication_factor,
-};
+pub use create_topics::{CreateTopicError, CreateTopics, CreatedTopic, NewTopic, default_replication_factor};
 pub use delete_topics::{DeleteTopicError, DeleteTopics, DeletedTopic, TopicReference};
 pub use elect_leaders::{ElectLeaders, ElectLeadersError, ElectionKind};
 pub use feature_level::{UpdateFeatureLevel, UpdateFeatureLevelError};
+pub use heartbeat::{Heartbeat, LeaderlessLog, ReplicaLogEnd};
 pub use may_stop::{AffectedPartition, AffectedPartitions, MayStop, StopReason, StopVerdict, may_stop};
 pub use min_isr::{default_min_isr, default_min_isr_for_replicas, effective_min_isr};
 use odradek_model::{BrokerEpoch, ClusterId, Timestamp, TopicDefaults, TopicOverrides};
@@ -78,17 +78,21 @@ pub use reassignment::{
 };
 pub use register_broker::{RegisterBroker, RegisterBrokerError};
 pub use sessions::{
-    BrokerSessions, BrokerStateChange, Heartbeat, HeartbeatOutcome, HeartbeatReply, MonotonicMs, Probe,
-    SESSION_TIMEOUT_MS, StaleHeartbeat,
+    BrokerSessions, BrokerStateChange, HeartbeatOutcome, HeartbeatReply, Probe, SESSION_TIMEOUT_MS, StaleHeartbeat,
 };
 pub use topic_settings::is_topic_setting_supported;
 pub use transition::BrokerStateReason;
 pub use typed_command::{FeatureLevelTooLow, TypedCommand, typed_reply};
-pub use unclean_recovery::{
-    LeaderlessLog, RecoveredPartition, ReplicaLogEnd, UNCLEAN_RECOVERY_TIMEOUT_MS, leaderless_logs,
-};
+pub use unclean_recovery::{RecoveredPartition, UNCLEAN_RECOVERY_TIMEOUT_MS, leaderless_logs};
 
 use crate::{Image, REPLICATION_FEATURE_LEVEL, Record, SECURITY_FEATURE_LEVEL, SUPPORTED_FEATURE_LEVEL};
+
+/// Monotonic time in milliseconds, with an arbitrary origin.
+pub type MonotonicMs = i64;
+
+/// Maximum number of partitions that one request may create (`ReplicationControlManager.MAX_PARTITIONS_PER_BATCH`).
+/// With records of under 100 bytes a batch is about 1 MB.
+pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 
 /// Configuration of the controller.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -258,7 +262,6 @@ pub enum ControllerReply {
 pub struct Decision<R> {
     /// The records; may be empty.
     pub records: Vec<Record>,
-    /// The reply.
     pub reply: R,
 }
 

@@ -63,9 +63,7 @@ pub const TRANSACTIONS_FEATURE_LEVEL: u32 = 5;
 pub struct Endpoint {
     /// The listener's name, e.g. `PLAIN`.
     pub listener: String,
-    /// The host.
     pub host: String,
-    /// The port.
     pub port: u16,
     /// Kafka's id of the security protocol: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
     pub security_protocol: i16,
@@ -93,7 +91,6 @@ pub struct BrokerImage {
     pub directory_id: DirectoryId,
     /// Advertised addresses.
     pub endpoints: Vec<Endpoint>,
-    /// The rack.
     pub rack: Option<String>,
     /// The kernel's boot id at registration; empty if unknown.
     pub boot_id: String,
@@ -128,7 +125,6 @@ impl BrokerImage {
 /// A replica that has left the ISR. It had all records that were committed until then.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LastKnownReplica {
-    /// The broker.
     pub broker: BrokerId,
     /// Whether it was the leader.
     pub was_leader: bool,
@@ -212,9 +208,7 @@ pub(crate) const FLUSH_EACH: &str = "1";
 /// A topic with its partitions and settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicImage {
-    /// The name.
     pub name: TopicName,
-    /// The id.
     pub id: TopicId,
     /// The partitions by index. Versions of the topic share the unchanged ones.
     pub partitions: VectorSync<Arc<PartitionImage>>,
@@ -266,7 +260,6 @@ impl BrokerSettingsScope {
 /// The controller named by the newest epoch record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ControllerImage {
-    /// The broker id.
     pub broker_id: BrokerId,
     /// Identifies the process, as in the Lease.
     pub incarnation: String,
@@ -375,7 +368,6 @@ impl Image {
         self.topic_ids.get(name).and_then(|id| self.topics.get(id))
     }
 
-    /// A topic by id.
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.get(&id)
     }
@@ -386,7 +378,6 @@ impl Image {
         self.collision_forms.get(&name.collision_form())
     }
 
-    /// A partition.
     pub fn partition(&self, key: TopicIdPartition) -> Option<&Arc<PartitionImage>> {
         self.topic_by_id(key.topic)?.partitions.get(usize::try_from(key.partition).ok()?)
     }

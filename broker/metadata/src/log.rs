@@ -35,6 +35,7 @@ use replication::MAX_RECENT_BATCHES;
 pub use replication::MetadataBatch;
 use thiserror::Error;
 
+pub(crate) use self::snapshot::MAX_BYTES as MAX_SNAPSHOT_BYTES;
 use crate::records::RecordError;
 use crate::{ApplyError, Image, Record};
 
@@ -538,7 +539,7 @@ fn sync_segment(disk: &dyn Disk, dir: &Path, file: &dyn DiskFile) -> Result<(), 
     })
 }
 
-/// Reads a whole segment. Snapshots bound its size; see the module documentation.
+/// Reads a whole segment. Snapshots bound its size.
 fn read_all(file: &Arc<dyn DiskFile>) -> Result<Vec<u8>, DiskError> {
     let mut bytes = Vec::new();
     file.read_append(&mut bytes, file.len()? as usize, 0)?;

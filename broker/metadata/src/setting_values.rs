@@ -56,7 +56,7 @@ pub struct BrokerSettingEntry {
 }
 
 impl BrokerSettings {
-    /// The present value of a number setting that can be changed without a restart, on this broker.
+    /// The current value of a number setting that can be changed without a restart, on this broker.
     pub fn current_number(&self, image: &Image, broker: BrokerId, name: &str) -> i64 {
         let value = BrokerLayers::new(image, broker, &self.configured).get(name);
         value.and_then(|text| text.trim().parse().ok()).unwrap_or_else(|| self.number(name))

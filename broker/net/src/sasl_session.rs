@@ -82,7 +82,7 @@ impl SaslSession {
         self.is_authenticated.load(Ordering::Relaxed)
     }
 
-    /// The present state.
+    /// The current state.
     pub fn state(&self) -> MutexGuard<'_, SaslState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -46,7 +46,7 @@ pub enum ClientAuth {
 pub struct TlsServer {
     client_auth: ClientAuth,
     /// Finds the user's name in the certificate of a client; `None` for the private listener, where the names in
-    /// certificates give no rights.
+    /// certificates give no permissions.
     mapping: Option<PrincipalMapping>,
     /// The public keys by which the private listener knows the operator.
     operator_keys: RwLock<Vec<SubjectPublicKeyInfoDer<'static>>>,
@@ -223,7 +223,7 @@ mod tests {
             quota.admit([10, 0, 0, 1].into(), &Arc::default()).await.unwrap(),
             quota.admit([10, 0, 0, 2].into(), &Arc::default()).await.unwrap(),
         );
-        let waiting = poll_in_turns(&turns, tokio::time::sleep(Duration::from_millis(50)), &mut first);
+        let waiting = poll_in_turns(&turns, tokio::time::sleep(Duration::from_mins(1)), &mut first);
         let other = async {
             tokio::time::sleep(Duration::from_millis(10)).await;
             poll_in_turns(&turns, std::future::ready(7), &mut second).await

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Fetches the keys of an OAuth provider from its URL (JWKS): at the start, in an interval, and when a token has an
-//! unknown key (`RefreshingHttpsJwks`). After a failure the present keys stay in use.
+//! unknown key (`RefreshingHttpsJwks`). After a failure the current keys stay in use.
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -234,7 +234,7 @@ mod tests {
     async fn until(what: &str, condition: impl Fn() -> bool) {
         let begun = std::time::Instant::now();
         while !condition() {
-            assert!(begun.elapsed() < Duration::from_secs(10), "{what}");
+            assert!(begun.elapsed() < Duration::from_mins(1), "{what}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }

@@ -28,7 +28,6 @@ pub trait Brokers: Debug + Send + Sync {
 /// The broker that hosts a replica.
 #[derive(Clone, Debug)]
 pub struct LocalBroker {
-    /// Its id.
     pub id: BrokerId,
     /// `replica.lag.time.max.ms`: a follower that was not caught up for longer leaves the ISR.
     pub replica_lag_time_max_ms: i64,

@@ -55,7 +55,6 @@ pub enum AppendError {
         "producer {producer_id} has no state here and begins with sequence number {sequence}; retry the oldest batch"
     )]
     FirstSequenceUnconfirmed {
-        /// Producer id.
         producer_id: odradek_model::ProducerId,
         /// First sequence number of the batch.
         sequence: i32,
@@ -202,7 +201,6 @@ pub enum DeleteRecordsError {
     OffsetOutOfRange {
         /// Offset in the request.
         offset: Offset,
-        /// The high watermark.
         high_watermark: Offset,
     },
     /// REQUEST_TIMED_OUT 7: the records are deleted here, but too many requests wait already.

@@ -8,7 +8,6 @@ use odradek_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch};
 /// The metadata of a partition that another broker leads.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Followership {
-    /// The leader.
     pub leader: BrokerId,
     /// Rises with each election.
     pub leader_epoch: LeaderEpoch,
@@ -28,7 +27,6 @@ pub struct RequestNumber(pub u64);
 pub struct FetchPlan {
     /// Number of the request.
     pub number: RequestNumber,
-    /// The leader.
     pub leader: BrokerId,
     /// Leader epoch that the follower knows.
     pub leader_epoch: LeaderEpoch,
@@ -45,7 +43,6 @@ pub struct FetchPlan {
 pub struct OffsetsPlan {
     /// Number of the request.
     pub number: RequestNumber,
-    /// The leader.
     pub leader: BrokerId,
     /// Leader epoch that the follower knows.
     pub leader_epoch: LeaderEpoch,
@@ -85,7 +82,6 @@ pub enum LeaderFetchResponse {
     },
     /// The logs diverge. This is the largest epoch in the leader's log at or below the follower's last one.
     Diverging {
-        /// The epoch.
         epoch: LeaderEpoch,
         /// The offset at which it ends in the leader's log.
         end_offset: Offset,

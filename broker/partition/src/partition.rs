@@ -105,14 +105,12 @@ pub enum PartitionEffect {
     WakeProduce {
         /// The waiting request.
         token: WaitToken,
-        /// Its outcome.
         outcome: ProduceOutcome,
     },
     /// Respond to a DeleteRecords request.
     WakeDeletion {
         /// The waiting request.
         token: WaitToken,
-        /// Its outcome.
         outcome: DeleteOutcome,
     },
     /// Call [`Partition::start_flush`], run the flush without the partition's lock, then call

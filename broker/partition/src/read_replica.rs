@@ -7,7 +7,6 @@ use odradek_model::{BrokerId, Offset};
 /// A follower that a consumer may read from, as its leader knows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReadReplica<'a> {
-    /// The broker.
     pub broker: BrokerId,
     /// Its rack; `None` if it has none, is not live, or is not reachable for the client.
     pub rack: Option<&'a str>,

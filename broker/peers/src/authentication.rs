@@ -87,7 +87,6 @@ impl fmt::Debug for ClusterSecret {
 /// The identity that this broker authenticates with.
 #[derive(Debug, Clone)]
 pub struct PeerIdentity {
-    /// The cluster id.
     pub cluster_id: ClusterId,
     /// The broker and its process.
     pub broker: BrokerIncarnation,

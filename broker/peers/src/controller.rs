@@ -47,7 +47,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The controller's reply to a command, sent after everything that it depends on is committed.
 #[derive(Debug)]
 pub struct CommittedReply<R = ControllerReply> {
-    /// The reply.
     pub reply: R,
     /// The epoch of the controller that replied.
     pub epoch: ControllerEpoch,
@@ -151,7 +150,6 @@ pub enum NodeEvent {
     ConnectionLost(BrokerId),
     /// The discovery has found these brokers, in place of the ones that it found earlier.
     BrokersDiscovered {
-        /// The brokers.
         brokers: BTreeSet<BrokerId>,
         /// Whether all running brokers were asked.
         is_complete: bool,

@@ -68,7 +68,7 @@ pub enum PeerLane {
     Leadership,
     /// Liveness checks.
     Liveness,
-    /// Questions of partitions to a transaction coordinator.
+    /// Verifications (KIP-890) that partitions request from a transaction coordinator.
     Transactions(u8),
     /// Markers of a transaction coordinator.
     Markers,

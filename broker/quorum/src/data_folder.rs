@@ -97,7 +97,6 @@ pub enum DataFolderError {
     Formatted {
         /// The folder.
         path: PathBuf,
-        /// Its identity.
         identity: Box<Identity>,
     },
     /// The caller could not prepare its files. The format can be repeated.

@@ -121,7 +121,6 @@ pub struct VolumeSpace {
 pub struct ReplicaSpec<'a> {
     /// The topic name.
     pub topic: &'a TopicName,
-    /// The topic id.
     pub topic_id: TopicId,
     /// The partition index.
     pub index: i32,
@@ -138,7 +137,6 @@ pub struct ReplicaSpec<'a> {
     pub is_new: bool,
 }
 
-/// An opened log.
 #[derive(Debug)]
 pub struct OpenedLog {
     /// The partition's state machine with the log.

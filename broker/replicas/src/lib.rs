@@ -18,8 +18,8 @@ pub mod replication;
 
 pub use metadata_cache::{APPLY_TIMEOUT, MetadataCache};
 pub use replica::{
-    AppendFailure, ConsumerView, PendingAppend, PendingDeletion, ProducerHold, Replica, ReplicaContext, ReplicaParts,
-    ReplicaStatus, Replicator, RequestWait, StartedResponse, TransactionQuestion, TransactionQuestions,
+    AppendFailure, ConsumerView, PendingAppend, PendingDeletion, PendingVerification, ProducerHold, Replica,
+    ReplicaContext, ReplicaParts, ReplicaStatus, Replicator, RequestWait, StartedResponse, VerificationQueue,
 };
 pub use replica_manager::{ReplicaManager, ReplicaManagerParts};
 pub use replicas::{Replicas, TopicReplicas};

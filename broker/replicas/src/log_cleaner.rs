@@ -54,7 +54,7 @@ impl LogCleaner {
         Self { replicas, settings, metrics, hash_secret, default_bytes, failed: BTreeMap::new() }
     }
 
-    /// The present value of a setting, which can be changed without a restart.
+    /// The current value of a setting, which can be changed without a restart.
     fn setting(&self, name: &str) -> i64 {
         self.settings.current_number(&self.replicas.image(), self.replicas.id, name)
     }

@@ -83,7 +83,6 @@ pub struct ReplicaMetrics {
     pub isr_shrinks: Counter,
     /// Changes that added replicas.
     pub isr_expands: Counter,
-    /// The log cleaner.
     pub log_cleaner: LogCleanerMetrics,
 }
 

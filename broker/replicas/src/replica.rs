@@ -35,7 +35,7 @@ use crate::metrics::{ReplicaMetrics, TopicMetrics};
 pub use self::roles::{ConsumerView, PendingDeletion, StartedResponse};
 pub use self::status::ReplicaStatus;
 use self::status::{PartitionGuard, PublishedStatus};
-pub use self::transactions::{ProducerHold, TransactionQuestion, TransactionQuestions};
+pub use self::transactions::{PendingVerification, ProducerHold, VerificationQueue};
 pub use self::writes::PendingAppend;
 
 /// Why a produced batch is not acknowledged.
@@ -105,8 +105,7 @@ pub struct ReplicaContext {
     /// Fetchers, ISR changes and read barriers.
     pub replicator: Arc<dyn Replicator>,
     /// Where partitions ask transaction coordinators.
-    pub transaction_questions: TransactionQuestions,
-    /// The clock.
+    pub verifications: VerificationQueue,
     pub clock: Arc<dyn Clock>,
     /// The metrics of all replicas.
     pub metrics: Arc<ReplicaMetrics>,

@@ -31,7 +31,7 @@ use crate::folder::ReplicaFolder;
 use crate::log_cleaner::LogCleaner;
 use crate::metadata_cache::MetadataCache;
 use crate::metrics::ReplicaMetrics;
-use crate::replica::{ReplicaContext, TransactionQuestions};
+use crate::replica::{ReplicaContext, VerificationQueue};
 use crate::replicas::Replicas;
 use crate::replication::{ControllerChannel, ReplicaClient, Replication, TaskContext};
 
@@ -40,7 +40,6 @@ const FLUSH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct ReplicaManager {
-    /// The replicas.
     pub replicas: Arc<Replicas>,
     /// Fetchers, ISR changes and read barriers.
     pub replication: Arc<Replication>,
@@ -74,7 +73,7 @@ pub struct ReplicaManagerParts {
     pub failure: Arc<FatalFailure>,
     pub runtime: Handle,
     /// Where partitions ask transaction coordinators.
-    pub transaction_questions: TransactionQuestions,
+    pub verifications: VerificationQueue,
     /// Maximum decompressed size of a produced batch.
     pub decompressed_bytes_max: usize,
     /// Memory that the log cleaner may use by default.
@@ -97,7 +96,7 @@ impl ReplicaManager {
                 disk_threads: Arc::clone(&disk_threads),
                 failure: parts.failure,
                 replicator: Arc::clone(&replication) as _,
-                transaction_questions: parts.transaction_questions,
+                verifications: parts.verifications,
                 clock: Arc::clone(&parts.clock),
                 metrics: Arc::clone(&parts.metrics),
                 decompressed_bytes_max: parts.decompressed_bytes_max,

@@ -62,7 +62,6 @@ impl TopicReplicas {
 pub struct Replicas {
     /// This broker.
     pub id: BrokerId,
-    /// The clock.
     pub clock: Arc<dyn Clock>,
     /// The metadata that the replicas have applied.
     pub metadata: Arc<MetadataCache>,
@@ -106,7 +105,6 @@ impl Replicas {
         self.maps.read().unwrap_or_else(PoisonError::into_inner).by_name.get(name).cloned()
     }
 
-    /// A topic by id.
     pub fn topic_by_id(&self, id: TopicId) -> Option<Arc<TopicReplicas>> {
         self.maps.read().unwrap_or_else(PoisonError::into_inner).by_id.get(&id).cloned()
     }

@@ -93,7 +93,7 @@ impl Cluster {
         at_most(what, applying, 4 * MAX_METADATA_BYTES)
     }
 
-    /// What a broker needs that starts with a snapshot of the present metadata.
+    /// What a broker needs that starts with a snapshot of the current metadata.
     fn check_start(&self) -> Result<(), String> {
         let records = self.image.to_records();
         at_most("bytes of the snapshot", encoded_len(&records), MAX_METADATA_BYTES + FIXED_BYTES)?;

@@ -100,7 +100,6 @@ pub enum FetcherStep {
     Send {
         /// ListOffsets, to be sent first.
         offsets: Vec<PartitionRequest<OffsetsPlan>>,
-        /// Fetch.
         fetch: Option<FetcherRequest>,
     },
     /// Send nothing before this time, or before a partition is added or resumed.
@@ -228,7 +227,6 @@ impl Fetcher {
         self.id
     }
 
-    /// The leader.
     pub fn leader(&self) -> BrokerId {
         self.id.leader
     }

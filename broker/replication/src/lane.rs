@@ -19,9 +19,7 @@ pub enum Lane {
 /// Identifies a fetcher.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct FetcherId {
-    /// The leader.
     pub leader: BrokerId,
-    /// The lane.
     pub lane: Lane,
 }
 

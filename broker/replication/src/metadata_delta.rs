@@ -28,7 +28,6 @@ pub struct MetadataDelta<'a> {
 pub struct PartitionDelta<'a> {
     /// The partition.
     pub key: TopicIdPartition,
-    /// Its topic.
     pub topic: &'a Arc<TopicImage>,
     /// Its state in the new image.
     pub partition: &'a Arc<PartitionImage>,
@@ -182,7 +181,7 @@ pub trait MetadataApplier {
         reassigned: &[&PartitionDelta<'_>],
     ) -> Vec<Self::Closed>;
 
-    /// Writes the checkpoints of the present replicas.
+    /// Writes the checkpoints of the current replicas.
     fn write_checkpoints(&mut self, reason: CheckpointReason);
 
     /// Deletes the folders of closed replicas.

@@ -50,7 +50,7 @@ impl Session {
         self.epoch > 0 && !self.is_invalid
     }
 
-    /// Makes the next request name all partitions and close the present session.
+    /// Makes the next request name all partitions and close the current session.
     pub(crate) fn invalidate(&mut self) {
         self.is_invalid = true;
     }

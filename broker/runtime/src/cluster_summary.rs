@@ -10,7 +10,6 @@ use odradek_peers::controller::ControllerStatus;
 pub struct ClusterSummary {
     /// End offset of the image. The summary with the highest one is the newest.
     pub end: i64,
-    /// The controller epoch.
     pub controller_epoch: i64,
     /// Whether this broker considers itself the active controller. If several do, the highest epoch is right.
     pub is_controller: bool,

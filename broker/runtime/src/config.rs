@@ -115,7 +115,6 @@ pub struct Config {
     pub cluster_id: Option<ClusterId>,
     /// `broker.id`.
     pub broker_id: i32,
-    /// The data folder.
     pub data_folder: PathBuf,
     /// Kafka listeners.
     pub listeners: Vec<ListenerConfig>,

@@ -53,22 +53,17 @@ use self::reconnections::Reconnections;
 pub(crate) use self::transactions::TransactionInbox;
 pub use self::transactions::Transactions;
 
-/// A broker.
 #[derive(Debug)]
 pub struct Broker {
     /// The broker id.
     pub id: BrokerId,
-    /// The cluster id.
     pub cluster_id: ClusterId,
-    /// The settings.
     pub settings: BrokerSettings,
     /// The bound addresses, by listener name.
     pub listeners: Vec<(String, SocketAddr)>,
-    /// The clock.
     pub clock: Arc<dyn Clock>,
     /// The source of random numbers.
     pub random: Arc<dyn Random>,
-    /// The metrics.
     pub metrics: Arc<Metrics>,
     /// The metadata that this broker has applied.
     pub metadata: Arc<MetadataCache>,
@@ -90,9 +85,7 @@ pub struct Broker {
     pub peers: Arc<Peers>,
     /// Allocates producer ids.
     pub producer_ids: ProducerIdManager,
-    /// Fetch sessions.
     pub fetch_sessions: FetchSessions,
-    /// Client quotas.
     pub client_quotas: ClientQuotas,
     /// Memory budget for responses.
     pub reads: Arc<Budget>,
@@ -168,7 +161,7 @@ impl Broker {
     pub fn new(parts: BrokerParts) -> Arc<Self> {
         let group_settings = group_settings(&parts.settings, parts.coordinator_memory);
         let (coordinators, _) = GroupCoordinators::new(group_settings, Arc::clone(&parts.clock), parts.runtime.clone());
-        let (transactions, transaction_questions) = Transactions::new(
+        let (transactions, verifications) = Transactions::new(
             &parts.settings,
             parts.coordinator_memory,
             Arc::clone(&parts.clock),
@@ -184,7 +177,7 @@ impl Broker {
             health: Arc::clone(&parts.health),
             failure: Arc::clone(&parts.failure),
             runtime: parts.runtime.clone(),
-            transaction_questions,
+            verifications,
             // Compaction needs up to four times as much: a quarter of the memory limit, of which reads may take an
             // eighth.
             decompressed_bytes_max: (parts.reads.total() / 2).clamp(16 << 20, MAX_DECOMPRESSED_BYTES),

@@ -80,7 +80,7 @@ impl Dispatcher {
         self.start_on_request_thread(connection, Box::new(move || this.handle(handler, request, body, &owned)))
     }
 
-    /// Checks the rights of the client. Then handles the request, or forwards it.
+    /// Checks the permissions of the client. Then handles the request, or forwards it.
     fn handle<R: Authorize>(
         &self,
         handler: Handler<R>,

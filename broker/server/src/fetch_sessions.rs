@@ -193,7 +193,6 @@ pub(crate) enum IncludedPartitions {
 /// The number of sessions and of their partitions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SessionCounts {
-    /// Sessions.
     pub sessions: usize,
     /// Partitions of all sessions.
     pub partitions: usize,

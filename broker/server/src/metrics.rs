@@ -75,9 +75,7 @@ pub(crate) struct LabelledCounts {
 /// All metrics of one broker.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    /// The replicas.
     pub replicas: Arc<ReplicaMetrics>,
-    /// Transactions.
     pub transactions: TransactionMetrics,
     /// The label and the number of requests, by API key.
     pub(crate) requests: BTreeMap<i16, (&'static str, Counter)>,

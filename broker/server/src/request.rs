@@ -22,7 +22,6 @@ pub struct RequestContext<'a> {
     pub version: i16,
     /// The request header.
     pub header: &'a RequestHeader,
-    /// The connection.
     pub connection: &'a ConnectionContext,
     /// Size of the request, with its header.
     pub request_bytes: usize,

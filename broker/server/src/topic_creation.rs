@@ -45,7 +45,6 @@ pub(crate) fn auto_create_topic(broker: &Arc<Broker>, name: &str) {
 pub(crate) enum InternalTopic {
     /// Groups and their offsets.
     Offsets,
-    /// Transactions.
     Transactions,
 }
 

@@ -14,8 +14,8 @@
 //! 3. Repeat a request whose response is [`TransactionResponse::NeedsProducerId`] with a new producer id.
 //! 4. Run the read barrier of the journal for a response that is [`TransactionResponse::Unconfirmed`].
 //!
-//! Two more state machines connect brokers: [`QuestionSender`] asks coordinators for the partitions of a broker, and
-//! [`SharedResponses`] decides when a broker responds to the markers and the questions of another one.
+//! Two more state machines connect brokers: [`VerificationSender`] asks coordinators for the partitions of a broker, and
+//! [`SharedResponses`] decides when a broker responds to the markers and the verifications of another one.
 //!
 //! The crate must not depend on the wire protocol, tokio, clocks or randomness. Behaviour follows Kafka 4.4
 //! (`TransactionCoordinator`, `TransactionMetadata`, `TransactionStateManager`, `TransactionMarkerChannelManager`).
@@ -26,10 +26,10 @@ mod marker_sender;
 mod messages;
 mod metadata;
 mod planted;
-mod question_sender;
 mod records;
 mod settings;
 mod shared_responses;
+mod verification_sender;
 
 pub use coordinator::{
     IdPattern, InvalidIdPattern, TransactionCoordinator, TransactionDescription, TransactionFilter, TransactionSummary,
@@ -45,7 +45,9 @@ pub use messages::{
 pub use metadata::{TopicPartitions, TransactionState};
 #[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;
-pub use question_sender::{Answer, QUESTION_TIMEOUT_MS, QuestionLane, QuestionRequest, QuestionSender};
 pub use records::RecordError;
 pub use settings::TransactionSettings;
 pub use shared_responses::{BegunRequest, PART_TIMEOUT_MS, Part, SharedResponses};
+pub use verification_sender::{
+    Answer, VERIFICATION_TIMEOUT_MS, VerificationLane, VerificationRequest, VerificationSender,
+};

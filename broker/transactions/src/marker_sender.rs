@@ -47,18 +47,12 @@ pub enum MarkerOutput {
     Send(MarkerRequest),
     /// Tell the coordinator ([`TransactionCoordinator::markers_written`](crate::TransactionCoordinator::markers_written))
     /// that these partitions need no marker any more: they have it, or are deleted.
-    Written {
-        /// The transaction.
-        transaction: EndedTransaction,
-        /// Its partitions.
-        partitions: TopicPartitions,
-    },
+    Written { transaction: EndedTransaction, partitions: TopicPartitions },
 }
 
 /// The markers for one broker. Each has another producer id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MarkerRequest {
-    /// The broker.
     pub broker: BrokerId,
     /// Markers with their partitions.
     pub markers: Vec<(TransactionMarker, TopicPartitions)>,
@@ -69,11 +63,8 @@ pub struct MarkerRequest {
 pub struct MarkerResponse {
     /// The producer id of the marker.
     pub producer_id: ProducerId,
-    /// The topic.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
-    /// The outcome.
     pub outcome: MarkerOutcome,
 }
 
@@ -162,7 +153,7 @@ impl MarkerSender {
         self.unassigned.keys().next().map(|(at, _)| *at)
     }
 
-    /// Assigns markers to the present leaders of their partitions, and returns what the caller has to do. To be called
+    /// Assigns markers to the current leaders of their partitions, and returns what the caller has to do. To be called
     /// after each other method, and at [`Self::next_deadline`].
     pub fn poll(&mut self, leader: impl Fn(&str, i32) -> PartitionLeader, now: MonotonicTime) -> Vec<MarkerOutput> {
         while let Some(entry) = self.unassigned.first_entry().filter(|entry| entry.key().0 <= now) {

@@ -29,7 +29,6 @@ pub enum TransactionRequest {
 /// InitProducerId with a transactional id: fences earlier producers, and aborts their transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InitProducerId {
-    /// The transactional id.
     pub transactional_id: Arc<str>,
     /// Time after which the coordinator aborts an open transaction.
     pub timeout_ms: i32,
@@ -42,9 +41,7 @@ pub struct InitProducerId {
 /// AddPartitionsToTxn for one transactional id, or AddOffsetsToTxn with the group's partition of `__consumer_offsets`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AddPartitions {
-    /// The transactional id.
     pub transactional_id: Arc<str>,
-    /// The producer.
     pub producer: ProducerIdAndEpoch,
     /// The partitions, which must exist.
     pub partitions: TopicPartitions,
@@ -53,9 +50,7 @@ pub struct AddPartitions {
 /// AddPartitionsToTxn with `VerifyOnly` for one transactional id (KIP-890).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VerifyPartitions {
-    /// The transactional id.
     pub transactional_id: Arc<str>,
-    /// The producer.
     pub producer: ProducerIdAndEpoch,
     /// The partitions to which the producer writes.
     pub partitions: TopicPartitions,
@@ -64,9 +59,7 @@ pub struct VerifyPartitions {
 /// EndTxn.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EndTransaction {
-    /// The transactional id.
     pub transactional_id: Arc<str>,
-    /// The producer.
     pub producer: ProducerIdAndEpoch,
     /// Whether the transaction is committed.
     pub is_commit: bool,
@@ -96,7 +89,6 @@ pub enum TransactionResponse {
 /// for each coordinator that sends its markers.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct EndedTransaction {
-    /// The transactional id.
     pub transactional_id: Arc<str>,
     /// The producer of the markers. With [`TransactionVersion::V2`] the epoch is that of its next transaction.
     pub producer: ProducerIdAndEpoch,
@@ -107,7 +99,6 @@ pub struct EndedTransaction {
 /// Write a marker to each partition of an ended transaction, and report the partitions that have it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SendMarkers {
-    /// The transaction.
     pub transaction: EndedTransaction,
     /// Whether it is committed.
     pub is_commit: bool,
@@ -118,7 +109,6 @@ pub struct SendMarkers {
 }
 
 impl TransactionRequest {
-    /// The transactional id.
     pub fn transactional_id(&self) -> &Arc<str> {
         match self {
             Self::InitProducerId(request) => &request.transactional_id,

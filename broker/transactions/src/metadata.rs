@@ -80,7 +80,7 @@ pub(crate) struct TransactionMetadata {
     pub(crate) producer: ProducerIdAndEpoch,
     /// The producer id before the last change. After a change of the producer id it identifies repeated requests.
     pub(crate) previous_producer_id: ProducerId,
-    /// In `PREPARE_*`, the producer id of the next transaction if the epochs of the present one are exhausted.
+    /// In `PREPARE_*`, the producer id of the next transaction if the epochs of the current one are exhausted.
     pub(crate) next_producer_id: ProducerId,
     /// Empty unless the transaction is open or in `PREPARE_*`.
     pub(crate) partitions: TopicPartitions,
@@ -130,7 +130,7 @@ impl TransactionMetadata {
         }
     }
 
-    /// After InitProducerId, with `producer` for the next transaction: the present one if the request is repeated.
+    /// After InitProducerId, with `producer` for the next transaction: the current one if the request is repeated.
     /// `last_epoch` is the epoch that the client named.
     pub(crate) fn initialized(
         &self,

@@ -24,6 +24,6 @@ pub enum PlantedBug {
     RefusedWithoutBarrier,
     /// With the first protocol, an abort fails if AddPartitions was refused and the previous transaction is committed.
     AbortAfterRefusedAddFails,
-    /// The response to a broker's markers or questions waits for all partitions, however long one of them takes.
+    /// The response to a broker's markers or verifications waits for all partitions, however long one of them takes.
     ResponseAwaitsStuckPartition,
 }

@@ -15,7 +15,7 @@ use odradek_model::MonotonicTime;
 
 use crate::marker_sender::MARKER_TIMEOUT_MS;
 use crate::planted::PlantedBug;
-use crate::question_sender::QUESTION_TIMEOUT_MS;
+use crate::verification_sender::VERIFICATION_TIMEOUT_MS;
 
 /// How long a response waits for a partition that was not slow: about a hundred times a commit on a healthy one.
 const FIRST_WAIT_MS: i64 = 500;
@@ -88,9 +88,9 @@ impl<C, O> SharedResponses<C, O> {
         Self::new(MARKER_TIMEOUT_MS)
     }
 
-    /// For the questions of partitions. A part is a transactional id, and its partition is the coordinator's journal.
-    pub fn for_questions() -> Self {
-        Self::new(QUESTION_TIMEOUT_MS)
+    /// For the verifications of partitions. A part is a transactional id, and its partition is the coordinator's journal.
+    pub fn for_verifications() -> Self {
+        Self::new(VERIFICATION_TIMEOUT_MS)
     }
 
     fn new(sender_timeout_ms: i64) -> Self {

@@ -57,7 +57,7 @@ pub struct SourceTopic {
 pub struct Options {
     /// Where the resources go.
     pub target: Target,
-    /// The path of the file with the present password, by user name. Other users get new passwords.
+    /// The path of the file with the current password, by user name. Other users get new passwords.
     pub password_files: BTreeMap<String, String>,
 }
 

@@ -10,9 +10,9 @@ use odradek_client::ClientConfig;
 use odradek_console::{ClusterStatus, LoginOptions, Options, Owners, Platform, Server};
 use tokio::sync::watch;
 
-use super::files::Reconciler;
 use super::plan::Plan;
 use super::ports::{self, Bound, ListenAddress};
+use super::reconciler::Reconciler;
 use super::security::ClientFiles;
 use crate::connection::read_config;
 use crate::console::DEFAULT_PORT;

@@ -33,7 +33,6 @@ const MAX_CONNECTIONS: usize = super::MAX_BROKERS as usize;
 /// File name extension of control sockets.
 const EXTENSION: &str = ".sock";
 
-/// A request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "verb", rename_all = "camelCase", deny_unknown_fields)]
 pub(super) enum Request {

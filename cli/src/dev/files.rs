@@ -1,21 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek dev --file`: brokers that behave as the `Cluster`, `Topic` and `User` resources in YAML files say, by the
-//! code of the operator, without Kubernetes.
-mod broker_access;
+//! code of the operator, without Kubernetes. Reads the files; `reconciler` applies them.
 mod cluster;
-mod desired;
-mod reconciler;
-mod resources;
-mod secrets;
-mod users;
+pub(super) mod resources;
+pub(super) mod secrets;
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::Args;
 
 pub(super) use cluster::LocalCluster;
-pub(super) use reconciler::{Reconciler, print};
 
 use super::security::beside;
 use resources::Resources;
@@ -46,14 +42,14 @@ pub(super) struct FileOptions {
 
 /// The resources of the files, and what the command line says about them.
 pub(super) struct Files {
-    paths: Vec<PathBuf>,
+    pub(super) paths: Vec<PathBuf>,
     /// The content from which the resources were read.
-    texts: Vec<(PathBuf, String)>,
-    resources: Resources,
+    pub(super) texts: Vec<(PathBuf, String)>,
+    pub(super) resources: Resources,
     pub(super) cluster: LocalCluster,
     /// The Secrets of Users.
-    users: SecretFolder,
-    overrides: Overrides,
+    pub(super) users: SecretFolder,
+    pub(super) overrides: Overrides,
 }
 
 /// Options of the command line that take precedence over the Cluster.
@@ -89,4 +85,9 @@ impl FileOptions {
         };
         Ok(Files { paths: self.files.clone(), texts, resources, cluster, users: SecretFolder(users), overrides })
     }
+}
+
+/// Prints a line for the user. The standard output has only the ready message.
+pub(super) fn print(line: &str) {
+    let _ = writeln!(std::io::stderr(), "odradek dev: {}", line.replace('\n', " "));
 }

@@ -15,7 +15,7 @@ use odradek_runtime::{BoundSockets, PRIVATE_LISTENER, SharedCluster};
 use super::files::{self, LocalCluster};
 use super::ports::{self, Bound, ListenAddress};
 use super::security::Security;
-use super::{Options, PRIVATE_MODE};
+use super::{BROKER_DEFAULTS, Options, PRIVATE_MODE};
 use crate::output::UsageError;
 
 /// Name of the client listener.
@@ -24,9 +24,6 @@ const CLIENT_LISTENER: &str = "plain";
 pub(super) const EXTRA_LISTENER: &str = "extra";
 /// Address of the private listeners; port 0 selects free ports.
 const PRIVATE_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-/// Broker settings that differ from Kafka's defaults. Each test of a developer waits for this delay, so it is short. It
-/// still lets members that start together join the same generation.
-pub(super) const BROKER_DEFAULTS: [(&str, &str); 1] = [("group.initial.rebalance.delay.ms", "100")];
 /// Prefix of the brokers' subdirectories if there are several brokers.
 const BROKER_PREFIX: &str = "broker-";
 /// The identity file in a broker's data folder.

@@ -6,8 +6,8 @@ use std::io::Write as _;
 use super::cluster::Cluster;
 use super::console::Console;
 use super::control::ControlSocket;
-use super::files::Reconciler;
 use super::plan::{EXTRA_LISTENER, Plan};
+use super::reconciler::Reconciler;
 use super::security::ClientFiles;
 use crate::output::Output;
 

@@ -18,7 +18,7 @@ pub(crate) struct Resource {
 }
 
 impl Resource {
-    /// Whether the status describes the present spec.
+    /// Whether the status describes the current spec.
     pub(crate) fn is_observed(&self) -> bool {
         self.status.observed_generation >= self.metadata.generation
     }

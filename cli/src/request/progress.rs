@@ -54,7 +54,7 @@ pub(super) fn of(change: &Change, requested: &Resource, resource: &Resource) -> 
     state(change.action, resource).map_or(Progress::NotObserved, Progress::Pending)
 }
 
-/// Whether the status describes the present spec, and a restart if that is the request. The status has the id of a
+/// Whether the status describes the current spec, and a restart if that is the request. The status has the id of a
 /// rebalance only at its end.
 fn is_observed(change: &Change, resource: &Resource) -> bool {
     let restart = resource.status.rollout.as_ref().and_then(|rollout| rollout.restart.as_ref());

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The brokers of a Cluster by zone, as text. Does no I/O.
-use super::page::{BOLD, Health, PLAIN, Page};
+use super::page::{BOLD, Health, PLAIN, Page, number};
 use super::summary::Summary;
-use super::text::number;
 use crate::kubectl::resource::Broker;
 use crate::output::count;
 

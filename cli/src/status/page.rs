@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use jiff::Timestamp;
 
-use crate::output::duration;
+use crate::output::{count, duration};
 
 /// Messages have at least this width; narrower terminals break the lines.
 const MIN_MESSAGE_WIDTH: usize = 20;
@@ -171,6 +171,11 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
     }
     lines.push(line);
     lines
+}
+
+/// Like [`count`], for numbers of the resource.
+pub(super) fn number(number: i64, noun: &str) -> String {
+    count(usize::try_from(number).unwrap_or(0), noun)
 }
 
 #[cfg(test)]

@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 use jiff::Timestamp;
 
 use super::brokers;
-use super::page::{BOLD, Format, Health, PLAIN, Page};
+use super::page::{BOLD, Format, Health, PLAIN, Page, number};
 use super::summary::{NOT_OBSERVED, Summary};
 use crate::kubectl::resource::{Preview, Rebalance, Rollout};
-use crate::output::{count, duration, size};
+use crate::output::{duration, size};
 
 /// Length of the bars that show progress.
 const BAR: i64 = 20;
@@ -214,9 +214,4 @@ fn problems(page: &mut Page, summary: &Summary, is_shown: impl Fn(&str) -> bool)
         page.wrapped(Health::Bad.colour(), 0, &title);
         page.message(2, &condition.message);
     }
-}
-
-/// Like [`count`], for numbers of the resource.
-pub(super) fn number(number: i64, noun: &str) -> String {
-    count(usize::try_from(number).unwrap_or(0), noun)
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The operations of the command line and the console: one function for each, with a serialisable result.
 //!
-//! Each operation gets a [`Client`](odradek_client::Client), and has the rights of its account. Requests for changes are
+//! Each operation gets a [`Client`](odradek_client::Client), and has the permissions of its account. Requests for changes are
 //! checked here, and give the [`Command`] that makes the same change. Scripts compare the JSON of the command line, so
 //! the fields of a result keep their names and their order.
 //!
@@ -9,6 +9,7 @@
 
 pub mod access;
 pub mod acl;
+mod byte_size;
 mod command;
 mod error;
 pub mod group;
@@ -24,5 +25,6 @@ pub mod topic;
 pub mod transaction;
 pub mod user;
 
+pub use byte_size::format_bytes;
 pub use command::Command;
 pub use error::{Error, explain, topic_name};

@@ -68,7 +68,7 @@ pub struct Sample {
 }
 
 impl<'a> Survey<'a> {
-    /// Starts a survey with the rights of this client's account.
+    /// Starts a survey with the permissions of this client's account.
     pub fn new(client: &'a mut Client) -> Self {
         Self { client, silent: BTreeSet::new(), missing: Vec::new() }
     }

@@ -44,17 +44,17 @@ impl Rights {
     }
 }
 
-/// The rights on the cluster; none without Describe on it. An ACL for a topic's name can allow creating it nevertheless.
+/// The permissions on the cluster; none without Describe on it. An ACL for a topic's name can allow creating it nevertheless.
 pub async fn of_cluster(client: &mut Client) -> Result<Rights, Error> {
     Rights::from_response(client.cluster_operations().await)
 }
 
-/// The rights on an existing topic; none without Describe on it.
+/// The permissions on an existing topic; none without Describe on it.
 pub async fn of_topic(client: &mut Client, topic: &TopicName) -> Result<Rights, Error> {
     Rights::from_response(client.topic_operations(topic).await)
 }
 
-/// The rights on a group; none without Describe on it. Not reported for a group that does not exist, or that has
+/// The permissions on a group; none without Describe on it. Not reported for a group that does not exist, or that has
 /// another protocol than the classic one.
 pub async fn of_group(client: &mut Client, group: &str) -> Result<Rights, Error> {
     let described = client.describe_group(group).await;

@@ -3,26 +3,12 @@
 
 use odradek_model::TopicName;
 use odradek_wire::messages::{
-    ACL_FILTER_ANY, AclCreation, CreateAclsRequest, DeleteAclsFilter, DeleteAclsRequest, DescribeAclsRequest,
-    DescribeAclsResponse, DescribeClusterRequest, MetadataRequest,
+    AclCreation, CreateAclsRequest, DescribeAclsResponse, DescribeClusterRequest, MetadataRequest,
 };
 use odradek_wire::requests;
 
 use crate::cluster::Client;
 use crate::error::{Error, Subject, check};
-
-/// Requests the ACLs of one principal, or of all.
-fn describe_request(principal: Option<&AclCreation>) -> DescribeAclsRequest {
-    DescribeAclsRequest {
-        resource_type_filter: ACL_FILTER_ANY,
-        resource_name_filter: None,
-        pattern_type_filter: ACL_FILTER_ANY,
-        principal_filter: principal.map(|acl| acl.principal.clone()),
-        host_filter: None,
-        operation: ACL_FILTER_ANY,
-        permission_type: ACL_FILTER_ANY,
-    }
-}
 
 fn acls_of(response: &DescribeAclsResponse) -> impl Iterator<Item = AclCreation> {
     response.resources.iter().flat_map(|resource| {
@@ -41,7 +27,7 @@ fn acls_of(response: &DescribeAclsResponse) -> impl Iterator<Item = AclCreation>
 impl Client {
     /// All ACLs.
     pub async fn acls(&mut self) -> Result<Vec<AclCreation>, Error> {
-        let response = self.call(|_| describe_request(None)).await?;
+        let response = self.call(|_| requests::describe_acls(None)).await?;
         check(|| Subject::Cluster, response.error_code, response.error_message.as_deref())?;
         Ok(acls_of(&response).collect())
     }
@@ -58,16 +44,7 @@ impl Client {
 
     /// Deletes exactly these ACLs, and returns those that existed.
     pub async fn delete_acls(&mut self, acls: &[AclCreation]) -> Result<Vec<AclCreation>, Error> {
-        let filter = |acl: &AclCreation| DeleteAclsFilter {
-            resource_type_filter: acl.resource_type,
-            resource_name_filter: Some(acl.resource_name.clone()),
-            pattern_type_filter: acl.resource_pattern_type,
-            principal_filter: Some(acl.principal.clone()),
-            host_filter: Some(acl.host.clone()),
-            operation: acl.operation,
-            permission_type: acl.permission_type,
-        };
-        let request = DeleteAclsRequest { filters: acls.iter().map(filter).collect() };
+        let request = requests::delete_acls(acls);
         let response = self.call(|_| request.clone()).await?;
         let mut deleted = Vec::new();
         for (acl, result) in acls.iter().zip(response.filter_results) {
@@ -90,7 +67,7 @@ impl Client {
         let has_change = |response: &DescribeAclsResponse| {
             response.error_code != 0 || acls_of(response).any(|found| found == *acl) == exists
         };
-        self.await_change(describe_request(Some(acl)), has_change).await;
+        self.await_change(requests::describe_acls(Some(&acl.principal)), has_change).await;
     }
 
     /// The operations on the cluster that this account may do, one bit for each.

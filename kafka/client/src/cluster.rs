@@ -50,7 +50,6 @@ pub struct Client {
 /// What has a coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Coordinated {
-    /// A group.
     Group(String),
     /// A transactional id.
     Transaction(String),

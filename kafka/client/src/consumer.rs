@@ -72,7 +72,6 @@ pub struct Consumer {
 /// Records that were gone when they should have been read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Skipped {
-    /// The partition.
     pub partition: TopicPartition,
     /// Offset that was requested.
     pub from: Offset,
@@ -106,7 +105,7 @@ impl Consumer {
         self.response_bytes = bytes;
     }
 
-    /// Reads these partitions from these offsets on, instead of the present ones. Keeps idle connections.
+    /// Reads these partitions from these offsets on, instead of the current ones. Keeps idle connections.
     pub fn assign(&mut self, positions: BTreeMap<TopicPartition, Offset>) {
         let topics: BTreeSet<TopicName> = positions.keys().map(|partition| partition.topic.clone()).collect();
         self.topics = topics.into_iter().collect();

@@ -15,9 +15,7 @@ use crate::security_failure::SecurityFailure;
 pub enum Subject {
     /// The whole cluster.
     Cluster,
-    /// A topic.
     Topic(TopicName),
-    /// A partition.
     Partition(TopicPartition),
     /// A consumer group.
     Group(String),
@@ -25,7 +23,6 @@ pub enum Subject {
     Transaction(String),
     /// A user with SCRAM credentials.
     User(String),
-    /// A broker.
     Broker(i32),
 }
 
@@ -51,7 +48,6 @@ pub enum Error {
     Unreachable {
         /// Address of the broker.
         address: String,
-        /// The cause.
         cause: ClientError,
     },
     /// TLS or the login has failed.
@@ -64,10 +60,7 @@ pub enum Error {
     },
     /// The broker does not support a needed API, or only versions that this client does not support.
     #[error("the brokers do not support {}", api.name())]
-    Unsupported {
-        /// The API.
-        api: ApiKey,
-    },
+    Unsupported { api: ApiKey },
     /// The broker returned an error.
     #[error("{subject}: {}{}", message.as_deref().map(|text| format!("{text} ")).unwrap_or_default(), name_of(*code))]
     Refused {

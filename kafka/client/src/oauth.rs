@@ -172,7 +172,7 @@ impl CachedToken {
 }
 
 /// Keeps an access token, and requests the next one when a connection needs it after 80 % of its lifetime. If that
-/// fails, the present token stays in use until it expires.
+/// fails, the current token stays in use until it expires.
 pub struct RenewedToken {
     endpoint: TokenEndpoint,
     /// Locked during a request: providers may accept a refresh token only once.

@@ -25,7 +25,6 @@ pub enum Position {
     Beginning,
     /// Behind the last record. With [`Isolation::ReadCommitted`](crate::Isolation) before the first open transaction.
     End,
-    /// An offset.
     Offset(Offset),
     /// This number of offsets before the end.
     BeforeEnd(i64),

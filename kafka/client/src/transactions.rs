@@ -21,7 +21,6 @@ pub const OPEN_STATES: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
 /// A transaction that is open in a partition. Consumers with `read_committed` wait there for its end.
 #[derive(Clone, Debug)]
 pub struct OpenTransaction {
-    /// The partition.
     pub partition: TopicPartition,
     /// The producer, with the first offset of the transaction.
     pub producer: ProducerState,

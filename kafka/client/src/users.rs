@@ -3,18 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     AlterUserScramCredentialsRequest, CredentialInfo, DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest,
-    DescribeUserScramCredentialsResponse, EntryData, ScramCredentialDeletion, ScramCredentialUpsertion, UserName,
+    DescribeUserScramCredentialsResponse, EntryData, ScramCredentialUpsertion,
 };
+use odradek_wire::{ErrorCode, requests};
 
 use crate::cluster::Client;
 use crate::error::{Error, Subject, check};
-
-fn describe_request(user: &str) -> DescribeUserScramCredentialsRequest {
-    DescribeUserScramCredentialsRequest { users: Some(vec![UserName { name: user.into() }]) }
-}
 
 impl Client {
     /// All users with their SCRAM credentials.
@@ -25,7 +21,7 @@ impl Client {
 
     /// The SCRAM credentials of a user. Fails with `RESOURCE_NOT_FOUND` if it has none.
     pub async fn credentials(&mut self, user: &str) -> Result<Vec<CredentialInfo>, Error> {
-        let found = self.describe_users(describe_request(user)).await?.remove(user);
+        let found = self.describe_users(requests::describe_credentials(user)).await?.remove(user);
         found.ok_or_else(|| Error::refused(Subject::User(user.to_owned()), ErrorCode::ResourceNotFound))
     }
 
@@ -46,15 +42,12 @@ impl Client {
     /// Creates or replaces one SCRAM credential. Brokers refuse a request with several changes of one user.
     pub async fn set_credential(&mut self, credential: ScramCredentialUpsertion) -> Result<(), Error> {
         let (user, mechanism) = (credential.name.to_string(), credential.mechanism);
-        let request = AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions: vec![credential] };
-        self.alter_credential(&user, mechanism, request).await
+        self.alter_credential(&user, mechanism, requests::set_credential(credential)).await
     }
 
     /// Deletes the credential of a user for the mechanism with this number.
     pub async fn delete_credential(&mut self, user: &str, mechanism: i8) -> Result<(), Error> {
-        let deletions = vec![ScramCredentialDeletion { name: user.into(), mechanism }];
-        let request = AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() };
-        self.alter_credential(user, mechanism, request).await
+        self.alter_credential(user, mechanism, requests::delete_credential(user, mechanism)).await
     }
 
     async fn alter_credential(
@@ -72,7 +65,7 @@ impl Client {
             let mut credentials = response.results.iter().flat_map(|result| &result.credential_infos);
             response.error_code != 0 || credentials.any(|found| found.mechanism == mechanism) == exists
         };
-        self.await_change(describe_request(user), has_change).await;
+        self.await_change(requests::describe_credentials(user), has_change).await;
         Ok(())
     }
 

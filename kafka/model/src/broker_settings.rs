@@ -13,7 +13,6 @@ pub struct BrokerSetting {
     pub name: &'static str,
     /// Type and valid values.
     pub kind: SettingKind,
-    /// Its default.
     pub default: &'static str,
     /// Where the setting can be changed without a restart; `None` if it cannot.
     pub dynamic: Option<DynamicScope>,

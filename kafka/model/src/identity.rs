@@ -4,6 +4,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::alphabet::URL_SAFE;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use thiserror::Error;
 use uuid::Uuid;
 
@@ -36,7 +39,7 @@ impl TopicId {
 impl fmt::Display for TopicId {
     /// Kafka's text form: URL-safe base64 without padding (`org.apache.kafka.common.Uuid`).
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&base64_url(self.0.as_bytes()))
+        f.write_str(&BASE64_URL.encode(self.0.as_bytes()))
     }
 }
 
@@ -47,7 +50,7 @@ pub struct DirectoryId(pub Uuid);
 
 impl fmt::Display for DirectoryId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&base64_url(self.0.as_bytes()))
+        f.write_str(&BASE64_URL.encode(self.0.as_bytes()))
     }
 }
 
@@ -74,7 +77,7 @@ impl ClusterId {
 
     /// A cluster id from 16 random bytes, in Kafka's format.
     pub fn from_random(bytes: [u8; 16]) -> Self {
-        Self(Arc::from(base64_url(&bytes)))
+        Self(Arc::from(BASE64_URL.encode(bytes)))
     }
 
     /// The id as text.
@@ -122,42 +125,11 @@ pub struct NamedPartition {
     pub topic_partition: TopicPartition,
 }
 
-/// URL-safe base64 without padding, Kafka's text form of 16-byte ids.
-fn base64_url(bytes: &[u8; 16]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let mut text = String::with_capacity(22);
-    for chunk in bytes.chunks(3) {
-        let word = chunk.iter().enumerate().fold(0u32, |word, (i, byte)| word | u32::from(*byte) << (16 - 8 * i));
-        for i in 0..=chunk.len() {
-            text.push(char::from(ALPHABET[(word >> (18 - 6 * i)) as usize & 63]));
-        }
-    }
-    text
-}
+/// Kafka's text form of 16-byte ids. Like Java's decoder, it ignores the four unused bits of the last character.
+const BASE64_URL: GeneralPurpose = GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 
-/// Parses Kafka's text form of a 16-byte id; `None` if it is invalid.
-fn parse_base64_url(text: &str) -> Option<[u8; 16]> {
-    if text.len() != 22 {
-        return None;
-    }
-    let mut bits = 0u128;
-    for (i, byte) in text.bytes().enumerate() {
-        let value = match byte {
-            b'A'..=b'Z' => byte - b'A',
-            b'a'..=b'z' => byte - b'a' + 26,
-            b'0'..=b'9' => byte - b'0' + 52,
-            b'-' => 62,
-            b'_' => 63,
-            _ => return None,
-        };
-        // 22 characters have 132 bits, so the last one has only 2 bits of the id.
-        if i == 21 {
-            bits = bits << 2 | u128::from(value >> 4);
-        } else {
-            bits = bits << 6 | u128::from(value);
-        }
-    }
-    Some(bits.to_be_bytes())
+fn parse_id(text: &str) -> Option<Uuid> {
+    Uuid::from_slice(&BASE64_URL.decode(text).ok()?).ok()
 }
 
 impl std::str::FromStr for TopicId {
@@ -165,7 +137,7 @@ impl std::str::FromStr for TopicId {
 
     /// Parses Kafka's text form.
     fn from_str(text: &str) -> Result<Self, ()> {
-        parse_base64_url(text).map(|bytes| Self(Uuid::from_bytes(bytes))).ok_or(())
+        parse_id(text).map(Self).ok_or(())
     }
 }
 
@@ -174,7 +146,7 @@ impl std::str::FromStr for DirectoryId {
 
     /// Parses Kafka's text form.
     fn from_str(text: &str) -> Result<Self, ()> {
-        parse_base64_url(text).map(|bytes| Self(Uuid::from_bytes(bytes))).ok_or(())
+        parse_id(text).map(Self).ok_or(())
     }
 }
 

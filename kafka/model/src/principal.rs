@@ -11,7 +11,6 @@ use thiserror::Error;
 pub struct Principal {
     /// The kind. Clients are users, so ACLs for other kinds match no client.
     pub kind: String,
-    /// The name.
     pub name: String,
 }
 

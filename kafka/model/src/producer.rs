@@ -19,9 +19,7 @@ pub const NO_SEQUENCE: i32 = -1;
 /// A producer and its epoch, which fences earlier instances.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ProducerIdAndEpoch {
-    /// The id.
     pub id: ProducerId,
-    /// The epoch.
     pub epoch: ProducerEpoch,
 }
 

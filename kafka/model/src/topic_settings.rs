@@ -42,9 +42,7 @@ pub enum StoredCompression {
     Uncompressed,
     /// Gzip with this level; -1 is the default.
     Gzip(i32),
-    /// Snappy.
     Snappy,
-    /// LZ4.
     Lz4,
     /// Zstandard with this level.
     Zstd(i32),
@@ -173,9 +171,7 @@ pub enum SettingError {
     Unsupported {
         /// Name of the setting.
         name: &'static str,
-        /// The value.
         value: String,
-        /// The reason.
         reason: &'static str,
     },
 }

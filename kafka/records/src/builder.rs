@@ -21,7 +21,6 @@ use crate::validate::{BatchOrigin, ValidatedBatch};
 pub struct BatchOptions {
     /// Codec of the records.
     pub compression: Compression,
-    /// Timestamp type.
     pub timestamp_type: TimestampType,
     /// Offset of the first record; 0 in batches from clients.
     pub base_offset: Offset,

@@ -5,7 +5,6 @@
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
 use thiserror::Error;
 
-/// A control record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ControlRecord {
     /// Aborts the transaction.

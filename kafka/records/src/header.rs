@@ -216,7 +216,6 @@ impl BatchHeader {
         self.batch_length = (HEADER_BYTES - LENGTH_PREFIX_BYTES + payload_bytes) as i32;
     }
 
-    /// Timestamp type.
     pub fn timestamp_type(&self) -> TimestampType {
         if self.attributes & LOG_APPEND_TIME_BIT == 0 {
             TimestampType::CreateTime

@@ -227,7 +227,6 @@ impl QuotaEntity {
 /// Valid changes of an entity's quotas.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QuotaChange {
-    /// The entity.
     pub entity: QuotaEntity,
     /// The new values; `None` removes a quota.
     pub values: BTreeMap<QuotaKey, Option<QuotaValue>>,

@@ -10,10 +10,9 @@ mod scram;
 mod token_verifier;
 
 pub use credentials::{
-    InvalidCredential, MAX_ITERATIONS, MAX_USER_NAME_CHARS, MIN_ITERATIONS, ScramCredential, ScramCredentials,
-    ScramMechanism,
+    InvalidCredential, MAX_ITERATIONS, MAX_USER_NAME_CHARS, MIN_ITERATIONS, ScramCredential, ScramMechanism,
 };
-pub use passwords::{PasswordChecker, salt_like_kafka};
+pub use passwords::{PasswordChecker, ScramCredentials, salt_like_kafka};
 pub use token_verifier::{InvalidTokenKeys, InvalidTokenSettings, TokenSettings, TokenVerifier};
 
 use std::fmt;

@@ -77,7 +77,6 @@ pub enum ClientError {
 /// Options of a connection.
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
-    /// Client id.
     pub client_id: Text,
     /// Timeout of connecting, including ApiVersions.
     pub connect_timeout: Duration,

@@ -26,7 +26,6 @@ pub enum DecodeError {
     /// A length or count is below -1, or -1 for a value that cannot be null.
     #[error("invalid length {length} at offset {at}")]
     NegativeLength {
-        /// The length.
         length: i64,
         /// Offset after the length.
         at: usize,
@@ -62,7 +61,6 @@ pub enum DecodeError {
     /// A string has more than 32,767 bytes, which Kafka refuses too (`MessageDataGenerator`).
     #[error("string of {length} bytes at offset {at} is longer than {} bytes", i16::MAX)]
     StringTooLong {
-        /// The length.
         length: usize,
         /// Offset after the length.
         at: usize,
@@ -94,10 +92,7 @@ pub enum DecodeError {
     },
     /// The API key is unknown.
     #[error("unknown API key {key}")]
-    UnknownApiKey {
-        /// The key.
-        key: i16,
-    },
+    UnknownApiKey { key: i16 },
 }
 
 /// Allocation limit in bytes for arrays, and for strings that are not valid UTF-8, of a frame of this size.

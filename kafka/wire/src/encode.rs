@@ -27,10 +27,7 @@ pub enum EncodeError {
     },
     /// A length exceeds its length field, or a frame exceeds 2 GiB.
     #[error("length {length} exceeds its length field")]
-    TooLong {
-        /// The length.
-        length: usize,
-    },
+    TooLong { length: usize },
     /// The message has external records, but must be complete.
     #[error("{length} bytes of external records in a message that must be complete")]
     Gap {

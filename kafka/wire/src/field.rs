@@ -123,7 +123,7 @@ impl Field for Bytes {
 }
 
 /// Bytes below this size are copied, which costs less than a segment of their own.
-const COPY_LIMIT: usize = 1024;
+const COPY_THRESHOLD: usize = 1024;
 
 impl Nullable for Bytes {
     fn read_nullable(decoder: &mut Decoder, _version: i16) -> Result<Option<Self>, DecodeError> {
@@ -135,7 +135,7 @@ impl Nullable for Bytes {
 
     fn write_nullable(value: Option<&Self>, encoder: &mut Encoder, _version: i16) -> Result<(), EncodeError> {
         match value {
-            Some(bytes) if bytes.len() < COPY_LIMIT => {
+            Some(bytes) if bytes.len() < COPY_THRESHOLD => {
                 encoder.put_length(Some(bytes.len()))?;
                 encoder.put_slice(bytes);
                 Ok(())

@@ -23,7 +23,6 @@ pub struct Source {
 pub struct Vocabulary {
     /// Names and other strings.
     pub texts: Vec<Text>,
-    /// Ids.
     pub ids: Vec<Uuid>,
     /// Numbers. Those that do not fit into a field are cut off.
     pub numbers: Vec<i64>,

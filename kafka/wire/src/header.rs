@@ -15,7 +15,6 @@ pub struct RequestHeader {
     pub version: i16,
     /// Id chosen by the client, returned in the response.
     pub correlation_id: i32,
-    /// Client id.
     pub client_id: Option<Text>,
 }
 

@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Builds the requests about one topic, or about the settings of one resource, that administrators' clients send.
+//! Builds the requests about topics, settings, ACLs and SCRAM credentials that administrators' clients send.
 
 use crate::messages::{
-    AlterConfigOp, AlterConfigsResource, AlterableConfig, ConfigResourceType, CreatableTopic, CreatableTopicConfig,
-    CreatePartitionsRequest, CreatePartitionsTopic, CreateTopicsRequest, DescribeConfigsRequest,
-    DescribeConfigsResource, IncrementalAlterConfigsRequest, MetadataRequest, MetadataRequestTopic,
+    ACL_FILTER_ANY, AclCreation, AlterConfigOp, AlterConfigsResource, AlterUserScramCredentialsRequest,
+    AlterableConfig, ConfigResourceType, CreatableTopic, CreatableTopicConfig, CreatePartitionsRequest,
+    CreatePartitionsTopic, CreateTopicsRequest, DeleteAclsFilter, DeleteAclsRequest, DescribeAclsRequest,
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeUserScramCredentialsRequest,
+    IncrementalAlterConfigsRequest, MetadataRequest, MetadataRequestTopic, ScramCredentialDeletion,
+    ScramCredentialUpsertion, UserName,
 };
 use crate::text::Text;
 
@@ -71,4 +74,47 @@ pub fn alter_settings<'a>(
         configs: changes.into_iter().map(change).collect(),
     };
     IncrementalAlterConfigsRequest { resources: vec![resource], ..IncrementalAlterConfigsRequest::default() }
+}
+
+/// Requests the ACLs of one principal, or of all.
+pub fn describe_acls(principal: Option<&str>) -> DescribeAclsRequest {
+    DescribeAclsRequest {
+        resource_type_filter: ACL_FILTER_ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ACL_FILTER_ANY,
+        principal_filter: principal.map(Text::from),
+        host_filter: None,
+        operation: ACL_FILTER_ANY,
+        permission_type: ACL_FILTER_ANY,
+    }
+}
+
+/// Deletes exactly these ACLs.
+pub fn delete_acls(acls: &[AclCreation]) -> DeleteAclsRequest {
+    let filter = |acl: &AclCreation| DeleteAclsFilter {
+        resource_type_filter: acl.resource_type,
+        resource_name_filter: Some(acl.resource_name.clone()),
+        pattern_type_filter: acl.resource_pattern_type,
+        principal_filter: Some(acl.principal.clone()),
+        host_filter: Some(acl.host.clone()),
+        operation: acl.operation,
+        permission_type: acl.permission_type,
+    };
+    DeleteAclsRequest { filters: acls.iter().map(filter).collect() }
+}
+
+/// Requests the mechanisms and iterations of a user's SCRAM credentials.
+pub fn describe_credentials(user: &str) -> DescribeUserScramCredentialsRequest {
+    DescribeUserScramCredentialsRequest { users: Some(vec![UserName { name: user.into() }]) }
+}
+
+/// Creates or replaces one SCRAM credential.
+pub fn set_credential(credential: ScramCredentialUpsertion) -> AlterUserScramCredentialsRequest {
+    AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions: vec![credential] }
+}
+
+/// Deletes the SCRAM credential of a user for the mechanism with this number.
+pub fn delete_credential(user: &str, mechanism: i8) -> AlterUserScramCredentialsRequest {
+    let deletions = vec![ScramCredentialDeletion { name: user.into(), mechanism }];
+    AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }
 }

@@ -20,9 +20,7 @@ use crate::placement::{Layout, Move, Space};
 /// Identifies a Kafka cluster by namespace and name of its `Cluster` resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ClusterKey {
-    /// The namespace.
     pub namespace: String,
-    /// The name.
     pub name: String,
 }
 

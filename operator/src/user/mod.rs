@@ -95,7 +95,7 @@ pub async fn reconcile(
     update_status(&user, &outcome, context).await
 }
 
-/// Ends what the User had under a former name, and brings the present one in line with the spec.
+/// Ends what the User had under a former name, and brings the current one in line with the spec.
 async fn change_access(
     user: &mut User,
     valid: &ValidatedUser,

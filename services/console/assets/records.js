@@ -3,7 +3,7 @@
 // A record stays a line of text until its row is visible, so thousands a second cost little.
 
 // Rows in memory, each with at most 5 KB. A search stops there; a tail forgets the oldest ones.
-const ROWS_MAX = 10000;
+const MAX_ROWS = 10000;
 // Rows that are drawn beyond the visible ones, so that Tab, `j` and `k` always find a next one.
 const EXTRA_ROWS = 4;
 const DRAW_INTERVAL_MS = 200;
@@ -111,7 +111,7 @@ class Rows {
     // Rows that the visitor reads stay in their place.
     const stays = this.isNewestFirst && (this.box.scrollTop > 0 || this.body.contains(document.activeElement));
     this.items = this.items.concat(lines);
-    this.forgotten += this.items.splice(0, this.items.length - ROWS_MAX).length;
+    this.forgotten += this.items.splice(0, this.items.length - MAX_ROWS).length;
     this.draw(stays ? lines.length * this.rowHeight : 0);
   }
 
@@ -199,7 +199,7 @@ class Stream {
 
   async run() {
     this.rows.truncate(this.received);
-    if (!this.isTail) this.url.searchParams.set("limit", ROWS_MAX - this.received);
+    if (!this.isTail) this.url.searchParams.set("limit", MAX_ROWS - this.received);
     this.control.addEventListener("click", () => this.press());
     addEventListener("pagehide", () => this.end("stopped"));
     addEventListener("pageshow", ({ persisted }) => persisted && this.isTail && location.reload());
@@ -223,7 +223,7 @@ class Stream {
     if (line.startsWith('{"type":"record"')) {
       this.received++;
       // A paused or hidden page draws nothing.
-      if (this.pending.push(line) > 2 * ROWS_MAX) this.pending.splice(0, ROWS_MAX);
+      if (this.pending.push(line) > 2 * MAX_ROWS) this.pending.splice(0, MAX_ROWS);
       return;
     }
     const message = JSON.parse(line);
@@ -303,7 +303,7 @@ class Stream {
     if (this.state === "done") return [found, "Partitions without a leader are not read."];
     return [
       found,
-      this.received >= ROWS_MAX && "That is the limit of a page.",
+      this.received >= MAX_ROWS && "That is the limit of a page.",
       `${Math.max(1, Math.ceil((1 - fraction) * 100))} % of the range is not read.`,
       !this.checkpoint.unread && "Choose a partition to see more.",
     ];

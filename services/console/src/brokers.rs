@@ -15,7 +15,7 @@ use crate::layout::{Page, Section};
 use crate::measurements::{REFRESH_SECONDS, missing, optional};
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::settings::{self, SettingsQuery};
 use crate::state::Console;
 use crate::{format, urls};
@@ -30,14 +30,14 @@ pub(crate) fn register(routes: &mut Routes) {
     routes.page("/brokers/{id}", broker_page);
     routes.page("/brokers/{id}/settings", settings_page);
     let list = Operation::get("/brokers", "listBrokers", "Lists the brokers, and the replicas that move.");
-    routes.api(list.returns::<BrokerList>(), |visitor, history| async { read_list(visitor, history).await.map(Json) });
+    routes.api(list.returns::<BrokerList>(), |caller, history| async { read_list(caller, history).await.map(Json) });
     let one = Operation::get("/brokers/{id}", "describeBroker", "Describes a broker and its replicas.");
-    routes.api(one.returns::<BrokerDetails>(), |visitor, history, Path(id)| async move {
-        read_broker(visitor, history, id).await.map(Json)
+    routes.api(one.returns::<BrokerDetails>(), |caller, history, Path(id)| async move {
+        read_broker(caller, history, id).await.map(Json)
     });
     let settings = Operation::get("/brokers/{id}/settings", "listBrokerSettings", "Lists the settings of a broker.");
-    routes.api(settings.returns::<Vec<Setting>>(), |visitor, Path(id)| async move {
-        read_settings(visitor, id).await.map(Json)
+    routes.api(settings.returns::<Vec<Setting>>(), |caller, Path(id)| async move {
+        read_settings(caller, id).await.map(Json)
     });
 }
 
@@ -57,45 +57,45 @@ struct BrokerQuery {
     page: Option<usize>,
 }
 
-async fn read_list(visitor: Visitor, Extension(history): Extension<History>) -> Result<BrokerList, Problem> {
-    let mut health = Survey::new(&mut *visitor.client().await?).health().await?;
+async fn read_list(caller: Caller, Extension(history): Extension<History>) -> Result<BrokerList, Problem> {
+    let mut health = Survey::new(&mut *caller.client().await?).health().await?;
     history.complete_health(&mut health, format::now_ms());
     Ok(BrokerList { brokers: health.brokers, moves: health.moves, missing: health.missing })
 }
 
 async fn read_broker(
-    visitor: Visitor,
+    caller: Caller,
     Extension(history): Extension<History>,
     id: i32,
 ) -> Result<BrokerDetails, Problem> {
-    let found = Survey::new(&mut *visitor.client().await?).broker(id).await?;
+    let found = Survey::new(&mut *caller.client().await?).broker(id).await?;
     let mut details = found.ok_or_else(|| Problem::not_found(format!("the cluster has no broker {id}")))?;
     history.complete_broker(&mut details, format::now_ms());
     Ok(details)
 }
 
-async fn read_settings(visitor: Visitor, id: i32) -> Result<Vec<Setting>, Problem> {
-    settings::read(broker_settings(&mut *visitor.client().await?, id)).await
+async fn read_settings(caller: Caller, id: i32) -> Result<Vec<Setting>, Problem> {
+    settings::read(broker_settings(&mut *caller.client().await?, id)).await
 }
 
 async fn list_page(
     State(console): State<Console>,
-    visitor: Visitor,
+    caller: Caller,
     history: Extension<History>,
 ) -> Result<Page, Problem> {
-    let list = read_list(visitor, history).await?;
+    let list = read_list(caller, history).await?;
     let controller = console.cluster_status().await.ok().flatten().and_then(|status| status.controller);
     let content = html! { (missing(&list.missing)) (table(&list.brokers, controller)) (moves(&list.moves)) };
     Ok(Page::new(Section::Brokers, "Brokers").body(live("brokers", REFRESH_SECONDS, content)))
 }
 
 async fn broker_page(
-    visitor: Visitor,
+    caller: Caller,
     history: Extension<History>,
     Path(id): Path<i32>,
     Query(query): Query<BrokerQuery>,
 ) -> Result<Page, Problem> {
-    let BrokerDetails { broker, topics, moves: moving, missing: gaps } = read_broker(visitor, history, id).await?;
+    let BrokerDetails { broker, topics, moves: moving, missing: gaps } = read_broker(caller, history, id).await?;
     let paging = Paging::new(query.page, PAGE_TOPICS, topics.len());
     let bytes = topics.iter().filter_map(|topic| topic.bytes).reduce(i64::saturating_add);
     let content = html! {
@@ -121,8 +121,8 @@ async fn broker_page(
     Ok(page.body(html! { (tabs(id, false)) (live("broker", REFRESH_SECONDS, content)) }))
 }
 
-async fn settings_page(visitor: Visitor, Path(id): Path<i32>, Query(query): Query<SettingsQuery>) -> Page {
-    match read_settings(visitor, id).await {
+async fn settings_page(caller: Caller, Path(id): Path<i32>, Query(query): Query<SettingsQuery>) -> Page {
+    match read_settings(caller, id).await {
         Ok(found) => {
             let url = format!("{}/settings", urls::broker(id));
             page(id).body(html! { (tabs(id, true)) (settings::list(&found, &url, &query, "broker")) })

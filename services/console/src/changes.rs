@@ -24,7 +24,7 @@ use serde::de::DeserializeOwned;
 use crate::json::Json;
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 use change::{Change, ExecutedReset};
 
@@ -85,8 +85,8 @@ fn add<T>(routes: &mut Routes, operation: Operation, change: fn(T) -> Change)
 where
     T: DeserializeOwned + JsonSchema + Send + 'static,
 {
-    let handler = move |State(console): State<Console>, visitor: Visitor, Json(request): Json<T>| async move {
-        match change(request).apply(console, visitor).await {
+    let handler = move |State(console): State<Console>, caller: Caller, Json(request): Json<T>| async move {
+        match change(request).apply(console, caller).await {
             Ok(done) => done.result.map_or(StatusCode::NO_CONTENT.into_response(), |json| Json(json).into_response()),
             Err(failure) => failure.problem.into_response(),
         }
@@ -94,6 +94,6 @@ where
     routes.api(operation.body::<T>(), handler);
 }
 
-async fn preview_reset(visitor: Visitor, Json(request): Json<ResetRequest>) -> Result<Json<ResetPlan>, Problem> {
-    Ok(Json(reset::plan(&mut *visitor.client().await?, &request).await?))
+async fn preview_reset(caller: Caller, Json(request): Json<ResetRequest>) -> Result<Json<ResetPlan>, Problem> {
+    Ok(Json(reset::plan(&mut *caller.client().await?, &request).await?))
 }

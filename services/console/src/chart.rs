@@ -63,7 +63,7 @@ pub(crate) struct Chart<'a> {
 }
 
 impl Chart<'_> {
-    /// Adds the present value, if there is one.
+    /// Adds the current value, if there is one.
     pub(crate) fn ending_with(mut self, value: Option<f64>) -> Self {
         self.curve.points.extend(value.map(|value| (self.now, value)));
         self

@@ -39,14 +39,7 @@ pub(crate) fn rate(amount: f64) -> String {
 
 /// A number of bytes in the largest unit that it fills: `1.5 KiB`.
 pub(crate) fn bytes(bytes: impl TryInto<i64>) -> String {
-    let (mut amount, mut unit) = (bytes.try_into().unwrap_or(i64::MAX) as f64, "B");
-    for larger in ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"] {
-        if amount < 1024.0 {
-            break;
-        }
-        (amount, unit) = (amount / 1024.0, larger);
-    }
-    if amount < 10.0 && unit != "B" { format!("{amount:.1} {unit}") } else { format!("{amount:.0} {unit}") }
+    odradek_admin::format_bytes(bytes.try_into().unwrap_or(i64::MAX))
 }
 
 /// Milliseconds in at most two units: `250 ms`, `42 s`, `3 min 5 s`, `7 d`.
@@ -73,7 +66,7 @@ pub(crate) fn time(unix_ms: i64) -> String {
         .map_or_else(|_| unix_ms.to_string(), |time| time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string())
 }
 
-/// The present time in milliseconds since 1970.
+/// The current time in milliseconds since 1970.
 pub(crate) fn now_ms() -> i64 {
     Timestamp::now().as_millisecond()
 }

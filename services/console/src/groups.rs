@@ -18,7 +18,7 @@ use crate::layout::{Page, Section, TopicTab};
 use crate::measurements::{REFRESH_SECONDS, missing, optional};
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::{format, urls};
 use verdict::{Verdict, lag_time};
 
@@ -49,8 +49,8 @@ struct PageQuery {
     page: Option<usize>,
 }
 
-async fn read(visitor: &Visitor, history: &History, search: &str, topic: Option<&str>) -> Result<GroupList, Problem> {
-    let mut client = visitor.client().await?;
+async fn read(caller: &Caller, history: &History, search: &str, topic: Option<&str>) -> Result<GroupList, Problem> {
+    let mut client = caller.client().await?;
     let mut survey = Survey::new(&mut client);
     if let Some(topic) = topic {
         survey.topic_rights(&topic_name(topic)?).await?;
@@ -61,28 +61,28 @@ async fn read(visitor: &Visitor, history: &History, search: &str, topic: Option<
 }
 
 async fn list_api(
-    visitor: Visitor,
+    caller: Caller,
     Extension(history): Extension<History>,
     Query(query): Query<SearchQuery>,
 ) -> Result<Json<GroupList>, Problem> {
-    read(&visitor, &history, &query.q, None).await.map(Json)
+    read(&caller, &history, &query.q, None).await.map(Json)
 }
 
 async fn topic_api(
-    visitor: Visitor,
+    caller: Caller,
     Extension(history): Extension<History>,
     Path(name): Path<String>,
 ) -> Result<Json<GroupList>, Problem> {
-    read(&visitor, &history, "", Some(&name)).await.map(Json)
+    read(&caller, &history, "", Some(&name)).await.map(Json)
 }
 
 async fn list_page(
-    visitor: Visitor,
+    caller: Caller,
     Extension(history): Extension<History>,
     Query(SearchQuery { q: search }): Query<SearchQuery>,
     Query(PageQuery { page }): Query<PageQuery>,
 ) -> Result<Page, Problem> {
-    let list = read(&visitor, &history, &search, None).await?;
+    let list = read(&caller, &history, &search, None).await?;
     let content = html! {
         (missing(&list.missing))
         @if !list.groups.is_empty() {
@@ -103,12 +103,12 @@ const HOW_GROUPS_APPEAR: &str =
     "A group appears when a consumer joins it or commits an offset, if this account may describe the group.";
 
 async fn topic_page(
-    visitor: Visitor,
+    caller: Caller,
     Extension(history): Extension<History>,
     Path(name): Path<String>,
     Query(PageQuery { page }): Query<PageQuery>,
 ) -> Result<Page, Problem> {
-    let list = read(&visitor, &history, "", Some(&name)).await?;
+    let list = read(&caller, &history, "", Some(&name)).await?;
     let content = html! {
         (missing(&list.missing))
         @if list.groups.is_empty() {

@@ -17,7 +17,7 @@ use crate::measurements::{REFRESH_SECONDS, missing, optional, start};
 use crate::platform::{ClusterStatus, Condition};
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 use crate::{brokers, format, urls};
 
@@ -52,8 +52,8 @@ struct LaggingGroup {
     since: Since,
 }
 
-async fn read(console: &Console, visitor: &Visitor, history: &History) -> Result<Report, Problem> {
-    let mut client = visitor.client().await?;
+async fn read(console: &Console, caller: &Caller, history: &History) -> Result<Report, Problem> {
+    let mut client = caller.client().await?;
     let mut survey = Survey::new(&mut client);
     let (health, kubernetes) = tokio::join!(survey.health(), console.cluster_status());
     let mut health = health?;
@@ -81,20 +81,20 @@ fn without_messages(mut status: ClusterStatus) -> ClusterStatus {
 
 async fn api(
     State(console): State<Console>,
-    visitor: Visitor,
+    caller: Caller,
     Extension(history): Extension<History>,
 ) -> Result<Json<Report>, Problem> {
-    read(&console, &visitor, &history).await.map(Json)
+    read(&console, &caller, &history).await.map(Json)
 }
 
-async fn page(State(console): State<Console>, visitor: Visitor, Extension(history): Extension<History>) -> Page {
+async fn page(State(console): State<Console>, caller: Caller, Extension(history): Extension<History>) -> Page {
     let page = Page::new(Section::Health, "Health");
-    match read(&console, &visitor, &history).await {
+    match read(&console, &caller, &history).await {
         Ok(report) => page.body(live("health", REFRESH_SECONDS, content(&report, &history))),
         // The page stays live, so it shows when the cluster is back.
         Err(problem) => {
             let status = console.cluster_status().await.ok().flatten();
-            let status = if visitor.account().is_some() { status.map(without_messages) } else { status };
+            let status = if caller.account().is_some() { status.map(without_messages) } else { status };
             let cause = html! { p { (message(&problem.detail)) } };
             let content = html! {
                 (headline(Tone::Bad, "The console cannot reach the cluster", cause))

@@ -5,7 +5,7 @@
 //! `register` names. The handler calls `odradek-admin` with a client of the visitor's account, and returns a page or
 //! JSON. `render` writes the document.
 //!
-//! Has no rights of its own for visitors: the brokers' ACLs decide. All text from the cluster is untrusted. Must not
+//! Has no permissions of its own for visitors: the brokers' ACLs decide. All text from the cluster is untrusted. Must not
 //! depend on a command line, on files, on Kubernetes, or on how a broker works.
 
 mod assets;

@@ -4,7 +4,7 @@ mod share;
 
 use odradek_client::RecordMemory;
 
-pub(crate) use share::{Holder, Limit, Peer, Permit, Size};
+pub(crate) use share::{Limit, LimitKey, Peer, Permit, Size};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use crate::limits::Peer;
 use crate::problem::Problem;
 use crate::routes::API;
-use crate::session::{Sessions, Use, Visitor};
+use crate::session::{Caller, Sessions, Use};
 use crate::state::Console;
 use accounts::Accounts;
 use cookies::Cookie;
@@ -42,14 +42,14 @@ pub struct LoginOptions {
     pub oidc: Option<OidcOptions>,
 }
 
-/// How requests get their [`Visitor`].
+/// How requests get their [`Caller`].
 #[derive(Clone, Debug)]
 pub(crate) struct Login(Mode);
 
 #[derive(Clone, Debug)]
 enum Mode {
     /// All visitors use the console's account.
-    Anonymous(Visitor),
+    Anonymous(Caller),
     Required(Arc<Accounts>),
 }
 
@@ -70,7 +70,7 @@ impl Login {
     /// Lets only requests with a session reach these routes.
     pub(crate) fn protect(&self, routes: Router<Console>) -> Router<Console> {
         match &self.0 {
-            Mode::Anonymous(visitor) => routes.layer(Extension(visitor.clone())),
+            Mode::Anonymous(caller) => routes.layer(Extension(caller.clone())),
             Mode::Required(accounts) => routes.layer(from_fn_with_state(Arc::clone(accounts), require_session)),
         }
     }
@@ -111,30 +111,29 @@ async fn require_session(
                       password or `Authorization: Bearer` with a token";
         Problem::unauthorized(detail).into_response()
     };
-    let visitor = match find_visitor(&accounts, &peer, request.headers(), is_api).await {
-        Ok(Some(visitor)) => visitor,
+    let caller = match find_caller(&accounts, &peer, request.headers(), is_api).await {
+        Ok(Some(caller)) => caller,
         Ok(None) => return not_logged_in(),
         Err(problem) => return problem.into_response(),
     };
-    peer.note_request(visitor.account());
-    request.extensions_mut().insert(visitor.clone());
+    peer.note_request(caller.account());
+    request.extensions_mut().insert(caller.clone());
     let response = next.run(request).await;
     // The brokers have refused the account during this request.
-    if response.status().is_server_error() && visitor.has_ended() { not_logged_in() } else { response }
+    if response.status().is_server_error() && caller.has_ended() { not_logged_in() } else { response }
 }
 
 /// The cookie comes first, since a proxy in front of the console may have its own use for `Authorization`.
-async fn find_visitor(
+async fn find_caller(
     accounts: &Accounts,
     peer: &Peer,
     headers: &HeaderMap,
     is_api: bool,
-) -> Result<Option<Visitor>, Problem> {
+) -> Result<Option<Caller>, Problem> {
     let purpose = if headers.contains_key("odradek-refresh") { Use::Refresh } else { Use::Request };
-    let visitor =
-        Cookie::Session.read(headers).and_then(|id| accounts.sessions.find(&accounts.cookie_key(id), purpose));
+    let caller = Cookie::Session.read(headers).and_then(|id| accounts.sessions.find(&accounts.cookie_key(id), purpose));
     match headers.get(AUTHORIZATION) {
-        Some(header) if visitor.is_none() && is_api => accounts.authorize(peer, header.as_bytes()).await.map(Some),
-        _ => Ok(visitor),
+        Some(header) if caller.is_none() && is_api => accounts.authorize(peer, header.as_bytes()).await.map(Some),
+        _ => Ok(caller),
     }
 }

@@ -15,7 +15,7 @@ use crate::html::{Tone, message, notice};
 use crate::layout::{Page, Section, Viewer};
 use crate::problem::Problem;
 use crate::routes::API;
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 
 /// The cookie with the key of a [`Confirmation`].
@@ -31,7 +31,7 @@ struct Account(String);
 
 /// Passes the account from the login, which runs inside of [`render`], to the header of the page.
 pub(crate) async fn note_account(request: Request, next: Next) -> Response {
-    let account = request.extensions().get::<Visitor>().and_then(Visitor::display_name).map(str::to_owned);
+    let account = request.extensions().get::<Caller>().and_then(Caller::display_name).map(str::to_owned);
     let mut response = next.run(request).await;
     if let Some(account) = account {
         response.extensions_mut().insert(Account(account));

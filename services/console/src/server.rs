@@ -35,7 +35,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tower::ServiceExt as _;
 
 use crate::limits::{
-    Holder, LARGE_RESPONSE, Limit, MAX_BODIES, MAX_BODY, MAX_CONNECTIONS, MAX_HEAD, Peer, Permit, Size,
+    LARGE_RESPONSE, Limit, LimitKey, MAX_BODIES, MAX_BODY, MAX_CONNECTIONS, MAX_HEAD, Peer, Permit, Size,
 };
 use crate::login::{Login, LoginOptions};
 use crate::options::Options;
@@ -47,7 +47,8 @@ use crate::{assets, guard, render};
 /// Threads for requests. Two keep pages fast while one of them is busy, and leave the other cores to the brokers of
 /// `odradek dev`. Searches and tails have threads of their own.
 const THREADS: usize = 2;
-/// Time for the head of a request, also for the next one on an idle connection. Live parts ask more often.
+/// Time for the head of a request, also for the next one on an idle connection. Pages that refresh themselves send
+/// requests more often than this.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time for the body of a request: [`MAX_BODY`] at about 1 Mbit/s.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -197,7 +198,7 @@ async fn read_body(
     }
     let is_large = size > MAX_HEAD as u64;
     let _permit =
-        if is_large { Some(bodies.acquire(&peer.holder(), size as usize, BODY_TIMEOUT).await?) } else { None };
+        if is_large { Some(bodies.acquire(&peer.limit_key(), size as usize, BODY_TIMEOUT).await?) } else { None };
     let body = timeout(BODY_TIMEOUT, to_bytes(body, size_max)).await.map_err(|_| {
         let detail = format!("the request did not arrive within {} s; send it again", BODY_TIMEOUT.as_secs());
         Problem::new(StatusCode::REQUEST_TIMEOUT, detail)
@@ -224,17 +225,17 @@ async fn limit_response(
     next: Next,
 ) -> Response {
     let response = next.run(request).await;
-    count_response(&console, &peer.holder(), response).await
+    count_response(&console, &peer.limit_key(), response).await
 }
 
 /// Bounds the memory that peers occupy by not reading. Streams have buffers of their own, and downloads count already.
-async fn count_response(console: &Console, holder: &Holder, response: Response) -> Response {
+async fn count_response(console: &Console, limit_key: &LimitKey, response: Response) -> Response {
     let size = response.body().size_hint().exact().unwrap_or(0);
     if size <= LARGE_RESPONSE as u64 || response.headers().contains_key(CONTENT_DISPOSITION) {
         return response;
     }
     let (head, body) = response.into_parts();
-    let permit = match console.reserve_result(holder, size as usize) {
+    let permit = match console.reserve_result(limit_key, size as usize) {
         Ok(permit) => permit,
         Err(problem) => {
             let detail = format!(
@@ -288,15 +289,15 @@ async fn accept(listeners: Vec<TcpListener>, router: Router, connections_max: us
 /// The connection with the oldest request of the visitor that has most. Against accounts, all connections without one
 /// count together: an attacker can have many addresses.
 fn choose_displaced<'a, K>(peers: impl Iterator<Item = (K, &'a Peer)>) -> Option<K> {
-    let peers: Vec<_> = peers.map(|(key, peer)| (key, peer.holder(), peer.last_request())).collect();
-    let mut counts = HashMap::<Holder, usize>::new();
-    for (_, holder, _) in &peers {
-        *counts.entry(holder.clone()).or_default() += 1;
+    let peers: Vec<_> = peers.map(|(key, peer)| (key, peer.limit_key(), peer.last_request())).collect();
+    let mut counts = HashMap::<LimitKey, usize>::new();
+    for (_, limit_key, _) in &peers {
+        *counts.entry(limit_key.clone()).or_default() += 1;
     }
-    let is_address = |holder: &Holder| matches!(holder, Holder::Address(_));
-    let without_account = peers.iter().filter(|(_, holder, _)| is_address(holder)).count();
-    let chosen = peers.into_iter().max_by_key(|(_, holder, time)| {
-        (if is_address(holder) { without_account } else { counts[holder] }, counts[holder], Reverse(*time))
+    let is_address = |limit_key: &LimitKey| matches!(limit_key, LimitKey::Address(_));
+    let without_account = peers.iter().filter(|(_, limit_key, _)| is_address(limit_key)).count();
+    let chosen = peers.into_iter().max_by_key(|(_, limit_key, time)| {
+        (if is_address(limit_key) { without_account } else { counts[limit_key] }, counts[limit_key], Reverse(*time))
     });
     chosen.map(|(key, ..)| key)
 }

@@ -16,7 +16,7 @@ use odradek_client::{Client, ClientConfig, Error, RecordMemory, Sasl, Tls};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::limits::{Holder, Limit, MAX_SEARCHES, MAX_TAILS, Peer, Permit, Size};
+use crate::limits::{Limit, LimitKey, MAX_SEARCHES, MAX_TAILS, Peer, Permit, Size};
 use crate::problem::Problem;
 use pool::Pool;
 pub(crate) use pool::PooledClient;
@@ -57,7 +57,7 @@ impl Shared {
     }
 
     /// The brokers and the authorities of the console, without its own account and its client certificate.
-    fn visitor_config(&self, sasl: Option<Sasl>) -> ClientConfig {
+    fn caller_config(&self, sasl: Option<Sasl>) -> ClientConfig {
         let own = self.cluster.borrow();
         ClientConfig { bootstrap: own.bootstrap.clone(), tls: own.tls.clone().map(Tls::without_identity), sasl }
     }
@@ -122,7 +122,7 @@ impl Session {
 
     async fn connect(&self) -> Result<Client, Error> {
         let config = match &self.account {
-            Some(account) => self.shared.visitor_config(Some(account.sasl.clone())),
+            Some(account) => self.shared.caller_config(Some(account.sasl.clone())),
             None => self.shared.cluster.borrow().clone(),
         };
         let mut client = Client::connect(config).await?;
@@ -142,30 +142,30 @@ pub(crate) enum Use {
 
 /// The sender of a request. Handlers get it as an argument, and streams keep it.
 #[derive(Clone, Debug)]
-pub(crate) struct Visitor {
+pub(crate) struct Caller {
     session: Arc<Session>,
-    holder: Holder,
+    limit_key: LimitKey,
     /// See [`Session::activity`].
     _activity: Option<Arc<()>>,
 }
 
-impl Visitor {
+impl Caller {
     fn new(session: Arc<Session>, purpose: Use) -> Self {
         let activity = (purpose == Use::Request).then(|| {
             session.mark_used();
             Arc::clone(&session.activity)
         });
         // Only the request tells the address.
-        let holder = match &session.account {
-            Some(account) => Holder::Account(account.name.as_str().into()),
-            None => Holder::Address(Ipv4Addr::UNSPECIFIED.into()),
+        let limit_key = match &session.account {
+            Some(account) => LimitKey::Account(account.name.as_str().into()),
+            None => LimitKey::Address(Ipv4Addr::UNSPECIFIED.into()),
         };
-        Self { session, holder, _activity: activity }
+        Self { session, limit_key, _activity: activity }
     }
 
     /// Whose share of the console's limits the request uses.
-    pub(crate) fn holder(&self) -> &Holder {
-        &self.holder
+    pub(crate) fn limit_key(&self) -> &LimitKey {
+        &self.limit_key
     }
 
     /// The user name, or the subject of the token. `None` in a console without login.
@@ -194,7 +194,9 @@ impl Visitor {
         let Ok(Ok(own)) = timeout(SEARCH_WAIT, Arc::clone(&self.session.searches).acquire_owned()).await else {
             return Err(Problem::too_many("another search of your session is running; stop it, or wait for it"));
         };
-        Ok(StreamPermit { _permits: (own, self.session.shared.searches.acquire(&self.holder, 1, SEARCH_WAIT).await?) })
+        Ok(StreamPermit {
+            _permits: (own, self.session.shared.searches.acquire(&self.limit_key, 1, SEARCH_WAIT).await?),
+        })
     }
 
     /// Allows a tail until the permit is dropped.
@@ -202,7 +204,7 @@ impl Visitor {
         let own = Arc::clone(&self.session.tails).try_acquire_owned().map_err(|_| {
             Problem::too_many(format!("your session has {MAX_SESSION_TAILS} live tails, its limit; stop one"))
         })?;
-        Ok(StreamPermit { _permits: (own, self.session.shared.tails.try_acquire(&self.holder, 1)?) })
+        Ok(StreamPermit { _permits: (own, self.session.shared.tails.try_acquire(&self.limit_key, 1)?) })
     }
 
     /// See [`Self::ended`].
@@ -217,14 +219,14 @@ impl Visitor {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Visitor {
+impl<S: Send + Sync> FromRequestParts<S> for Caller {
     type Rejection = StatusCode;
 
     /// Only routes behind the login have a visitor.
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {
-        let (visitor, peer) =
+        let (caller, peer) =
             parts.extensions.get::<Self>().zip(parts.extensions.get::<Peer>()).ok_or(StatusCode::UNAUTHORIZED)?;
-        Ok(Self { holder: peer.holder(), ..visitor.clone() })
+        Ok(Self { limit_key: peer.limit_key(), ..caller.clone() })
     }
 }
 

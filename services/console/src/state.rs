@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::{Holder, Limit, MAX_BATCH_BYTES, MAX_RESULT_BYTES, Permit, Size};
+use crate::limits::{Limit, LimitKey, MAX_BATCH_BYTES, MAX_RESULT_BYTES, Permit, Size};
 use crate::options::Options;
 use crate::platform::{ClusterStatus, Owner, Owners};
 use crate::problem::Problem;
@@ -57,8 +57,8 @@ impl Console {
     }
 
     /// Counts bytes in [`MAX_RESULT_BYTES`] until the permit is dropped. Does not wait.
-    pub(crate) fn reserve_result(&self, holder: &Holder, bytes: usize) -> Result<Permit, Problem> {
-        self.0.results.try_acquire(holder, bytes)
+    pub(crate) fn reserve_result(&self, limit_key: &LimitKey, bytes: usize) -> Result<Permit, Problem> {
+        self.0.results.try_acquire(limit_key, bytes)
     }
 
     /// Refuses a change unless the console allows changes.

@@ -19,7 +19,7 @@ use crate::layout::{Page, Section, TopicTab};
 use crate::measurements::{REFRESH_SECONDS, missing, optional, rows};
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::settings::{self, SettingsQuery};
 use crate::state::Console;
 use crate::{format, html, urls};
@@ -56,20 +56,20 @@ async fn read_list(survey: &mut Survey<'_>, history: &History, query: &ListQuery
 }
 
 async fn list_api(
-    visitor: Visitor,
+    caller: Caller,
     Extension(history): Extension<History>,
     Query(query): Query<ListQuery>,
 ) -> Result<Json<TopicList>, Problem> {
-    read_list(&mut Survey::new(&mut *visitor.client().await?), &history, &query).await.map(Json)
+    read_list(&mut Survey::new(&mut *caller.client().await?), &history, &query).await.map(Json)
 }
 
 async fn list_page(
     State(console): State<Console>,
-    visitor: Visitor,
+    caller: Caller,
     Extension(history): Extension<History>,
     Query(mut query): Query<ListQuery>,
 ) -> Result<Page, Problem> {
-    let mut client = visitor.client().await?;
+    let mut client = caller.client().await?;
     let mut survey = Survey::new(&mut client);
     let mut list = read_list(&mut survey, &history, &query).await?;
     // A page behind the end shows the last one.
@@ -89,7 +89,7 @@ async fn list_page(
             }
         } @else if !query.q.trim().is_empty() {
             (empty_state("No topic matches", "A topic matches if its name has all words of the search."))
-        } @else if visitor.account().is_some() {
+        } @else if caller.account().is_some() {
             (empty_state("No topics", "The cluster has no topic that this account may describe."))
         } @else {
             @let create = odradek_admin::Command::new("topic create").argument("orders");
@@ -147,18 +147,18 @@ fn readers(topic: &TopicSummary, groups: &[String]) -> Markup {
     }
 }
 
-async fn settings_api(visitor: Visitor, Path(name): Path<String>) -> Result<Json<Vec<Setting>>, Problem> {
-    settings::read(topic_settings(&mut *visitor.client().await?, &topic_name(&name)?)).await.map(Json)
+async fn settings_api(caller: Caller, Path(name): Path<String>) -> Result<Json<Vec<Setting>>, Problem> {
+    settings::read(topic_settings(&mut *caller.client().await?, &topic_name(&name)?)).await.map(Json)
 }
 
 async fn settings_page(
     State(console): State<Console>,
-    visitor: Visitor,
+    caller: Caller,
     Path(name): Path<String>,
     Query(query): Query<SettingsQuery>,
 ) -> Result<Page, Problem> {
     let topic = topic_name(&name)?;
-    let mut client = visitor.client().await?;
+    let mut client = caller.client().await?;
     let rights = Survey::new(&mut client).topic_rights(&topic).await?;
     let offers = |right| console.options().allow_changes && rights.allows(right);
     let page = Page::topic(&name, TopicTab::Settings).actions(html! {

@@ -20,7 +20,7 @@ use crate::html::{Tone, empty_state, message, notice};
 use crate::json::Json;
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 
 pub(crate) fn register(routes: &mut Routes) {
@@ -39,16 +39,16 @@ pub(crate) fn register(routes: &mut Routes) {
     routes.api(to_topic.returns::<Vec<Access>>(), access_to_topic);
 }
 
-async fn users(visitor: Visitor) -> Result<Json<Vec<User>>, Problem> {
-    Ok(Json(user::list(&mut *visitor.client().await?).await?))
+async fn users(caller: Caller) -> Result<Json<Vec<User>>, Problem> {
+    Ok(Json(user::list(&mut *caller.client().await?).await?))
 }
 
-async fn acls(visitor: Visitor) -> Result<Json<Vec<Acl>>, Problem> {
-    Ok(Json(acl::list(&mut *visitor.client().await?).await?))
+async fn acls(caller: Caller) -> Result<Json<Vec<Acl>>, Problem> {
+    Ok(Json(acl::list(&mut *caller.client().await?).await?))
 }
 
-async fn quotas(visitor: Visitor) -> Result<Json<Vec<Quota>>, Problem> {
-    Ok(Json(quota::list(&mut *visitor.client().await?).await?))
+async fn quotas(caller: Caller) -> Result<Json<Vec<Quota>>, Problem> {
+    Ok(Json(quota::list(&mut *caller.client().await?).await?))
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -57,17 +57,17 @@ struct PrincipalQuery {
     principal: String,
 }
 
-async fn principal_access(visitor: Visitor, Query(query): Query<PrincipalQuery>) -> Result<Json<Vec<Access>>, Problem> {
+async fn principal_access(caller: Caller, Query(query): Query<PrincipalQuery>) -> Result<Json<Vec<Access>>, Problem> {
     if !query.principal.contains(':') {
         return Err(Problem::bad_request("the principal must be a kind and a name, such as User:billing"));
     }
-    let Json(acls) = acls(visitor).await?;
+    let Json(acls) = acls(caller).await?;
     Ok(Json(access::of_principal(&acls, &query.principal)))
 }
 
-async fn access_to_topic(visitor: Visitor, Path(name): Path<String>) -> Result<Json<Vec<Access>>, Problem> {
+async fn access_to_topic(caller: Caller, Path(name): Path<String>) -> Result<Json<Vec<Access>>, Problem> {
     let name = topic_name(&name)?;
-    let Json(acls) = acls(visitor).await?;
+    let Json(acls) = acls(caller).await?;
     Ok(Json(access::to_resource(&acls, ResourceType::Topic, name.as_str())))
 }
 
@@ -102,8 +102,8 @@ struct Directory {
 }
 
 impl Directory {
-    async fn read(console: &Console, visitor: &Visitor) -> Result<Self, Problem> {
-        let mut client = visitor.client().await?;
+    async fn read(console: &Console, caller: &Caller) -> Result<Self, Problem> {
+        let mut client = caller.client().await?;
         Ok(Self {
             users: readable(user::list(&mut client).await, "users", acl::Operation::Describe)?,
             acls: read_acls(&mut client).await?,

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use odradek_coordinator_runtime::RequestToken;
 use odradek_model::{ProducerIdAndEpoch, Timestamp, TopicId};
 
-use super::journalling::{Completion, JournalChange};
+use super::journal_change::JournalChange;
+use super::journalling::Completion;
 use super::offset_value::OffsetValue;
 use super::{GroupCoordinator, fetch_error};
 use crate::GroupError;

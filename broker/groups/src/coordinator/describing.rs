@@ -14,11 +14,9 @@ use crate::group::{Group, GroupState, Member};
 pub struct GroupSummary {
     /// The group's id.
     pub group_id: Arc<str>,
-    /// Its state.
     pub state: GroupState,
     /// Empty for a group that only has offsets.
     pub protocol_type: Arc<str>,
-    /// Its generation.
     pub generation: i32,
     /// Ids of its members.
     pub members: Vec<Arc<str>>,
@@ -44,7 +42,6 @@ pub struct MemberDescription {
     pub member_id: Arc<str>,
     /// Of a static member (KIP-345).
     pub group_instance_id: Option<Arc<str>>,
-    /// The client id.
     pub client_id: Arc<str>,
     /// The client's address.
     pub client_host: Arc<str>,

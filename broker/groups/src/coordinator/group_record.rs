@@ -11,7 +11,8 @@ use odradek_coordinator_runtime::JournalValue;
 use odradek_model::MonotonicTime;
 use tracing::warn;
 
-use super::journalling::{Completion, JournalChange};
+use super::journal_change::JournalChange;
+use super::journalling::Completion;
 use super::{GroupCoordinator, Timer, join_error, sync_error};
 use crate::GroupError;
 use crate::group::{Group, GroupState};

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use odradek_coordinator_runtime::RequestToken;
 use tracing::warn;
 
-use super::journalling::{Completion, JournalChange};
+use super::journal_change::JournalChange;
+use super::journalling::Completion;
 use super::{GroupCoordinator, join_error};
 use crate::GroupError;
 use crate::group::{Group, GroupState, Member, member_bytes};

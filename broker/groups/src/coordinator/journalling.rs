@@ -4,12 +4,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::{AppendError, AppendToken, JournalRecord, JournalValue, RequestToken};
+#[cfg(test)]
+use odradek_coordinator_runtime::JournalRecord;
+use odradek_coordinator_runtime::{AppendError, AppendToken, JournalValue, RequestToken};
 use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch};
 use odradek_records::TransactionMarker;
 use tracing::{debug, info, warn};
 
 use super::expiry::Cleanup;
+use super::journal_change::JournalChange;
 use super::offset_value::OffsetValue;
 use super::{GroupCoordinator, GroupEffect, GroupError, Phase, Timer, fail_waiting_requests, with_error};
 use crate::RecordError;
@@ -17,9 +20,7 @@ use crate::group::Group;
 #[cfg(test)]
 use crate::group::GroupState;
 use crate::messages::{GroupRequest, GroupResponse};
-use crate::records::{
-    CommittedOffset, RecordKey, decode_group_value, decode_offset_value, encode_offset_value, group_key, offset_key,
-};
+use crate::records::{RecordKey, decode_group_value, decode_offset_value};
 use crate::unstored::{Assignments, StaticMemberReplacement};
 
 /// What follows the outcome of an append.
@@ -69,34 +70,6 @@ impl InFlightAppend {
             Completion::Repeat(token, request) => Some((token, request.error_response(error))),
             _ => None,
         })
-    }
-}
-
-/// A new value for one key of the journal.
-#[derive(Clone)]
-pub(super) enum JournalChange {
-    Offset { group: Arc<str>, topic: Arc<str>, partition: i32, value: Option<CommittedOffset> },
-    Group { group: Arc<str>, value: Option<Bytes> },
-}
-
-impl JournalChange {
-    pub(super) fn approximate_bytes(&self) -> usize {
-        match self {
-            Self::Offset { group, topic, value, .. } => {
-                group.len() + topic.len() + 70 + value.as_ref().map_or(0, |value| value.metadata.len())
-            }
-            Self::Group { group, value } => group.len() + 40 + value.as_ref().map_or(0, Bytes::len),
-        }
-    }
-
-    fn record(&self) -> JournalRecord {
-        match self {
-            Self::Offset { group, topic, partition, value } => JournalRecord {
-                key: offset_key(group, topic, *partition),
-                value: value.as_ref().map(encode_offset_value),
-            },
-            Self::Group { group, value } => JournalRecord { key: group_key(group), value: value.clone() },
-        }
     }
 }
 
@@ -418,9 +391,10 @@ impl GroupCoordinator {
         groups.chain(offsets)
     }
 
-    /// The committed records.
     #[cfg(test)]
     pub(super) fn committed_records(&self) -> Vec<JournalRecord> {
+        use crate::records::{encode_offset_value, group_key, offset_key};
+
         self.keys()
             .map(|key| match &key {
                 RecordKey::Offset { group, topic, partition } => JournalRecord {

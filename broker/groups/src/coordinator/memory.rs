@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use odradek_coordinator_runtime::Growth;
 
-use super::journalling::JournalChange;
+use super::journal_change::JournalChange;
 use super::offset_value::OffsetValue;
 use super::{GroupCoordinator, Timer};
 use crate::group::{Group, GroupState};

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The committed offset of one partition, and the offsets that open transactions will commit.
 //!
-//! When a transaction is committed, its offset replaces the present one only if its record is later in the journal. The
+//! When a transaction is committed, its offset replaces the current one only if its record is later in the journal. The
 //! order of the markers must not matter: compaction removes the earlier record, so a coordinator that loads the journal
 //! would otherwise find another offset (KAFKA-14505).
 

@@ -9,7 +9,8 @@ use odradek_coordinator_runtime::RequestToken;
 use tracing::{debug, info};
 
 use super::group_record::has_allowed_size;
-use super::journalling::{Completion, JournalChange};
+use super::journal_change::JournalChange;
+use super::journalling::Completion;
 use super::{GroupCoordinator, Timer, join_error, sync_error};
 use crate::GroupError;
 use crate::group::{Group, GroupState, Member};

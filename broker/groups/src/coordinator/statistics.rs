@@ -15,7 +15,6 @@ use crate::group::GroupState;
 pub struct GroupSize {
     /// The group's id.
     pub group_id: Arc<str>,
-    /// Its state.
     pub state: GroupState,
     /// Number of its members.
     pub members: usize,

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::journalling::JournalChange;
+use super::journal_change::JournalChange;
 use crate::records::RecordKey;
 
 /// A batch is complete at this size. Kafka refuses a larger one (`max.message.bytes`), so a deletion that is atomic in

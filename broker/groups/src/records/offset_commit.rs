@@ -16,7 +16,6 @@ const NEWEST: i16 = 4;
 /// The only version with an expiry time per offset. Clients since Kafka 2.1 do not set one.
 const WITH_EXPIRY: i16 = 1;
 
-/// A committed offset.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CommittedOffset {
     pub(crate) offset: Offset,

@@ -23,7 +23,6 @@ const MAX_COMPARISONS: usize = 2_000_000;
 /// Creates ACLs. Those that exist already stay.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CreateAcls {
-    /// The ACLs.
     pub acls: Vec<Acl>,
 }
 

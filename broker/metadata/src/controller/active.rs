@@ -23,15 +23,13 @@ use std::collections::VecDeque;
 
 use odradek_model::{BrokerId, ControllerEpoch, Offset, ProbeOutcome, Timestamp};
 
-use super::sessions::{
-    BrokerSessions, BrokerStateChange, Heartbeat, HeartbeatReply, MonotonicMs, Probe, StaleHeartbeat,
-};
-use super::stop_proof::logs_after_restart;
+use super::register_broker::logs_after_restart;
+use super::sessions::{BrokerSessions, BrokerStateChange, HeartbeatReply, Probe, StaleHeartbeat};
 use super::transition::{BrokerBefore, TransitionCause};
 use super::unclean_recovery::{self, LogReports, RecoveredPartition};
 use super::{
     AlterPartitionRefusal, BrokerState, ChangeBrokerState, CommandProgress, ControllerCommand, ControllerReply,
-    ControllerSettings, Decision, RegisterBrokerError, decide, unclean_elections,
+    ControllerSettings, Decision, Heartbeat, MonotonicMs, RegisterBrokerError, decide, unclean_elections,
 };
 use crate::{Image, Record};
 
@@ -70,12 +68,7 @@ pub enum ControllerEvent {
     /// A connection with a broker was reset or refused.
     ConnectionLost(BrokerId),
     /// The outcome of a probe.
-    ProbeFinished {
-        /// The probe.
-        probe: Probe,
-        /// Its outcome.
-        outcome: ProbeOutcome,
-    },
+    ProbeFinished { probe: Probe, outcome: ProbeOutcome },
     /// Neither this controller nor another broker gets a response from the broker.
     BrokerSilent(BrokerId),
     /// A new process of the broker holds the lock of its data folder, so the registered process has ended.
@@ -118,7 +111,7 @@ struct PendingReply {
     effect: ControllerEffect,
 }
 
-/// The active controller. See the module documentation.
+/// The state machine of the active controller: events in, effects out.
 #[derive(Debug)]
 pub struct ActiveController {
     epoch: ControllerEpoch,

@@ -70,7 +70,6 @@ pub struct AlterPartition {
 pub struct AlteredPartition {
     /// The leader, which is the proposer.
     pub leader: BrokerId,
-    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The new partition epoch.
     pub partition_epoch: PartitionEpoch,

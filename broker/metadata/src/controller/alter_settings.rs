@@ -57,7 +57,6 @@ pub enum SettingOperation {
 /// Changes of the settings of one resource.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ResourceChanges {
-    /// The resource.
     pub resource: SettingsResource,
     /// Name and operation.
     pub changes: Vec<(String, SettingOperation)>,

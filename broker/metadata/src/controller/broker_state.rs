@@ -67,7 +67,6 @@ pub enum BrokerStateError {
          brokers, or stop it to give them up"
     )]
     OnlyInSyncReplica {
-        /// The broker.
         broker: BrokerId,
         /// The topic of the first such partition.
         topic: TopicName,

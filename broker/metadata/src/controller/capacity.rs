@@ -16,6 +16,8 @@ use crate::{Image, Record};
 /// Maximum [size](Image::size) of the metadata, whatever memory the brokers have: half a million partitions. The
 /// controller has one thread, and some commands take time in proportion to the size.
 pub const MAX_METADATA_BYTES: usize = 128 << 20;
+// The controller accepts no metadata whose snapshot could not be read.
+const _: () = assert!(4 * MAX_METADATA_BYTES <= crate::log::MAX_SNAPSHOT_BYTES);
 /// Topics leave this part of the limit free, so that administrators can still stop the client that has created them, with
 /// an ACL, a quota or a password.
 const RESERVE_FRACTION: usize = 16;
@@ -32,7 +34,6 @@ pub enum CapacityError {
          topics, add brokers, or raise these limits"
     )]
     Replicas {
-        /// The broker.
         broker: BrokerId,
         /// Its replicas after the change.
         wanted: usize,
@@ -47,7 +48,6 @@ pub enum CapacityError {
     Metadata {
         /// The size after the change.
         wanted: usize,
-        /// The limit.
         limit: usize,
     },
 }

@@ -8,9 +8,8 @@ use odradek_model::BrokerId;
 use thiserror::Error;
 
 use super::capacity::{CapacityError, Headroom};
-use super::create_topics::MAX_PARTITIONS_PER_REQUEST;
 use super::placement::{self, PlacementError, Placer};
-use super::{ControllerSettings, Decision, manual_assignment};
+use super::{ControllerSettings, Decision, MAX_PARTITIONS_PER_REQUEST, manual_assignment};
 use crate::records::PartitionRecord;
 use crate::{Image, Record};
 
@@ -28,7 +27,6 @@ pub struct NewPartitions {
 /// Adds partitions to topics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CreatePartitions {
-    /// The topics.
     pub topics: Vec<NewPartitions>,
     /// Only validate the request.
     pub validate_only: bool,

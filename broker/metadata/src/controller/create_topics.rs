@@ -15,14 +15,13 @@ use super::create_partitions::{first_record, placement_message};
 use super::min_isr::default_min_isr_for_replicas;
 use super::placement::{self, Placer};
 use super::topic_settings::{stored_value, validate_topic_settings};
-use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, PlantedBug, manual_assignment};
+use super::{
+    ControllerSettings, Decision, MAX_PARTITIONS_PER_REQUEST, MAX_RECORDS_BYTES, PlantedBug, manual_assignment,
+};
 use crate::image::{FLUSH_EACH, FLUSH_MESSAGES};
 use crate::records::{TopicRecord, TopicSettingRecord};
 use crate::{Image, Record};
 
-/// Maximum number of partitions that one request may create (`ReplicationControlManager.MAX_PARTITIONS_PER_BATCH`).
-/// With records of under 100 bytes a batch is about 1 MB.
-pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 /// Maximum number of settings per topic. More than exist; bounds the batch.
 const MAX_SETTINGS: usize = 200;
 
@@ -46,7 +45,6 @@ pub struct NewTopic {
 /// Creates topics.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CreateTopics {
-    /// The topics.
     pub topics: Vec<NewTopic>,
     /// Only validate the request.
     pub validate_only: bool,
@@ -54,10 +52,8 @@ pub struct CreateTopics {
     pub placement_seed: u64,
 }
 
-/// A created topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CreatedTopic {
-    /// The name.
     pub name: TopicName,
     /// The id; meaningless if the request was only validated.
     pub id: TopicId,

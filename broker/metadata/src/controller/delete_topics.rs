@@ -27,12 +27,9 @@ pub struct DeleteTopics {
     pub topics: Vec<TopicReference>,
 }
 
-/// A deleted topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DeletedTopic {
-    /// The name.
     pub name: TopicName,
-    /// The id.
     pub id: TopicId,
 }
 

@@ -35,7 +35,6 @@ pub enum UpdateFeatureLevelError {
     /// A registered broker does not support the level.
     #[error("broker {broker} supports feature levels up to {supported}: upgrade it, or unregister it, first")]
     BrokerTooOld {
-        /// The broker.
         broker: BrokerId,
         /// The highest level that it supports.
         supported: u32,

@@ -83,7 +83,7 @@ fn add_replicas(
     target
 }
 
-/// One replica on each of the brokers, which are fewer than the present replicas. `None` if there is no such broker, or
+/// One replica on each of the brokers, which are fewer than the current replicas. `None` if there is no such broker, or
 /// if one would get a new replica while it is down: the reassignment could not complete.
 fn replicas_on(brokers: &[&BrokerImage], partition: &PartitionImage) -> Option<Vec<BrokerId>> {
     let missing = brokers.iter().filter(|broker| !partition.replicas.contains(&broker.id));

@@ -56,7 +56,6 @@ pub enum StopReason {
 /// A partition that the stop would affect.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AffectedPartition {
-    /// The topic.
     pub topic: TopicName,
     /// The index.
     pub partition: i32,

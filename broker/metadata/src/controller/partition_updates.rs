@@ -6,7 +6,7 @@ use odradek_model::{BrokerId, LogPosition, TopicIdPartition};
 
 use super::ControllerSettings;
 use super::partition_change::PartitionChange;
-use super::unclean_recovery::PreviousProcess;
+use super::previous_process::PreviousProcess;
 use crate::{Image, PartitionImage, Record};
 
 /// Maximum number of partitions that one decision changes. A record with ten replicas is under 260 bytes, so a

@@ -181,7 +181,6 @@ fn finish(
 /// A reassignment in progress.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OngoingReassignment {
-    /// The topic.
     pub topic: Arc<TopicImage>,
     /// The index.
     pub partition: i32,

@@ -11,6 +11,8 @@
 //! [`BrokerSessions::check_registration`](super::BrokerSessions::check_registration) first checks that no other
 //! process of the broker is alive.
 
+mod stop_proof;
+
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -18,9 +20,9 @@ use odradek_model::{BrokerEpoch, BrokerId, ClusterId, DirectoryId, LogPosition, 
 use thiserror::Error;
 use uuid::Uuid;
 
+pub(super) use self::stop_proof::{LogsAfterRestart, logs_after_restart};
 use super::partition_updates::{self, MAX_CHANGES, PartitionUpdates};
-use super::stop_proof::{LogsAfterRestart, logs_after_restart};
-use super::unclean_recovery::PreviousProcess;
+use super::previous_process::PreviousProcess;
 use super::{ControllerSettings, Decision, cordoning};
 use crate::records::{EndpointRecord, RegisterBrokerRecord};
 use crate::{BrokerCapacity, BrokerImage, Endpoint, Image, REPLICATION_FEATURE_LEVEL};
@@ -38,7 +40,6 @@ pub struct RegisterBroker {
     pub directory_id: DirectoryId,
     /// Advertised addresses; at least one.
     pub endpoints: Vec<Endpoint>,
-    /// The rack.
     pub rack: Option<String>,
     /// The kernel's boot id, empty if unknown. If it and the directory id are unchanged, the logs are complete.
     pub boot_id: String,

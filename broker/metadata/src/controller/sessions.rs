@@ -17,7 +17,7 @@ use odradek_model::{BrokerEpoch, BrokerId, Offset, ProbeOutcome};
 use thiserror::Error;
 
 use super::{
-    AlterPartition, AlterPartitionRefusal, BrokerState, BrokerStateReason, ChangeBrokerState, LeaderlessLog,
+    AlterPartition, AlterPartitionRefusal, BrokerState, BrokerStateReason, ChangeBrokerState, Heartbeat, MonotonicMs,
     RegisterBroker, RegisterBrokerError,
 };
 use crate::{BrokerImage, Image};
@@ -29,27 +29,6 @@ pub const SESSION_TIMEOUT_MS: i64 = 6000;
 /// A broker is fenced if it lacks committed metadata for this many session timeouts. With the default that is 12 s,
 /// in which the largest batch (16 MiB) arrives at 11 Mbit/s.
 const MAX_METADATA_LAG_SESSIONS: i64 = 2;
-
-/// Monotonic time in milliseconds, with an arbitrary origin.
-pub type MonotonicMs = i64;
-
-/// A heartbeat of a broker to the controller.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Heartbeat {
-    /// The broker.
-    pub broker_id: BrokerId,
-    /// The epoch of its registration.
-    pub broker_epoch: BrokerEpoch,
-    /// The offset after the last metadata record that the broker has applied.
-    pub metadata_end: Offset,
-    /// The broker asks to be fenced: it has not recovered yet, or its disk failed.
-    pub wants_fence: bool,
-    /// The broker asks for a controlled shutdown.
-    pub wants_shutdown: bool,
-    /// Where the broker's logs of partitions without a leader end, if it is in their
-    /// [last known ISR](crate::PartitionImage::last_known_isr).
-    pub leaderless_logs: Vec<LeaderlessLog>,
-}
 
 /// The reply to a heartbeat. It is sent once the state change that the heartbeat caused, if any, is committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,7 +44,6 @@ pub struct HeartbeatReply {
 /// A state change that the controller must decide.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BrokerStateChange {
-    /// The command.
     pub command: ChangeBrokerState,
     /// The reason, for the log.
     pub reason: BrokerStateReason,

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use odradek_model::{BrokerEpoch, BrokerId};
 use tracing::{info, warn};
 
-use super::stop_proof::LogsAfterRestart;
+use super::register_broker::LogsAfterRestart;
 use super::{BrokerState, MonotonicMs};
 use crate::{BrokerImage, Image};
 

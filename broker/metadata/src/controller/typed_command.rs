@@ -16,7 +16,6 @@ use super::{
 
 /// A command of brokers and administrators.
 pub trait TypedCommand: Into<ControllerCommand> {
-    /// The reply.
     type Reply;
 
     /// The reply to a command of this type; `None` if it belongs to another type.

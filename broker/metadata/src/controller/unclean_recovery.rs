@@ -8,36 +8,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, LogPosition, Offset, TopicIdPartition, TopicName};
+use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, TopicIdPartition, TopicName};
 
-use super::partition_change::{Election, PartitionChange, has_missed_an_earlier_leader};
+use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::{MAX_CHANGES, is_active};
-use super::{ControllerSettings, Heartbeat, MonotonicMs, PlantedBug};
+use super::{ControllerSettings, Heartbeat, LeaderlessLog, MonotonicMs, PlantedBug, ReplicaLogEnd};
 use crate::records::RecordBody;
-use crate::{BrokerImage, Image, LastKnownReplica, PartitionImage, Record};
+use crate::{Image, PartitionImage, Record};
 
 /// Default of [`ControllerSettings::unclean_recovery_timeout_ms`]. Machines boot within two minutes.
 pub const UNCLEAN_RECOVERY_TIMEOUT_MS: i64 = 120_000;
-
-/// The end of a replica's log. The greater of two ends belongs to the more advanced log, as in Raft.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct ReplicaLogEnd {
-    /// The leader epoch of the last record, -1 without records.
-    pub last_epoch: LeaderEpoch,
-    /// The log end offset.
-    pub offset: Offset,
-}
-
-/// A broker's log of a partition without a leader.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LeaderlessLog {
-    /// The partition.
-    pub key: TopicIdPartition,
-    /// The partition's leader epoch. The log does not change while the partition has this epoch.
-    pub leader_epoch: LeaderEpoch,
-    /// Where the log ends.
-    pub end: ReplicaLogEnd,
-}
 
 /// The reports of a broker for its next heartbeat. `log_end` returns where the broker's log of a partition ends; `None`
 /// if it cannot be read.
@@ -55,49 +35,9 @@ pub fn leaderless_logs(
     .collect()
 }
 
-/// The process of a broker that ended without proof of a clean stop.
-#[derive(Debug)]
-pub(super) struct PreviousProcess<'a> {
-    /// Its registration.
-    pub(super) before: &'a BrokerImage,
-    /// It has applied no metadata above this position.
-    pub(super) applied: LogPosition,
-}
-
-impl PreviousProcess<'_> {
-    /// Returns the last known ISR without the replicas that may lack committed records; `None` if nothing changes.
-    ///
-    /// When several brokers lose power, the controller notices one after another, and the remaining ones still count as
-    /// the ISR, with a leader. That they have committed records is possible only if one of them has applied the
-    /// metadata by which the others left.
-    pub(super) fn correct_last_known_isr(&self, partition: &PartitionImage) -> Option<Vec<LastKnownReplica>> {
-        let members = &partition.last_known_isr;
-        let earlier = match members.iter().position(|member| member.broker == self.before.id) {
-            // It had left before this process was registered.
-            Some(index) if members[index].left_at.end <= self.before.registered_at => return None,
-            Some(index) => index,
-            None if partition.isr.contains(&self.before.id) => members.len(),
-            None => return None,
-        };
-        let is_outdated = |member: &LastKnownReplica| member.left_at <= self.applied;
-        let has_led = !has_missed_an_earlier_leader(&members[..earlier], Some(self.applied));
-        let correct = |(index, member): (usize, &LastKnownReplica)| match is_outdated(member) && index < earlier {
-            false => {
-                Some(LastKnownReplica { was_leader: member.was_leader && (index != earlier || has_led), ..*member })
-            }
-            // Nothing was committed without a member of the ELR, but there was a later leader.
-            true if partition.elr.contains(&member.broker) => Some(LastKnownReplica { was_leader: false, ..*member }),
-            true => None,
-        };
-        let corrected: Vec<LastKnownReplica> = members.iter().enumerate().filter_map(correct).collect();
-        (corrected != *members).then_some(corrected)
-    }
-}
-
 /// A partition that got a leader which may lack acknowledged records.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecoveredPartition {
-    /// The topic.
     pub topic: TopicName,
     /// The index.
     pub partition: i32,

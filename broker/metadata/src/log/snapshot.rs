@@ -17,9 +17,7 @@ const MAGIC: [u8; 4] = *b"ODS1";
 const HEADER: usize = 40;
 const INSTALLED: u32 = 1;
 /// Maximum size of a snapshot: 100 bytes for each of 10 million partitions.
-pub(super) const MAX_BYTES: usize = 1 << 30;
-// The controller accepts no metadata whose snapshot could not be read.
-const _: () = assert!(4 * crate::MAX_METADATA_BYTES <= MAX_BYTES);
+pub(crate) const MAX_BYTES: usize = 1 << 30;
 
 /// A decoded snapshot.
 pub(super) struct Snapshot {

@@ -19,7 +19,6 @@ pub struct AclRecord {
     /// The client's address or network; `*` for all.
     #[prost(string, tag = "5")]
     pub host: String,
-    /// The operation.
     #[prost(int32, tag = "6")]
     pub operation: i32,
     /// Whether the ACL allows or denies.

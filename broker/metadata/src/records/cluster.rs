@@ -4,7 +4,6 @@
 /// Kind 2. Appended once, never changed.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ClusterRecord {
-    /// The cluster id.
     #[prost(string, tag = "1")]
     pub cluster_id: String,
 }

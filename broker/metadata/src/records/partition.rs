@@ -49,7 +49,6 @@ pub struct PartitionRecord {
 /// A replica that has left the ISR.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct LastKnownReplicaRecord {
-    /// Broker id.
     #[prost(int32, tag = "1")]
     pub broker_id: i32,
     /// Whether the replica was the leader.

@@ -7,10 +7,8 @@ pub struct EndpointRecord {
     /// The listener's name, e.g. `PLAIN`.
     #[prost(string, tag = "1")]
     pub listener: String,
-    /// The host.
     #[prost(string, tag = "2")]
     pub host: String,
-    /// The port.
     #[prost(uint32, tag = "3")]
     pub port: u32,
     /// Kafka's id of the security protocol: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.

@@ -18,7 +18,6 @@ use crate::progress::FollowerProgress;
 /// A member of a proposed ISR.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct IsrMember {
-    /// The broker.
     pub broker: BrokerId,
     /// Broker epoch of the fetches that the leader has received; the controller refuses any other (KIP-903). `None`
     /// (-1 on the wire) for the leader itself, whose epoch is in the request, and for a member that has not fetched
@@ -30,7 +29,6 @@ pub struct IsrMember {
 /// A proposed ISR (AlterPartition). The leader is always declared recovered.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct IsrChange {
-    /// The leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch that the change is based on.
     pub partition_epoch: PartitionEpoch,

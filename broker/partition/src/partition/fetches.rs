@@ -37,7 +37,6 @@ pub enum FollowerFetchOutcome {
     /// where it ends. There are neither records nor watermarks, since they would not apply to the follower's log. The
     /// offset is 0 if the follower has to copy the log again, since it may lack a removed tombstone or marker.
     Diverging {
-        /// The epoch.
         epoch: LeaderEpoch,
         /// The offset at which it ends.
         end_offset: Offset,

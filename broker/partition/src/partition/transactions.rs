@@ -24,20 +24,19 @@ use crate::waits::WaitToken;
 /// answer, and a new leader epoch another. Then the client gets an error that it retries.
 const MAX_REPEATS: u8 = 2;
 
-/// A question for the transaction coordinator: whether the producer's transaction includes this partition, or with
+/// A verification for the transaction coordinator: whether the producer's transaction includes this partition, or with
 /// [`TransactionVersion::V2`] the request to include it. Pass the answer to [`Partition::complete_transaction_check`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[must_use = "batches wait for the answer"]
 pub struct TransactionCheck {
     /// The transactional id, which determines the coordinator.
     pub transactional_id: Arc<str>,
-    /// The producer.
     pub producer: ProducerIdAndEpoch,
     /// Whether the client adds the partition itself, or relies on this broker.
     pub version: TransactionVersion,
-    /// Which question about this producer it is.
+    /// Which verification of this producer it is.
     attempt: u64,
-    /// How many answers were void before, for a question of [`Partition::check_transaction`].
+    /// How many answers were void before, for a verification of [`Partition::check_transaction`].
     repeats: u8,
 }
 
@@ -47,7 +46,7 @@ pub struct TransactionCheck {
 pub enum CheckVerdict {
     /// The transaction includes the partition.
     Confirmed,
-    /// The answer is void, since a marker or a new leader epoch came in between. This question replaces it.
+    /// The answer is void, since a marker or a new leader epoch came in between. This verification replaces it.
     AskAgain(TransactionCheck),
     /// The records must not be appended.
     Refused(AppendError),
@@ -68,7 +67,7 @@ pub struct HeldProducer {
 pub struct CompletedCheck {
     /// The refused batches.
     pub refused: Vec<AppendOutcome>,
-    /// The next question, about other batches or after a marker.
+    /// The next verification, of other batches or after a marker.
     pub next: Option<TransactionCheck>,
 }
 
@@ -82,14 +81,14 @@ pub(super) struct Transactions {
     last_attempt: u64,
 }
 
-/// A running question.
+/// A running verification.
 #[derive(Debug)]
 struct Asked {
     attempt: u64,
     epoch: ProducerEpoch,
-    /// Whether a marker came after the question. The transaction may have ended then, whatever the answer is.
+    /// Whether a marker came after the verification. The transaction may have ended then, whatever the answer is.
     is_void: bool,
-    /// Whether the producer is held, instead of a question about it.
+    /// Whether the producer is held, instead of a verification of it.
     is_held: bool,
     /// Bounded by the memory for requests, as the queue is.
     batches: VecDeque<UnconfirmedBatch>,
@@ -122,7 +121,7 @@ impl UnconfirmedBatch {
 
 impl Transactions {
     /// A new leader epoch begins: the transactions with records in the log include the partition. Late answers to
-    /// questions of earlier epochs must not match new ones, so the attempts are still counted.
+    /// verifications of earlier epochs must not match new ones, so the attempts are still counted.
     pub(super) fn start_epoch(&mut self, open: impl Iterator<Item = ProducerIdAndEpoch>) {
         self.confirmed = open.map(|producer| (producer.id, producer.epoch)).collect();
     }
@@ -153,7 +152,7 @@ impl Transactions {
 }
 
 impl Partition {
-    /// As [`Self::enqueue`], for a client's batch in a transaction. Returns the question for the coordinator if the batch
+    /// As [`Self::enqueue`], for a client's batch in a transaction. Returns the verification for the coordinator if the batch
     /// has to wait for one that does not run yet. `token` gets its outcome from [`Self::complete_transaction_check`] if the
     /// batch is refused.
     pub fn enqueue_in_transaction(
@@ -269,7 +268,7 @@ impl Partition {
         let next_attempt = self.transactions.new_attempt();
         let Some(asked) = self.transactions.asked.get_mut(&id) else { return completed };
         if (asked.attempt, asked.epoch) != (attempt, producer.epoch) {
-            // Another question is running. If this answer replaced it, two answers could void each other for ever.
+            // Another verification is running. If this answer replaced it, two answers could void each other for ever.
             return completed;
         }
         if !asked.is_void || self.planted.has(PlantedBug::LateTransactionChecksAccepted) {

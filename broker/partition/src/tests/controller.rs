@@ -96,7 +96,7 @@ impl Controller {
         IsrChangeOutcome::Accepted
     }
 
-    /// Sets the ISR, updates the ELR, and elects a leader if the present one is no longer valid.
+    /// Sets the ISR, updates the ELR, and elects a leader if the current one is no longer valid.
     fn set_in_sync(&mut self, in_sync: Vec<BrokerId>, unclean: Option<BrokerId>) {
         let min = self.min_in_sync;
         let now = &mut self.now;

@@ -87,7 +87,6 @@ pub enum QuorumEffect {
     Committed(Offset),
     /// The broker is the active controller: its epoch record, and with it its whole log, is committed.
     BecameActiveController {
-        /// Its epoch.
         epoch: ControllerEpoch,
         /// The voters that this epoch began without, excluded by an administrator. If there are any, the epoch record
         /// also raised leader epochs, broker epochs and producer ids, and no replica counts as complete.

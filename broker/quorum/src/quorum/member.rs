@@ -39,7 +39,6 @@ pub enum MemberRole {
 /// State of a member, for metrics and probes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberStatus {
-    /// Its role.
     pub role: MemberRole,
     /// Whether it is the active controller: its epoch record is committed.
     pub is_active: bool,
@@ -287,7 +286,6 @@ impl<S: QuorumStorage> QuorumMember<S> {
         effects
     }
 
-    /// The storage.
     pub fn storage(&self) -> &S {
         &self.storage
     }

@@ -55,7 +55,6 @@ pub enum MessageBody {
     ProbeRequest(BrokerId),
     /// The response.
     ProbeResponse {
-        /// The broker.
         broker: BrokerId,
         /// Whether it responds to the sender.
         is_alive: bool,
@@ -88,7 +87,6 @@ pub struct FlowControl {
 /// A fetch, and an acknowledgement of all records below its position.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchRequest {
-    /// Its purpose.
     pub purpose: FetchPurpose,
     /// The sender's promise; for a candidate its own epoch. The acknowledgement counts only for this epoch and holder,
     /// however late it arrives.
@@ -110,7 +108,6 @@ pub struct FetchResponse {
     pub controller: Promise,
     /// The end of the records that the responder knows to be committed.
     pub commit_end: Offset,
-    /// The outcome.
     pub outcome: FetchOutcome,
 }
 
@@ -164,7 +161,6 @@ impl FetchOutcome {
 /// A request for a part of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SnapshotRequest {
-    /// Its purpose.
     pub purpose: FetchPurpose,
     /// As in [`FetchRequest`].
     pub accepted: Promise,

@@ -47,7 +47,6 @@ impl LeaseRevision {
 pub struct StoredVoterSet {
     /// The revision that named the set; of a pending set, the revision that the change is based on.
     pub revision: LeaseRevision,
-    /// The voters.
     pub voters: VoterSet,
 }
 
@@ -94,7 +93,7 @@ pub trait StorageError: Display {
     }
 }
 
-/// The durable state of a member; see the module.
+/// The durable state of a member.
 pub trait QuorumStorage {
     /// Records that a controller appends; opaque to the quorum.
     type Records: ?Sized;

@@ -22,12 +22,7 @@ pub enum ConsumerView {
     Read(PartitionView),
     /// The consumer has read records that this log does not have. This is the largest epoch of the log at or below
     /// the consumer's, and its end offset.
-    Diverging {
-        /// The epoch.
-        epoch: LeaderEpoch,
-        /// Its end offset.
-        end_offset: Offset,
-    },
+    Diverging { epoch: LeaderEpoch, end_offset: Offset },
 }
 
 /// A leader's response to a fetch of this replica.

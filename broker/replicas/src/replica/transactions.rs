@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Appends in transactions. Batches that wait for the transaction coordinator are in the partition; the questions go to a
+//! Appends in transactions. Batches that wait for the transaction coordinator are in the partition; the verifications go to a
 //! task of the server, which finds the coordinator. Must not depend on how it is asked.
 use std::sync::Arc;
 
@@ -13,27 +13,28 @@ use tokio::sync::{mpsc, oneshot};
 use super::writes::PendingAppend;
 use super::{Replica, Waiter};
 
-/// A question of a partition for a transaction coordinator. Requests wait for [`Self::answer`]; dropping it refuses them.
+/// Asks the coordinator whether a producer's transaction includes a partition (KIP-890). Requests wait for
+/// [`Self::answer`]; dropping it refuses them.
 #[derive(Debug)]
 #[must_use = "requests wait for the answer"]
-pub struct TransactionQuestion {
+pub struct PendingVerification {
     replica: Arc<Replica>,
     /// `None` after the answer.
     check: Option<TransactionCheck>,
     answered: Option<oneshot::Sender<Result<(), TransactionRefusal>>>,
 }
 
-/// Where partitions send their questions. There is at most one for each producer of a partition whose request waits, so
+/// Where partitions send their verifications. There is at most one for each producer of a partition whose request waits, so
 /// the memory for requests bounds them.
-pub type TransactionQuestions = mpsc::UnboundedSender<TransactionQuestion>;
+pub type VerificationQueue = mpsc::UnboundedSender<PendingVerification>;
 
-impl TransactionQuestion {
+impl PendingVerification {
     /// The partition.
     pub fn replica(&self) -> &Arc<Replica> {
         &self.replica
     }
 
-    /// The question.
+    /// What the coordinator has to verify.
     pub fn check(&self) -> &TransactionCheck {
         self.check.as_ref().expect("there is no answer yet")
     }
@@ -53,7 +54,7 @@ impl TransactionQuestion {
     }
 }
 
-impl Drop for TransactionQuestion {
+impl Drop for PendingVerification {
     fn drop(&mut self) {
         self.complete(Err(TransactionRefusal::CoordinatorUnavailable));
     }
@@ -68,7 +69,6 @@ pub struct ProducerHold {
 }
 
 impl ProducerHold {
-    /// The producer.
     pub fn producer(&self) -> ProducerIdAndEpoch {
         self.held.producer
     }
@@ -107,7 +107,7 @@ impl Replica {
     }
 
     /// Makes sure that a producer's transaction includes this partition, for a coordinator's records in it. The partition
-    /// limits the number of questions, and their sender the time of each.
+    /// limits the number of verifications, and their sender the time of each.
     ///
     /// # Errors
     /// As for batches.
@@ -137,9 +137,9 @@ impl Replica {
         check: TransactionCheck,
         answered: Option<oneshot::Sender<Result<(), TransactionRefusal>>>,
     ) {
-        let question = TransactionQuestion { replica: Arc::clone(self), check: Some(check), answered };
-        // If the broker stops, the question is dropped, which refuses the requests.
-        let _ = self.context.transaction_questions.send(question);
+        let verification = PendingVerification { replica: Arc::clone(self), check: Some(check), answered };
+        // If the broker stops, the verification is dropped, which refuses the requests.
+        let _ = self.context.verifications.send(verification);
     }
 
     fn complete_transaction_check(self: &Arc<Self>, check: &TransactionCheck, answer: Result<(), TransactionRefusal>) {

@@ -35,7 +35,6 @@ pub enum NodeInput {
     ConnectionLost(BrokerId),
     /// The discovery has found these brokers. Replaces the ones that it found earlier.
     BrokersDiscovered {
-        /// The brokers.
         brokers: BTreeSet<BrokerId>,
         /// Whether all running brokers were asked. See [`MetadataNode::await_discovery`].
         is_complete: bool,
@@ -94,7 +93,6 @@ pub struct InputContext {
 /// Identifies a node.
 #[derive(Debug)]
 pub struct NodeIdentity {
-    /// The cluster id.
     pub cluster_id: ClusterId,
     /// The broker process, as in the Lease.
     pub holder: BrokerIncarnation,

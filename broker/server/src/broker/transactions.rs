@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use odradek_coordinators::{Action, TransactionCoordinators, transaction_settings};
 use odradek_metadata::BrokerSettings;
 use odradek_process::clock::Clock;
-use odradek_replicas::{TransactionQuestion, TransactionQuestions};
+use odradek_replicas::{PendingVerification, VerificationQueue};
 use odradek_transactions::{SharedResponses, TransactionCoordinator};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::AddPartitionsToTxnResult;
@@ -16,11 +16,10 @@ use super::shared_responses::SharedRequests;
 
 #[derive(Debug)]
 pub struct Transactions {
-    /// The coordinators.
     pub coordinators: Arc<TransactionCoordinators>,
     /// The markers that coordinators send to this broker.
     pub(crate) marker_writes: Arc<SharedRequests<ErrorCode>>,
-    /// The questions that partitions send to this broker.
+    /// The verifications that partitions send to this broker.
     pub(crate) answers: Arc<SharedRequests<AddPartitionsToTxnResult>>,
     inbox: Mutex<Option<TransactionInbox>>,
 }
@@ -30,24 +29,24 @@ pub struct Transactions {
 pub(crate) struct TransactionInbox {
     /// The markers of the coordinators.
     pub(crate) markers: mpsc::UnboundedReceiver<Action<TransactionCoordinator>>,
-    /// The questions of partitions.
-    pub(crate) questions: mpsc::UnboundedReceiver<TransactionQuestion>,
+    /// The verifications of partitions.
+    pub(crate) verifications: mpsc::UnboundedReceiver<PendingVerification>,
 }
 
 impl Transactions {
-    /// Without coordinators. Partitions send their questions to the returned channel.
+    /// Without coordinators. Partitions send their verifications to the returned channel.
     pub(super) fn new(
         settings: &BrokerSettings,
         memory_bytes: usize,
         clock: Arc<dyn Clock>,
         runtime: Handle,
-    ) -> (Self, TransactionQuestions) {
+    ) -> (Self, VerificationQueue) {
         let marker_writes = SharedRequests::new(SharedResponses::for_markers(), Arc::clone(&clock));
-        let answers = SharedRequests::new(SharedResponses::for_questions(), Arc::clone(&clock));
+        let answers = SharedRequests::new(SharedResponses::for_verifications(), Arc::clone(&clock));
         let (coordinators, markers) =
             TransactionCoordinators::new(transaction_settings(settings, memory_bytes), clock, runtime);
-        let (asking, questions) = mpsc::unbounded_channel();
-        let inbox = Mutex::new(Some(TransactionInbox { markers, questions }));
+        let (asking, verifications) = mpsc::unbounded_channel();
+        let inbox = Mutex::new(Some(TransactionInbox { markers, verifications }));
         (Self { coordinators, marker_writes, answers, inbox }, asking)
     }
 

@@ -103,7 +103,7 @@ impl GroupLag {
 }
 
 impl LagReport {
-    /// The present groups and offsets, with the lag that this report has for them. `committed_topics` reads the offsets of
+    /// The current groups and offsets, with the lag that this report has for them. `committed_topics` reads the offsets of
     /// a group, `find_topic` finds a topic in the metadata.
     pub(super) fn next(
         &self,

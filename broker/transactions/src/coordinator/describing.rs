@@ -81,20 +81,15 @@ impl IdPattern {
 /// A transactional id in a listing.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionSummary {
-    /// The transactional id.
     pub transactional_id: Arc<str>,
-    /// Its producer id.
     pub producer_id: ProducerId,
-    /// Its state.
     pub state: TransactionState,
 }
 
 /// A transactional id with its transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionDescription {
-    /// The producer.
     pub producer: ProducerIdAndEpoch,
-    /// Its state.
     pub state: TransactionState,
     /// Time after which the coordinator aborts an open transaction.
     pub timeout_ms: i32,

@@ -141,7 +141,7 @@ fn authentication(context: &Context<'_>, given: &Field<'_>) -> Option<Value> {
     }
 }
 
-/// The reference to the present password; null for a new one.
+/// The reference to the current password; null for a new one.
 fn password(context: &Context<'_>, given: &Field<'_>) -> Option<Value> {
     let document = context.document;
     let (old, key) = if given.exists() {

@@ -21,8 +21,7 @@ use serde_json::{Value, json};
 use super::Overrides;
 use super::resources::{Found, Resources, check_name};
 use super::secrets::SecretFolder;
-use crate::dev::MAX_BROKERS;
-use crate::dev::plan::BROKER_DEFAULTS;
+use crate::dev::{BROKER_DEFAULTS, MAX_BROKERS};
 
 /// The fields of `spec` that matter on one machine.
 const USED_FIELDS: [&str; 5] = ["replicas", "listeners", "config", "authorization", "access"];
@@ -32,7 +31,7 @@ const REQUIRED_FIELDS: [&str; 2] = ["version", "storage"];
 /// A Cluster whose brokers run in this process.
 #[derive(Clone, Debug)]
 pub(in crate::dev) struct LocalCluster {
-    pub(super) cluster: Cluster,
+    pub(in crate::dev) cluster: Cluster,
     /// File and document, for errors.
     source: String,
     /// Whether the files have no Cluster.
@@ -45,7 +44,7 @@ pub(in crate::dev) struct LocalCluster {
 
 impl LocalCluster {
     /// Adapts the Cluster of the files to this machine, or creates one in clear text. Adds notes for the user.
-    pub(super) fn new(resources: &Resources, overrides: &Overrides, notes: &mut Vec<String>) -> Result<Self> {
+    pub(in crate::dev) fn new(resources: &Resources, overrides: &Overrides, notes: &mut Vec<String>) -> Result<Self> {
         let Found { source, resource: mut cluster } = match &resources.cluster {
             Some(found) => found.clone(),
             None => Found {
@@ -90,7 +89,7 @@ impl LocalCluster {
     }
 
     /// Namespace and name.
-    pub(super) fn key(&self) -> ClusterKey {
+    pub(in crate::dev) fn key(&self) -> ClusterKey {
         let metadata = &self.cluster.metadata;
         ClusterKey {
             namespace: metadata.namespace.clone().unwrap_or_default(),
@@ -99,7 +98,7 @@ impl LocalCluster {
     }
 
     /// The replication factor of a Topic on the brokers that run here.
-    pub(super) fn limit_replicas(&self, replicas: i32) -> i32 {
+    pub(in crate::dev) fn limit_replicas(&self, replicas: i32) -> i32 {
         if self.is_reduced { replicas.min(i32::from(self.brokers)) } else { replicas }
     }
 
@@ -155,7 +154,11 @@ impl LocalCluster {
     }
 
     /// Records the addresses of the listeners, by name, in the status, as the operator does once brokers are ready.
-    pub(super) fn set_addresses(&mut self, addresses: &[(String, String)], secrets: &SecretFolder) -> Result<()> {
+    pub(in crate::dev) fn set_addresses(
+        &mut self,
+        addresses: &[(String, String)],
+        secrets: &SecretFolder,
+    ) -> Result<()> {
         let authority = secrets.read(&names::cluster_ca_certificate(&self.key().name))?;
         let certificates: Vec<String> = authority.as_ref().and_then(trusted_certificates).into_iter().collect();
         let listeners = addresses.iter().map(|(name, bootstrap_servers)| ListenerStatus {

@@ -20,18 +20,18 @@ const MAX_NAME_LENGTH: usize = 253;
 
 /// A resource, and where it was found: file, document, kind and name.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Found<T> {
-    pub(super) source: String,
-    pub(super) resource: T,
+pub(in crate::dev) struct Found<T> {
+    pub(in crate::dev) source: String,
+    pub(in crate::dev) resource: T,
 }
 
 /// All resources that `odradek dev` uses.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Resources {
-    pub(super) cluster: Option<Found<Cluster>>,
-    pub(super) topics: Vec<Found<Topic>>,
-    pub(super) users: Vec<Found<User>>,
-    pub(super) secrets: Vec<Found<Secret>>,
+pub(in crate::dev) struct Resources {
+    pub(in crate::dev) cluster: Option<Found<Cluster>>,
+    pub(in crate::dev) topics: Vec<Found<Topic>>,
+    pub(in crate::dev) users: Vec<Found<User>>,
+    pub(in crate::dev) secrets: Vec<Found<Secret>>,
     /// Kinds of the other documents.
     skipped: BTreeSet<String>,
     /// Names of the Users whose Secret with the password is not in the files.
@@ -39,7 +39,7 @@ pub(super) struct Resources {
 }
 
 /// The YAML files with their text. Those of a folder are in its subfolders too.
-pub(super) fn read_files(paths: &[PathBuf]) -> Result<Vec<(PathBuf, String)>> {
+pub(in crate::dev) fn read_files(paths: &[PathBuf]) -> Result<Vec<(PathBuf, String)>> {
     let mut files = Vec::new();
     for path in paths {
         for path in manifest_files::find(path, &["yaml", "yml"])? {
@@ -53,7 +53,7 @@ pub(super) fn read_files(paths: &[PathBuf]) -> Result<Vec<(PathBuf, String)>> {
 
 impl Resources {
     /// Parses the files. The first error has the file, the document and the field.
-    pub(super) fn parse(files: &[(PathBuf, String)]) -> Result<Self> {
+    pub(in crate::dev) fn parse(files: &[(PathBuf, String)]) -> Result<Self> {
         let mut documents = Vec::new();
         for (path, text) in files {
             let parsed: Vec<Value> = serde_yaml::from_multiple(text).map_err(|error| {
@@ -107,7 +107,7 @@ impl Resources {
     }
 
     /// Notes about the documents that are not used, and about missing Secrets.
-    pub(super) fn notes(&self) -> Vec<String> {
+    pub(in crate::dev) fn notes(&self) -> Vec<String> {
         let kinds: Vec<&str> = self.skipped.iter().map(String::as_str).collect();
         let skipped = (!kinds.is_empty()).then(|| format!("skipped documents of other kinds: {}", kinds.join(", ")));
         let users = self.without_secret.join(", ");
@@ -117,7 +117,7 @@ impl Resources {
     }
 
     /// The Secret with this name.
-    pub(super) fn secret(&self, namespace: Option<&str>, name: &str) -> Option<&Secret> {
+    pub(in crate::dev) fn secret(&self, namespace: Option<&str>, name: &str) -> Option<&Secret> {
         let is_wanted = |secret: &&Secret| {
             secret.metadata.name.as_deref() == Some(name) && secret.metadata.namespace.as_deref() == namespace
         };
@@ -153,7 +153,7 @@ fn kind(document: &Value) -> Option<&str> {
 }
 
 /// Refuses names that Kubernetes refuses, since they are also names of folders.
-pub(super) fn check_name(field: &str, name: &str) -> Result<()> {
+pub(in crate::dev) fn check_name(field: &str, name: &str) -> Result<()> {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-' || byte == b'.';
     let is_name = name.bytes().all(is_allowed) && name.starts_with(|first: char| first.is_ascii_alphanumeric());
     ensure!(

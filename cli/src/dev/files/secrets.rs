@@ -14,16 +14,16 @@ const SECRET_FILE: &str = ".secret.json";
 
 /// A folder of Secrets, by name.
 #[derive(Clone, Debug)]
-pub(super) struct SecretFolder(pub(super) PathBuf);
+pub(in crate::dev) struct SecretFolder(pub(in crate::dev) PathBuf);
 
 impl SecretFolder {
     /// The folder of a Secret.
-    pub(super) fn path(&self, name: &str) -> PathBuf {
+    pub(in crate::dev) fn path(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }
 
     /// Reads a Secret; `None` if it does not exist.
-    pub(super) fn read(&self, name: &str) -> Result<Option<Secret>> {
+    pub(in crate::dev) fn read(&self, name: &str) -> Result<Option<Secret>> {
         let path = self.path(name).join(SECRET_FILE);
         match std::fs::read(&path) {
             Ok(bytes) => {
@@ -36,7 +36,7 @@ impl SecretFolder {
     }
 
     /// Creates or replaces a Secret.
-    pub(super) fn write(&self, secret: &Secret) -> Result<()> {
+    pub(in crate::dev) fn write(&self, secret: &Secret) -> Result<()> {
         let name = secret.metadata.name.as_deref().unwrap_or_default();
         let folder = self.path(name);
         let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
@@ -54,7 +54,7 @@ impl SecretFolder {
     }
 
     /// Deletes the files of a Secret, and the folder if it has no others.
-    pub(super) fn delete(&self, name: &str) -> Result<()> {
+    pub(in crate::dev) fn delete(&self, name: &str) -> Result<()> {
         let Some(secret) = self.read(name)? else { return Ok(()) };
         let folder = self.path(name);
         for key in secret.data.unwrap_or_default().keys().map(String::as_str).chain([SECRET_FILE]) {
@@ -66,7 +66,7 @@ impl SecretFolder {
 }
 
 /// Writes a file, unless it has this content. Programs that read it meanwhile see the former or the new content.
-pub(super) fn write(path: &Path, content: &[u8]) -> Result<()> {
+pub(in crate::dev) fn write(path: &Path, content: &[u8]) -> Result<()> {
     if std::fs::read(path).is_ok_and(|present| present == content) {
         return Ok(());
     }

@@ -224,7 +224,7 @@ impl Survey<'_> {
         if names.is_empty() {
             return Ok(BTreeSet::new());
         }
-        // Any broker will do: it checks the rights first, and only then whether it is the coordinator.
+        // Any broker will do: it checks the permissions first, and only then whether it is the coordinator.
         let groups: Vec<Text> = names.iter().map(|name| Text::from(*name)).collect();
         let request = |_| DescribeGroupsRequest { groups: groups.clone(), ..DescribeGroupsRequest::default() };
         let described = self.ask_any(request).await?.groups;

@@ -43,7 +43,7 @@ impl Survey<'_> {
         self.read_layout(names, false).await
     }
 
-    /// As [`Self::layout`], with the account's rights on each topic.
+    /// As [`Self::layout`], with the account's permissions on each topic.
     pub(super) async fn layout_with_rights(&mut self, names: Vec<&str>) -> Result<MetadataResponse, Error> {
         self.read_layout(Some(names), true).await
     }

@@ -152,7 +152,6 @@ pub struct Masked<'a> {
 }
 
 impl Masked<'_> {
-    /// The headers.
     pub fn headers(&self) -> impl Iterator<Item = RecordHeader<'_>> {
         self.headers.iter().map(|header| {
             let is_hidden = self.hidden_headers.iter().any(|name| name.as_bytes() == header.key);

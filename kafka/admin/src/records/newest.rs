@@ -64,7 +64,7 @@ impl<T> Newest<T> {
         Self { limit, partitions, found: BTreeMap::new() }
     }
 
-    /// Finishes the present windows, and returns the next ones. They are empty at the end of the search.
+    /// Finishes the current windows, and returns the next ones. They are empty at the end of the search.
     pub(super) fn next_windows(&mut self) -> Ranges {
         self.finish_windows();
         let oldest = self.found.first_key_value().map(|(rank, _)| *rank).filter(|_| self.found.len() == self.limit);

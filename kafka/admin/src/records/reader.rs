@@ -38,7 +38,6 @@ const PARTITIONS_INTERVAL: Duration = Duration::from_secs(10);
 /// Which records to read.
 #[derive(Clone, Debug)]
 pub struct Query {
-    /// The topic.
     pub topic: TopicName,
     /// The only partition to read.
     pub partition: Option<i32>,
@@ -109,7 +108,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Prepares to read up to the present ends of the partitions.
+    /// Prepares to read up to the current ends of the partitions.
     pub async fn open(client: Client, query: Query) -> Result<Self, Error> {
         let (mut reader, mut partitions) = Self::choose_partitions(client, query, false).await?;
         let unread = reader.query.unread.take();

@@ -59,14 +59,14 @@ impl Scan {
         Ok(offsets.into_iter().map(|(partition, offset)| (partition.partition, offset)).collect())
     }
 
-    /// The offsets from a position to the present end of each of these partitions.
+    /// The offsets from a position to the current end of each of these partitions.
     pub(super) async fn ranges(&mut self, partitions: &[i32], from: Position) -> Result<Ranges, Error> {
         let starts = self.offsets(partitions, from).await?;
         let ends = self.offsets(partitions, Position::End).await?;
         Ok(starts.into_iter().filter_map(|(index, start)| Some((index, start..*ends.get(&index)?))).collect())
     }
 
-    /// Reads these ranges instead of the present ones.
+    /// Reads these ranges instead of the current ones.
     pub(super) fn assign(&mut self, ranges: Ranges) {
         self.consumer.assign(ranges.iter().map(|(index, range)| (self.partition(index), range.start)).collect());
         (self.unread, self.moved) = (ranges, Instant::now());

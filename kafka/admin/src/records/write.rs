@@ -122,7 +122,7 @@ impl CopyRequest {
 }
 
 /// Copies records with their keys and headers, after the masks of the source were applied. The key determines the
-/// partition. The copies have the present time: with the original one, retention could delete them at once.
+/// partition. The copies have the current time: with the original one, retention could delete them at once.
 pub async fn copy(client: Client, source: &TopicName, request: &CopyRequest, masks: &[Mask]) -> Result<Copied, Error> {
     let target = TopicName::new(&request.target).map_err(|error| Error::invalid("target", error))?;
     if !(1..=MAX_COPY_RECORDS).contains(&request.records.len()) {

@@ -25,7 +25,6 @@ const GROWTH: usize = 4;
 /// Batches of one partition.
 #[derive(Clone, Debug)]
 pub struct Fetched {
-    /// The partition.
     pub partition: TopicPartition,
     /// Offset of the first wanted record. The first batch may start before it.
     pub offset: Offset,
@@ -45,7 +44,6 @@ pub struct ConsumedRecord<'a> {
     pub key: Option<&'a [u8]>,
     /// The value, or null.
     pub value: Option<&'a [u8]>,
-    /// The headers.
     pub headers: RecordHeaders<'a>,
 }
 

@@ -7,8 +7,6 @@ use std::num::NonZeroU32;
 use aws_lc_rs::{constant_time, digest, hmac, pbkdf2};
 use thiserror::Error;
 
-use super::PasswordChecker;
-
 /// Fewest iterations of the hash function in a credential (`ScramMechanism.minIterations`).
 pub const MIN_ITERATIONS: u32 = 4096;
 /// Most iterations in a credential (`ScramControlManager.MAX_ITERATIONS`). Bounds the cost of a PLAIN authentication.
@@ -157,16 +155,4 @@ impl fmt::Debug for ScramCredential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ScramCredential").field("iterations", &self.iterations).finish_non_exhaustive()
     }
-}
-
-/// The users and their credentials.
-pub trait ScramCredentials {
-    /// The user's credential for a mechanism.
-    fn credential(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential>;
-
-    /// The iterations in most credentials. An unknown user seems to have as many.
-    fn usual_iterations(&self) -> u32;
-
-    /// Compares passwords with credentials; one for all connections.
-    fn password_checker(&self) -> &PasswordChecker;
 }

@@ -7,10 +7,22 @@ use std::sync::{Mutex, PoisonError, RwLock};
 
 use aws_lc_rs::hmac;
 
-use super::{ScramCredential, ScramCredentials, ScramMechanism};
+use super::{ScramCredential, ScramMechanism};
 
 /// Number of correct passwords that are remembered: one for each user of a large cluster. 200 KB.
 const MAX_CORRECT_PASSWORDS: usize = 2048;
+
+/// The users and their credentials.
+pub trait ScramCredentials {
+    /// The user's credential for a mechanism.
+    fn credential(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential>;
+
+    /// The iterations in most credentials. An unknown user seems to have as many.
+    fn usual_iterations(&self) -> u32;
+
+    /// Compares passwords with credentials; one for all connections.
+    fn password_checker(&self) -> &PasswordChecker;
+}
 
 /// Compares passwords with credentials. All connections of a broker share one.
 ///

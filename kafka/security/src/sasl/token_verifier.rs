@@ -98,7 +98,6 @@ struct TokenKey {
     key: DecodingKey,
 }
 
-/// A verified token.
 #[derive(Debug)]
 pub(super) struct VerifiedToken {
     pub(super) subject: String,
@@ -133,7 +132,7 @@ impl TokenVerifier {
     /// of keys.
     ///
     /// # Errors
-    /// [`InvalidTokenKeys`]; the present keys remain.
+    /// [`InvalidTokenKeys`]; the current keys remain.
     pub fn replace_keys(&self, key_set: &[u8]) -> Result<usize, InvalidTokenKeys> {
         if key_set.len() > MAX_KEY_SET_BYTES {
             return Err(InvalidTokenKeys::TooLarge(key_set.len()));

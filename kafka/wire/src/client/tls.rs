@@ -112,7 +112,7 @@ fn config(files: &TlsFiles, checks_names: bool) -> Result<Arc<ClientConfig>, Tls
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_auth_cert(chain, key)
         .map_err(unusable)?;
-    // Each connection proves the present certificates. Brokers rarely connect.
+    // Each connection proves the current certificates. Brokers rarely connect.
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }

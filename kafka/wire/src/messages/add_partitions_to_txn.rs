@@ -30,13 +30,10 @@ pub struct AddPartitionsToTxnRequest {
 /// One transaction, since v4.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct AddPartitionsToTxnTransaction {
-    /// Transactional id.
     #[wire(versions = "4+")]
     pub transactional_id: Text,
-    /// Producer id.
     #[wire(versions = "4+")]
     pub producer_id: i64,
-    /// Producer epoch.
     #[wire(versions = "4+")]
     pub producer_epoch: i16,
     /// Whether to check that the transaction has the partitions, instead of adding them.
@@ -76,7 +73,6 @@ pub struct AddPartitionsToTxnResponse {
 /// Results for one transaction, since v4.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct AddPartitionsToTxnResult {
-    /// Transactional id.
     #[wire(versions = "4+")]
     pub transactional_id: Text,
     /// Results by topic.
@@ -89,14 +85,12 @@ pub struct AddPartitionsToTxnResult {
 pub struct AddPartitionsToTxnTopicResult {
     /// Name of the topic.
     pub name: Text,
-    /// Results by partition.
     pub results_by_partition: Vec<AddPartitionsToTxnPartitionResult>,
 }
 
 /// Result for one partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct AddPartitionsToTxnPartitionResult {
-    /// Partition index.
     pub partition_index: i32,
     /// Error code, or 0 ([`crate::ErrorCode`]).
     pub partition_error_code: i16,

@@ -56,6 +56,5 @@ pub struct AlterationResult {
     /// Error message, or null.
     #[wire(nullable = "0+")]
     pub error_message: Option<Text>,
-    /// The entity.
     pub entity: Vec<EntityData>,
 }

@@ -11,7 +11,6 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "0-2", flexible = "2+")]
 pub struct AlterConfigsRequest {
-    /// The resources.
     pub resources: Vec<ReplacedConfigs>,
     /// Whether to only validate the request.
     pub validate_only: bool,

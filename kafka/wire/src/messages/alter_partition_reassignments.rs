@@ -15,7 +15,6 @@ pub struct AlterPartitionReassignmentsRequest {
     /// Whether the number of replicas of a partition may change (KIP-860).
     #[wire(versions = "1+", default = true)]
     pub allow_replication_factor_change: bool,
-    /// Topics.
     pub topics: Vec<ReassignableTopic>,
 }
 
@@ -24,14 +23,12 @@ pub struct AlterPartitionReassignmentsRequest {
 pub struct ReassignableTopic {
     /// Name of the topic.
     pub name: Text,
-    /// Partitions.
     pub partitions: Vec<ReassignablePartition>,
 }
 
 /// One partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct ReassignablePartition {
-    /// Partition index.
     pub partition_index: i32,
     /// New replicas, with the preferred leader first; null cancels the reassignment.
     #[wire(nullable = "0+", default = None)]
@@ -61,14 +58,12 @@ pub struct AlterPartitionReassignmentsResponse {
 pub struct ReassignableTopicResponse {
     /// Name of the topic.
     pub name: Text,
-    /// Partitions.
     pub partitions: Vec<ReassignablePartitionResponse>,
 }
 
 /// Result for one partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct ReassignablePartitionResponse {
-    /// Partition index.
     pub partition_index: i32,
     /// Error code, or 0 ([`crate::ErrorCode`]).
     pub error_code: i16,

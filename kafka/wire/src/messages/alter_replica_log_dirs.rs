@@ -18,7 +18,6 @@ pub struct AlterReplicaLogDirsRequest {
 pub struct AlterReplicaLogDir {
     /// Absolute path.
     pub path: Text,
-    /// Topics.
     pub topics: Vec<AlterReplicaLogDirTopic>,
 }
 
@@ -53,7 +52,6 @@ pub struct AlterReplicaLogDirTopicResult {
 /// Result for one partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct AlterReplicaLogDirPartitionResult {
-    /// Partition index.
     pub partition_index: i32,
     /// Error code, or 0 ([`crate::ErrorCode`]).
     pub error_code: i16,

@@ -51,7 +51,6 @@ pub struct ApiVersionsResponse {
 /// The versions of one API.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct ApiVersion {
-    /// API key.
     pub api_key: i16,
     /// Lowest version.
     pub min_version: i16,

@@ -23,11 +23,9 @@ pub struct AclCreation {
     /// Pattern of the name.
     #[wire(versions = "1+", default = 3)]
     pub resource_pattern_type: i8,
-    /// The principal.
     pub principal: Text,
     /// The client's host.
     pub host: Text,
-    /// The operation.
     pub operation: i8,
     /// Whether the ACL allows or denies.
     pub permission_type: i8,

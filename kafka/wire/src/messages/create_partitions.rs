@@ -9,7 +9,6 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "0-3", flexible = "2+")]
 pub struct CreatePartitionsRequest {
-    /// The topics.
     pub topics: Vec<CreatePartitionsTopic>,
     /// Request timeout in milliseconds.
     pub timeout_ms: i32,

@@ -10,7 +10,6 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "2-7", flexible = "5+")]
 pub struct CreateTopicsRequest {
-    /// The topics.
     pub topics: Vec<CreatableTopic>,
     /// Request timeout in milliseconds.
     #[wire(default = 60000)]
@@ -37,7 +36,6 @@ pub struct CreatableTopic {
 /// Replica assignment of one partition; the first is the preferred leader.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct CreatableReplicaAssignment {
-    /// Partition index.
     pub partition_index: i32,
     /// The brokers.
     pub broker_ids: Vec<i32>,
@@ -59,7 +57,6 @@ pub struct CreatableTopicConfig {
 pub struct CreateTopicsResponse {
     /// Time in milliseconds for which the client is throttled.
     pub throttle_time_ms: i32,
-    /// The topics.
     pub topics: Vec<CreatableTopicResult>,
 }
 

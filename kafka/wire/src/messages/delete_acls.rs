@@ -10,7 +10,6 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "1-3", flexible = "2+")]
 pub struct DeleteAclsRequest {
-    /// The filters.
     pub filters: Vec<DeleteAclsFilter>,
 }
 
@@ -31,7 +30,6 @@ pub struct DeleteAclsFilter {
     /// The client's host; null matches any.
     #[wire(nullable = "0+")]
     pub host_filter: Option<Text>,
-    /// The operation.
     pub operation: i8,
     /// Whether the ACL allows or denies.
     pub permission_type: i8,
@@ -74,11 +72,9 @@ pub struct DeleteAclsMatchingAcl {
     /// Pattern of the name.
     #[wire(versions = "1+", default = 3)]
     pub pattern_type: i8,
-    /// The principal.
     pub principal: Text,
     /// The client's host.
     pub host: Text,
-    /// The operation.
     pub operation: i8,
     /// Whether the ACL allows or denies.
     pub permission_type: i8,

@@ -9,7 +9,6 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "0-2", flexible = "2+")]
 pub struct DeleteRecordsRequest {
-    /// Topics.
     pub topics: Vec<DeleteRecordsTopic>,
     /// Request timeout in milliseconds.
     pub timeout_ms: i32,
@@ -20,14 +19,12 @@ pub struct DeleteRecordsRequest {
 pub struct DeleteRecordsTopic {
     /// Name of the topic.
     pub name: Text,
-    /// Partitions.
     pub partitions: Vec<DeleteRecordsPartition>,
 }
 
 /// One partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct DeleteRecordsPartition {
-    /// Partition index.
     pub partition_index: i32,
     /// The first offset to keep; -1 stands for the high watermark.
     pub offset: i64,
@@ -55,7 +52,6 @@ pub struct DeleteRecordsTopicResult {
 /// Result for one partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct DeleteRecordsPartitionResult {
-    /// Partition index.
     pub partition_index: i32,
     /// The smallest log start offset of all live replicas, or -1.
     pub low_watermark: i64,

@@ -29,7 +29,6 @@ pub struct DescribeAclsRequest {
     /// The client's host; null matches any.
     #[wire(nullable = "0+")]
     pub host_filter: Option<Text>,
-    /// The operation.
     pub operation: i8,
     /// Whether the ACL allows or denies.
     pub permission_type: i8,
@@ -60,18 +59,15 @@ pub struct DescribeAclsResource {
     /// Pattern of the name.
     #[wire(versions = "1+", default = 3)]
     pub pattern_type: i8,
-    /// Its ACLs.
     pub acls: Vec<AclDescription>,
 }
 
 /// One ACL.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct AclDescription {
-    /// The principal.
     pub principal: Text,
     /// The client's host.
     pub host: Text,
-    /// The operation.
     pub operation: i8,
     /// Whether the ACL allows or denies.
     pub permission_type: i8,

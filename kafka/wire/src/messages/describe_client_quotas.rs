@@ -80,6 +80,5 @@ pub struct EntityData {
 pub struct ValueData {
     /// Name of the quota.
     pub key: Text,
-    /// Its value.
     pub value: f64,
 }

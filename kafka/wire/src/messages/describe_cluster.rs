@@ -38,7 +38,6 @@ pub struct DescribeClusterResponse {
     /// Broker id of the controller for clients, or -1. Every broker accepts administrative requests.
     #[wire(default = -1)]
     pub controller_id: i32,
-    /// Brokers.
     pub brokers: Vec<DescribeClusterBroker>,
     /// Authorized operations on the cluster as bits; `i32::MIN` if not requested.
     #[wire(default = i32::MIN)]

@@ -10,7 +10,6 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "1-4", flexible = "4+")]
 pub struct DescribeConfigsRequest {
-    /// The resources.
     pub resources: Vec<DescribeConfigsResource>,
     /// Whether to include synonyms of each setting.
     pub include_synonyms: bool,

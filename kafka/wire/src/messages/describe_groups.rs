@@ -24,7 +24,6 @@ pub struct DescribeGroupsResponse {
     /// Time in milliseconds for which the client is throttled.
     #[wire(versions = "1+", ignorable)]
     pub throttle_time_ms: i32,
-    /// Groups.
     pub groups: Vec<DescribedGroup>,
 }
 
@@ -59,7 +58,6 @@ pub struct DescribedGroupMember {
     /// Group instance id of a static member, or null (KIP-345).
     #[wire(versions = "4+", nullable = "4+", default = None, ignorable)]
     pub group_instance_id: Option<Text>,
-    /// Client id.
     pub client_id: Text,
     /// Host of the client.
     pub client_host: Text,

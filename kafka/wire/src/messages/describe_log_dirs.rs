@@ -43,7 +43,6 @@ pub struct DescribeLogDirsResult {
     pub error_code: i16,
     /// Absolute path.
     pub log_dir: Text,
-    /// Topics.
     pub topics: Vec<DescribeLogDirsTopic>,
     /// Size of the volume in bytes, or -1.
     #[wire(versions = "4+", default = -1, ignorable)]
@@ -61,14 +60,12 @@ pub struct DescribeLogDirsResult {
 pub struct DescribeLogDirsTopic {
     /// Name of the topic.
     pub name: Text,
-    /// Partitions.
     pub partitions: Vec<DescribeLogDirsPartition>,
 }
 
 /// One replica.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct DescribeLogDirsPartition {
-    /// Partition index.
     pub partition_index: i32,
     /// Size of the log in bytes.
     pub partition_size: i64,

@@ -9,7 +9,6 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "0", flexible = "0+")]
 pub struct DescribeProducersRequest {
-    /// Topics.
     pub topics: Vec<DescribeProducersTopic>,
 }
 
@@ -19,7 +18,6 @@ pub struct DescribeProducersRequest {
 pub struct DescribeProducersTopic {
     /// Name of the topic.
     pub name: Text,
-    /// Partition indexes.
     pub partition_indexes: Vec<i32>,
 }
 
@@ -29,7 +27,6 @@ pub struct DescribeProducersTopic {
 pub struct DescribeProducersResponse {
     /// Time in milliseconds for which the client is throttled.
     pub throttle_time_ms: i32,
-    /// Topics.
     pub topics: Vec<DescribeProducersTopicResponse>,
 }
 
@@ -39,7 +36,6 @@ pub struct DescribeProducersResponse {
 pub struct DescribeProducersTopicResponse {
     /// Name of the topic.
     pub name: Text,
-    /// Partitions.
     pub partitions: Vec<DescribeProducersPartitionResponse>,
 }
 
@@ -47,7 +43,6 @@ pub struct DescribeProducersTopicResponse {
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(kafka_name = "PartitionResponse")]
 pub struct DescribeProducersPartitionResponse {
-    /// Partition index.
     pub partition_index: i32,
     /// Error code, or 0 ([`crate::ErrorCode`]).
     pub error_code: i16,
@@ -61,9 +56,7 @@ pub struct DescribeProducersPartitionResponse {
 /// The state of one producer.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct ProducerState {
-    /// Producer id.
     pub producer_id: i64,
-    /// Producer epoch.
     pub producer_epoch: i32,
     /// Sequence number of the producer's last record, or -1.
     #[wire(default = -1)]

@@ -77,7 +77,6 @@ pub struct DescribeTopicPartitionsResponseTopic {
 pub struct DescribeTopicPartitionsResponsePartition {
     /// Error code, or 0 ([`crate::ErrorCode`]).
     pub error_code: i16,
-    /// Partition index.
     pub partition_index: i32,
     /// Broker id of the leader, or -1.
     pub leader_id: i32,
@@ -94,7 +93,6 @@ pub struct DescribeTopicPartitionsResponsePartition {
     /// Last known eligible leader replicas, or null.
     #[wire(nullable = "0+", default = None)]
     pub last_known_elr: Option<Vec<i32>>,
-    /// Offline replicas.
     #[wire(ignorable)]
     pub offline_replicas: Vec<i32>,
 }

@@ -9,7 +9,6 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "0", flexible = "0+")]
 pub struct DescribeTransactionsRequest {
-    /// Transactional ids.
     pub transactional_ids: Vec<Text>,
 }
 
@@ -29,7 +28,6 @@ pub struct DescribeTransactionsResponse {
 pub struct DescribedTransaction {
     /// Error code, or 0 ([`crate::ErrorCode`]).
     pub error_code: i16,
-    /// Transactional id.
     pub transactional_id: Text,
     /// State, for example `Ongoing` (`TransactionState`).
     pub transaction_state: Text,
@@ -37,9 +35,7 @@ pub struct DescribedTransaction {
     pub transaction_timeout_ms: i32,
     /// Start of the transaction in milliseconds since 1970, or -1.
     pub transaction_start_time_ms: i64,
-    /// Producer id.
     pub producer_id: i64,
-    /// Producer epoch.
     pub producer_epoch: i16,
     /// Partitions of the transaction; while it ends, those without a marker.
     pub topics: Vec<TransactionTopic>,

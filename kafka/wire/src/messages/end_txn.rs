@@ -9,11 +9,8 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "0-5", flexible = "3+")]
 pub struct EndTxnRequest {
-    /// Transactional id.
     pub transactional_id: Text,
-    /// Producer id.
     pub producer_id: i64,
-    /// Producer epoch.
     pub producer_epoch: i16,
     /// Whether the transaction is committed, not aborted.
     pub committed: bool,

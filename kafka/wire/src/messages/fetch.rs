@@ -37,7 +37,6 @@ pub struct FetchRequest {
     /// Session epoch; 0 starts a session, -1 uses none.
     #[wire(versions = "7+", default = -1, ignorable)]
     pub session_epoch: i32,
-    /// Topics.
     pub topics: Vec<FetchTopic>,
     /// Partitions to remove from the session.
     #[wire(versions = "7+")]
@@ -67,7 +66,6 @@ pub struct FetchTopic {
     /// Topic id, or zero.
     #[wire(versions = "13+", ignorable)]
     pub topic_id: Uuid,
-    /// Partitions.
     pub partitions: Vec<FetchPartition>,
 }
 
@@ -79,7 +77,6 @@ pub struct FetchPartition {
     /// Current leader epoch of the sender; -1 skips the check.
     #[wire(versions = "9+", default = -1, ignorable)]
     pub current_leader_epoch: i32,
-    /// Fetch offset.
     pub fetch_offset: i64,
     /// Epoch of the last record in the follower's log, or -1 (KIP-595).
     #[wire(versions = "12+", default = -1)]
@@ -139,18 +136,15 @@ pub struct FetchableTopicResponse {
     /// Topic id, or zero.
     #[wire(versions = "13+", ignorable)]
     pub topic_id: Uuid,
-    /// Partitions.
     pub partitions: Vec<PartitionData>,
 }
 
 /// Fetched data of one partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct PartitionData {
-    /// Partition index.
     pub partition_index: i32,
     /// Error code, or 0 ([`crate::ErrorCode`]).
     pub error_code: i16,
-    /// The high watermark.
     pub high_watermark: i64,
     /// Last stable offset, or -1.
     #[wire(default = -1)]

@@ -10,7 +10,6 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "0-1", flexible = "1+")]
 pub struct IncrementalAlterConfigsRequest {
-    /// The resources.
     pub resources: Vec<AlterConfigsResource>,
     /// Whether to only validate the request.
     pub validate_only: bool,

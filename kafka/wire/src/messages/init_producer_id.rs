@@ -34,6 +34,5 @@ pub struct InitProducerIdResponse {
     /// Producer id, or -1.
     #[wire(default = -1)]
     pub producer_id: i64,
-    /// Producer epoch.
     pub producer_epoch: i16,
 }

@@ -26,7 +26,6 @@ pub struct ListGroupsResponse {
     pub throttle_time_ms: i32,
     /// Error code, or 0 ([`crate::ErrorCode`]).
     pub error_code: i16,
-    /// Groups.
     pub groups: Vec<ListedGroup>,
 }
 
@@ -37,10 +36,8 @@ pub struct ListedGroup {
     pub group_id: Text,
     /// Protocol type, or empty.
     pub protocol_type: Text,
-    /// Group state.
     #[wire(versions = "4+", ignorable)]
     pub group_state: Text,
-    /// Group type.
     #[wire(versions = "5+", ignorable)]
     pub group_type: Text,
 }

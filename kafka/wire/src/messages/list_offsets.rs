@@ -29,7 +29,6 @@ pub struct ListOffsetsRequest {
     /// 0: read_uncommitted; 1: read_committed.
     #[wire(versions = "2+")]
     pub isolation_level: i8,
-    /// Topics.
     pub topics: Vec<ListOffsetsTopic>,
     /// Time in milliseconds to wait for offsets in remote storage.
     #[wire(versions = "10+", ignorable)]
@@ -41,14 +40,12 @@ pub struct ListOffsetsRequest {
 pub struct ListOffsetsTopic {
     /// Name of the topic.
     pub name: Text,
-    /// Partitions.
     pub partitions: Vec<ListOffsetsPartition>,
 }
 
 /// A partition and a timestamp to search.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct ListOffsetsPartition {
-    /// Partition index.
     pub partition_index: i32,
     /// Current leader epoch of the sender; -1 skips the check.
     #[wire(versions = "4+", default = -1, ignorable)]
@@ -64,7 +61,6 @@ pub struct ListOffsetsResponse {
     /// Time in milliseconds for which the client is throttled.
     #[wire(versions = "2+", ignorable)]
     pub throttle_time_ms: i32,
-    /// Topics.
     pub topics: Vec<ListOffsetsTopicResponse>,
 }
 
@@ -73,14 +69,12 @@ pub struct ListOffsetsResponse {
 pub struct ListOffsetsTopicResponse {
     /// Name of the topic.
     pub name: Text,
-    /// Partitions.
     pub partitions: Vec<ListOffsetsPartitionResponse>,
 }
 
 /// Offset of one partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct ListOffsetsPartitionResponse {
-    /// Partition index.
     pub partition_index: i32,
     /// Error code, or 0 ([`crate::ErrorCode`]).
     pub error_code: i16,

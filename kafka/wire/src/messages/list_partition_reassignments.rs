@@ -22,7 +22,6 @@ pub struct ListPartitionReassignmentsRequest {
 pub struct ListPartitionReassignmentsTopics {
     /// Name of the topic.
     pub name: Text,
-    /// Partition indexes.
     pub partition_indexes: Vec<i32>,
 }
 
@@ -37,7 +36,6 @@ pub struct ListPartitionReassignmentsResponse {
     /// Error message, or null.
     #[wire(nullable = "0+")]
     pub error_message: Option<Text>,
-    /// Topics.
     pub topics: Vec<OngoingTopicReassignment>,
 }
 
@@ -53,7 +51,6 @@ pub struct OngoingTopicReassignment {
 /// One partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct OngoingPartitionReassignment {
-    /// Partition index.
     pub partition_index: i32,
     /// Current replicas, including those being added.
     pub replicas: Vec<i32>,

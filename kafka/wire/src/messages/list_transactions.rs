@@ -40,9 +40,7 @@ pub struct ListTransactionsResponse {
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(kafka_name = "TransactionState")]
 pub struct ListedTransaction {
-    /// Transactional id.
     pub transactional_id: Text,
-    /// Producer id.
     pub producer_id: i64,
     /// State, for example `Ongoing` (`TransactionState`).
     pub transaction_state: Text,

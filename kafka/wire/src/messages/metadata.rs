@@ -10,7 +10,6 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "0-13", flexible = "9+")]
 pub struct MetadataRequest {
-    /// Topics.
     #[wire(nullable = "1+")]
     pub topics: Option<Vec<MetadataRequestTopic>>,
     /// Whether to create missing topics, if the broker allows it.
@@ -42,7 +41,6 @@ pub struct MetadataResponse {
     /// Time in milliseconds for which the client is throttled.
     #[wire(versions = "3+", ignorable)]
     pub throttle_time_ms: i32,
-    /// Brokers.
     pub brokers: Vec<MetadataResponseBroker>,
     /// Id of the cluster.
     #[wire(versions = "2+", nullable = "0+", default = None, ignorable)]
@@ -50,7 +48,6 @@ pub struct MetadataResponse {
     /// Broker id of the controller for clients, or -1. Every broker accepts administrative requests.
     #[wire(versions = "1+", default = -1, ignorable)]
     pub controller_id: i32,
-    /// Topics.
     pub topics: Vec<MetadataResponseTopic>,
     /// Authorized operations on the cluster as bits; `i32::MIN` if not requested.
     #[wire(versions = "8-10", default = i32::MIN)]
@@ -100,7 +97,6 @@ pub struct MetadataResponseTopic {
 pub struct MetadataResponsePartition {
     /// Error code, or 0 ([`crate::ErrorCode`]).
     pub error_code: i16,
-    /// Partition index.
     pub partition_index: i32,
     /// Broker id of the leader, or -1.
     pub leader_id: i32,
@@ -111,7 +107,6 @@ pub struct MetadataResponsePartition {
     pub replica_nodes: Vec<i32>,
     /// In-sync replicas.
     pub isr_nodes: Vec<i32>,
-    /// Offline replicas.
     #[wire(versions = "5+", ignorable)]
     pub offline_replicas: Vec<i32>,
 }

@@ -23,7 +23,6 @@ pub use endpoints::{LeaderIdAndEpoch, NodeEndpoint};
 pub trait Request: Message {
     /// API key.
     const KEY: ApiKey;
-    /// The response.
     type Response: Message;
 }
 

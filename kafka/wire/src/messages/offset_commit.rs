@@ -23,7 +23,6 @@ pub struct OffsetCommitRequest {
     /// Retention time of the offsets in milliseconds; ignored since v5 (KIP-211).
     #[wire(versions = "0-4", default = -1, ignorable)]
     pub retention_time_ms: i64,
-    /// Topics.
     pub topics: Vec<OffsetCommitRequestTopic>,
 }
 
@@ -36,14 +35,12 @@ pub struct OffsetCommitRequestTopic {
     /// Topic id, or zero.
     #[wire(versions = "10+", ignorable)]
     pub topic_id: Uuid,
-    /// Partitions.
     pub partitions: Vec<OffsetCommitRequestPartition>,
 }
 
 /// An offset to commit.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct OffsetCommitRequestPartition {
-    /// Partition index.
     pub partition_index: i32,
     /// Committed offset, or -1.
     pub committed_offset: i64,
@@ -62,7 +59,6 @@ pub struct OffsetCommitResponse {
     /// Time in milliseconds for which the client is throttled.
     #[wire(versions = "3+", ignorable)]
     pub throttle_time_ms: i32,
-    /// Topics.
     pub topics: Vec<OffsetCommitResponseTopic>,
 }
 
@@ -75,14 +71,12 @@ pub struct OffsetCommitResponseTopic {
     /// Topic id, or zero.
     #[wire(versions = "10+", ignorable)]
     pub topic_id: Uuid,
-    /// Partitions.
     pub partitions: Vec<OffsetCommitResponsePartition>,
 }
 
 /// Result for one partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct OffsetCommitResponsePartition {
-    /// Partition index.
     pub partition_index: i32,
     /// Error code, or 0 ([`crate::ErrorCode`]).
     pub error_code: i16,

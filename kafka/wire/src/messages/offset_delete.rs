@@ -11,7 +11,6 @@ use crate::text::Text;
 pub struct OffsetDeleteRequest {
     /// Id of the group.
     pub group_id: Text,
-    /// Topics.
     pub topics: Vec<OffsetDeleteRequestTopic>,
 }
 
@@ -20,14 +19,12 @@ pub struct OffsetDeleteRequest {
 pub struct OffsetDeleteRequestTopic {
     /// Name of the topic.
     pub name: Text,
-    /// Partitions.
     pub partitions: Vec<OffsetDeleteRequestPartition>,
 }
 
 /// One partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct OffsetDeleteRequestPartition {
-    /// Partition index.
     pub partition_index: i32,
 }
 
@@ -56,7 +53,6 @@ pub struct OffsetDeleteResponseTopic {
 /// Result for one partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct OffsetDeleteResponsePartition {
-    /// Partition index.
     pub partition_index: i32,
     /// Error code, or 0 ([`crate::ErrorCode`]).
     pub error_code: i16,

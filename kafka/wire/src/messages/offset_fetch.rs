@@ -30,7 +30,6 @@ pub struct OffsetFetchRequestTopic {
     /// Name of the topic.
     #[wire(versions = "0-7")]
     pub name: Text,
-    /// Partition indexes.
     #[wire(versions = "0-7")]
     pub partition_indexes: Vec<i32>,
 }
@@ -61,7 +60,6 @@ pub struct OffsetFetchRequestTopics {
     /// Topic id, or zero.
     #[wire(versions = "10+", ignorable)]
     pub topic_id: Uuid,
-    /// Partition indexes.
     #[wire(versions = "8+")]
     pub partition_indexes: Vec<i32>,
 }
@@ -90,7 +88,6 @@ pub struct OffsetFetchResponseTopic {
     /// Name of the topic.
     #[wire(versions = "0-7")]
     pub name: Text,
-    /// Partitions.
     #[wire(versions = "0-7")]
     pub partitions: Vec<OffsetFetchResponsePartition>,
 }
@@ -98,7 +95,6 @@ pub struct OffsetFetchResponseTopic {
 /// Committed offset of one partition, up to v7.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct OffsetFetchResponsePartition {
-    /// Partition index.
     #[wire(versions = "0-7")]
     pub partition_index: i32,
     /// Committed offset, or -1.
@@ -121,7 +117,6 @@ pub struct OffsetFetchResponseGroup {
     /// Id of the group.
     #[wire(versions = "8+")]
     pub group_id: Text,
-    /// Topics.
     #[wire(versions = "8+")]
     pub topics: Vec<OffsetFetchResponseTopics>,
     /// Error code, or 0 ([`crate::ErrorCode`]).
@@ -138,7 +133,6 @@ pub struct OffsetFetchResponseTopics {
     /// Topic id, or zero.
     #[wire(versions = "10+", ignorable)]
     pub topic_id: Uuid,
-    /// Partitions.
     #[wire(versions = "8+")]
     pub partitions: Vec<OffsetFetchResponsePartitions>,
 }
@@ -146,7 +140,6 @@ pub struct OffsetFetchResponseTopics {
 /// Committed offset of one partition, since v8.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct OffsetFetchResponsePartitions {
-    /// Partition index.
     #[wire(versions = "8+")]
     pub partition_index: i32,
     /// Committed offset, or -1.

@@ -12,7 +12,6 @@ pub struct OffsetForLeaderEpochRequest {
     /// Broker id of a follower; -1 for a consumer, -2 if unknown.
     #[wire(versions = "3+", default = -2, ignorable)]
     pub replica_id: i32,
-    /// Topics.
     pub topics: Vec<OffsetForLeaderTopic>,
 }
 
@@ -21,7 +20,6 @@ pub struct OffsetForLeaderEpochRequest {
 pub struct OffsetForLeaderTopic {
     /// Name of the topic.
     pub topic: Text,
-    /// Partitions.
     pub partitions: Vec<OffsetForLeaderPartition>,
 }
 
@@ -43,7 +41,6 @@ pub struct OffsetForLeaderPartition {
 pub struct OffsetForLeaderEpochResponse {
     /// Time in milliseconds for which the client is throttled.
     pub throttle_time_ms: i32,
-    /// Topics.
     pub topics: Vec<OffsetForLeaderTopicResult>,
 }
 
@@ -52,7 +49,6 @@ pub struct OffsetForLeaderEpochResponse {
 pub struct OffsetForLeaderTopicResult {
     /// Name of the topic.
     pub topic: Text,
-    /// Partitions.
     pub partitions: Vec<EpochEndOffset>,
 }
 

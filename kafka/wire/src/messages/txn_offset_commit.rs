@@ -11,13 +11,10 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "0-6", flexible = "3+")]
 pub struct TxnOffsetCommitRequest {
-    /// Transactional id.
     pub transactional_id: Text,
     /// Id of the group.
     pub group_id: Text,
-    /// Producer id.
     pub producer_id: i64,
-    /// Producer epoch.
     pub producer_epoch: i16,
     /// Generation (classic) or member epoch (KIP-848); -1 without a member.
     #[wire(versions = "3+", default = -1)]
@@ -28,7 +25,6 @@ pub struct TxnOffsetCommitRequest {
     /// Group instance id of a static member, or null (KIP-345).
     #[wire(versions = "3+", nullable = "3+", default = None)]
     pub group_instance_id: Option<Text>,
-    /// Topics.
     pub topics: Vec<TxnOffsetCommitRequestTopic>,
 }
 
@@ -41,14 +37,12 @@ pub struct TxnOffsetCommitRequestTopic {
     /// Topic id, or zero.
     #[wire(versions = "6+", ignorable)]
     pub topic_id: Uuid,
-    /// Partitions.
     pub partitions: Vec<TxnOffsetCommitRequestPartition>,
 }
 
 /// An offset to commit.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct TxnOffsetCommitRequestPartition {
-    /// Partition index.
     pub partition_index: i32,
     /// Offset to commit.
     pub committed_offset: i64,
@@ -66,7 +60,6 @@ pub struct TxnOffsetCommitRequestPartition {
 pub struct TxnOffsetCommitResponse {
     /// Time in milliseconds for which the client is throttled.
     pub throttle_time_ms: i32,
-    /// Topics.
     pub topics: Vec<TxnOffsetCommitResponseTopic>,
 }
 
@@ -79,14 +72,12 @@ pub struct TxnOffsetCommitResponseTopic {
     /// Topic id, or zero.
     #[wire(versions = "6+", ignorable)]
     pub topic_id: Uuid,
-    /// Partitions.
     pub partitions: Vec<TxnOffsetCommitResponsePartition>,
 }
 
 /// Result for one partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct TxnOffsetCommitResponsePartition {
-    /// Partition index.
     pub partition_index: i32,
     /// Error code, or 0 ([`crate::ErrorCode`]).
     pub error_code: i16,

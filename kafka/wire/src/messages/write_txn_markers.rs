@@ -11,16 +11,13 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "1-2", flexible = "1+")]
 pub struct WriteTxnMarkersRequest {
-    /// Markers.
     pub markers: Vec<WritableTxnMarker>,
 }
 
 /// The end of one transaction.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct WritableTxnMarker {
-    /// Producer id.
     pub producer_id: i64,
-    /// Producer epoch.
     pub producer_epoch: i16,
     /// Whether the transaction is committed, not aborted.
     pub transaction_result: bool,
@@ -50,7 +47,6 @@ protocol_enum! {
 pub struct WritableTxnMarkerTopic {
     /// Name of the topic.
     pub name: Text,
-    /// Partition indexes.
     pub partition_indexes: Vec<i32>,
 }
 
@@ -65,7 +61,6 @@ pub struct WriteTxnMarkersResponse {
 /// Results for one marker.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct WritableTxnMarkerResult {
-    /// Producer id.
     pub producer_id: i64,
     /// Results by topic.
     pub topics: Vec<WritableTxnMarkerTopicResult>,
@@ -83,7 +78,6 @@ pub struct WritableTxnMarkerTopicResult {
 /// Result for one partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct WritableTxnMarkerPartitionResult {
-    /// Partition index.
     pub partition_index: i32,
     /// Error code, or 0 ([`crate::ErrorCode`]).
     pub error_code: i16,

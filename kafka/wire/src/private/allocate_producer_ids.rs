@@ -9,9 +9,7 @@ use super::ControllerResponseHeader;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "0", flexible = "0+")]
 pub struct AllocateProducerIdsRequest {
-    /// Broker id.
     pub broker_id: i32,
-    /// Broker epoch.
     pub broker_epoch: i64,
 }
 

@@ -12,7 +12,6 @@ use super::ControllerResponseHeader;
 pub struct AlterPartitionRequest {
     /// Broker id of the leader.
     pub broker_id: i32,
-    /// Broker epoch.
     pub broker_epoch: i64,
     /// Epoch of the intended controller.
     pub controller_epoch: i64,
@@ -25,7 +24,6 @@ pub struct AlterPartitionRequest {
 /// A proposal for one partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct ProposedPartitionState {
-    /// Topic id.
     pub topic_id: Uuid,
     /// Partition index.
     pub partition: i32,
@@ -42,7 +40,6 @@ pub struct ProposedPartitionState {
 /// A member of the proposed ISR.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct ProposedMember {
-    /// Broker id.
     pub broker_id: i32,
     /// Broker epoch of the replica's fetches; -1 skips the check.
     #[wire(default = -1)]
@@ -64,7 +61,6 @@ pub struct AlterPartitionResponse {
 /// Result for one partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct AlteredPartitionState {
-    /// Topic id.
     pub topic_id: Uuid,
     /// Partition index.
     pub partition: i32,
@@ -82,7 +78,6 @@ pub struct AlteredPartitionState {
     /// New partition epoch. With error 6 the current one.
     #[wire(default = -1)]
     pub partition_epoch: i32,
-    /// The ISR.
     pub isr: Vec<i32>,
     /// Whether the leader is recovering.
     pub recovering: bool,

@@ -10,9 +10,7 @@ use super::ControllerResponseHeader;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "0", flexible = "0+")]
 pub struct BrokerHeartbeatRequest {
-    /// Broker id.
     pub broker_id: i32,
-    /// Broker epoch.
     pub broker_epoch: i64,
     /// End offset of the applied metadata.
     pub metadata_end: i64,
@@ -28,7 +26,6 @@ pub struct BrokerHeartbeatRequest {
 /// The broker's log of a partition without a leader.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct LeaderlessLogState {
-    /// Topic id.
     pub topic_id: Uuid,
     /// Partition index.
     pub partition: i32,

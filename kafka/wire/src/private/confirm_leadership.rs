@@ -20,7 +20,6 @@ pub struct ConfirmLeadershipRequest {
 /// A partition.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct LedPartition {
-    /// Topic id.
     pub topic_id: Uuid,
     /// Partition index.
     pub partition: i32,
@@ -40,7 +39,6 @@ pub struct ConfirmLeadershipResponse {
 /// Leader epoch of a replica.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct KnownLeadership {
-    /// Topic id.
     pub topic_id: Uuid,
     /// Partition index.
     pub partition: i32,

@@ -21,7 +21,6 @@ pub struct ConsumerLagRequest {
 pub struct UnreadOffset {
     /// Position of the partition in [`ConsumerLagRequest::partitions`].
     pub position: i32,
-    /// The offset.
     pub offset: i64,
 }
 
@@ -46,7 +45,6 @@ impl ConsumerLagResponse {
 /// The offsets that consumers can read.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct ReadableRange {
-    /// The log start offset.
     pub log_start_offset: i64,
     /// The high watermark; -1 if the broker does not lead the partition, or is a new leader that does not know it yet.
     #[wire(default = -1)]

@@ -11,7 +11,6 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "0", flexible = "0+")]
 pub struct MayStopRequest {
-    /// Broker id.
     pub broker_id: i32,
 }
 

@@ -14,7 +14,6 @@ use crate::text::Text;
 
 /// A request that brokers send to each other.
 pub trait PeerRequest: Message {
-    /// The response.
     type Response: Message;
 
     /// Name of the API, for errors.

@@ -11,7 +11,6 @@ use uuid::Uuid;
 
 use crate::text::Text;
 
-/// A quorum message.
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "0", flexible = "0+")]
 pub struct QuorumMessage {
@@ -62,14 +61,12 @@ pub struct QuorumMessage {
 /// Asks whether a broker responds.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct QuorumProbeRequest {
-    /// Broker id.
     pub broker_id: i32,
 }
 
 /// Whether a broker responds to the sender.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct QuorumProbeResponse {
-    /// Broker id.
     pub broker_id: i32,
     /// Whether it responds.
     pub is_alive: bool,
@@ -78,7 +75,6 @@ pub struct QuorumProbeResponse {
 /// A process of a broker.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct QuorumIncarnation {
-    /// Broker id.
     pub broker_id: i32,
     /// Incarnation of the process.
     pub incarnation: Text,
@@ -87,7 +83,6 @@ pub struct QuorumIncarnation {
 /// A controller epoch.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct QuorumEpoch {
-    /// The epoch.
     pub epoch: i64,
 }
 
@@ -98,7 +93,6 @@ pub struct QuorumStatusRequest {}
 /// A promised epoch and its candidate.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct QuorumPromise {
-    /// The epoch.
     pub epoch: i64,
     /// The candidate, or null.
     #[wire(nullable = "0+", default = None)]
@@ -202,7 +196,6 @@ pub struct QuorumSnapshotResponse {
     pub position: QuorumPosition,
     /// Position of the part in the snapshot.
     pub at: i64,
-    /// The part.
     #[wire(nullable = "0+", records)]
     pub part: Option<Bytes>,
 }
@@ -246,16 +239,13 @@ pub struct QuorumVoterSet {
     pub epoch: i64,
     /// Sequence of the Lease.
     pub sequence: i64,
-    /// Voters.
     pub voters: Vec<QuorumVoter>,
 }
 
 /// A voter.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct QuorumVoter {
-    /// Broker id.
     pub broker_id: i32,
-    /// Directory id.
     pub directory_id: Uuid,
 }
 
@@ -271,9 +261,7 @@ pub struct QuorumLease {
     /// Holder, or null.
     #[wire(nullable = "0+", default = None)]
     pub holder: Option<QuorumIncarnation>,
-    /// Voters.
     pub voters: Vec<QuorumVoter>,
-    /// Cluster id.
     pub cluster_id: Text,
     /// Resource version, for compare-and-set.
     pub version: Text,

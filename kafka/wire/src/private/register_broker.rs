@@ -11,13 +11,11 @@ use crate::text::Text;
 #[derive(Clone, Debug, PartialEq, Wire)]
 #[wire(versions = "0", flexible = "0+")]
 pub struct RegisterBrokerRequest {
-    /// Broker id.
     pub broker_id: i32,
     /// Expected cluster id.
     pub cluster_id: Text,
     /// Incarnation of the process.
     pub incarnation: Uuid,
-    /// Directory id.
     pub directory_id: Uuid,
     /// Endpoints by listener.
     pub endpoints: Vec<BrokerEndpoint>,
@@ -68,7 +66,6 @@ pub struct BrokerEndpoint {
 /// A replica with a damaged or missing log.
 #[derive(Clone, Debug, PartialEq, Wire)]
 pub struct DamagedLog {
-    /// Topic id.
     pub topic_id: Uuid,
     /// Partition index.
     pub partition: i32,

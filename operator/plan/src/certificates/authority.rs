@@ -15,7 +15,7 @@ use super::{Certificate, CertificateError, Identity, later};
 pub enum KeyReplacement {
     /// End the replacement: only the key that signs stays trusted.
     Finish,
-    /// Publish a new key beside the present one, so that clients can learn to trust it.
+    /// Publish a new key beside the current one, so that clients can learn to trust it.
     Publish,
     /// Sign with the new key. The former one stays trusted.
     Use,

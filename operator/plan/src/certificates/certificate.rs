@@ -14,7 +14,6 @@ use super::{BACKDATING, CertificateError, PROPAGATION, later};
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const END: &str = "-----END CERTIFICATE-----";
 
-/// A certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     /// The certificate in PEM, with a line feed at the end.

@@ -25,7 +25,7 @@ pub struct CertificateRequest {
     pub renewal: Duration,
 }
 
-/// Why a new certificate is needed; `None` if the present one is good.
+/// Why a new certificate is needed; `None` if the current one is good.
 pub fn why_due(
     present: Option<&Identity>,
     request: &CertificateRequest,
@@ -50,7 +50,7 @@ pub fn why_due(
     }
 }
 
-/// Whether another key has signed the present certificate.
+/// Whether another key has signed the current certificate.
 pub fn has_other_issuer(present: &Identity, signer: &Identity) -> bool {
     first_of(present).zip(first_of(signer)).is_some_and(|(certificate, issuer)| !certificate.is_signed_by(&issuer))
 }

@@ -8,7 +8,6 @@ use super::{Certificate, PROPAGATION, later};
 /// The published certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrustBundle {
-    /// The certificates.
     pub certificates: Vec<Certificate>,
     /// When a certificate of another CA was last added.
     pub since: Timestamp,

@@ -70,14 +70,13 @@ pub fn outdated_services<'a>(observed: &'a ObservedCluster, desired: &[Service])
 pub struct ExternalAddresses<'a> {
     /// Name of the Cluster.
     pub cluster: &'a str,
-    /// Its listeners.
     pub listeners: &'a [Listener],
     /// Its existing objects.
     pub observed: &'a ObservedCluster,
 }
 
 impl ExternalAddresses<'_> {
-    /// What a broker advertises, by listener. While a new address is unknown, the broker keeps the present one: if a
+    /// What a broker advertises, by listener. While a new address is unknown, the broker keeps the current one: if a
     /// load balancer loses its address for a moment, no broker restarts.
     pub fn advertised(&self, broker: i32) -> BTreeMap<String, ListenerAddress> {
         let external = self.listeners.iter().filter(|listener| is_external(listener));

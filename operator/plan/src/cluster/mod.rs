@@ -39,7 +39,6 @@ use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service}
 pub struct ObservedCluster {
     /// PersistentVolumeClaims, found by name. A previous Cluster with this name may have left them.
     pub volume_claims: BTreeMap<i32, PersistentVolumeClaim>,
-    /// StatefulSets.
     pub stateful_sets: BTreeMap<i32, StatefulSet>,
     /// Configuration files of the brokers.
     pub config_maps: BTreeMap<i32, ConfigMap>,

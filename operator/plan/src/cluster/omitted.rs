@@ -6,7 +6,6 @@ use odradek_crds::{ClusterSpec, names};
 /// The kinds that the operator neither reads nor writes. By default there are none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OmittedKinds {
-    /// NetworkPolicies.
     pub network_policies: bool,
     /// PodDisruptionBudgets.
     pub disruption_budgets: bool,

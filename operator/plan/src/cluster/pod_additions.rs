@@ -34,7 +34,6 @@ const MAX_NAMED: usize = 10;
 pub struct PodAdditions {
     /// Holds in addition to the operator's affinity.
     pub affinity: Affinity,
-    /// Topology spread constraints.
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
     /// Its fields replace those of the operator.
     pub security_context: PodSecurityContext,
@@ -53,7 +52,7 @@ pub struct PodAdditions {
 pub enum Additions {
     /// Those of the spec.
     Accepted(Box<PodAdditions>),
-    /// The spec was refused. These are the present ones, by broker.
+    /// The spec was refused. These are the current ones, by broker.
     Present(BTreeMap<i32, PodAdditions>),
 }
 

@@ -202,7 +202,7 @@ pub fn decide(
     Decision { cordon: has_begun || !(is_refused || is_waiting), moves, status, blocked }
 }
 
-/// Bytes, and the time that is left at the present speed.
+/// Bytes, and the time that is left at the current speed.
 fn progress(status: &mut RebalanceStatus, previous: &RebalanceStatus, bytes: u64, now: &Time) {
     let remaining = i64::try_from(bytes).unwrap_or(i64::MAX);
     // New records and a changed spec add to the total.

@@ -47,7 +47,6 @@ pub struct ReferencedCluster {
     pub has_default_replicas: bool,
     /// Which other namespaces may use the Cluster.
     pub access: Vec<AccessRule>,
-    /// The listeners.
     pub listeners: Vec<ClientListener>,
     /// Names of the super users, whom no access control list restricts.
     pub super_users: Vec<String>,
@@ -126,13 +125,10 @@ pub fn name_from<K: Resource>(resource: &K, other: &K) -> String {
 /// What a name in Kafka stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NameKind {
-    /// A topic.
     Topic,
     /// A consumer group.
     Group,
-    /// A transactional id.
     TransactionalId,
-    /// A user.
     User,
 }
 

@@ -34,11 +34,9 @@ pub enum WorkloadState {
 pub struct BrokerState {
     /// Broker id.
     pub id: i32,
-    /// Zone.
     pub zone: Option<String>,
     /// Its ConfigMap and StatefulSet.
     pub workload: WorkloadState,
-    /// The pod.
     pub pod: PodState,
     /// Whether the pod has the StatefulSet's current revision; `None` if that is unknown, or without a pod.
     pub pod_updated: Option<bool>,

@@ -86,7 +86,6 @@ pub struct ReconcileReport {
     pub storage: BTreeMap<i32, PhaseFailure>,
     /// First failure of the other objects.
     pub configuration: Option<PhaseFailure>,
-    /// The certificates.
     pub certificates: CertificateState,
     /// The broker that is next in the rollout.
     pub current: Option<i32>,

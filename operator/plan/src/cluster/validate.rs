@@ -74,7 +74,6 @@ pub struct Image {
     pub name: String,
     /// The field that determined it.
     pub source: String,
-    /// Pull policy.
     pub pull_policy: String,
 }
 
@@ -83,7 +82,6 @@ pub struct Image {
 pub struct Broker {
     /// Broker id.
     pub id: i32,
-    /// Zone.
     pub zone: Option<String>,
     /// Version of the image that it has now, or gets first.
     pub version: Option<String>,

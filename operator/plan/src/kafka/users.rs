@@ -25,9 +25,7 @@ pub struct UserView {
 /// A password to set for a mechanism.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramPassword {
-    /// The mechanism.
     pub mechanism: ScramMechanism,
-    /// The password.
     pub password: String,
     /// The salt. A password that is set again with the same salt changes nothing.
     pub salt: Vec<u8>,

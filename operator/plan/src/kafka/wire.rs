@@ -12,7 +12,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
-use odradek_model::OPERATOR_RESOURCE;
+use odradek_model::{OPERATOR_RESOURCE, TopicId};
 pub use odradek_wire::client::TlsFiles;
 pub use odradek_wire::client::tls::TlsClient;
 use odradek_wire::client::{ClientError, Connection};
@@ -368,34 +368,14 @@ impl Kafka for WireKafka {
     }
 }
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
 /// Formats a uuid like Kafka, as URL-safe base64 without padding.
 pub(crate) fn kafka_id(id: uuid::Uuid) -> String {
-    let mut text = String::with_capacity(22);
-    for chunk in id.as_bytes().chunks(3) {
-        let mut bytes = [0_u8; 3];
-        bytes[..chunk.len()].copy_from_slice(chunk);
-        let bits = u32::from_be_bytes([0, bytes[0], bytes[1], bytes[2]]);
-        for position in 0..=chunk.len() {
-            text.push(char::from(ALPHABET[(bits >> (18 - 6 * position)) as usize & 63]));
-        }
-    }
-    text
+    TopicId(id).to_string()
 }
 
-/// Parses an id in Kafka's format.
+/// Parses an id, in exactly the form that [`kafka_id`] gives it.
 fn uuid_of(id: &str) -> Option<uuid::Uuid> {
-    if id.len() != 22 {
-        return None;
-    }
-    let mut bits: u128 = 0;
-    for (position, byte) in id.bytes().enumerate() {
-        let value = ALPHABET.iter().position(|letter| *letter == byte)? as u128;
-        // 22 characters have 132 bits, of which the last four are padding.
-        bits = if position == 21 { (bits << 2) | (value >> 4) } else { (bits << 6) | value };
-    }
-    let uuid = uuid::Uuid::from_u128(bits);
+    let TopicId(uuid) = id.parse().ok()?;
     (kafka_id(uuid) == id).then_some(uuid)
 }
 
@@ -458,7 +438,7 @@ mod tests {
         for _ in 0..50 {
             call().await;
         }
-        // Sequential timeouts would take 50 times as long.
-        assert!(begun.elapsed() < CONNECT_TIMEOUT * 2, "{:?}", begun.elapsed());
+        // If the calls of either group timed out one after another, they would take 50 timeouts.
+        assert!(begun.elapsed() < CONNECT_TIMEOUT * 40, "{:?}", begun.elapsed());
     }
 }

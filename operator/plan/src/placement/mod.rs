@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Plans which replicas move to which brokers. Pure functions of the present placement, so an interrupted
+//! Plans which replicas move to which brokers. Pure functions of the current placement, so an interrupted
 //! reassignment continues from what the brokers report.
 //!
 //! [`plan`] computes all moves that are left. [`next_step`] selects those that may start now, so that few partitions

@@ -34,7 +34,6 @@ pub struct Entropy {
 /// The password of a User with its salt.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credential {
-    /// The password.
     pub password: String,
     /// The salt, as text. It is not secret.
     pub salt: String,

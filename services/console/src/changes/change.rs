@@ -19,7 +19,7 @@ use crate::format::count;
 use crate::html::command_line;
 use crate::options::Options;
 use crate::problem::Problem;
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 use crate::{change_log, urls};
 
@@ -201,13 +201,13 @@ impl Change {
     }
 
     /// Makes the change with the visitor's account, unless its object belongs to a resource, and logs the result.
-    pub(super) async fn apply(self, console: Console, visitor: Visitor) -> Result<Done, Failure> {
+    pub(super) async fn apply(self, console: Console, caller: Caller) -> Result<Done, Failure> {
         // A task of its own: a browser that disconnects must neither interrupt a change nor keep it out of the log. The
         // timeouts of the session's clients end it.
         let task = tokio::spawn(async move {
-            let result = self.check_and_execute(&console, &visitor).await;
+            let result = self.check_and_execute(&console, &caller).await;
             let (operation, object) = self.log_entry();
-            change_log::record(visitor.account(), operation, &object, &result.as_ref().map_err(|it| &it.problem));
+            change_log::record(caller.account(), operation, &object, &result.as_ref().map_err(|it| &it.problem));
             result
         });
         task.await.unwrap_or_else(|error| {
@@ -216,8 +216,8 @@ impl Change {
         })
     }
 
-    async fn check_and_execute(&self, console: &Console, visitor: &Visitor) -> Result<Done, Failure> {
-        let mut client = visitor.client().await.map_err(Problem::from)?;
+    async fn check_and_execute(&self, console: &Console, caller: &Caller) -> Result<Done, Failure> {
+        let mut client = caller.client().await.map_err(Problem::from)?;
         let object = self.object();
         if let Some(resource) = object.resource(console, &mut client).await? {
             return Err(Problem::owned(&object.to_string(), &resource.owner).into());

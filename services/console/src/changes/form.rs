@@ -22,7 +22,7 @@ use crate::html::{Field, Tone, command_line, copyable, message, notice, owned_by
 use crate::layout::Page;
 use crate::problem::Problem;
 use crate::routes::Routes;
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 use crate::urls;
 
@@ -39,7 +39,7 @@ pub(super) struct Form {
     pub(super) object: fn(&Input) -> Object,
     /// What the account needs to see the form. The brokers decide about the change itself.
     pub(super) right: Right,
-    /// Reads the present state of the object, and gives the fields their first values.
+    /// Reads the current state of the object, and gives the fields their first values.
     pub(super) load: for<'a> fn(&'a mut Client, &'a mut Input) -> BoxFuture<'a, Result<Context, Error>>,
     pub(super) fields: fn(&Input) -> Vec<Field<'_>>,
     pub(super) parse: fn(&Input) -> Result<Change, Error>,
@@ -64,7 +64,7 @@ pub(super) enum Right {
     OnCluster(Operation),
 }
 
-/// What a page shows about the present state.
+/// What a page shows about the current state.
 #[derive(Default)]
 pub(super) struct Context {
     /// In the form, before the fields.
@@ -140,18 +140,18 @@ impl Form {
         (label.to_owned(), text)
     }
 
-    /// The form with the present state. `failure` is that of a submitted form.
+    /// The form with the current state. `failure` is that of a submitted form.
     async fn page(
         &self,
         console: &Console,
-        visitor: &Visitor,
+        caller: &Caller,
         mut input: Input,
         mut failure: Option<Failure>,
     ) -> Result<Page, Problem> {
         let object = (self.object)(&input);
         let mut resource = None;
         let read = async {
-            let mut client = visitor.client().await.map_err(Problem::from)?;
+            let mut client = caller.client().await.map_err(Problem::from)?;
             self.check_right(&mut client, &object).await?;
             resource = object.resource(console, &mut client).await?;
             Ok::<_, Failure>((self.load)(&mut client, &mut input).await?)
@@ -241,20 +241,20 @@ impl Form {
 async fn show(
     State(console): State<Console>,
     Extension(form): Extension<&'static Form>,
-    visitor: Visitor,
+    caller: Caller,
     input: Input,
 ) -> Result<Page, Problem> {
-    form.page(&console, &visitor, input, None).await
+    form.page(&console, &caller, input, None).await
 }
 
 async fn submit(
     State(console): State<Console>,
     Extension(form): Extension<&'static Form>,
-    visitor: Visitor,
+    caller: Caller,
     input: Input,
 ) -> Response {
     let result = match form.change(&input) {
-        Ok(change) => change.apply(console.clone(), visitor.clone()).await,
+        Ok(change) => change.apply(console.clone(), caller.clone()).await,
         Err(error) => Err(error.into()),
     };
     match result {
@@ -263,7 +263,7 @@ async fn submit(
             let content = html! { div.stack { p { (done.sentence) } (undo) } };
             Confirmation { url: done.url, content }.into_response()
         }
-        Err(failure) => form.page(&console, &visitor, input, Some(failure)).await.into_response(),
+        Err(failure) => form.page(&console, &caller, input, Some(failure)).await.into_response(),
     }
 }
 
@@ -271,12 +271,12 @@ async fn submit(
 async fn preview(
     State(console): State<Console>,
     Extension(form): Extension<&'static Form>,
-    visitor: Visitor,
+    caller: Caller,
     headers: HeaderMap,
     input: Input,
 ) -> Result<Response, Problem> {
     if headers.get(ACCEPT).is_some_and(|accepted| accepted == "text/plain") {
-        let resource = (form.object)(&input).resource(&console, &mut *visitor.client().await?).await?;
+        let resource = (form.object)(&input).resource(&console, &mut *caller.client().await?).await?;
         let (label, text) = form.equivalent(&console, &input, resource.as_ref());
         return Ok(format!("{label}\n{text}").into_response());
     }
@@ -285,5 +285,5 @@ async fn preview(
         let values: Vec<_> = fields.iter().map(|field| (field.name(), input.get(field.name()))).collect();
         return Ok(Redirect::to(&urls::with_query(&form.url(&input), &values)).into_response());
     }
-    Ok(form.page(&console, &visitor, input, None).await?.into_response())
+    Ok(form.page(&console, &caller, input, None).await?.into_response())
 }

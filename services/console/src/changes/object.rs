@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a change is about, the account's rights on it, and the resource that it belongs to.
+//! What a change is about, the account's permissions on it, and the resource that it belongs to.
 use std::fmt;
 use std::sync::Arc;
 
@@ -80,7 +80,7 @@ impl Object {
         }
     }
 
-    /// The resource that the object belongs to. The console reads resources with rights of its own, so for an account
+    /// The resource that the object belongs to. The console reads resources with permissions of its own, so for an account
     /// that may not describe the object there is none: even a refusal would tell that it exists.
     pub(super) async fn resource(&self, console: &Console, client: &mut Client) -> Result<Option<Resource>, Problem> {
         let can_have_one = match self {

@@ -19,7 +19,7 @@ use crate::layout::{Page, Section};
 use crate::measurements::{REFRESH_SECONDS, missing, optional};
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 use crate::{format, urls};
 
@@ -97,8 +97,8 @@ struct LagHistory {
     milliseconds: Vec<(i64, f64)>,
 }
 
-async fn read(visitor: &Visitor, history: &History, name: &str) -> Result<Report, Problem> {
-    let mut client = visitor.client().await?;
+async fn read(caller: &Caller, history: &History, name: &str) -> Result<Report, Problem> {
+    let mut client = caller.client().await?;
     let mut survey = Survey::new(&mut client);
     let mut group = survey.group(name).await?;
     history.measure_lag(&mut survey, std::slice::from_mut(&mut group), format::now_ms()).await;
@@ -106,20 +106,20 @@ async fn read(visitor: &Visitor, history: &History, name: &str) -> Result<Report
 }
 
 async fn api(
-    visitor: Visitor,
+    caller: Caller,
     Extension(history): Extension<History>,
     Query(query): Query<NameQuery>,
 ) -> Result<Json<Report>, Problem> {
-    read(&visitor, &history, &query.name).await.map(Json)
+    read(&caller, &history, &query.name).await.map(Json)
 }
 
 async fn history_api(
-    visitor: Visitor,
+    caller: Caller,
     Extension(history): Extension<History>,
     Query(query): Query<NameQuery>,
     Query(span): Query<SpanQuery>,
 ) -> Result<Json<LagHistory>, Problem> {
-    let group = Survey::new(&mut *visitor.client().await?).group(&query.name).await?;
+    let group = Survey::new(&mut *caller.client().await?).group(&query.name).await?;
     let now = format::now_ms();
     let curves = history.lag(&group, now, span.milliseconds(&history, now)).unwrap_or_default();
     Ok(Json(LagHistory { records: curves.records.points, milliseconds: curves.milliseconds.points }))
@@ -127,13 +127,13 @@ async fn history_api(
 
 async fn page(
     State(console): State<Console>,
-    visitor: Visitor,
+    caller: Caller,
     Extension(history): Extension<History>,
     Query(NameQuery { name }): Query<NameQuery>,
     Query(span): Query<SpanQuery>,
     Query(super::PageQuery { page }): Query<super::PageQuery>,
 ) -> Result<Page, Problem> {
-    let Report { group, missing: gaps } = read(&visitor, &history, &name).await?;
+    let Report { group, missing: gaps } = read(&caller, &history, &name).await?;
     let verdict = Verdict::of(&group);
     let url = urls::with_query(&urls::group(&name), &[("span", span.span.map_or("", |span| span.parts().0))]);
     let content = html! {

@@ -37,7 +37,7 @@ impl Arrivals {
         }
     }
 
-    /// The age of the record at `offset`, which is below the present `end`.
+    /// The age of the record at `offset`, which is below the current `end`.
     pub(super) fn age(&self, offset: Offset, now: i64, end: Offset) -> Option<LagTime> {
         let index = self.0.partition_point(|(_, end)| *end <= offset);
         let Some(before) = index.checked_sub(1).map(|index| self.0[index]) else {

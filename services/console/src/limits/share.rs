@@ -14,12 +14,12 @@ use crate::problem::Problem;
 /// What counts as one visitor: an account with all its sessions, or without one an address. A header such as
 /// `X-Forwarded-For` does not count, since each peer can forge it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Holder {
+pub(crate) enum LimitKey {
     Account(Arc<str>),
     Address(IpAddr),
 }
 
-impl Holder {
+impl LimitKey {
     /// With IPv6 a machine can choose any address in its network of 64 bits.
     pub(crate) fn of_address(address: IpAddr) -> Self {
         Self::Address(match address.to_canonical() {
@@ -34,26 +34,27 @@ impl Holder {
 pub(crate) struct Peer {
     pub(crate) address: IpAddr,
     /// The sender of the last request, and its time. A proxy sends the requests of many accounts on one connection.
-    last: Arc<Mutex<(Holder, Instant)>>,
+    last: Arc<Mutex<(LimitKey, Instant)>>,
 }
 
 impl Peer {
     pub(crate) fn new(address: IpAddr) -> Self {
-        let last = Arc::new(Mutex::new((Holder::of_address(address), Instant::now())));
+        let last = Arc::new(Mutex::new((LimitKey::of_address(address), Instant::now())));
         Self { address: address.to_canonical(), last }
     }
 
-    fn last(&self) -> MutexGuard<'_, (Holder, Instant)> {
+    fn last(&self) -> MutexGuard<'_, (LimitKey, Instant)> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes a request. It has no account until the login has found its session.
     pub(crate) fn note_request(&self, account: Option<&str>) {
-        let holder = account.map_or_else(|| Holder::of_address(self.address), |name| Holder::Account(name.into()));
-        *self.last() = (holder, Instant::now());
+        let limit_key =
+            account.map_or_else(|| LimitKey::of_address(self.address), |name| LimitKey::Account(name.into()));
+        *self.last() = (limit_key, Instant::now());
     }
 
-    pub(crate) fn holder(&self) -> Holder {
+    pub(crate) fn limit_key(&self) -> LimitKey {
         self.last().0.clone()
     }
 
@@ -93,7 +94,7 @@ impl fmt::Display for Size {
     }
 }
 
-/// A limit of the console, of which each [`Holder`] can have half.
+/// A limit of the console, of which each [`LimitKey`] can have half.
 #[derive(Debug)]
 pub(crate) struct Limit {
     /// For messages: a noun in the plural.
@@ -101,7 +102,7 @@ pub(crate) struct Limit {
     size: Size,
     all: Arc<Semaphore>,
     /// Of those that have a permit or wait for one, which needs a connection or a thread.
-    shares: Mutex<HashMap<Holder, Weak<Semaphore>>>,
+    shares: Mutex<HashMap<LimitKey, Weak<Semaphore>>>,
 }
 
 /// Counts in a [`Limit`] until it is dropped.
@@ -115,38 +116,38 @@ impl Limit {
         Self { what, size, all: Arc::new(Semaphore::new(size.permits())), shares: Mutex::default() }
     }
 
-    fn share(&self, holder: &Holder) -> Arc<Semaphore> {
+    fn share(&self, limit_key: &LimitKey) -> Arc<Semaphore> {
         let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
-        shares.get(holder).and_then(Weak::upgrade).unwrap_or_else(|| {
+        shares.get(limit_key).and_then(Weak::upgrade).unwrap_or_else(|| {
             shares.retain(|_, share| share.strong_count() > 0);
             let share = Arc::new(Semaphore::new(self.size.half().permits()));
-            shares.insert(holder.clone(), Arc::downgrade(&share));
+            shares.insert(limit_key.clone(), Arc::downgrade(&share));
             share
         })
     }
 
     /// Does not wait. The error says which limit is reached.
-    pub(crate) fn try_acquire(&self, holder: &Holder, amount: usize) -> Result<Permit, Problem> {
+    pub(crate) fn try_acquire(&self, limit_key: &LimitKey, amount: usize) -> Result<Permit, Problem> {
         let amount = u32::try_from(amount).unwrap_or(u32::MAX);
-        let own = self.share(holder).try_acquire_many_owned(amount).map_err(|_| self.share_is_used(holder))?;
+        let own = self.share(limit_key).try_acquire_many_owned(amount).map_err(|_| self.share_is_used(limit_key))?;
         let all = Arc::clone(&self.all).try_acquire_many_owned(amount).map_err(|_| self.all_is_used())?;
         Ok(Permit { _permits: [own, all] })
     }
 
-    /// Waits for at most `wait`. The requests that exceed a holder's share wait behind none but its own.
-    pub(crate) async fn acquire(&self, holder: &Holder, amount: usize, wait: Duration) -> Result<Permit, Problem> {
+    /// Waits for at most `wait`. The requests that exceed a key's share wait behind none but its own.
+    pub(crate) async fn acquire(&self, limit_key: &LimitKey, amount: usize, wait: Duration) -> Result<Permit, Problem> {
         let (amount, deadline) = (u32::try_from(amount).unwrap_or(u32::MAX), Instant::now() + wait);
-        let own = timeout_at(deadline, self.share(holder).acquire_many_owned(amount)).await;
-        let Ok(Ok(own)) = own else { return Err(self.share_is_used(holder)) };
+        let own = timeout_at(deadline, self.share(limit_key).acquire_many_owned(amount)).await;
+        let Ok(Ok(own)) = own else { return Err(self.share_is_used(limit_key)) };
         let all = timeout_at(deadline, Arc::clone(&self.all).acquire_many_owned(amount)).await;
         let Ok(Ok(all)) = all else { return Err(self.all_is_used()) };
         Ok(Permit { _permits: [own, all] })
     }
 
-    fn share_is_used(&self, holder: &Holder) -> Problem {
-        let holder = if matches!(holder, Holder::Account(_)) { "account" } else { "address" };
+    fn share_is_used(&self, limit_key: &LimitKey) -> Problem {
+        let kind = if matches!(limit_key, LimitKey::Account(_)) { "account" } else { "address" };
         let (what, share) = (self.what, self.size.half());
-        Problem::too_many(format!("your {holder} has reached its limit for {what} ({share}); try again when one ends"))
+        Problem::too_many(format!("your {kind} has reached its limit for {what} ({share}); try again when one ends"))
     }
 
     fn all_is_used(&self) -> Problem {
@@ -162,9 +163,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_holder_gets_half_and_the_error_says_which_limit_is_reached() {
+    async fn a_key_gets_half_and_the_error_says_which_limit_is_reached() {
         let limit = Limit::new("downloads", Size::Bytes(4 << 20));
-        let [alice, bob, carol] = ["alice", "bob", "carol"].map(|name| Holder::Account(name.into()));
+        let [alice, bob, carol] = ["alice", "bob", "carol"].map(|name| LimitKey::Account(name.into()));
         let first = limit.try_acquire(&alice, 2 << 20).unwrap();
         let own = limit.acquire(&alice, 1, Duration::ZERO).await.unwrap_err().detail;
         assert!(own.starts_with("your account has reached its limit for downloads (2 MiB)"), "{own}");
@@ -178,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_network_of_ipv6_is_one_address() {
-        let of = |text: &str| Holder::of_address(text.parse().unwrap());
+        let of = |text: &str| LimitKey::of_address(text.parse().unwrap());
         assert_eq!((of("fd00:0:0:1::1"), of("::ffff:10.0.0.1")), (of("fd00:0:0:1:2::"), of("10.0.0.1")));
         assert!(of("fd00:0:0:1::1") != of("fd00:0:0:2::1") && of("::ffff:10.0.0.1") != of("::ffff:10.0.0.2"));
     }

@@ -17,9 +17,9 @@ use super::attempts::Attempts;
 use super::cached::Cached;
 use super::cookies::random_id;
 use super::oidc::{OidcOptions, Provider};
-use crate::limits::{Holder, Limit, Peer, Permit, Size};
+use crate::limits::{Limit, LimitKey, Peer, Permit, Size};
 use crate::problem::Problem;
-use crate::session::{Account, SessionKey, Sessions, Use, Visitor};
+use crate::session::{Account, Caller, SessionKey, Sessions, Use};
 
 /// Logins at the same time. Each has a connection to a broker or to the provider. A broker delays a refusal by 100 ms, so
 /// this also limits guesses to 160 a second. An address gets half of them.
@@ -93,13 +93,13 @@ impl Accounts {
     }
 
     /// Waits until another login may run.
-    pub(super) async fn turn(&self, holder: &Holder) -> Result<Permit, Problem> {
-        self.logins.acquire(holder, 1, LOGIN_WAIT).await
+    pub(super) async fn turn(&self, limit_key: &LimitKey) -> Result<Permit, Problem> {
+        self.logins.acquire(limit_key, 1, LOGIN_WAIT).await
     }
 
     /// The mechanisms for passwords, in the order in which they are tried. Not empty.
     pub(super) async fn password_mechanisms(&self) -> Result<Vec<PasswordMechanism>, Problem> {
-        let config = self.sessions.visitor_config(None);
+        let config = self.sessions.caller_config(None);
         let expected = self.sessions.own_mechanism().or(self.provider.as_ref().map(|_| "OAUTHBEARER"));
         let offered = self.mechanisms.get(async { config.offered_mechanisms(expected).await.map_err(explain) }).await?;
         usable_mechanisms(&offered, config.tls.is_some()).map_err(Problem::unauthorized)
@@ -120,11 +120,11 @@ impl Accounts {
             return Err(wrong());
         }
         let mechanisms = self.password_mechanisms().await?;
-        let (holder, source) = match browser.and_then(|cookie| self.known_browser(cookie, user)) {
-            Some(id) => (Holder::Account(user.into()), id.to_owned()),
-            None => (peer.holder(), format!("{:?}", peer.holder())),
+        let (limit_key, source) = match browser.and_then(|cookie| self.known_browser(cookie, user)) {
+            Some(id) => (LimitKey::Account(user.into()), id.to_owned()),
+            None => (peer.limit_key(), format!("{:?}", peer.limit_key())),
         };
-        let _turn = self.turn(&holder).await?;
+        let _turn = self.turn(&limit_key).await?;
         let key = self.hash(b"attempt ", format!("{source}\0{user}").as_bytes());
         let attempts_left = self.attempts.begin(key, Instant::now()).map_err(|wait| {
             let seconds = wait.as_secs() + 1;
@@ -181,27 +181,27 @@ impl Accounts {
 
     /// `None` if the brokers refuse the account.
     async fn connect(&self, sasl: &Sasl) -> Result<Option<Client>, Problem> {
-        match Client::connect(self.sessions.visitor_config(Some(sasl.clone()))).await {
+        match Client::connect(self.sessions.caller_config(Some(sasl.clone()))).await {
             Ok(client) => Ok(Some(client)),
             Err(_) if sasl.is_refused() => Ok(None),
             Err(error) => Err(explain(error)),
         }
     }
 
-    pub(super) fn start_session(&self, key: SessionKey, accepted: Accepted) -> Result<Visitor, Problem> {
+    pub(super) fn start_session(&self, key: SessionKey, accepted: Accepted) -> Result<Caller, Problem> {
         let Accepted { account, client, lifetime } = accepted;
         let mechanism = account.sasl.mechanism();
         let started = self.sessions.start(key, account, lifetime, Some(client));
-        let visitor = started.map_err(|error| Problem::too_many(error.to_string()))?;
-        tracing::info!(account = ?visitor.account().unwrap_or_default(), mechanism, "visitor logged in");
-        Ok(visitor)
+        let caller = started.map_err(|error| Problem::too_many(error.to_string()))?;
+        tracing::info!(account = ?caller.account().unwrap_or_default(), mechanism, "visitor logged in");
+        Ok(caller)
     }
 
     /// The session of a script, by its header `Authorization`. Its first request logs in.
-    pub(super) async fn authorize(&self, peer: &Peer, header: &[u8]) -> Result<Visitor, Problem> {
+    pub(super) async fn authorize(&self, peer: &Peer, header: &[u8]) -> Result<Caller, Problem> {
         let key = self.hash(b"header ", header);
-        if let Some(visitor) = self.sessions.find(&key, Use::Request) {
-            return Ok(visitor);
+        if let Some(caller) = self.sessions.find(&key, Use::Request) {
+            return Ok(caller);
         }
         let malformed =
             || Problem::unauthorized("`Authorization` must be `Basic` with USER:PASSWORD in Base64, or `Bearer TOKEN`");
@@ -217,7 +217,7 @@ impl Accounts {
             let claims = unverified_claims(credentials).unwrap_or_default();
             let name = claims["sub"].as_str().unwrap_or(UNKNOWN_SUBJECT).to_owned();
             let sasl = Sasl::token(Arc::new(credentials.to_owned()));
-            let _turn = self.turn(&peer.holder()).await?;
+            let _turn = self.turn(&peer.limit_key()).await?;
             let account = Account { display_name: name.clone(), name, sasl };
             self.check_token(peer, account, remaining_lifetime(&claims)).await?
         } else {

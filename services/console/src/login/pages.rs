@@ -226,7 +226,7 @@ async fn finish(
         return Ok(show_failure(&accounts, &ReturnPath::new("/"), failure).await);
     };
     let logged_in = async {
-        let _turn = accounts.turn(&peer.holder()).await?;
+        let _turn = accounts.turn(&peer.limit_key()).await?;
         let (account, lifetime) = provider.finish(&flow, &callback, &redirect_uri).await?;
         start_session(&accounts, &request, accounts.check_token(&peer, account, lifetime).await?)
     };

@@ -21,7 +21,7 @@ use super::buffer::{Buffer, Overflow};
 use super::selection::{Selection, require, rights_on, unread_parameter};
 use super::worker::{self, Reads};
 use crate::problem::{Problem, ProblemDocument};
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 
 /// Default size of a preview.
@@ -108,42 +108,42 @@ enum Kind {
 pub(super) async fn search(
     State(console): State<Console>,
     Extension(reads): Extension<Reads>,
-    visitor: Visitor,
+    caller: Caller,
     Path(name): Path<String>,
     UrlQuery(selection): UrlQuery<Selection>,
     UrlQuery(sizes): UrlQuery<Sizes>,
 ) -> Result<Response, Problem> {
-    let query = check(&console, &reads, &visitor, &name, &selection, sizes).await?;
+    let query = check(&console, &reads, &caller, &name, &selection, sizes).await?;
     if query.filter.is_empty() && query.from.is_none() {
         let limit = sizes.limit.unwrap_or(NEWEST).min(MAX_NEWEST) as usize;
         let limit = limit.min(MAX_NEWEST_PREVIEW_BYTES / query.preview_bytes.max(1));
         let permits = (
-            reads.permit(&visitor).await?,
-            console.reserve_result(visitor.holder(), NEWEST_MEMORY_FACTOR * limit * query.preview_bytes)?,
+            reads.permit(&caller).await?,
+            console.reserve_result(caller.limit_key(), NEWEST_MEMORY_FACTOR * limit * query.preview_bytes)?,
         );
-        return start(console, visitor, query, Kind::Newest { limit }, permits).await;
+        return start(console, caller, query, Kind::Newest { limit }, permits).await;
     }
-    let permit = visitor.search_permit().await?;
-    start(console, visitor, query, Kind::Search { limit: sizes.limit.unwrap_or(u64::MAX) }, permit).await
+    let permit = caller.search_permit().await?;
+    start(console, caller, query, Kind::Search { limit: sizes.limit.unwrap_or(u64::MAX) }, permit).await
 }
 
 pub(super) async fn tail(
     State(console): State<Console>,
     Extension(reads): Extension<Reads>,
-    visitor: Visitor,
+    caller: Caller,
     Path(name): Path<String>,
     UrlQuery(selection): UrlQuery<Selection>,
     UrlQuery(sizes): UrlQuery<Sizes>,
 ) -> Result<Response, Problem> {
-    let query = check(&console, &reads, &visitor, &name, &selection, sizes).await?;
-    let permit = visitor.tail_permit()?;
-    start(console, visitor, query, Kind::Tail, permit).await
+    let query = check(&console, &reads, &caller, &name, &selection, sizes).await?;
+    let permit = caller.tail_permit()?;
+    start(console, caller, query, Kind::Tail, permit).await
 }
 
 async fn check(
     console: &Console,
     reads: &Reads,
-    visitor: &Visitor,
+    caller: &Caller,
     name: &str,
     selection: &Selection,
     sizes: Sizes,
@@ -153,8 +153,8 @@ async fn check(
     if preview_bytes > MAX_PREVIEW_BYTES || sizes.limit == Some(0) {
         return Err(Problem::bad_request(format!("`preview` is at most {MAX_PREVIEW_BYTES}, and `limit` at least 1")));
     }
-    let query = reads.parse(visitor, || selection.query(console.options(), &topic, preview_bytes)).await??;
-    require(rights_on(visitor, &topic).await?, Operation::Read, &topic)?;
+    let query = reads.parse(caller, || selection.query(console.options(), &topic, preview_bytes)).await??;
+    require(rights_on(caller, &topic).await?, Operation::Read, &topic)?;
     Ok(query)
 }
 
@@ -171,13 +171,13 @@ impl Drop for Closer {
 /// Finds the offsets, and starts to read them. Errors until then have a status; later ones are the last line.
 async fn start(
     console: Console,
-    visitor: Visitor,
+    caller: Caller,
     query: Query,
     kind: Kind,
     permit: impl Send + 'static,
 ) -> Result<Response, Problem> {
     let mut reader = worker::in_time(async {
-        let client = visitor.dedicated_client().await?;
+        let client = caller.dedicated_client().await?;
         Ok(if kind == Kind::Tail { Reader::open_tail(client, query).await } else { Reader::open(client, query).await }?)
     })
     .await?;
@@ -187,7 +187,7 @@ async fn start(
     drop(worker::spawn(async move {
         let (Closer(buffer, closed), _permit) = (&sender, permit);
         buffer.push(Line::Start(reader.scope().clone()).encode(), false);
-        let outcome = worker::while_wanted(&console, &visitor, closed, Box::pin(send(&mut reader, kind, buffer))).await;
+        let outcome = worker::while_wanted(&console, &caller, closed, Box::pin(send(&mut reader, kind, buffer))).await;
         let is_exact = matches!(kind, Kind::Search { .. }) || outcome.is_ok();
         let unread = unread_parameter(reader.unread()).filter(|_| is_exact);
         let last = match outcome {

@@ -20,7 +20,7 @@ use crate::json::Json;
 use crate::layout::{Page, Section};
 use crate::limits::Permit;
 use crate::problem::Problem;
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 use crate::{format, urls};
 
@@ -33,19 +33,19 @@ const MAX_HEADERS: usize = 200;
 
 /// Reads a record, and converts it on the reading thread.
 async fn read<T: Send + 'static>(
-    (console, reads, visitor): (&Console, &Reads, &Visitor),
+    (console, reads, caller): (&Console, &Reads, &Caller),
     topic: &TopicName,
     id: RecordId,
     convert: impl FnMut(&TopicPartition, &Masked<'_>) -> T + Send + 'static,
 ) -> Result<T, Problem> {
     console.require_records()?;
-    require(rights_on(visitor, topic).await?, Operation::Read, topic)?;
-    let (mask, topic, account) = (TopicMask::new(&console.options().masks, topic), topic.clone(), visitor.clone());
+    require(rights_on(caller, topic).await?, Operation::Read, topic)?;
+    let (mask, topic, account) = (TopicMask::new(&console.options().masks, topic), topic.clone(), caller.clone());
     let work = Box::pin(async move {
         let found = records::read_one(account.dedicated_client().await?, &topic, id, &mask, convert).await?;
         found.ok_or_else(|| Problem::not_found(records::missing_record(&topic, id)))
     });
-    worker::read(console, visitor, reads.permit(visitor).await?, work).await
+    worker::read(console, caller, reads.permit(caller).await?, work).await
 }
 
 fn preview(partition: &TopicPartition, record: &Masked<'_>) -> Record {
@@ -55,13 +55,13 @@ fn preview(partition: &TopicPartition, record: &Masked<'_>) -> Record {
 pub(super) async fn json(
     State(console): State<Console>,
     Extension(reads): Extension<Reads>,
-    visitor: Visitor,
+    caller: Caller,
     Path((name, partition, offset)): Path<(String, i32, i64)>,
 ) -> Result<Json<Record>, Problem> {
-    read((&console, &reads, &visitor), &topic_name(&name)?, RecordId { partition, offset }, preview).await.map(Json)
+    read((&console, &reads, &caller), &topic_name(&name)?, RecordId { partition, offset }, preview).await.map(Json)
 }
 
-/// Bytes that count as a result until they are sent.
+/// A response body, charged to the download budget until it is sent.
 struct Download {
     bytes: Vec<u8>,
     _permit: Permit,
@@ -76,23 +76,23 @@ impl AsRef<[u8]> for Download {
 pub(super) async fn download(
     State(console): State<Console>,
     Extension(reads): Extension<Reads>,
-    visitor: Visitor,
+    caller: Caller,
     Path((name, partition, offset, part)): Path<(String, i32, i64, String)>,
 ) -> Result<Response, Problem> {
     let (topic, is_key) = (topic_name(&name)?, part == "key");
     if !is_key && part != "value" {
         return Err(Problem::not_found("the parts of a record are `key` and `value`"));
     }
-    let (state, holder) = (console.clone(), visitor.holder().clone());
+    let (state, limit_key) = (console.clone(), caller.limit_key().clone());
     let convert = move |_: &TopicPartition, record: &Masked<'_>| {
         let bytes = if is_key { &record.key } else { &record.value }.as_deref()?;
         Some(
             state
-                .reserve_result(&holder, bytes.len())
+                .reserve_result(&limit_key, bytes.len())
                 .map(|permit| Download { bytes: bytes.to_vec(), _permit: permit }),
         )
     };
-    let download = read((&console, &reads, &visitor), &topic, RecordId { partition, offset }, convert).await?;
+    let download = read((&console, &reads, &caller), &topic, RecordId { partition, offset }, convert).await?;
     let download = download.ok_or_else(|| Problem::not_found(format!("the {part} of this record is null")))??;
     // A browser never shows an attachment, whatever it contains. A topic name needs no escapes.
     let disposition = format!("attachment; filename=\"{topic}-{partition}-{offset}-{part}.bin\"");
@@ -103,11 +103,11 @@ pub(super) async fn download(
 pub(super) async fn page(
     State(console): State<Console>,
     Extension(reads): Extension<Reads>,
-    visitor: Visitor,
+    caller: Caller,
     Path((name, partition, offset)): Path<(String, i32, i64)>,
 ) -> Result<Page, Problem> {
     let (topic, id) = (topic_name(&name)?, RecordId { partition, offset });
-    let record = read((&console, &reads, &visitor), &topic, id, preview).await?;
+    let record = read((&console, &reads, &caller), &topic, id, preview).await?;
     let url = urls::record(&name, partition, offset);
     let from_here = [("from", &*offset.to_string()), ("partition", &partition.to_string())];
     let actions = html! {

@@ -25,7 +25,7 @@ use crate::json::Json;
 use crate::layout::{Page, Section};
 use crate::options::Options;
 use crate::problem::Problem;
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 use crate::{change_log, format, urls};
 
@@ -54,18 +54,18 @@ impl From<Problem> for Failure {
 struct Context {
     console: Console,
     reads: Reads,
-    visitor: Visitor,
+    caller: Caller,
     topic: TopicName,
 }
 
 impl Context {
-    fn new(console: Console, reads: Reads, visitor: Visitor, name: &str) -> Result<Self, Problem> {
+    fn new(console: Console, reads: Reads, caller: Caller, name: &str) -> Result<Self, Problem> {
         console.require_records()?;
-        Ok(Self { console, reads, visitor, topic: topic_name(name)? })
+        Ok(Self { console, reads, caller, topic: topic_name(name)? })
     }
 
     async fn require(&self, operation: Operation) -> Result<(), Problem> {
-        require(rights_on(&self.visitor, &self.topic).await?, operation, &self.topic)
+        require(rights_on(&self.caller, &self.topic).await?, operation, &self.topic)
     }
 
     /// Makes a change and logs it. A browser that disconnects neither interrupts it nor keeps it out of the log; the
@@ -76,11 +76,11 @@ impl Context {
         object: String,
         change: impl FnOnce(Client) -> F + Send + 'static,
     ) -> Result<T, Failure> {
-        let (permit, visitor) = (self.reads.permit(&self.visitor).await?, self.visitor.clone());
+        let (permit, caller) = (self.reads.permit(&self.caller).await?, self.caller.clone());
         let work = worker::spawn(async move {
             let _permit = permit;
-            let result = async { change(visitor.dedicated_client().await?).await }.await;
-            change_log::record(visitor.account(), operation, &object, &result);
+            let result = async { change(caller.dedicated_client().await?).await }.await;
+            change_log::record(caller.account(), operation, &object, &result);
             Ok(result)
         });
         Ok(work.await??)
@@ -97,7 +97,7 @@ impl Context {
         let target = TopicName::new(&request.target).map_err(|error| Error::invalid("target", error))?;
         let ids = request.records.iter().take(records::MAX_COPY_RECORDS).map(RecordId::to_string);
         let object = format!("{topic} ({}) to {target}", ids.collect::<Vec<_>>().join(" "));
-        let memory = self.console.reserve_result(self.visitor.holder(), records::MAX_COPY_BYTES)?;
+        let memory = self.console.reserve_result(self.caller.limit_key(), records::MAX_COPY_BYTES)?;
         let copy = move |client| async move {
             let _memory = memory;
             records::copy(client, &topic, &request, &masks).await
@@ -200,10 +200,10 @@ impl WriteInput {
 pub(super) async fn show_write(
     State(console): State<Console>,
     Extension(reads): Extension<Reads>,
-    visitor: Visitor,
+    caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Page, Problem> {
-    let context = Context::new(console, reads, visitor, &name)?;
+    let context = Context::new(console, reads, caller, &name)?;
     context.require(Operation::Write).await?;
     Ok(WriteInput::default().page(&context, None))
 }
@@ -211,23 +211,23 @@ pub(super) async fn show_write(
 pub(super) async fn preview_write(
     State(console): State<Console>,
     Extension(reads): Extension<Reads>,
-    visitor: Visitor,
+    caller: Caller,
     Path(name): Path<String>,
     headers: HeaderMap,
     Form(input): Form<WriteInput>,
 ) -> Result<Response, Problem> {
-    let context = Context::new(console, reads, visitor, &name)?;
+    let context = Context::new(console, reads, caller, &name)?;
     Ok(preview(&headers, &input.command(&context), input.page(&context, None)))
 }
 
 pub(super) async fn submit_write(
     State(console): State<Console>,
     Extension(reads): Extension<Reads>,
-    visitor: Visitor,
+    caller: Caller,
     Path(name): Path<String>,
     Form(input): Form<WriteInput>,
 ) -> Result<Response, Problem> {
-    let context = Context::new(console, reads, visitor, &name)?;
+    let context = Context::new(console, reads, caller, &name)?;
     let WrittenRecord { partition, offset, .. } = match async { context.write(input.request()?).await }.await {
         Ok(written) => written,
         Err(failure) => return Ok(input.page(&context, Some(&failure)).into_response()),
@@ -241,11 +241,11 @@ pub(super) async fn submit_write(
 pub(super) async fn api_write(
     State(console): State<Console>,
     Extension(reads): Extension<Reads>,
-    visitor: Visitor,
+    caller: Caller,
     Path(name): Path<String>,
     Json(request): Json<WriteRequest>,
 ) -> Result<Json<WrittenRecord>, Problem> {
-    Context::new(console, reads, visitor, &name)?.write(request).await.map(Json).map_err(|failure| failure.problem)
+    Context::new(console, reads, caller, &name)?.write(request).await.map(Json).map_err(|failure| failure.problem)
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -290,11 +290,11 @@ impl CopyInput {
 pub(super) async fn show_copy(
     State(console): State<Console>,
     Extension(reads): Extension<Reads>,
-    visitor: Visitor,
+    caller: Caller,
     Path(name): Path<String>,
     UrlQuery(parameters): UrlQuery<Vec<(String, String)>>,
 ) -> Result<Page, Problem> {
-    let context = Context::new(console, reads, visitor, &name)?;
+    let context = Context::new(console, reads, caller, &name)?;
     context.require(Operation::Read).await?;
     let chosen: Vec<_> = parameters.into_iter().filter(|(name, _)| name == "record").map(|(_, id)| id).collect();
     Ok(CopyInput { records: chosen.join(" "), target: String::new() }.page(&context, None))
@@ -303,23 +303,23 @@ pub(super) async fn show_copy(
 pub(super) async fn preview_copy(
     State(console): State<Console>,
     Extension(reads): Extension<Reads>,
-    visitor: Visitor,
+    caller: Caller,
     Path(name): Path<String>,
     headers: HeaderMap,
     Form(input): Form<CopyInput>,
 ) -> Result<Response, Problem> {
-    let context = Context::new(console, reads, visitor, &name)?;
+    let context = Context::new(console, reads, caller, &name)?;
     Ok(preview(&headers, &input.command(&context), input.page(&context, None)))
 }
 
 pub(super) async fn submit_copy(
     State(console): State<Console>,
     Extension(reads): Extension<Reads>,
-    visitor: Visitor,
+    caller: Caller,
     Path(name): Path<String>,
     Form(input): Form<CopyInput>,
 ) -> Result<Response, Problem> {
-    let context = Context::new(console, reads, visitor, &name)?;
+    let context = Context::new(console, reads, caller, &name)?;
     let Copied { target, records, .. } = match async { context.copy(input.request()?).await }.await {
         Ok(copied) => copied,
         Err(failure) => return Ok(input.page(&context, Some(&failure)).into_response()),
@@ -332,9 +332,9 @@ pub(super) async fn submit_copy(
 pub(super) async fn api_copy(
     State(console): State<Console>,
     Extension(reads): Extension<Reads>,
-    visitor: Visitor,
+    caller: Caller,
     Path(name): Path<String>,
     Json(request): Json<CopyRequest>,
 ) -> Result<Json<Copied>, Problem> {
-    Context::new(console, reads, visitor, &name)?.copy(request).await.map(Json).map_err(|failure| failure.problem)
+    Context::new(console, reads, caller, &name)?.copy(request).await.map(Json).map_err(|failure| failure.problem)
 }

@@ -22,7 +22,7 @@ use crate::layout::{Page, TopicTab};
 use crate::options::Options;
 use crate::problem::Problem;
 use crate::routes::API;
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 use crate::{format, urls};
 
@@ -60,7 +60,7 @@ struct Found {
 pub(super) async fn page(
     State(console): State<Console>,
     Extension(reads): Extension<Reads>,
-    visitor: Visitor,
+    caller: Caller,
     Path(name): Path<String>,
     UrlQuery(selection): UrlQuery<Selection>,
     UrlQuery(Follow { follow }): UrlQuery<Follow>,
@@ -69,7 +69,7 @@ pub(super) async fn page(
     if options.no_records {
         return Ok(Redirect::to(&urls::topic_page(&name, "partitions")).into_response());
     }
-    let rights = rights_on(&visitor, &topic).await?;
+    let rights = rights_on(&caller, &topic).await?;
     let may_write = options.allow_changes && rights.allows(Operation::Write) && !topic.is_internal();
     let write = html! { @if may_write { a.button href=(urls::topic_page(&name, "write")) { "Write a record" } } };
     let page = Page::topic(&name, TopicTab::Records).actions(write);
@@ -86,7 +86,7 @@ pub(super) async fn page(
         let error = html! { div id={ (field.unwrap_or("records")) "-error" } { (notice(Tone::Bad, text)) } };
         Ok(page.status(problem.status).body(form(&name, &selection, field, &error)).into_response())
     };
-    let query = match reads.parse(&visitor, || selection.query(options, &topic, CELL_BYTES)).await? {
+    let query = match reads.parse(&caller, || selection.query(options, &topic, CELL_BYTES)).await? {
         Ok(query) => query,
         Err(error @ Error::Invalid { field, .. }) => return failed(page, Some(field), error.into()),
         Err(error) => return Err(error.into()),
@@ -97,7 +97,7 @@ pub(super) async fn page(
         (false, true, Some(_)) => Mode::Oldest,
         (false, true, None) => Mode::Newest,
     };
-    let found = match read(&console, &reads, &visitor, query, mode).await {
+    let found = match read(&console, &reads, &caller, query, mode).await {
         Ok(found) => found,
         Err(problem) => return failed(page, None, problem),
     };
@@ -105,8 +105,8 @@ pub(super) async fn page(
     Ok(page.script("records.js").body(view.render()).into_response())
 }
 
-async fn read(console: &Console, reads: &Reads, visitor: &Visitor, query: Query, mode: Mode) -> Result<Found, Problem> {
-    let account = visitor.clone();
+async fn read(console: &Console, reads: &Reads, caller: &Caller, query: Query, mode: Mode) -> Result<Found, Problem> {
+    let account = caller.clone();
     let work = async move {
         let time = if query.unread.is_some() { CONTINUED_SEARCH } else { FIRST_SEARCH };
         let mut reader = Reader::open(account.dedicated_client().await?, query).await?;
@@ -125,10 +125,10 @@ async fn read(console: &Console, reads: &Reads, visitor: &Visitor, query: Query,
         })
     };
     if mode == Mode::Search {
-        let permit = visitor.search_permit().await?;
-        return worker::read(console, visitor, permit, Box::pin(work)).await;
+        let permit = caller.search_permit().await?;
+        return worker::read(console, caller, permit, Box::pin(work)).await;
     }
-    worker::read(console, visitor, reads.permit(visitor).await?, Box::pin(work)).await
+    worker::read(console, caller, reads.permit(caller).await?, Box::pin(work)).await
 }
 
 async fn search(reader: &mut Reader, deadline: Instant) -> Result<Vec<Record>, Error> {

@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use crate::options::Options;
 use crate::problem::Problem;
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::urls;
 
 /// Longest text of unread offsets in a URL: about 800 partitions. With the rest it stays below the limit of a request's
@@ -88,8 +88,8 @@ pub(super) fn unread_parameter(unread: &Ranges) -> Option<String> {
 }
 
 /// What the visitor may do with a topic. Fails if the topic does not exist.
-pub(super) async fn rights_on(visitor: &Visitor, topic: &TopicName) -> Result<Rights, Problem> {
-    Ok(rights::of_topic(&mut *visitor.client().await?, topic).await?)
+pub(super) async fn rights_on(caller: &Caller, topic: &TopicName) -> Result<Rights, Problem> {
+    Ok(rights::of_topic(&mut *caller.client().await?, topic).await?)
 }
 
 /// Refuses an operation that the brokers would refuse later, or for an empty topic never.

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::limits::{Limit, Permit, Size};
 use crate::problem::Problem;
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 
 /// Lists, single records and changes at the same time. Each has a thread.
@@ -41,14 +41,14 @@ impl Default for Reads {
 }
 
 impl Reads {
-    pub(super) async fn permit(&self, visitor: &Visitor) -> Result<Permit, Problem> {
-        self.requests.acquire(visitor.holder(), 1, PERMIT_WAIT).await
+    pub(super) async fn permit(&self, caller: &Caller) -> Result<Permit, Problem> {
+        self.requests.acquire(caller.limit_key(), 1, PERMIT_WAIT).await
     }
 
     /// Parses a selection while another thread serves the pages. A regular expression that ignores the case in large
     /// classes of Unicode takes seconds to compile.
-    pub(super) async fn parse<T>(&self, visitor: &Visitor, parse: impl FnOnce() -> T) -> Result<T, Problem> {
-        let _permit = self.parses.acquire(visitor.holder(), 1, PERMIT_WAIT).await?;
+    pub(super) async fn parse<T>(&self, caller: &Caller, parse: impl FnOnce() -> T) -> Result<T, Problem> {
+        let _permit = self.parses.acquire(caller.limit_key(), 1, PERMIT_WAIT).await?;
         Ok(block_in_place(parse))
     }
 }
@@ -66,15 +66,15 @@ pub(super) fn spawn<T: Send + 'static>(
 /// until the thread is free.
 pub(super) async fn read<T: Send + 'static>(
     console: &Console,
-    visitor: &Visitor,
+    caller: &Caller,
     permit: impl Send + 'static,
     work: impl Future<Output = Result<T, Problem>> + Send + 'static,
 ) -> Result<T, Problem> {
-    let (console, visitor, closed) = (console.clone(), visitor.clone(), CancellationToken::new());
+    let (console, caller, closed) = (console.clone(), caller.clone(), CancellationToken::new());
     let _close_on_drop = closed.clone().drop_guard();
     spawn(async move {
         let _permit = permit;
-        while_wanted(&console, &visitor, &closed, in_time(work)).await
+        while_wanted(&console, &caller, &closed, in_time(work)).await
     })
     .await
 }
@@ -93,7 +93,7 @@ pub(super) async fn in_time<T>(work: impl Future<Output = Result<T, Problem>>) -
 /// Cancels `work` when the connection is closed, the session ends or the console stops.
 pub(super) async fn while_wanted<T>(
     console: &Console,
-    visitor: &Visitor,
+    caller: &Caller,
     closed: &CancellationToken,
     work: impl Future<Output = Result<T, Problem>>,
 ) -> Result<T, Problem> {
@@ -101,7 +101,7 @@ pub(super) async fn while_wanted<T>(
         biased;
         () = console.stopping().cancelled() => Err(Problem::unavailable("the console stops; reload the page later")),
         () = closed.cancelled() => Err(Problem::unavailable("the connection is closed")),
-        () = visitor.ended() => Err(Problem::unauthorized("the session has ended; log in again")),
+        () = caller.ended() => Err(Problem::unauthorized("the session has ended; log in again")),
         outcome = work => outcome,
     }
 }

@@ -70,9 +70,9 @@ async fn each_response_has_the_policy_and_errors_have_the_format_of_their_path()
 #[tokio::test]
 async fn large_responses_count_until_they_are_sent() {
     let console = Console::new(Options::default());
-    let [slow, other] = ["slow", "other"].map(|name| Holder::Account(name.into()));
+    let [slow, other] = ["slow", "other"].map(|name| LimitKey::Account(name.into()));
     let _earlier = console.reserve_result(&slow, MAX_RESULT_BYTES / 2 - 3 * LARGE_RESPONSE).unwrap();
-    let respond_to = |holder, size| count_response(&console, holder, vec![0_u8; size].into_response());
+    let respond_to = |limit_key, size| count_response(&console, limit_key, vec![0_u8; size].into_response());
     let respond = |size| respond_to(&slow, size);
     let waiting = respond(2 * LARGE_RESPONSE).await;
     assert_eq!(respond(2 * LARGE_RESPONSE).await.status(), StatusCode::SERVICE_UNAVAILABLE);
@@ -159,12 +159,12 @@ fn the_visitor_with_most_connections_loses_one() {
             peer
         };
         let peers: Vec<_> = connections.iter().map(connect).collect();
-        peers[choose_displaced(peers.iter().enumerate()).unwrap()].holder()
+        peers[choose_displaced(peers.iter().enumerate()).unwrap()].limit_key()
     };
     let (alice, mallory) = ((1, Some("alice")), (1, Some("mallory")));
-    assert_eq!(displaced(&[alice, (1, None), mallory, mallory]), Holder::Account("mallory".into()));
+    assert_eq!(displaced(&[alice, (1, None), mallory, mallory]), LimitKey::Account("mallory".into()));
     let many_addresses = [alice, alice, alice, (2, None), (3, None), (4, None), (4, None)];
-    assert_eq!(displaced(&many_addresses), Holder::Address([10, 0, 0, 4].into()));
+    assert_eq!(displaced(&many_addresses), LimitKey::Address([10, 0, 0, 4].into()));
 }
 
 #[tokio::test]

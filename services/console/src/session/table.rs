@@ -11,7 +11,7 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{Account, Session, Shared, Use, Visitor};
+use super::{Account, Caller, Session, Shared, Use};
 
 /// Sessions of all accounts. One needs some KB, mostly for its tokens.
 const MAX_SESSIONS: usize = 1000;
@@ -66,13 +66,13 @@ impl Sessions {
     }
 
     /// The visitor of a console without login, with the console's own account. Its session never ends.
-    pub(crate) fn anonymous(&self) -> Visitor {
-        Visitor::new(Arc::new(Session::new(Arc::clone(&self.shared), None)), Use::Request)
+    pub(crate) fn anonymous(&self) -> Caller {
+        Caller::new(Arc::new(Session::new(Arc::clone(&self.shared), None)), Use::Request)
     }
 
     /// How a visitor connects. Has nothing that identifies the console.
-    pub(crate) fn visitor_config(&self, sasl: Option<Sasl>) -> ClientConfig {
-        self.shared.visitor_config(sasl)
+    pub(crate) fn caller_config(&self, sasl: Option<Sasl>) -> ClientConfig {
+        self.shared.caller_config(sasl)
     }
 
     /// The SASL mechanism of the console's own account, if it has one.
@@ -80,11 +80,11 @@ impl Sessions {
         self.shared.cluster.borrow().sasl.as_ref().map(Sasl::mechanism)
     }
 
-    pub(crate) fn find(&self, key: &SessionKey, purpose: Use) -> Option<Visitor> {
+    pub(crate) fn find(&self, key: &SessionKey, purpose: Use) -> Option<Caller> {
         self.entries()
             .get(key)
             .filter(|entry| entry.check())
-            .map(|entry| Visitor::new(Arc::clone(&entry.session), purpose))
+            .map(|entry| Caller::new(Arc::clone(&entry.session), purpose))
     }
 
     /// Starts a session for an account that the brokers have accepted. `lifetime` shortens the usual one. The first
@@ -95,12 +95,12 @@ impl Sessions {
         account: Account,
         lifetime: Option<Duration>,
         client: Option<Client>,
-    ) -> Result<Visitor, TooManySessions> {
+    ) -> Result<Caller, TooManySessions> {
         let mut entries = self.entries();
         entries.retain(|_, entry| entry.check());
         // Requests of a script with the same header may log in at the same time.
         if let Some(entry) = entries.get(&key) {
-            return Ok(Visitor::new(Arc::clone(&entry.session), Use::Request));
+            return Ok(Caller::new(Arc::clone(&entry.session), Use::Request));
         }
         let is_own = |entry: &Entry| entry.session.account.as_ref().is_some_and(|other| other.name == account.name);
         let own = || entries.iter().filter(|(_, entry)| is_own(entry));
@@ -117,7 +117,7 @@ impl Sessions {
         }
         let expires = Instant::now() + lifetime.map_or(LIFETIME, |lifetime| lifetime.min(LIFETIME));
         entries.insert(key, Entry { session: Arc::clone(&session), expires });
-        Ok(Visitor::new(session, Use::Request))
+        Ok(Caller::new(session, Use::Request))
     }
 
     /// Ends a session and its streams.
@@ -152,7 +152,7 @@ mod tests {
         key
     }
 
-    fn log_in(sessions: &Sessions, number: usize, name: &str) -> Result<Visitor, TooManySessions> {
+    fn log_in(sessions: &Sessions, number: usize, name: &str) -> Result<Caller, TooManySessions> {
         let account = Account { name: name.into(), display_name: name.into(), sasl: Sasl::plain(name, "secret") };
         sessions.start(key(number), account, None, None)
     }
@@ -165,8 +165,8 @@ mod tests {
     fn logins_of_one_account_end_only_its_own_sessions() {
         let sessions = sessions();
         log_in(&sessions, 0, "alice").unwrap();
-        let all: Vec<Visitor> = (1..=2 * MAX_SESSIONS).map(|n| log_in(&sessions, n, "mallory").unwrap()).collect();
-        assert_eq!(all.iter().filter(|visitor| !visitor.has_ended()).count(), MAX_ACCOUNT_SESSIONS);
+        let all: Vec<Caller> = (1..=2 * MAX_SESSIONS).map(|n| log_in(&sessions, n, "mallory").unwrap()).collect();
+        assert_eq!(all.iter().filter(|caller| !caller.has_ended()).count(), MAX_ACCOUNT_SESSIONS);
         assert_eq!(sessions.find(&key(0), Use::Request).unwrap().account(), Some("alice"));
     }
 
@@ -187,21 +187,21 @@ mod tests {
         let sessions = sessions();
         let visitors = [0, 1, 2, 3].map(|number| log_in(&sessions, number, "alice").unwrap());
         let [idle, streaming, old, leaving] = visitors;
-        for visitor in [&idle, &streaming] {
-            *visitor.session.last_use.lock().unwrap() -= IDLE_TIMEOUT;
+        for caller in [&idle, &streaming] {
+            *caller.session.last_use.lock().unwrap() -= IDLE_TIMEOUT;
         }
-        let _refresh = Visitor::new(Arc::clone(&idle.session), Use::Refresh);
+        let _refresh = Caller::new(Arc::clone(&idle.session), Use::Refresh);
         drop(idle);
         sessions.entries().get_mut(&key(2)).unwrap().expires = Instant::now();
         sessions.end(&key(3));
         sessions.remove_expired();
         assert_eq!([0, 1, 2, 3].map(|number| exists(&sessions, number)), [false, true, false, false]);
-        assert_eq!([&streaming, &old, &leaving].map(Visitor::has_ended), [false, true, true]);
+        assert_eq!([&streaming, &old, &leaving].map(Caller::has_ended), [false, true, true]);
     }
 
     #[test]
     fn visitors_do_not_get_the_account_of_the_console() {
-        assert!(sessions().visitor_config(None).sasl.is_none());
+        assert!(sessions().caller_config(None).sasl.is_none());
     }
 
     #[tokio::test]
@@ -211,8 +211,8 @@ mod tests {
         let visitors: Vec<_> =
             (0..).zip(names).map(|(number, name)| log_in(&sessions, number, name).unwrap()).collect();
         let mut permits = Vec::new();
-        for visitor in &visitors[..4] {
-            permits.push(visitor.search_permit().await.unwrap());
+        for caller in &visitors[..4] {
+            permits.push(caller.search_permit().await.unwrap());
         }
         let refusals = futures::future::join_all([0, 4, 5].map(|index| visitors[index].search_permit())).await;
         for (refusal, text) in refusals.into_iter().zip(["your session", "your account", "the console"]) {
@@ -226,7 +226,7 @@ mod tests {
     fn the_sessions_of_one_account_leave_tails_for_others() {
         let sessions = sessions();
         let all: Vec<_> = (1..=MAX_ACCOUNT_SESSIONS).map(|n| log_in(&sessions, n, "mallory").unwrap()).collect();
-        let tails: Vec<_> = all.iter().flat_map(|visitor| std::iter::from_fn(|| visitor.tail_permit().ok())).collect();
+        let tails: Vec<_> = all.iter().flat_map(|caller| std::iter::from_fn(|| caller.tail_permit().ok())).collect();
         assert_eq!(tails.len(), 32);
         assert!(log_in(&sessions, 0, "alice").unwrap().tail_permit().is_ok());
     }

@@ -19,7 +19,7 @@ use crate::layout::{Page, TopicTab};
 use crate::measurements::{REFRESH_SECONDS, missing, optional, rows};
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 use crate::{brokers, format, urls};
 
@@ -68,22 +68,22 @@ async fn read(
 }
 
 async fn api(
-    visitor: Visitor,
+    caller: Caller,
     Extension(history): Extension<History>,
     Path(name): Path<String>,
     Query(query): Query<PartitionsQuery>,
 ) -> Result<Json<TopicPartitions>, Problem> {
-    read(&mut Survey::new(&mut *visitor.client().await?), &history, &name, &query).await.map(Json)
+    read(&mut Survey::new(&mut *caller.client().await?), &history, &name, &query).await.map(Json)
 }
 
 async fn page(
     State(console): State<Console>,
-    visitor: Visitor,
+    caller: Caller,
     Extension(history): Extension<History>,
     Path(name): Path<String>,
     Query(mut query): Query<PartitionsQuery>,
 ) -> Result<Page, Problem> {
-    let mut client = visitor.client().await?;
+    let mut client = caller.client().await?;
     let mut survey = Survey::new(&mut client);
     let mut topic = read(&mut survey, &history, &name, &query).await?;
     // A page behind the end shows the last one.

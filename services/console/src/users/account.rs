@@ -11,7 +11,7 @@ use super::tables::{USUAL_ACLS, access_table, acl_table, limits_of_acls, quota_t
 use crate::html::{badge, empty_state, owned_by, section};
 use crate::layout::{Page, Section};
 use crate::problem::Problem;
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 use crate::urls;
 
@@ -23,10 +23,10 @@ pub(super) struct AccountQuery {
 /// Each name has a page: the cluster does not know which accounts have certificates or tokens.
 pub(super) async fn page(
     State(console): State<Console>,
-    visitor: Visitor,
+    caller: Caller,
     Query(AccountQuery { name }): Query<AccountQuery>,
 ) -> Result<Page, Problem> {
-    let directory = Directory::read(&console, &visitor).await?;
+    let directory = Directory::read(&console, &caller).await?;
     let principal = format!("User:{name}");
     let user = directory.users.iter().flatten().find(|user| user.name == name);
     // The resource tells an account only what the brokers would.

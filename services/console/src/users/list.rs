@@ -16,7 +16,7 @@ use crate::html::{Column, Field, Paging, Table, badge, empty_state, search_form,
 use crate::layout::{Page, Section};
 use crate::platform::Owners;
 use crate::problem::Problem;
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 use crate::urls;
 
@@ -61,10 +61,10 @@ impl ListQuery {
 
 pub(super) async fn page(
     State(console): State<Console>,
-    visitor: Visitor,
+    caller: Caller,
     Query(query): Query<ListQuery>,
 ) -> Result<Page, Problem> {
-    let directory = Directory::read(&console, &visitor).await?;
+    let directory = Directory::read(&console, &caller).await?;
     // Without the resources the page only lacks their marks. The forms read them again.
     let owners = console.owners().await.unwrap_or_default();
     let accounts = directory.users.as_ref().map_or_else(Markup::clone, |_| {

@@ -14,7 +14,7 @@ use crate::format::number;
 use crate::html::{empty_state, facts, section};
 use crate::layout::{Page, TopicTab};
 use crate::problem::Problem;
-use crate::session::Visitor;
+use crate::session::Caller;
 use crate::state::Console;
 use crate::urls;
 
@@ -30,10 +30,10 @@ pub(super) async fn redirect(Query(query): Query<TopicQuery>) -> Result<Redirect
 
 pub(super) async fn page(
     State(console): State<Console>,
-    visitor: Visitor,
+    caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Page, Problem> {
-    let mut client = visitor.client().await?;
+    let mut client = caller.client().await?;
     let rights = rights::of_topic(&mut client, &topic_name(&name)?).await?;
     let acls = read_acls(&mut client).await?;
     if acls.is_err() && !rights.allows(Operation::Describe) {
@@ -41,7 +41,7 @@ pub(super) async fn page(
     }
     let may_change = acls.is_ok() && may_change(&console, &mut client).await?;
     let own: Vec<_> = ResourceType::Topic.operations().into_iter().filter(|it| rights.allows(*it)).collect();
-    let own = visitor.account().map(|_| ("Your account", operations(&own)));
+    let own = caller.account().map(|_| ("Your account", operations(&own)));
     let actions = html! {
         @if may_change { a.button href=(urls::with_query("/create-acl", &[("resourceName", &name)])) { "Create ACL" } }
     };

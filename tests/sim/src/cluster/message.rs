@@ -88,7 +88,7 @@ pub(super) enum Request {
     /// From a client to the coordinator of the transactional id.
     Transaction(TransactionRequest),
     /// From the leader of partitions to the coordinator of the transactional ids.
-    Questions(Vec<TransactionRequest>),
+    Verifications(Vec<TransactionRequest>),
     /// From a transaction coordinator to the leader of the partitions.
     WriteMarkers(Vec<(TransactionMarker, TopicPartitions)>),
     /// From the leader of journals: it asks for the newest leader epochs that the broker knows.

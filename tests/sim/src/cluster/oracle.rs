@@ -31,7 +31,6 @@ use std::collections::BTreeSet;
 
 use odradek_model::{TopicId, TopicIdPartition};
 
-pub(super) use self::fetches::AcceptedFetch;
 use self::fetches::Fetches;
 use self::groups::Groups;
 use self::metadata::Metadata;

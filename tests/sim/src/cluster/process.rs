@@ -38,10 +38,10 @@ use odradek_metadata::{
     SESSION_TIMEOUT_MS, SUPPORTED_FEATURE_LEVEL,
 };
 use odradek_model::{
-    BrokerId, BrokerIncarnation, ClusterId, MonotonicTime, Offset, ProbeOutcome, ProducerEpoch, Timestamp,
+    BrokerId, BrokerIncarnation, ClusterId, LeaderEpoch, MonotonicTime, Offset, ProbeOutcome, ProducerEpoch, Timestamp,
     TopicIdPartition, Voter,
 };
-use odradek_partition::{BrokerStatus, Brokers, Isolation, IsrChange, LocalBroker, WaitToken};
+use odradek_partition::{BrokerStatus, Brokers, FollowerFetch, Isolation, IsrChange, LocalBroker, WaitToken};
 use odradek_quorum::quorum::{self, KnownBroker, LeaseCallId, QuorumInput, QuorumSettings, VoterSets};
 use odradek_quorum::{LeaseChange, LeaseView};
 use odradek_records::Batches;
@@ -60,10 +60,9 @@ use self::markers::Markers;
 use self::read_barrier::ReadBarrier;
 use self::replicas::Replica;
 use self::serving::DelayedOperation;
-use self::transactions::Questions;
+use self::transactions::Verifications;
 use super::folder::{DATA, METADATA};
 use super::message::{CallId, Request, Response, rack_name};
-use super::oracle::AcceptedFetch;
 use super::profile::{Emphasis, Planted, Profile};
 use crate::Random;
 use crate::network::Endpoint;
@@ -102,8 +101,8 @@ pub(super) enum Input {
     OperationExpired(u64),
     /// The response to this request with markers waits no longer.
     MarkersExpired(u64),
-    /// The response to this request with questions waits no longer.
-    QuestionsExpired(u64),
+    /// The response to this request with verifications waits no longer.
+    VerificationsExpired(u64),
     DeletionExpired(TopicIdPartition, WaitToken),
     Stop,
     /// The Lease was not released in time.
@@ -142,6 +141,19 @@ pub(super) enum Output {
 pub(super) enum Exit {
     Clean,
     Failed(String),
+}
+
+/// A fetch whose offset the leader has taken for the follower's log end.
+#[derive(Debug)]
+pub(super) struct AcceptedFetch {
+    pub(super) key: TopicIdPartition,
+    pub(super) fetch: FollowerFetch,
+    /// The leader's own.
+    pub(super) leader_epoch: LeaderEpoch,
+    /// The new high watermark and the ISR, if the fetch has raised it.
+    pub(super) committed: Option<(Offset, Vec<BrokerId>)>,
+    /// The change of the ISR that the fetch has caused.
+    pub(super) proposed: Option<IsrChange>,
 }
 
 /// A report to the checkers.
@@ -311,7 +323,7 @@ pub(super) struct Process {
     groups: Coordinators<GroupCoordinator>,
     transactions: Coordinators<TransactionCoordinator>,
     markers: Markers,
-    questions: Questions,
+    verifications: Verifications,
     /// That of new transactional ids.
     first_producer_epoch: ProducerEpoch,
     read_barrier: ReadBarrier,
@@ -423,7 +435,7 @@ impl Process {
             groups: Coordinators::default(),
             transactions: Coordinators::default(),
             markers: Markers::new(profile.planted),
-            questions: Questions::new(profile.planted),
+            verifications: Verifications::new(profile.planted),
             first_producer_epoch: profile.first_producer_epoch,
             read_barrier: ReadBarrier::default(),
             damaged: Vec::new(),
@@ -478,7 +490,7 @@ impl Process {
             Input::Checkpoint => self.checkpoint_truncations(),
             Input::OperationExpired(operation) => self.expire_operation(operation),
             Input::MarkersExpired(request) => self.expire_markers(request),
-            Input::QuestionsExpired(request) => self.expire_questions(request),
+            Input::VerificationsExpired(request) => self.expire_verifications(request),
             Input::DeletionExpired(key, token) => self.expire_deletion(key, token),
             Input::Stop => self.handle_lifecycle_input(LifecycleInput::Stop),
             Input::HandoverTimedOut => self.end(),
@@ -595,7 +607,7 @@ impl Process {
                 | self.propose_isr_changes()
                 | self.run_read_barrier()
                 | self.send_markers()
-                | self.send_questions();
+                | self.send_verifications();
             if !has_sent && self.woken.is_empty() {
                 return;
             }

@@ -78,7 +78,6 @@ pub enum Emphasis {
 }
 
 impl Emphasis {
-    /// All.
     pub const ALL: [Self; 12] = [
         Self::Calm,
         Self::Restarts,

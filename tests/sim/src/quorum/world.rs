@@ -114,7 +114,7 @@ impl World {
         voters.find(is_cordoned).filter(|_| self.brokers.iter().any(|broker| !broker.is_cordoned))
     }
 
-    /// The present data folder of each broker.
+    /// The current data folder of each broker.
     pub(super) fn folders(&self) -> Vec<Voter> {
         self.brokers.iter().map(|broker| broker.voter).collect()
     }

@@ -99,7 +99,7 @@ pub(super) fn of(listener: &Listener) -> (Option<Tls>, Option<Sasl>) {
     (tls, Some(Sasl { mechanisms: [mechanism], oauth_bearer }))
 }
 
-/// Kafka's settings with those of the authorizer. `config` may be that of the present file, which has former ones.
+/// Kafka's settings with those of the authorizer. `config` may be that of the current file, which has former ones.
 pub(super) fn with_authorization(
     config: &BTreeMap<String, String>,
     valid: &ValidatedCluster,

@@ -257,7 +257,7 @@ pub(super) fn restricted_pod(valid: &ValidatedCluster, given: &PodTemplate) -> P
     }
 }
 
-/// The rights of a container that needs none.
+/// The permissions of a container that needs none.
 pub(super) fn restricted_container() -> SecurityContext {
     SecurityContext {
         allow_privilege_escalation: Some(false),

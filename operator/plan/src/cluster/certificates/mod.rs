@@ -389,7 +389,7 @@ impl Planner<'_> {
         Ok(expires_at)
     }
 
-    /// The IP addresses in the present certificate of a broker. They stay if clients outside of Kubernetes use it: a
+    /// The IP addresses in the current certificate of a broker. They stay if clients outside of Kubernetes use it: a
     /// pod that restarts has no node for a moment. Without the address of its node, the next certificate would be
     /// invalid for clients until the kubelet updates the file again, which takes a minute.
     fn certified_addresses(&self, secret: &str) -> BTreeSet<String> {

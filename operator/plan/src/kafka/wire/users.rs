@@ -8,12 +8,10 @@ use odradek_security::acl::{Acl, Operation, PatternType, Permission, ResourceTyp
 use odradek_security::quota::{EntityType, QuotaKey, QuotaValue};
 use odradek_security::sasl::{MIN_ITERATIONS, ScramMechanism};
 use odradek_wire::messages::{
-    ACL_FILTER_ANY, AclCreation, AclDescription, AlterClientQuotasRequest, AlterUserScramCredentialsRequest,
-    AlteredEntity, ComponentData, CreateAclsRequest, DeleteAclsFilter, DeleteAclsRequest, DescribeAclsRequest,
-    DescribeAclsResource, DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest, EntityData, OpData,
-    QuotaMatchType, ScramCredentialDeletion, ScramCredentialUpsertion, UserName,
+    AclCreation, AclDescription, AlterClientQuotasRequest, AlteredEntity, ComponentData, CreateAclsRequest,
+    DescribeAclsResource, DescribeClientQuotasRequest, EntityData, OpData, QuotaMatchType, ScramCredentialUpsertion,
 };
-use odradek_wire::{ErrorCode, Text};
+use odradek_wire::{ErrorCode, Text, requests};
 
 use super::{WireKafka, check_error, only};
 use crate::kafka::users::{KafkaUsers, ScramPassword, UserChanges, UserView};
@@ -24,8 +22,7 @@ const ACLS_AT_ONCE: usize = 1000;
 
 impl WireKafka {
     async fn mechanisms(&self, cluster: &ClusterKey, name: &str) -> Result<BTreeSet<ScramMechanism>, KafkaError> {
-        let request = DescribeUserScramCredentialsRequest { users: Some(vec![UserName { name: Text::from(name) }]) };
-        let response = self.call(cluster, request).await?;
+        let response = self.call(cluster, requests::describe_credentials(name)).await?;
         check_error(response.error_code, response.error_message.as_deref())?;
         let user = only(response.results)?;
         if user.error_code == ErrorCode::ResourceNotFound as i16 {
@@ -37,16 +34,7 @@ impl WireKafka {
 
     /// The access control lists of a principal; `None` if the brokers check none.
     async fn acls(&self, cluster: &ClusterKey, principal: &str) -> Result<Option<BTreeSet<Acl>>, KafkaError> {
-        let request = DescribeAclsRequest {
-            resource_type_filter: ACL_FILTER_ANY,
-            resource_name_filter: None,
-            pattern_type_filter: ACL_FILTER_ANY,
-            principal_filter: Some(Text::from(principal)),
-            host_filter: None,
-            operation: ACL_FILTER_ANY,
-            permission_type: ACL_FILTER_ANY,
-        };
-        let response = self.call(cluster, request).await?;
+        let response = self.call(cluster, requests::describe_acls(Some(principal))).await?;
         if response.error_code == ErrorCode::SecurityDisabled as i16 {
             return Ok(None);
         }
@@ -74,16 +62,7 @@ impl WireKafka {
 
     async fn create_acls(&self, cluster: &ClusterKey, acls: &[Acl]) -> Result<(), KafkaError> {
         for acls in acls.chunks(ACLS_AT_ONCE) {
-            let creations = acls.iter().map(|acl| AclCreation {
-                resource_type: acl.resource.id(),
-                resource_name: Text::from(&acl.name),
-                resource_pattern_type: acl.pattern.id(),
-                principal: Text::from(&acl.principal),
-                host: Text::from(&acl.host),
-                operation: acl.operation.id(),
-                permission_type: acl.permission.id(),
-            });
-            let request = CreateAclsRequest { creations: creations.collect() };
+            let request = CreateAclsRequest { creations: creations(acls) };
             for result in self.call(cluster, request).await?.results {
                 check_error(result.error_code, result.error_message.as_deref())?;
             }
@@ -93,16 +72,7 @@ impl WireKafka {
 
     async fn delete_acls(&self, cluster: &ClusterKey, acls: &[Acl]) -> Result<(), KafkaError> {
         for acls in acls.chunks(ACLS_AT_ONCE) {
-            let filters = acls.iter().map(|acl| DeleteAclsFilter {
-                resource_type_filter: acl.resource.id(),
-                resource_name_filter: Some(Text::from(&acl.name)),
-                pattern_type_filter: acl.pattern.id(),
-                principal_filter: Some(Text::from(&acl.principal)),
-                host_filter: Some(Text::from(&acl.host)),
-                operation: acl.operation.id(),
-                permission_type: acl.permission.id(),
-            });
-            let request = DeleteAclsRequest { filters: filters.collect() };
+            let request = requests::delete_acls(&creations(acls));
             for result in self.call(cluster, request).await?.filter_results {
                 check_error(result.error_code, result.error_message.as_deref())?;
                 for acl in result.matching_acls {
@@ -123,8 +93,7 @@ impl WireKafka {
             salt: new.salt.clone().into(),
             salted_password: salted.into(),
         };
-        let request = AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions: vec![upsertion] };
-        let result = only(self.call(cluster, request).await?.results)?;
+        let result = only(self.call(cluster, requests::set_credential(upsertion)).await?.results)?;
         check_error(result.error_code, result.error_message.as_deref())
     }
 
@@ -134,9 +103,7 @@ impl WireKafka {
         name: &str,
         mechanism: ScramMechanism,
     ) -> Result<(), KafkaError> {
-        let deletion = ScramCredentialDeletion { name: Text::from(name), mechanism: mechanism.id() };
-        let request = AlterUserScramCredentialsRequest { deletions: vec![deletion], upsertions: Vec::new() };
-        let result = only(self.call(cluster, request).await?.results)?;
+        let result = only(self.call(cluster, requests::delete_credential(name, mechanism.id())).await?.results)?;
         if result.error_code == ErrorCode::ResourceNotFound as i16 {
             return Ok(());
         }
@@ -163,6 +130,19 @@ impl WireKafka {
         let result = only(self.call(cluster, request).await?.entries)?;
         check_error(result.error_code, result.error_message.as_deref())
     }
+}
+
+fn creations(acls: &[Acl]) -> Vec<AclCreation> {
+    let creation = |acl: &Acl| AclCreation {
+        resource_type: acl.resource.id(),
+        resource_name: Text::from(&acl.name),
+        resource_pattern_type: acl.pattern.id(),
+        principal: Text::from(&acl.principal),
+        host: Text::from(&acl.host),
+        operation: acl.operation.id(),
+        permission_type: acl.permission.id(),
+    };
+    acls.iter().map(creation).collect()
 }
 
 fn described_acl(resource: &DescribeAclsResource, acl: &AclDescription) -> Option<Acl> {

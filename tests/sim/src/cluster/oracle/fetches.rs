@@ -7,23 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use odradek_model::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
-use odradek_partition::{FollowerFetch, IsrChange};
+use odradek_model::{BrokerId, TopicIdPartition};
+use odradek_partition::FollowerFetch;
 
 use super::{Violation, name};
-
-/// A fetch whose offset the leader has taken for the follower's log end.
-#[derive(Debug)]
-pub(in crate::cluster) struct AcceptedFetch {
-    pub(in crate::cluster) key: TopicIdPartition,
-    pub(in crate::cluster) fetch: FollowerFetch,
-    /// The leader's own.
-    pub(in crate::cluster) leader_epoch: LeaderEpoch,
-    /// The new high watermark and the ISR, if the fetch has raised it.
-    pub(in crate::cluster) committed: Option<(Offset, Vec<BrokerId>)>,
-    /// The change of the ISR that the fetch has caused.
-    pub(in crate::cluster) proposed: Option<IsrChange>,
-}
+use crate::cluster::process::AcceptedFetch;
 
 #[derive(Debug, Default)]
 pub(super) struct Fetches {

@@ -10,7 +10,7 @@ use super::Violation;
 use crate::cluster::workload::{TRANSACTION_TIMEOUT_MS, TransactionEvent};
 
 /// Maximum duration of a transaction on healthy partitions. Its batches take up to a second, and a stall of another
-/// partition may delay a question and the previous markers by up to a second each.
+/// partition may delay a verification and the previous markers by up to a second each.
 const MAX_TRANSACTION_MS: u64 = 4_000;
 /// How long a stall may have effects after its end: followers back off, catch up and join the ISR.
 const AFTER_STALL_MS: u64 = 4_000;

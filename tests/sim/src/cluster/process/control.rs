@@ -15,7 +15,7 @@ use odradek_quorum::quorum::QuorumInput;
 use odradek_replication::{AlterPartitionBatch, AlterPartitionItem, ConfirmationRequest};
 use odradek_runtime::lifecycle::{HeartbeatError, LifecycleEffect, LifecycleInput, OwnRegistration};
 use odradek_runtime::metadata_node::{InputContext, NodeEffect, NodeInput};
-use odradek_transactions::QuestionLane;
+use odradek_transactions::VerificationLane;
 
 use super::fetching::LeaderCall;
 use super::{Exit, Input, Output, Process, ProcessObservation};
@@ -36,7 +36,7 @@ pub(super) enum Purpose {
     Admin(Endpoint, CallId),
     Leader(LeaderCall),
     Confirmation(ConfirmationRequest),
-    Questions(QuestionLane),
+    Verifications(VerificationLane),
     /// The markers for a broker.
     Markers(BrokerId),
 }
@@ -359,7 +359,9 @@ impl Process {
             (Some(Purpose::Confirmation(request)), Response::ConfirmLeadership(epochs)) => {
                 self.handle_confirmation(&request, Some(&epochs));
             }
-            (Some(Purpose::Questions(lane)), Response::Answers(answers)) => self.handle_answers(lane, Some(&answers)),
+            (Some(Purpose::Verifications(lane)), Response::Answers(answers)) => {
+                self.handle_answers(lane, Some(&answers));
+            }
             (Some(Purpose::Markers(broker)), Response::MarkersWritten(responses)) => {
                 self.handle_markers_response(broker, Some(&responses));
             }
@@ -379,7 +381,7 @@ impl Process {
             Some(Purpose::Admin(from, call)) => self.respond(from, call, Response::Admin(None)),
             Some(Purpose::Leader(sent)) => self.handle_leader_failure(call, &sent),
             Some(Purpose::Confirmation(request)) => self.handle_confirmation(&request, None),
-            Some(Purpose::Questions(lane)) => self.handle_answers(lane, None),
+            Some(Purpose::Verifications(lane)) => self.handle_answers(lane, None),
             Some(Purpose::Markers(broker)) => self.handle_markers_response(broker, None),
             None => {
                 if let Some(Requester::Own(own)) = self.requesters.remove(&call) {

@@ -29,8 +29,8 @@ pub(super) enum Waiting {
     Call(Endpoint, CallId),
     /// A marker for a journal.
     Marker(MarkerWrite),
-    /// The question of a partition about a transactional id.
-    Question(Part, Arc<str>),
+    /// The verification of a transactional id, for a partition.
+    Verification(Part, Arc<str>),
 }
 
 /// A kind of coordinator.

@@ -40,7 +40,7 @@ impl Hosted for GroupCoordinator {
                 process.complete_marker(write, error.map_or(Ok(()), Err));
             }
             (Waiting::Marker(_), other) => unreachable!("{other:?} does not belong to a marker"),
-            (Waiting::Question(..), _) => unreachable!("partitions ask only transaction coordinators"),
+            (Waiting::Verification(..), _) => unreachable!("partitions ask only transaction coordinators"),
         }
     }
 }

@@ -15,11 +15,10 @@ use odradek_replication::PartitionRequest;
 use super::control::Requester;
 use super::coordinators::{self, JournalWait};
 use super::markers::MarkerWrite;
-use super::{Input, Output, Process, ProcessObservation};
+use super::{AcceptedFetch, Input, Output, Process, ProcessObservation};
 use crate::cluster::message::{
     CallId, ClientError, ConsumerFetch, FetchedRecords, PartitionMetadata, ReplicaFetch, Request, Response, rack_name,
 };
-use crate::cluster::oracle::AcceptedFetch;
 use crate::network::Endpoint;
 
 /// `request.timeout.ms` of producers.
@@ -111,7 +110,7 @@ impl Process {
             Request::Transaction(request) => {
                 self.handle_transaction_request(coordinators::Waiting::Call(from, call), request);
             }
-            Request::Questions(requests) => self.handle_questions(from, call, &requests),
+            Request::Verifications(requests) => self.handle_verifications(from, call, &requests),
             Request::WriteMarkers(markers) => self.write_markers(from, call, markers),
             Request::ConfirmLeadership(partitions) => self.report_leader_epochs(from, call, &partitions),
             Request::DeleteRecords { key, offset } => self.delete_records(from, call, key, offset),

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Carries requests to the transaction coordinators of this broker, and the questions of its partitions to coordinators.
-//! [`QuestionSender`] and [`SharedResponses`] decide about those, as in the server.
+//! Carries requests to the transaction coordinators of this broker, and the verifications of its partitions to coordinators.
+//! [`VerificationSender`] and [`SharedResponses`] decide about those, as in the server.
 
 use std::sync::Arc;
 
@@ -9,9 +9,9 @@ use odradek_metadata::Image;
 use odradek_model::{LeaderEpoch, ProducerId, TRANSACTIONS_TOPIC, TopicIdPartition};
 use odradek_partition::{AppendError, AppendOutcome, CheckVerdict, TransactionCheck, TransactionRefusal};
 use odradek_transactions::{
-    AddPartitions, Answer, QUESTION_TIMEOUT_MS, QuestionLane, QuestionRequest, QuestionSender, SendMarkers,
-    SharedResponses, TopicPartitions, TransactionCoordinator, TransactionError, TransactionRequest,
-    TransactionResponse, TransactionSettings,
+    AddPartitions, Answer, SendMarkers, SharedResponses, TopicPartitions, TransactionCoordinator, TransactionError,
+    TransactionRequest, TransactionResponse, TransactionSettings, VERIFICATION_TIMEOUT_MS, VerificationLane,
+    VerificationRequest, VerificationSender,
 };
 
 use super::control::Purpose;
@@ -30,26 +30,26 @@ const FIRST_PRODUCER_ID: u64 = 1 << 61;
 /// A client's request with offsets.
 type WaitingOffsets = ((Endpoint, CallId), TxnOffsetCommit);
 
-/// The questions that this broker asks, and those that it answers.
+/// The verifications that this broker requests, and those that it answers.
 #[derive(Debug)]
-pub(super) struct Questions {
-    sender: QuestionSender<TransactionQuestion>,
+pub(super) struct Verifications {
+    sender: VerificationSender<PendingVerification>,
     responses: SharedResponses<Caller, Answer>,
 }
 
-impl Questions {
+impl Verifications {
     pub(super) fn new(planted: Option<Planted>) -> Self {
-        let mut responses = SharedResponses::for_questions();
+        let mut responses = SharedResponses::for_verifications();
         if let Some(Planted::Transactions(bug)) = planted {
             responses.plant(bug);
         }
-        Self { sender: QuestionSender::default(), responses }
+        Self { sender: VerificationSender::default(), responses }
     }
 }
 
-/// A question of a replica for a transaction coordinator.
+/// A verification of a replica for a transaction coordinator.
 #[derive(Debug)]
-struct TransactionQuestion {
+struct PendingVerification {
     key: TopicIdPartition,
     /// The number of the replica: it may have been closed and opened again since.
     replica: u64,
@@ -125,33 +125,36 @@ impl Process {
     pub(super) fn respond_about_transaction(&mut self, to: Waiting, response: TransactionResponse) {
         match to {
             Waiting::Call(from, call) => self.respond(from, call, Response::Transaction(response)),
-            Waiting::Question(part, id) => {
+            Waiting::Verification(part, id) => {
                 let (is_success, now) = (response.is_decided(), self.monotonic());
-                let answers = self.questions.responses.complete(&part, (id, response), is_success, now);
+                let answers = self.verifications.responses.complete(&part, (id, response), is_success, now);
                 self.send_answers(answers);
             }
             Waiting::Marker(_) => unreachable!("this journal has no transactions"),
         }
     }
 
-    /// Starts to answer the questions of a broker.
-    pub(super) fn handle_questions(&mut self, from: Endpoint, call: CallId, requests: &[TransactionRequest]) {
+    /// Starts to answer the verifications of a broker.
+    pub(super) fn handle_verifications(&mut self, from: Endpoint, call: CallId, requests: &[TransactionRequest]) {
         let journals = requests.iter().map(|request| {
             let journal = journal_of::<TransactionCoordinator>(&self.applied, request.transactional_id());
             (TRANSACTIONS_TOPIC.into(), journal.map_or(0, |key| key.partition))
         });
         let (journals, now) = (journals.collect(), self.monotonic());
-        let begun = self.questions.responses.begin((from, call), journals, now);
-        self.out.push(Output::After(begun.wait_ms as u64, Input::QuestionsExpired(begun.number)));
+        let begun = self.verifications.responses.begin((from, call), journals, now);
+        self.out.push(Output::After(begun.wait_ms as u64, Input::VerificationsExpired(begun.number)));
         for part in begun.parts {
             let request = requests[part.index].clone();
-            self.handle_transaction_request(Waiting::Question(part, Arc::clone(request.transactional_id())), request);
+            self.handle_transaction_request(
+                Waiting::Verification(part, Arc::clone(request.transactional_id())),
+                request,
+            );
         }
     }
 
-    pub(super) fn expire_questions(&mut self, request: u64) {
+    pub(super) fn expire_verifications(&mut self, request: u64) {
         let now = self.monotonic();
-        let answers = self.questions.responses.expire(request, now);
+        let answers = self.verifications.responses.expire(request, now);
         self.send_answers(answers);
     }
 
@@ -209,33 +212,38 @@ impl Process {
         };
         let journal = journal_of::<TransactionCoordinator>(&self.applied, &check.transactional_id);
         let coordinator = journal.and_then(|key| self.applied.partition(key)?.leader);
-        let question = TransactionQuestion { key, replica, check: check.clone(), offsets };
+        let verification = PendingVerification { key, replica, check: check.clone(), offsets };
         if self.random.per_mille(self.refusals.verification) {
-            return self.handle_answer(question, Err(TransactionRefusal::CoordinatorUnavailable));
+            return self.handle_answer(verification, Err(TransactionRefusal::CoordinatorUnavailable));
         }
-        self.questions.sender.add(question, check, ((*topic).into(), key.partition), coordinator);
+        self.verifications.sender.add(verification, check, ((*topic).into(), key.partition), coordinator);
     }
 
-    /// Sends the questions that are due, and passes answers on; returns false if there is nothing to do.
-    pub(super) fn send_questions(&mut self) -> bool {
-        let (requests, answers) = (self.questions.sender.take_requests(), self.questions.sender.take_answers());
+    /// Sends the verifications that are due, and passes answers on; returns false if there is nothing to do.
+    pub(super) fn send_verifications(&mut self) -> bool {
+        let (requests, answers) = (self.verifications.sender.take_requests(), self.verifications.sender.take_answers());
         let has_acted = !requests.is_empty() || !answers.is_empty();
-        for QuestionRequest { lane, transactions } in requests {
-            self.call(lane.0, Request::Questions(transactions), Purpose::Questions(lane), QUESTION_TIMEOUT_MS as u64);
+        for VerificationRequest { lane, transactions } in requests {
+            self.call(
+                lane.0,
+                Request::Verifications(transactions),
+                Purpose::Verifications(lane),
+                VERIFICATION_TIMEOUT_MS as u64,
+            );
         }
-        for (question, answer) in answers {
-            self.handle_answer(question, answer);
+        for (verification, answer) in answers {
+            self.handle_answer(verification, answer);
         }
         has_acted
     }
 
-    /// Handles the response to the questions of a lane; `None` if there was none.
-    pub(super) fn handle_answers(&mut self, lane: QuestionLane, answers: Option<&[Answer]>) {
-        self.questions.sender.responded(lane, answers);
+    /// Handles the response to the verifications of a lane; `None` if there was none.
+    pub(super) fn handle_answers(&mut self, lane: VerificationLane, answers: Option<&[Answer]>) {
+        self.verifications.sender.responded(lane, answers);
     }
 
-    fn handle_answer(&mut self, question: TransactionQuestion, answer: Result<(), TransactionRefusal>) {
-        let TransactionQuestion { key, replica: number, check, offsets } = question;
+    fn handle_answer(&mut self, verification: PendingVerification, answer: Result<(), TransactionRefusal>) {
+        let PendingVerification { key, replica: number, check, offsets } = verification;
         let Some(replica) = self.replicas.get_mut(&key).filter(|replica| replica.number == number) else {
             if let Some(((from, call), _)) = offsets {
                 self.respond(from, call, Response::Group(Err(GroupError::NotCoordinator)));

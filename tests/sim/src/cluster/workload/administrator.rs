@@ -89,7 +89,7 @@ pub(in crate::cluster) struct Administrator {
     /// By topic of the plan.
     is_created: Vec<bool>,
     pending: BTreeMap<CallId, Pending>,
-    /// Commands that follow the present one at once.
+    /// Commands that follow the current one at once.
     queued: VecDeque<(ControllerCommand, AdminCommand)>,
     next_change: u64,
     /// Temporary topics that were ever created.

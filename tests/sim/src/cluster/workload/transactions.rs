@@ -155,7 +155,7 @@ impl TransactionalProducer {
         self.metadata.journal(OFFSETS_TOPIC, &group_of(&self.transactional_id))
     }
 
-    /// The number of the present transaction.
+    /// The number of the current transaction.
     fn transaction(&self) -> u64 {
         (self.id << 32) | self.transactions
     }

@@ -51,7 +51,7 @@ impl World {
         }
         let (call, requests) = match input {
             Input::Requested(_, call, Request::Transaction(request)) => (*call, std::slice::from_ref(request)),
-            Input::Requested(_, call, Request::Questions(requests)) => (*call, requests.as_slice()),
+            Input::Requested(_, call, Request::Verifications(requests)) => (*call, requests.as_slice()),
             _ => return,
         };
         let Some(process) = &self.machines[broker].process else { return };

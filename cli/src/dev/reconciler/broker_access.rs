@@ -10,8 +10,8 @@ use odradek_plan::cluster::certificates::{tls_identity, trusted_certificates};
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::kafka::wire::{Addresses, TlsClient, TlsFiles};
 
-use super::secrets::SecretFolder;
 use crate::dev::cluster::Cluster;
+use crate::dev::files::secrets::SecretFolder;
 
 /// The brokers of this process.
 pub(super) struct BrokerAccess {

@@ -2,8 +2,8 @@
 //! Asks transaction coordinators whether a producer's transaction includes a partition of this broker, or to include it
 //! (`AddPartitionsToTxnManager` in Kafka).
 //!
-//! Each coordinator has several lanes with one request at a time, and the transactional id determines the lane. Questions
-//! that arrive during a request are asked together by the next one. Each question gets an answer: a failure is a refusal
+//! Each coordinator has several lanes with one request at a time, and the transactional id determines the lane. Verifications
+//! that arrive during a request are sent together by the next one. Each verification gets an answer: a failure is a refusal
 //! after which the producer retries.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -18,7 +18,7 @@ use crate::messages::{AddPartitions, TransactionRequest, TransactionResponse, Ve
 use crate::metadata::TopicPartitions;
 
 /// Time for the response to a request. A coordinator that does not respond has usually been replaced by then.
-pub const QUESTION_TIMEOUT_MS: i64 = 5_000;
+pub const VERIFICATION_TIMEOUT_MS: i64 = 5_000;
 
 /// Lanes to each coordinator. Each is a connection.
 const LANES: i32 = 4;
@@ -26,56 +26,56 @@ const LANES: i32 = 4;
 /// A prime number. The hash of an id is first reduced by it, so that the lane does not depend on the journal.
 const LANE_PRIME: i32 = 1_009;
 
-/// Maximum number of questions in a request. Together they have at most some 100 KiB.
-const MAX_QUESTIONS: usize = 1_000;
+/// Maximum number of verifications in a request. Together they have at most some 100 KiB.
+const MAX_VERIFICATIONS: usize = 1_000;
 
 /// A coordinator's broker, and the number of a connection to it.
-pub type QuestionLane = (BrokerId, u8);
+pub type VerificationLane = (BrokerId, u8);
 
 /// The coordinator's response about a transactional id.
 pub type Answer = (Arc<str>, TransactionResponse);
 
-/// A request to send. Pass its outcome to [`QuestionSender::responded`].
+/// A request to send. Pass its outcome to [`VerificationSender::responded`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct QuestionRequest {
+pub struct VerificationRequest {
     /// Where it goes.
-    pub lane: QuestionLane,
+    pub lane: VerificationLane,
     /// `AddPartitions` or `VerifyPartitions`, each with another transactional id.
     pub transactions: Vec<TransactionRequest>,
 }
 
-/// The questions of this broker's partitions. `W` is what waits for an answer.
+/// The verifications of this broker's partitions. `W` is what waits for an answer.
 #[derive(Debug)]
-pub struct QuestionSender<W> {
-    /// Only lanes with questions. A partition has a question only while a request waits for it, so the memory for requests
+pub struct VerificationSender<W> {
+    /// Only lanes with verifications. A partition has a verification only while a request waits for it, so the memory for requests
     /// bounds them.
-    lanes: BTreeMap<QuestionLane, Lane<W>>,
+    lanes: BTreeMap<VerificationLane, Lane<W>>,
     answered: Vec<(W, Result<(), TransactionRefusal>)>,
 }
 
 #[derive(Debug)]
 struct Lane<W> {
-    queued: VecDeque<Question<W>>,
-    /// The questions of the request without a response.
-    in_flight: Vec<Question<W>>,
+    queued: VecDeque<Verification<W>>,
+    /// The verifications of the request without a response.
+    in_flight: Vec<Verification<W>>,
 }
 
 #[derive(Debug)]
-struct Question<W> {
+struct Verification<W> {
     waiter: W,
     check: TransactionCheck,
     topic: Arc<str>,
     partition: i32,
 }
 
-impl<W> Default for QuestionSender<W> {
+impl<W> Default for VerificationSender<W> {
     fn default() -> Self {
         Self { lanes: BTreeMap::new(), answered: Vec::new() }
     }
 }
 
-impl<W> QuestionSender<W> {
-    /// Adds the question of a partition. `coordinator` leads the journal of its transactional id, if any broker does.
+impl<W> VerificationSender<W> {
+    /// Adds the verification of a partition. `coordinator` leads the journal of its transactional id, if any broker does.
     pub fn add(
         &mut self,
         waiter: W,
@@ -88,14 +88,14 @@ impl<W> QuestionSender<W> {
         };
         let lane = (coordinator, (journal_partition(&check.transactional_id, LANE_PRIME) % LANES) as u8);
         let lane = self.lanes.entry(lane).or_insert_with(|| Lane { queued: VecDeque::new(), in_flight: Vec::new() });
-        lane.queued.push_back(Question { waiter, check, topic, partition });
+        lane.queued.push_back(Verification { waiter, check, topic, partition });
     }
 
     /// The requests to send. To be called after each other method.
-    pub fn take_requests(&mut self) -> Vec<QuestionRequest> {
+    pub fn take_requests(&mut self) -> Vec<VerificationRequest> {
         self.lanes.retain(|_, lane| !lane.in_flight.is_empty() || !lane.queued.is_empty());
         let idle = self.lanes.iter_mut().filter(|(_, lane)| lane.in_flight.is_empty());
-        idle.map(|(key, lane)| QuestionRequest { lane: *key, transactions: lane.start_request() }).collect()
+        idle.map(|(key, lane)| VerificationRequest { lane: *key, transactions: lane.start_request() }).collect()
     }
 
     /// The answers to pass on. To be called after each other method.
@@ -103,41 +103,41 @@ impl<W> QuestionSender<W> {
         std::mem::take(&mut self.answered)
     }
 
-    /// Handles the response on a lane; `None` after a disconnect or [`QUESTION_TIMEOUT_MS`]. Then the queued questions are
+    /// Handles the response on a lane; `None` after a disconnect or [`VERIFICATION_TIMEOUT_MS`]. Then the queued verifications are
     /// refused too: their coordinators may have moved, and they would wait for another timeout.
-    pub fn responded(&mut self, lane: QuestionLane, answers: Option<&[Answer]>) {
+    pub fn responded(&mut self, lane: VerificationLane, answers: Option<&[Answer]>) {
         let Some(lane) = self.lanes.get_mut(&lane) else { return };
-        let mut questions = std::mem::take(&mut lane.in_flight);
+        let mut verifications = std::mem::take(&mut lane.in_flight);
         if answers.is_none() {
-            questions.extend(lane.queued.drain(..));
+            verifications.extend(lane.queued.drain(..));
         }
         let answers: BTreeMap<&str, &TransactionResponse> =
             answers.unwrap_or_default().iter().map(|(id, response)| (&**id, response)).collect();
-        for question in questions {
-            let answer = question.answer(answers.get(&*question.check.transactional_id).copied());
-            self.answered.push((question.waiter, answer));
+        for verification in verifications {
+            let answer = verification.answer(answers.get(&*verification.check.transactional_id).copied());
+            self.answered.push((verification.waiter, answer));
         }
     }
 }
 
 impl<W> Lane<W> {
-    /// Takes the questions that one request can have: a transactional id has one producer in it, and one version.
+    /// Takes the verifications that one request can have: a transactional id has one producer in it, and one version.
     fn start_request(&mut self) -> Vec<TransactionRequest> {
         let mut transactions = BTreeMap::new();
         let mut later = Vec::new();
-        for question in self.queued.drain(..self.queued.len().min(MAX_QUESTIONS)) {
-            let asked = (question.check.producer, question.check.version);
-            let id = Arc::clone(&question.check.transactional_id);
+        for verification in self.queued.drain(..self.queued.len().min(MAX_VERIFICATIONS)) {
+            let asked = (verification.check.producer, verification.check.version);
+            let id = Arc::clone(&verification.check.transactional_id);
             let (first, partitions) = transactions.entry(id).or_insert((asked, TopicPartitions::new()));
             if *first == asked {
-                partitions.entry(Arc::clone(&question.topic)).or_default().insert(question.partition);
-                self.in_flight.push(question);
+                partitions.entry(Arc::clone(&verification.topic)).or_default().insert(verification.partition);
+                self.in_flight.push(verification);
             } else {
-                later.push(question);
+                later.push(verification);
             }
         }
-        for question in later.into_iter().rev() {
-            self.queued.push_front(question);
+        for verification in later.into_iter().rev() {
+            self.queued.push_front(verification);
         }
         let requests =
             transactions.into_iter().map(|(transactional_id, ((producer, version), partitions))| match version {
@@ -152,7 +152,7 @@ impl<W> Lane<W> {
     }
 }
 
-impl<W> Question<W> {
+impl<W> Verification<W> {
     fn answer(&self, response: Option<&TransactionResponse>) -> Result<(), TransactionRefusal> {
         let error = match response {
             Some(TransactionResponse::Added(Ok(()))) => return Ok(()),

@@ -17,9 +17,9 @@ use odradek_plan::user::validate::{self as users, ValidatedUser};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::cluster::LocalCluster;
-use super::resources::{Found, Resources};
-use super::secrets;
+use crate::dev::files::LocalCluster;
+use crate::dev::files::resources::{Found, Resources};
+use crate::dev::files::secrets;
 
 /// What the last reconciliation of a resource has achieved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

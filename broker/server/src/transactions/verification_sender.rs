@@ -1,15 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Carries the questions of this broker's partitions to transaction coordinators, and the answers back. The lanes, the
-//! batches and the meaning of a response are decided by [`QuestionSender`].
+//! Carries the verifications of this broker's partitions to transaction coordinators, and the answers back. The lanes, the
+//! batches and the meaning of a response are decided by [`VerificationSender`].
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use odradek_coordinators::leader_of;
 use odradek_peers::PeerLane;
-use odradek_replicas::TransactionQuestion;
+use odradek_replicas::PendingVerification;
 use odradek_transactions::{
-    AddPartitions, Answer, QUESTION_TIMEOUT_MS, QuestionLane, QuestionRequest, QuestionSender, TopicPartitions,
-    TransactionCoordinator, TransactionError, TransactionRequest, TransactionResponse, VerifyPartitions,
+    AddPartitions, Answer, TopicPartitions, TransactionCoordinator, TransactionError, TransactionRequest,
+    TransactionResponse, VERIFICATION_TIMEOUT_MS, VerificationLane, VerificationRequest, VerificationSender,
+    VerifyPartitions,
 };
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
@@ -22,32 +23,32 @@ use tokio_util::sync::CancellationToken;
 use super::answer_brokers;
 use crate::broker::Broker;
 
-const TIMEOUT: Duration = Duration::from_millis(QUESTION_TIMEOUT_MS as u64);
-/// Maximum number of questions that are taken before the next requests are sent.
+const TIMEOUT: Duration = Duration::from_millis(VERIFICATION_TIMEOUT_MS as u64);
+/// Maximum number of verifications that are taken before the next requests are sent.
 const MAX_RECEIVED: usize = 1_000;
 
-/// Answers the questions of all partitions until `stopping`.
+/// Answers the verifications of all partitions until `stopping`.
 pub(super) async fn run(
     broker: Arc<Broker>,
     runtime: Handle,
-    mut questions: mpsc::UnboundedReceiver<TransactionQuestion>,
+    mut verifications: mpsc::UnboundedReceiver<PendingVerification>,
     stopping: CancellationToken,
 ) {
-    let mut sender = QuestionSender::<TransactionQuestion>::default();
+    let mut sender = VerificationSender::<PendingVerification>::default();
     // One response at most for each lane.
-    let (respond, mut responses) = mpsc::unbounded_channel::<(QuestionLane, Option<Vec<Answer>>)>();
+    let (respond, mut responses) = mpsc::unbounded_channel::<(VerificationLane, Option<Vec<Answer>>)>();
     let mut received = Vec::new();
     loop {
         tokio::select! {
-            1.. = questions.recv_many(&mut received, MAX_RECEIVED) => {}
+            1.. = verifications.recv_many(&mut received, MAX_RECEIVED) => {}
             Some((lane, answers)) = responses.recv() => sender.responded(lane, answers.as_deref()),
             () = stopping.cancelled() => return,
         }
-        for question in received.drain(..) {
-            let (check, replica) = (question.check().clone(), question.replica());
+        for verification in received.drain(..) {
+            let (check, replica) = (verification.check().clone(), verification.replica());
             let partition = (replica.topic.as_str().into(), replica.index);
             let coordinator = leader_of::<TransactionCoordinator>(&broker.image(), &check.transactional_id);
-            sender.add(question, check, partition, coordinator);
+            sender.add(verification, check, partition, coordinator);
         }
         for request in sender.take_requests() {
             let (asking, respond) = (Arc::clone(&broker), respond.clone());
@@ -62,8 +63,8 @@ pub(super) async fn run(
             broker.metrics.transactions.check_failures.inc_by(failures as u64);
             // An answer appends the batches that waited for it, which must not delay the other lanes.
             broker.failure.spawn(&runtime, "answers to transaction checks", async move {
-                for (question, answer) in answers {
-                    question.answer(answer);
+                for (verification, answer) in answers {
+                    verification.answer(answer);
                 }
             });
         }
@@ -71,7 +72,7 @@ pub(super) async fn run(
 }
 
 /// `None` without a response.
-async fn ask(broker: &Arc<Broker>, request: &QuestionRequest) -> Option<Vec<Answer>> {
+async fn ask(broker: &Arc<Broker>, request: &VerificationRequest) -> Option<Vec<Answer>> {
     let (coordinator, lane) = request.lane;
     let transactions = request.transactions.iter().filter_map(to_wire).collect();
     let request = AddPartitionsToTxnRequest { transactions, ..AddPartitionsToTxnRequest::default() };

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Applies the files to the running brokers, and again after each change of the files.
-use std::io::Write as _;
+mod broker_access;
+mod desired;
+mod users;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,14 +24,14 @@ use odradek_plan::user::validate::former_name;
 use odradek_plan::{topic, user};
 use tokio::sync::watch;
 
-use super::broker_access::BrokerAccess;
-use super::desired::{Applied, Desired, Progress, new_problem};
-use super::resources::{Resources, read_files};
-use super::secrets::SecretFolder;
-use super::users::{self, UserContext};
-use super::{Files, LocalCluster};
-use crate::dev::cluster::Cluster;
-use crate::dev::plan::Plan;
+use self::broker_access::BrokerAccess;
+use self::desired::{Applied, Desired, Progress, new_problem};
+use self::users::UserContext;
+use super::cluster::Cluster;
+use super::files::resources::{Resources, read_files};
+use super::files::secrets::SecretFolder;
+use super::files::{Files, LocalCluster, print};
+use super::plan::Plan;
 
 /// How often the files are read. A change is applied once two readings agree, since editors write files in steps.
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
@@ -40,7 +43,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const APPLIED_FILE: &str = "applied.json";
 
 /// Keeps the brokers in line with the files.
-pub(in crate::dev) struct Reconciler {
+pub(super) struct Reconciler {
     files: Files,
     kafka: WireKafka,
     key: ClusterKey,
@@ -54,7 +57,7 @@ pub(in crate::dev) struct Reconciler {
 
 impl Reconciler {
     /// Validates Topics and Users. The brokers may start later.
-    pub(in crate::dev) fn new(mut files: Files, plan: &Plan, cluster: Arc<Cluster>) -> Result<Self> {
+    pub(super) fn new(mut files: Files, plan: &Plan, cluster: Arc<Cluster>) -> Result<Self> {
         let certificates = SecretFolder(plan.security.folder.clone());
         files.cluster.set_addresses(&plan.listeners(), &certificates)?;
         let applied_file = certificates.path(APPLIED_FILE);
@@ -66,7 +69,7 @@ impl Reconciler {
     }
 
     /// Applies all resources. Problems that only the user can solve are printed. They are an error if `is_strict`.
-    pub(in crate::dev) async fn apply(&mut self, is_strict: bool) -> Result<()> {
+    pub(super) async fn apply(&mut self, is_strict: bool) -> Result<()> {
         let deadline = Instant::now() + START_TIMEOUT;
         self.reconcile().await?;
         while self.is_pending() && Instant::now() < deadline {
@@ -83,7 +86,7 @@ impl Reconciler {
     }
 
     /// Applies changes of the files. Returns only after an error that ends `odradek dev`.
-    pub(in crate::dev) async fn follow_files(&mut self) -> anyhow::Error {
+    pub(super) async fn follow_files(&mut self) -> anyhow::Error {
         let (mut current, mut last) = (Ok(self.files.texts.clone()), None);
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -106,18 +109,18 @@ impl Reconciler {
     }
 
     /// The users whose clients have files, each with the folder.
-    pub(in crate::dev) fn users(&self) -> Vec<(String, PathBuf)> {
+    pub(super) fn users(&self) -> Vec<(String, PathBuf)> {
         let names = self.desired.users.iter().filter_map(|managed| managed.resource.status.as_ref()?.secret.clone());
         names.map(|name| (name.clone(), self.files.users.path(&name))).collect()
     }
 
     /// The Topics and Users, also after changes of the files.
-    pub(in crate::dev) fn owners(&self) -> watch::Receiver<Owners> {
+    pub(super) fn owners(&self) -> watch::Receiver<Owners> {
         self.owners.subscribe()
     }
 
     /// The name of the first listener without authentication, and what its clients trust if it has TLS.
-    pub(in crate::dev) fn open_listener(&self) -> Option<(String, Option<Result<Tls>>)> {
+    pub(super) fn open_listener(&self) -> Option<(String, Option<Result<Tls>>)> {
         let listeners = &self.files.cluster.cluster.spec.listeners;
         let open = listeners.iter().find(|listener| listener.authentication.is_none())?;
         let authority = self.certificates.path(&names::cluster_ca_certificate(&self.key.name)).join("ca.crt");
@@ -126,12 +129,12 @@ impl Reconciler {
     }
 
     /// Whether the Cluster has ACLs.
-    pub(in crate::dev) fn has_authorization(&self) -> bool {
+    pub(super) fn has_authorization(&self) -> bool {
         self.files.cluster.cluster.spec.authorization.is_some()
     }
 
     /// Name of a topic of the files, for an example.
-    pub(in crate::dev) fn first_topic(&self) -> Option<&str> {
+    pub(super) fn first_topic(&self) -> Option<&str> {
         self.desired.topics.first().map(|managed| managed.resource.topic_name())
     }
 
@@ -279,9 +282,4 @@ fn has_no_listener(obstacles: &[ValidationError]) -> bool {
 
 fn is_final(error: &KafkaError) -> bool {
     matches!(error, KafkaError::Refused { retriable: false, .. })
-}
-
-/// Prints a line for the user. The standard output has only the ready message.
-pub(in crate::dev) fn print(line: &str) {
-    let _ = writeln!(std::io::stderr(), "odradek dev: {}", line.replace('\n', " "));
 }

@@ -17,9 +17,9 @@ use odradek_plan::user::validate::ValidatedUser;
 use odradek_plan::user::{self, plan, secret};
 
 use super::desired::chosen_password;
-use super::resources::Resources;
-use super::secrets::SecretFolder;
 use crate::client_files::with_absolute_paths;
+use crate::dev::files::resources::Resources;
+use crate::dev::files::secrets::SecretFolder;
 
 /// What the reconciliation of a User needs.
 pub(super) struct UserContext<'a> {

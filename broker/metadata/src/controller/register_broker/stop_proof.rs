@@ -2,12 +2,13 @@
 //! Whether the logs of a restarted broker are known to be complete (docs/protocol/replication.md, "Proof of a clean
 //! stop").
 
-use super::{ControllerSettings, PlantedBug, RegisterBroker};
+use super::RegisterBroker;
 use crate::BrokerImage;
+use crate::controller::{ControllerSettings, PlantedBug};
 
 /// What the controller knows about the logs of a broker that registers again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum LogsAfterRestart {
+pub(in crate::controller) enum LogsAfterRestart {
     /// All records are there. Either the clean-shutdown marker names the previous registration, or the data folder
     /// and the kernel's boot id are unchanged: a killed process loses nothing that it has written.
     Complete,
@@ -19,7 +20,7 @@ pub(super) enum LogsAfterRestart {
 }
 
 /// Compares a registration with the previous one of the same broker.
-pub(super) fn logs_after_restart(
+pub(in crate::controller) fn logs_after_restart(
     settings: &ControllerSettings,
     before: Option<&BrokerImage>,
     registration: &RegisterBroker,

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The changes that an append to the journal consists of, with their size and their records.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use odradek_coordinator_runtime::JournalRecord;
+
+use crate::records::{CommittedOffset, encode_offset_value, group_key, offset_key};
+
+/// A new value for one key of the journal.
+#[derive(Clone)]
+pub(super) enum JournalChange {
+    Offset { group: Arc<str>, topic: Arc<str>, partition: i32, value: Option<CommittedOffset> },
+    Group { group: Arc<str>, value: Option<Bytes> },
+}
+
+impl JournalChange {
+    pub(super) fn approximate_bytes(&self) -> usize {
+        match self {
+            Self::Offset { group, topic, value, .. } => {
+                group.len() + topic.len() + 70 + value.as_ref().map_or(0, |value| value.metadata.len())
+            }
+            Self::Group { group, value } => group.len() + 40 + value.as_ref().map_or(0, Bytes::len),
+        }
+    }
+
+    pub(super) fn record(&self) -> JournalRecord {
+        match self {
+            Self::Offset { group, topic, partition, value } => JournalRecord {
+                key: offset_key(group, topic, *partition),
+                value: value.as_ref().map(encode_offset_value),
+            },
+            Self::Group { group, value } => JournalRecord { key: group_key(group), value: value.clone() },
+        }
+    }
+}
