@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::SourceFile;
+use crate::manifest::Manifest;
 
 /// For each package the allowed `[dependencies]`, and what all tests may use in addition.
 #[derive(Debug)]
@@ -35,40 +36,21 @@ impl AllowedDependencies {
 pub fn undeclared_dependencies(manifests: &[SourceFile], allowed: &AllowedDependencies) -> Vec<String> {
     let mut complaints = Vec::new();
     let mut seen = BTreeSet::new();
-    for manifest in manifests.iter().filter(|file| file.path.ends_with("/Cargo.toml")) {
-        let table: toml::Table = match manifest.text.parse() {
-            Ok(table) => table,
-            Err(error) => {
-                complaints.push(format!("{}: {error}", manifest.path));
-                continue;
-            }
-        };
-        let Some(package) = table.get("package").and_then(|p| p.get("name")).and_then(|name| name.as_str()) else {
-            continue;
-        };
+    for manifest in Manifest::all(manifests) {
+        let package = manifest.package.as_str();
         seen.insert(package.to_owned());
         let Some(list) = allowed.packages.get(package) else {
             complaints.push(format!("{package}: not in the list of allowed dependencies"));
             continue;
         };
-        // Also those of one platform, `[target.'cfg(...)'.dependencies]`.
-        let platforms = table.get("target").and_then(|targets| targets.as_table());
-        let tables: Vec<&toml::Table> = std::iter::once(&table)
-            .chain(platforms.into_iter().flat_map(|targets| targets.values().filter_map(|target| target.as_table())))
-            .collect();
-        let used = |section: &str| -> BTreeSet<String> {
-            let sections = tables.iter().filter_map(|table| table.get(section).and_then(|section| section.as_table()));
-            sections.flat_map(|section| section.keys().cloned()).collect()
-        };
-        let mut product = used("dependencies");
-        product.extend(used("build-dependencies"));
+        let product = manifest.dependencies();
         for name in product.difference(list) {
             complaints.push(format!("{package}: uses {name}, which its list does not allow"));
         }
         for name in list.difference(&product) {
             complaints.push(format!("{package}: its list allows {name}, which it does not use"));
         }
-        for name in used("dev-dependencies") {
+        for name in manifest.dev_dependencies() {
             let ours = name.starts_with("odradek-");
             if !ours && !list.contains(&name) && !allowed.for_tests.contains(&name) {
                 complaints.push(format!("{package}: its tests use {name}, which the list does not allow"));

@@ -1,99 +1,151 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Import cycles between the top-level modules of a crate. A module without cycles can be read, tested and moved to a
-//! crate of its own without the others. Must not read the disk.
+//! Import cycles between sibling modules, on every level. A module without cycles can be read, tested and moved to a
+//! crate of its own without the others. A module includes its children, which may use the items that it defines. Must not
+//! read the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::SourceFile;
+use crate::rust_paths::{RustPath, paths};
 
-/// Modules that wait to be taken out of a cycle: the folder of the crate, and the module. Only remove entries.
-const KNOWN_CYCLIC: &[(&str, &str)] = &[];
+/// The folder of the modules, all modules of the cycle in alphabetical order, and the reason.
+type Exception<'a> = (&'a str, &'a str, &'a str);
 
-/// For each module what it imports, with one file that does so.
-type Imports<'a> = BTreeMap<&'a str, BTreeMap<String, &'a str>>;
+/// Permitted cycles. The only reason for a new entry is that the files share the `impl` of one type.
+const EXCEPTIONS: &[Exception] = &[
+    ("broker/groups/src/coordinator", "expiry, journalling", "share `impl GroupCoordinator`"),
+    (
+        "broker/quorum/src/quorum",
+        "batch_parts, candidate, controller, fetcher, follower, lease_tracker, member, recovery, \
+         replica_state, silence",
+        "share `impl QuorumMember`",
+    ),
+    ("broker/replicas/src/replica_manager", "metadata_applier, shortages", "share `impl ReplicaManager`"),
+    ("tests/sim/src/cluster", "faults, links, world", "share `impl World`"),
+    (
+        "tests/sim/src/cluster/process",
+        "control, coordinators, fetching, log_jobs, markers, serving",
+        "share `impl Process`",
+    ),
+    ("tests/sim/src/quorum", "run, slow_links, world", "share `impl World`"),
+    (
+        "operator/plan/src/cluster",
+        "brokers, build, certificates, client_access, client_properties, console, external, lease, \
+         pod_additions, rebalance, rollout, status, validate, version, volume, volume_reader",
+        PLAN,
+    ),
+    ("operator/plan/src/cluster/build", "broker_config, listener_security", PLAN),
+    ("operator/plan/src/cluster/certificates", "listeners, state", PLAN),
+    ("operator/plan/src/kafka", "connect, wire", PLAN),
+    ("operator/plan/src/placement", "balance, leaders, plan", PLAN),
+];
 
-/// Groups of top-level modules that import each other, directly or through others. A path through a re-export in
-/// `lib.rs` (`crate::Item`) does not count as an import of the module.
+const PLAN: &str = "`operator/plan` still defines its shared types beside the code that computes them";
+
+/// The folder of a crate's sources, followed by the names of the modules from there.
+type ModulePath<'a> = Vec<&'a str>;
+
+/// For each module of one folder the siblings that it imports, with one file that does so.
+type Imports<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a str>>;
+
+/// Groups of sibling modules that import each other: directly, through other siblings, or through a re-export of a
+/// parent. Also exceptions that match no cycle.
 pub fn module_cycles(files: &[SourceFile]) -> Vec<String> {
-    unknown_cycles(files, KNOWN_CYCLIC)
+    unknown_cycles(files, EXCEPTIONS)
 }
 
-fn unknown_cycles(files: &[SourceFile], known: &[(&str, &str)]) -> Vec<String> {
+fn unknown_cycles(files: &[SourceFile], exceptions: &[Exception]) -> Vec<String> {
     let mut complaints = Vec::new();
-    let mut cyclic = BTreeSet::new();
-    for (folder, imports) in imports_by_crate(files) {
+    let mut unused = exceptions.to_vec();
+    for (folder, imports) in imports_by_folder(files) {
         for group in cyclic_groups(&imports) {
-            if !group.iter().all(|module| known.contains(&(folder, module))) {
-                let edges: Vec<String> = imports
-                    .iter()
-                    .filter(|(module, _)| group.contains(*module))
-                    .flat_map(|(module, imported)| imported.iter().map(move |(other, path)| (module, other, path)))
-                    .filter(|(_, other, _)| group.contains(other.as_str()))
-                    .map(|(module, other, path)| format!("{module} imports {other} in {path}"))
-                    .collect();
-                let modules = group.iter().copied().collect::<Vec<_>>().join(", ");
-                complaints.push(format!("{folder}: import cycle of {modules}: {}", edges.join("; ")));
+            let modules = group.iter().copied().collect::<Vec<_>>().join(", ");
+            if let Some(index) = unused.iter().position(|(place, names, _)| *place == folder && *names == modules) {
+                unused.remove(index);
+                continue;
             }
-            cyclic.extend(group.into_iter().map(|module| (folder, module.to_owned())));
+            let edges: Vec<String> = group
+                .iter()
+                .flat_map(|module| imports[module].iter().map(move |(other, path)| (module, other, path)))
+                .filter(|(_, other, _)| group.contains(*other))
+                .map(|(module, other, path)| format!("{module} imports {other} in {path}"))
+                .collect();
+            complaints.push(format!("{folder}: import cycle of {modules}: {}", edges.join("; ")));
         }
     }
-    for (folder, module) in known {
-        if !cyclic.contains(&(*folder, (*module).to_owned())) {
-            complaints.push(format!("{folder}: {module} is in no cycle; remove it from the list of known ones"));
-        }
+    for (folder, modules, _) in unused {
+        complaints.push(format!("{folder}: no cycle consists of {modules}; shorten or remove the exception"));
     }
     complaints
 }
 
-/// The imports of each crate's modules, by the folder of the crate.
-fn imports_by_crate(files: &[SourceFile]) -> BTreeMap<&str, Imports<'_>> {
-    let mut crates: BTreeMap<&str, Imports> = BTreeMap::new();
-    for file in files.iter().filter(|file| file.is_product_code()) {
-        let Some((folder, inner)) = file.path.split_once("/src/") else { continue };
-        let module = inner.split('/').next().unwrap_or_default().trim_end_matches(".rs");
-        if module == "lib" || module == "main" {
-            continue;
+fn imports_by_folder(files: &[SourceFile]) -> BTreeMap<String, Imports<'_>> {
+    let sources: Vec<_> = files
+        .iter()
+        .filter(|file| file.is_product_code())
+        .filter_map(|file| Some((module_of(&file.path)?, file, paths(file.code_without_tests()))))
+        .collect();
+    let mut scopes = BTreeMap::<&[&str], Scope>::new();
+    for (module, _, paths) in &sources {
+        for level in 1..module.len() {
+            scopes.entry(&module[..level]).or_default().children.insert(module[level]);
         }
-        let imported = crates.entry(folder).or_default().entry(module).or_default();
-        for other in crate_paths(file.code_without_tests()).into_iter().filter(|other| other != module) {
-            imported.entry(other).or_insert(&file.path);
+        let bindings = paths.iter().filter_map(|path| Some((path.binding?, path)));
+        scopes.entry(module).or_default().bindings.extend(bindings);
+    }
+    let mut folders = BTreeMap::<String, Imports>::new();
+    for (module, file, paths) in &sources {
+        let ancestors: Vec<&Scope> = (1..=module.len()).map(|length| &scopes[&module[..length]]).collect();
+        for (level, sibling) in paths.iter().filter_map(|path| imported_sibling(module, &ancestors, path)) {
+            let imports = folders.entry(module[..level].join("/")).or_default();
+            imports.entry(module[level]).or_default().entry(sibling).or_insert(&file.path);
         }
     }
-    crates
+    folders
 }
 
-/// The first segments of all paths that begin with `crate::`.
-fn crate_paths(code: &str) -> BTreeSet<String> {
-    let without_comments: Vec<&str> = code.lines().map(|line| line.split("//").next().unwrap_or_default()).collect();
-    let code = without_comments.join("\n");
-    let mut names = BTreeSet::new();
-    for path in code.split("crate::").skip(1) {
-        let Some(group) = path.strip_prefix('{') else {
-            names.insert(first_name(path).to_owned());
-            continue;
-        };
-        // `crate::{a, b::{c, d}}`: a name follows the opening brace and each comma outside of inner braces.
-        names.insert(first_name(group).to_owned());
-        let mut depth = 1;
-        for (at, character) in group.char_indices() {
-            match character {
-                '{' => depth += 1,
-                '}' => depth -= 1,
-                ',' if depth == 1 => {
-                    names.insert(first_name(&group[at + 1..]).to_owned());
+/// The names in a module that lead to other modules.
+#[derive(Default)]
+struct Scope<'a, 'p> {
+    children: BTreeSet<&'a str>,
+    bindings: BTreeMap<&'a str, &'p RustPath<'a>>,
+}
+
+fn module_of(path: &str) -> Option<ModulePath<'_>> {
+    let (sources, inner) = path.split_at(path.find("/src/")? + "/src".len());
+    let names = inner.trim_end_matches(".rs").split('/').filter(|name| !["", "lib", "main", "mod"].contains(name));
+    Some(std::iter::once(sources).chain(names).collect())
+}
+
+/// Follows a path until it leaves the ancestors of `module`, for a sibling of `module[level]`. Returns that level and
+/// the sibling. `ancestors` has one scope for each element of `module`.
+fn imported_sibling<'a>(
+    module: &[&str],
+    ancestors: &[&Scope<'a, '_>],
+    path: &RustPath<'a>,
+) -> Option<(usize, &'a str)> {
+    let mut level = module.len() - 1;
+    let mut remaining: Vec<&str> = path.segments.iter().rev().copied().collect();
+    // `use anyhow::anyhow` binds the name that it begins with.
+    let mut followed = Vec::new();
+    loop {
+        match remaining.pop()? {
+            "crate" => level = 0,
+            "super" => level = level.checked_sub(1)?,
+            "self" => {}
+            name if ancestors[level].children.contains(name) => {
+                level += 1;
+                if *module.get(level)? != name {
+                    return Some((level, name));
                 }
-                _ => {}
             }
-            if depth == 0 {
-                break;
+            name if followed.contains(&(level, name)) => return None,
+            name => {
+                remaining.extend(ancestors[level].bindings.get(name)?.segments.iter().rev());
+                followed.push((level, name));
             }
         }
     }
-    names
-}
-
-fn first_name(path: &str) -> &str {
-    path.trim_start().split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default()
 }
 
 /// The sets of modules that reach each other.
@@ -114,7 +166,7 @@ fn reachable<'b>(imports: &'b Imports<'_>, module: &'b str) -> BTreeSet<&'b str>
     let mut open = vec![module];
     while let Some(module) = open.pop() {
         for other in imports.get(module).into_iter().flat_map(BTreeMap::keys) {
-            if reached.insert(other.as_str()) {
+            if reached.insert(*other) {
                 open.push(other);
             }
         }
@@ -131,24 +183,28 @@ mod tests {
         texts.iter().map(file).collect()
     }
 
+    fn cycles(texts: &[(&str, &str)]) -> Vec<String> {
+        unknown_cycles(&files(texts), &[])
+    }
+
     #[test]
     fn a_cycle_is_reported_with_its_modules_and_a_file_for_each_import() {
-        let complaints = module_cycles(&files(&[
+        let complaints = cycles(&[
             ("broker/log/src/lib.rs", "mod a;\nuse crate::a::A;"),
             ("broker/log/src/a.rs", "use crate::{\n    LogError, // an item\n    d::{D, c},\n    b,\n};"),
             ("broker/log/src/b/inner.rs", "fn f() { crate::c::g(); }"),
             ("broker/log/src/c.rs", "use crate::a::A;"),
             ("broker/log/src/d.rs", "use crate::error::LogError;"),
             ("broker/disk/src/a.rs", "use crate::b::B;"),
-        ]));
-        let expected = "broker/log: import cycle of a, b, c: a imports b in broker/log/src/a.rs; \
+        ]);
+        let expected = "broker/log/src: import cycle of a, b, c: a imports b in broker/log/src/a.rs; \
                         b imports c in broker/log/src/b/inner.rs; c imports a in broker/log/src/c.rs";
         assert_eq!(complaints, [expected]);
     }
 
     #[test]
     fn comments_tests_and_the_module_itself_do_not_count() {
-        let complaints = module_cycles(&files(&[
+        let complaints = cycles(&[
             ("broker/log/src/a.rs", "use crate::b::B;"),
             (
                 "broker/log/src/b.rs",
@@ -156,16 +212,51 @@ mod tests {
             ),
             ("broker/log/src/b/tests.rs", "use crate::a;"),
             ("broker/log/src/b/crash_tests.rs", "use crate::a;"),
-        ]));
+        ]);
         assert_eq!(complaints, Vec::<String>::new());
     }
 
     #[test]
-    fn a_known_cycle_must_still_exist() {
-        let cycle = files(&[("disk/src/a.rs", "use crate::b;"), ("disk/src/b.rs", "use crate::a;")]);
-        let known = [("disk", "a"), ("disk", "b")];
-        assert_eq!(unknown_cycles(&cycle, &known), Vec::<String>::new());
-        assert_eq!(unknown_cycles(&cycle, &known[..1]).len(), 1);
-        assert_eq!(unknown_cycles(&cycle[..1], &known).len(), 2);
+    fn a_nested_cycle_is_found_in_every_spelling() {
+        for import in [
+            "use super::a::A;",
+            "use self::super::a;",
+            "use crate::parent::a::A;",
+            "use super::Renamed;",
+            "use crate::Renamed;",
+            "use crate::parent;\nfn f() { parent::Renamed::new(); }",
+        ] {
+            let complaints = cycles(&[
+                ("log/src/lib.rs", "pub use parent::Renamed;"),
+                ("log/src/parent/mod.rs", "pub use self::a::A as Renamed;"),
+                ("log/src/parent/a/inner.rs", "use super::super::b::B;"),
+                ("log/src/parent/b.rs", import),
+            ]);
+            assert_eq!(complaints.len(), 1, "{import}");
+            assert!(complaints[0].starts_with("log/src/parent: import cycle of a, b:"), "{complaints:?}");
+        }
+    }
+
+    #[test]
+    fn children_may_use_the_items_of_their_parent() {
+        let complaints = cycles(&[
+            ("log/src/parent.rs", "use self::{a::A, b::B};\nstruct Parent;"),
+            ("log/src/parent/a.rs", "use super::{B, Parent};"),
+            ("log/src/parent/b.rs", "use anyhow::anyhow;\nuse super::Parent;"),
+        ]);
+        assert_eq!(complaints, Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_known_cycle_must_still_exist_and_must_not_grow() {
+        let cycle = files(&[
+            ("disk/src/a.rs", "use crate::b;"),
+            ("disk/src/b.rs", "use crate::{a, c};"),
+            ("disk/src/c.rs", "use crate::a;"),
+        ]);
+        let known = [("disk/src", "a, b", "one impl")];
+        assert_eq!(unknown_cycles(&cycle[..2], &known), Vec::<String>::new());
+        assert!(unknown_cycles(&cycle[..1], &known)[0].contains("remove the exception"));
+        assert!(unknown_cycles(&cycle, &known)[0].contains("import cycle of a, b, c"));
     }
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads the files that git tracks.
+//! Reads the files that git tracks, and the dependencies that Cargo resolves.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,11 +9,15 @@ use std::process::Command;
 pub struct SourceFile {
     /// Path from the root of the repository, with `/`.
     pub path: String,
-    /// Its text.
     pub text: String,
 }
 
 impl SourceFile {
+    #[cfg(test)]
+    pub(crate) fn new(path: &str, text: &str) -> Self {
+        Self { path: path.to_owned(), text: text.to_owned() }
+    }
+
     /// Whether it is Rust code.
     pub fn is_rust(&self) -> bool {
         Path::new(&self.path).extension().is_some_and(|extension| extension == "rs")
@@ -62,4 +66,21 @@ pub fn tracked_files() -> Vec<SourceFile> {
         .collect();
     assert!(files.len() > 50, "only {} files found: the listing is broken", files.len());
     files
+}
+
+/// The dependency tree for these arguments of `cargo tree`, with `package;features` in each line.
+///
+/// # Panics
+/// If Cargo fails: then nothing was checked.
+pub fn cargo_tree(arguments: &str) -> String {
+    let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+        .args(["tree", "--locked", "--color=never", "--charset=ascii", "--format={p};{f}"])
+        // Without a target, Cargo merges the subtrees of a package that macros and programs use with the same features.
+        .arg("--target=host-tuple")
+        .args(arguments.split(' '))
+        .current_dir(root())
+        .output()
+        .expect("cargo runs");
+    assert!(output.status.success(), "cargo tree failed: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }

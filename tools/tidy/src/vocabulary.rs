@@ -18,11 +18,16 @@ const HOME_MADE: &[(&str, &str)] = &[
     ("reign", "leadership, or leader epoch"),
     ("restless", "dirty"),
     ("rooms", "crates, or modules"),
+    ("see the module", "a sentence about the item, or no comment"),
     ("so many", "this number of, at most this number of, or enough"),
     ("somebody", "name the subject: another broker, a client"),
+    ("time limit", "timeout"),
     ("time-out", "timeout"),
     ("whoever", "name the subject"),
 ];
+
+/// Has every banned word.
+const THIS_FILE: &str = "tools/tidy/src/vocabulary.rs";
 
 /// Pages whose headings comments refer to, as `page.md, "Heading"`.
 const PROTOCOL_PAGES: &str = "docs/protocol/";
@@ -34,9 +39,8 @@ const PROSE: [&str; 4] = [".rs", ".toml", ".md", ".yaml"];
 /// `for good in [...]` is a loop, and "nobody" a user.
 pub fn home_made_words(files: &[SourceFile]) -> Vec<String> {
     let mut complaints = Vec::new();
-    let is_checked = |file: &&SourceFile| {
-        PROSE.iter().any(|ending| file.path.ends_with(ending)) && file.path != "tools/tidy/src/vocabulary.rs"
-    };
+    let is_checked =
+        |file: &&SourceFile| PROSE.iter().any(|ending| file.path.ends_with(ending)) && file.path != THIS_FILE;
     for file in files.iter().filter(is_checked) {
         let lines_before_tests = if file.is_product_code() {
             file.code_without_tests().lines().count()
@@ -55,8 +59,9 @@ pub fn home_made_words(files: &[SourceFile]) -> Vec<String> {
             text.push_str(checked.trim_matches(|c: char| c.is_whitespace() || "/!#*>\\".contains(c)));
             text.push(' ');
         }
+        let lowercase = text.to_ascii_lowercase();
         for (word, instead) in HOME_MADE {
-            for position in occurrences(&text, word) {
+            for position in occurrences(&text, &lowercase, word) {
                 let line = line_starts.partition_point(|start| *start <= position);
                 complaints.push(format!("{}:{line}: {word:?}; use {instead}", file.path));
             }
@@ -66,14 +71,34 @@ pub fn home_made_words(files: &[SourceFile]) -> Vec<String> {
 }
 
 /// Where the word is by itself, in the plural, or a part of an identifier: `lost_reign`, `ReignEnded`.
-fn occurrences(text: &str, word: &str) -> Vec<usize> {
+fn occurrences(text: &str, lowercase: &str, word: &str) -> Vec<usize> {
     let is_whole = |start: &usize| {
         let (before, rest) = text.split_at(*start);
         let (found, after) = rest.split_at(word.len());
         let starts = !before.ends_with(|c: char| c.is_ascii_alphabetic()) || found.starts_with(char::is_uppercase);
         starts && !after.strip_prefix('s').unwrap_or(after).starts_with(|c: char| c.is_ascii_lowercase())
     };
-    text.to_ascii_lowercase().match_indices(word).map(|(start, _)| start).filter(is_whole).collect()
+    lowercase.match_indices(word).map(|(start, _)| start).filter(is_whole).collect()
+}
+
+/// Constants named `X_MAX` instead of `MAX_X`, and durations named `X_LIMIT` instead of `X_TIMEOUT`.
+pub fn misnamed_constants(files: &[SourceFile]) -> Vec<String> {
+    let mut complaints = Vec::new();
+    for file in files.iter().filter(|file| file.is_rust() && file.path != THIS_FILE) {
+        for declaration in file.text.split("const ").skip(1) {
+            let Some((name, kind)) = declaration.split(['=', '\n', '(']).next().and_then(|head| head.split_once(':'))
+            else {
+                continue;
+            };
+            let is_duration = kind.contains("Duration") || name.ends_with("_MS") || name.ends_with("_SECONDS");
+            if let Some(subject) = name.strip_suffix("_MAX") {
+                complaints.push(format!("{}: {name}; use MAX_{subject}", file.path));
+            } else if is_duration && name.split('_').any(|word| word == "LIMIT") {
+                complaints.push(format!("{}: {name}; use {}", file.path, name.replace("LIMIT", "TIMEOUT")));
+            }
+        }
+    }
+    complaints
 }
 
 /// References to numbered rules. The number says nothing without the list, and lists change.
@@ -140,6 +165,8 @@ mod tests {
             "a_nobody_b",
             "/// Waits for so many\n/// milliseconds.",
             "// After two time-outs.",
+            "/// Time limit of a request.",
+            "/// See the module.",
         ] {
             assert_eq!(complaints("broker/log/src/lib.rs", bad), 1, "{bad}");
         }
@@ -148,6 +175,15 @@ mod tests {
         }
         assert_eq!(complaints("clippy.toml", "# The rooms at the edge\nreason = \"lost for good\""), 2);
         assert_eq!(complaints("docs/operating.md", "lost for\ngood"), 1);
+    }
+
+    #[test]
+    fn constants_begin_with_max_and_durations_are_timeouts() {
+        let complaints = |text: &str| misnamed_constants(&[file("a.rs", text)]);
+        assert_eq!(complaints("pub const ROWS_MAX: usize = 1;"), ["a.rs: ROWS_MAX; use MAX_ROWS"]);
+        assert_eq!(complaints("const STOP_LIMIT: Duration = X;"), ["a.rs: STOP_LIMIT; use STOP_TIMEOUT"]);
+        assert_eq!(complaints("const LIMIT: Duration = X;\nconst STOP_LIMIT_MS: i64 = 1;").len(), 2);
+        assert_eq!(complaints("const MAX_ROWS: i32 = i32::MAX;\nconst MEMORY_LIMIT: u64 = 1;").len(), 0);
     }
 
     #[test]

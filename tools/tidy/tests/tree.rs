@@ -2,13 +2,18 @@
 //! Runs all checks on the real tree.
 
 use odradek_tidy::{
-    AllowedDependencies, SourceFile, banned_calls, catch_all_names, file_apis_outside_the_adapter, files_too_long,
-    forbidden_words, functions_too_long, home_made_words, missing_headings, missing_licence_lines,
-    missing_purpose_lines, module_cycles, numbered_rules, other_versions, tracked_files, undeclared_dependencies,
+    AllowedDependencies, SourceFile, banned_calls, cargo_tree, catch_all_names, extra_test_programs,
+    file_apis_outside_the_adapter, files_too_long, forbidden_words, functions_too_long, home_made_words,
+    misnamed_constants, missing_headings, missing_licence_lines, missing_purpose_lines, module_cycles, numbered_rules,
+    other_versions, planted_bugs, second_feature_sets, stray_builds, tracked_files, undeclared_dependencies,
+    unknown_folders, upward_dependencies,
 };
 
 fn assert_clean(check: impl Fn(&[SourceFile]) -> Vec<String>) {
-    let complaints = check(&tracked_files());
+    assert_none(&check(&tracked_files()));
+}
+
+fn assert_none(complaints: &[String]) {
     assert!(complaints.is_empty(), "{} complaints:\n{}", complaints.len(), complaints.join("\n"));
 }
 
@@ -16,6 +21,42 @@ fn assert_clean(check: impl Fn(&[SourceFile]) -> Vec<String>) {
 fn crates_use_only_what_their_list_allows() {
     let allowed = AllowedDependencies::parse(include_str!("../allowed-dependencies.toml"));
     assert_clean(|files| undeclared_dependencies(files, &allowed));
+}
+
+#[test]
+fn dependencies_point_down() {
+    assert_clean(upward_dependencies);
+}
+
+#[test]
+fn top_level_folders_are_those_of_the_layout() {
+    assert_clean(unknown_folders);
+}
+
+#[test]
+fn each_crate_has_at_most_one_test_program() {
+    assert_clean(extra_test_programs);
+}
+
+#[test]
+fn one_script_has_all_selections_of_packages() {
+    assert_clean(stray_builds);
+}
+
+#[test]
+fn constants_have_standard_names() {
+    assert_clean(misnamed_constants);
+}
+
+#[test]
+fn make_run_and_make_test_have_one_set_of_features() {
+    let run = cargo_tree("-p odradek -p odradek-features --edges normal,build");
+    assert_none(&second_feature_sets(&run, &cargo_tree("--workspace --edges normal,build,dev")));
+}
+
+#[test]
+fn releases_have_no_planted_bugs() {
+    assert_none(&planted_bugs(&cargo_tree("-p odradek -p odradek-broker -p odradek-operator --edges normal,build")));
 }
 
 #[test]
