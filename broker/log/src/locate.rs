@@ -100,7 +100,7 @@ impl LogReader {
             begin += header.size_bytes() as u64;
             header = headers.next(begin)?;
         }
-        if header.base_offset > from && !segment.is_gap_verified(previous_end) {
+        if header.base_offset > from && !segment.is_gap_verified(&(previous_end..header.base_offset)) {
             // Only a read verifies that the gap is real.
             return None;
         }

@@ -355,9 +355,9 @@ impl LogReader {
         let (file, looked_up) =
             segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_before(from))?;
         let verify_gap = |gap: Range<Offset>| {
-            if gap.end > from && !segment.is_gap_verified(gap.start) {
+            if gap.end > from && !segment.is_gap_verified(&gap) {
                 segment.find_batch(&*file, looked_up, &mut { bounds }, Some(from), is_wanted)?;
-                segment.note_verified_gap(gap.start);
+                segment.note_verified_gap(gap);
             }
             Ok::<_, ReadError>(())
         };

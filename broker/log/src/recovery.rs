@@ -3,7 +3,7 @@
 //! tail, and rebuilds indexes, leader epochs and producer state. Corruption never fails an open; the report
 //! describes it.
 //!
-//! Batches below the recovery point were fsynced, so only their headers are read.
+//! Batches below the recovery point were fsynced, so mostly only their headers are read (`BatchScanner::verified_control`).
 
 mod closed_segment;
 mod listing;

@@ -3,13 +3,15 @@
 
 use crate::batch_order::BatchOrder;
 use odradek_disk::{DiskError, DiskFile};
-use odradek_model::Offset;
+use odradek_model::{NO_SEQUENCE, Offset};
 use odradek_records::{Batch, BatchError, BatchHeader, ControlRecord, HEADER_BYTES};
 
 /// Read size for headers: small batches share a read, and a large batch wastes little.
 const HEADER_CHUNK_BYTES: usize = 16 << 10;
 /// Read size for whole batches.
 const WHOLE_CHUNK_BYTES: usize = 1 << 20;
+/// Size of a transaction marker: its one record has a key of 4 bytes, a value of 6, and 7 other bytes.
+const MARKER_BYTES: usize = HEADER_BYTES + 17;
 
 /// Why a scan failed.
 #[derive(Debug)]
@@ -160,6 +162,37 @@ impl<'a> BatchScanner<'a> {
             return Ok(None);
         }
         Ok(control_record(&self.batch(header)?)?)
+    }
+
+    /// As [`Self::control`], for a replay of headers in a segment that ends at `end_offset`. Verifies the checksum where corruption
+    /// would change the outcome of other batches: in what may be a marker, and before a gap or an overlap, which a corrupt length
+    /// or last offset causes.
+    pub(crate) fn verified_control(
+        &mut self,
+        header: &BatchHeader,
+        end_offset: Offset,
+    ) -> Result<Option<ControlRecord>, ScanError> {
+        let may_be_marker = header.is_control()
+            || (header.size_bytes() == MARKER_BYTES && header.producer_id >= 0 && header.base_sequence == NO_SEQUENCE);
+        if may_be_marker || self.precedes_gap_or_overlap(header, end_offset)? {
+            self.batch(header)?.verify()?;
+        }
+        self.control(header)
+    }
+
+    fn precedes_gap_or_overlap(&mut self, header: &BatchHeader, end_offset: Offset) -> Result<bool, DiskError> {
+        let position = self.position;
+        self.skip(header);
+        let successor = self.peek();
+        self.position = position;
+        match successor {
+            Ok(successor) => {
+                Ok(successor.map_or(end_offset, |successor| successor.base_offset) != header.next_offset())
+            }
+            // The scan fails at the successor.
+            Err(ScanError::Batch(_)) => Ok(false),
+            Err(ScanError::Disk(error)) => Err(error),
+        }
     }
 
     /// Advances past the batch with this header.

@@ -16,6 +16,7 @@ use crate::scan::{BatchScanner, ScanError};
 use odradek_disk::{Disk, DiskFile, OpenMode};
 use odradek_model::{Offset, Timestamp};
 use odradek_records::BatchHeader;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -56,8 +57,8 @@ pub(crate) struct Segment {
     /// Largest timestamp of the first batch; -1 without a batch.
     first_timestamp: OnceLock<Timestamp>,
     hints: Mutex<[(Offset, u64); HINTS]>,
-    /// The first offset of the gap that a read has verified last, or -1.
-    verified_gap: AtomicI64,
+    /// The gap that a read has verified last.
+    verified_gap: Mutex<Option<Range<Offset>>>,
 }
 
 /// Ignores poisoning: all values behind these locks are always consistent.
@@ -81,7 +82,7 @@ impl Segment {
             replaced: OnceLock::new(),
             first_timestamp: OnceLock::new(),
             hints: Mutex::new([(-1, 0); HINTS]),
-            verified_gap: AtomicI64::new(-1),
+            verified_gap: Mutex::new(None),
         }
     }
 
@@ -295,14 +296,14 @@ impl Segment {
         }
     }
 
-    /// Whether the gap from this offset on is the one that a read has verified last. A fetch then sends the same batches from
-    /// the file.
-    pub(crate) fn is_gap_verified(&self, start: Offset) -> bool {
-        self.verified_gap.load(Ordering::Relaxed) == start
+    /// Whether this is the gap that a read has verified last. A fetch then sends the same batches from the file. Later damage
+    /// that hides records moves one of the gap's ends.
+    pub(crate) fn is_gap_verified(&self, gap: &Range<Offset>) -> bool {
+        lock(&self.verified_gap).as_ref() == Some(gap)
     }
 
-    pub(crate) fn note_verified_gap(&self, start: Offset) {
-        self.verified_gap.store(start, Ordering::Relaxed);
+    pub(crate) fn note_verified_gap(&self, gap: Range<Offset>) {
+        *lock(&self.verified_gap) = Some(gap);
     }
 
     /// The first batch from `position` on for which `wanted` returns true, if there is one. Moves `order` up to it.

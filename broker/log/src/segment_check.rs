@@ -108,7 +108,7 @@ pub(crate) fn check_segment(
     let mut scanner = BatchScanner::whole(file, 0, size);
     loop {
         let position = scanner.position();
-        let next = match next_valid_batch(&mut scanner, context.recovery_point) {
+        let next = match next_valid_batch(&mut scanner, &context) {
             Ok(Some((header, _)))
                 if !is_next_batch(&header, base, checked.end_offset) || position > u64::from(u32::MAX) =>
             {
@@ -149,15 +149,17 @@ pub(crate) fn check_segment(
     }
 }
 
-/// The header of the next batch, and its control record. Verifies the checksum if the batch ends above the recovery point.
+/// The header of the next batch, and its control record. Above the recovery point it verifies each checksum.
 fn next_valid_batch(
     scanner: &mut BatchScanner<'_>,
-    recovery_point: Offset,
+    context: &CheckContext,
 ) -> Result<Option<(BatchHeader, Option<ControlRecord>)>, ScanError> {
     let Some(header) = scanner.peek()? else { return Ok(None) };
-    if header.next_offset() > recovery_point {
-        scanner.batch(&header)?.verify().map_err(ScanError::Batch)?;
-    }
-    let control = scanner.control(&header)?;
+    let control = if header.next_offset() > context.recovery_point {
+        scanner.batch(&header)?.verify()?;
+        scanner.control(&header)?
+    } else {
+        scanner.verified_control(&header, context.end_offset.min(context.recovery_point))?
+    };
     Ok(Some((header, control)))
 }

@@ -425,7 +425,7 @@ impl Log {
             let mut scanner = BatchScanner::headers(&*file, 0, order.size);
             let mut apply = |scanner: &mut BatchScanner<'_>, header: &BatchHeader, _| {
                 if header.base_offset >= from {
-                    replay.apply(header, scanner.control(header)?);
+                    replay.apply(header, scanner.verified_control(header, end_offset)?);
                 }
                 Ok(())
             };

@@ -50,6 +50,10 @@ impl ProducerReplay {
         self.producers.update(header, control, self.modified_ms.max(header.max_timestamp).min(self.now_ms))
     }
 
+    pub(crate) fn has_open_transactions(&self) -> bool {
+        !self.producers.open.is_empty()
+    }
+
     /// The first offsets of open transactions that compaction may have removed with their markers, by producer.
     pub(crate) fn unconfirmed_transactions(&self) -> BTreeMap<ProducerId, Offset> {
         let inherited = self.producers.open.range(..self.from).filter(|_| self.may_lack_marker);

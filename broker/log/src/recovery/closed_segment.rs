@@ -58,7 +58,7 @@ impl LogLoader<'_> {
         let start = if state.epochs_missing { 0 } else { indexes.position_of(replay_from) };
         let start = u64::from(start.min(indexes.last_position()));
         let mut scanner = BatchScanner::headers(file, start, size);
-        let is_valid = match is_tail_valid(&mut scanner, bounds, &indexes) {
+        let is_valid = match is_tail_valid(&mut scanner, bounds, &indexes, replay_from) {
             Ok(is_valid) => is_valid,
             Err(ScanError::Batch(_)) => false,
             Err(ScanError::Disk(error)) => return Err(error.into()),
@@ -122,6 +122,7 @@ fn is_tail_valid(
     scanner: &mut BatchScanner<'_>,
     mut bounds: BatchOrder,
     indexes: &SegmentIndexes,
+    replay_from: Offset,
 ) -> Result<bool, ScanError> {
     let (base, last_indexed) = (bounds.next_offset, u64::from(indexes.last_position()));
     let mut has_predecessor = scanner.position() == 0;
@@ -133,7 +134,11 @@ fn is_tail_valid(
         {
             return Ok(false);
         }
-        scanner.control(&header)?;
+        if header.base_offset >= replay_from {
+            scanner.verified_control(&header, bounds.end_offset)?;
+        } else {
+            scanner.control(&header)?;
+        }
         matches_index |= scanner.position() == last_indexed && header.last_offset() == indexes.last_offset();
         has_predecessor = true;
         bounds.skip(&header);

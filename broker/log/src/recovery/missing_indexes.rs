@@ -25,6 +25,8 @@ struct RebuiltIndexes {
     indexes: SegmentIndexes,
     /// Also true for a marker whose transaction the replay does not know.
     has_abort_marker: bool,
+    /// False if the replay has skipped a corrupt batch.
+    is_complete: bool,
 }
 
 impl LogLoader<'_> {
@@ -65,7 +67,7 @@ impl LogLoader<'_> {
                     self.replay_segment(order, &mut |header, control, _| _ = replay.apply(header, control))?;
             }
             let rebuilt = self.index_segment(BatchOrder::of_listed(base, &files.sizes), &mut replay)?;
-            is_complete &= rebuilt.is_some();
+            is_complete &= rebuilt.as_ref().is_some_and(|rebuilt| rebuilt.is_complete);
             let indexes = match rebuilt {
                 // The transaction may have begun in what the replay has missed.
                 Some(RebuiltIndexes { has_abort_marker, .. })
@@ -73,7 +75,7 @@ impl LogLoader<'_> {
                 {
                     tracing::error!(
                         dir = %self.dir.display(), base_offset = base,
-                        "an earlier segment is corrupt; cannot rebuild the index of aborted transactions"
+                        "this segment or an earlier one is corrupt; cannot rebuild the index of aborted transactions"
                     );
                     None
                 }
@@ -104,14 +106,22 @@ impl LogLoader<'_> {
         let (base, size) = (order.next_offset, order.size);
         let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::Read)?;
         let mut scanner = BatchScanner::headers(&*file, 0, size);
-        let mut has_abort_marker = false;
+        let (mut has_abort_marker, mut is_complete) = (false, true);
         let rebuilt = rebuild_indexes(&mut scanner, order, self.index_interval, |scanner, header| {
-            let control = scanner.control(header)?;
+            let control = match scanner.verified_control(header, order.end_offset) {
+                // It cannot hide the end of a transaction, so the rest of the segment stays readable.
+                Err(ScanError::Batch(error)) if !header.is_transactional() && !replay.has_open_transactions() => {
+                    tracing::error!(dir = %self.dir.display(), offset = header.base_offset, %error, "corrupt batch");
+                    is_complete = false;
+                    return Ok(None);
+                }
+                control => control?,
+            };
             has_abort_marker |= matches!(control, Some(ControlRecord::Abort { .. }));
             Ok(replay.apply(header, control))
         });
         match rebuilt {
-            Ok(indexes) => Ok(Some(RebuiltIndexes { indexes, has_abort_marker })),
+            Ok(indexes) => Ok(Some(RebuiltIndexes { indexes, has_abort_marker, is_complete })),
             Err(ScanError::Disk(error)) => Err(error),
             Err(ScanError::Batch(error)) => {
                 tracing::error!(

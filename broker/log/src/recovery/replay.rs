@@ -143,7 +143,7 @@ impl LogLoader<'_> {
         }
     }
 
-    /// Replays the segments with these base offsets, which were fsynced. Reads only headers.
+    /// Replays the segments with these base offsets, which were fsynced.
     pub(super) fn replay_fsynced(
         &self,
         sizes: &BTreeMap<Offset, u64>,
@@ -177,16 +177,14 @@ impl LogLoader<'_> {
         // The last position that is known to start a batch. A corrupt length leads the scanner beyond later ones.
         let mut known = 0;
         loop {
+            // The end of a batch with a valid header and a wrong checksum: reads work again from there.
+            let mut corrupt_end = None;
             let replayed = visit_batches(&mut scanner, order, |scanner, header, _| {
                 known = scanner.position();
-                match scanner.control(header) {
-                    Ok(control) => replay(header, control, scanner.position()),
-                    Err(ScanError::Batch(error)) => {
-                        tracing::error!(dir = %self.dir.display(), offset = header.base_offset, %error, "corrupt control batch");
-                        is_complete = false;
-                    }
-                    Err(error) => return Err(error),
-                }
+                let control = scanner
+                    .verified_control(header, order.end_offset)
+                    .inspect_err(|_| corrupt_end = Some(known + header.size_bytes() as u64))?;
+                replay(header, control, known);
                 Ok(())
             });
             match replayed {
@@ -202,9 +200,8 @@ impl LogLoader<'_> {
                 Err(ScanError::Batch(_)) => {}
             }
             is_complete = false;
-            let Some(next) = stored.as_ref().and_then(|indexes| indexes.position_after(known)) else {
-                return Ok(false);
-            };
+            let indexed = stored.as_ref().and_then(|indexes| indexes.position_after(known));
+            let Some(next) = indexed.into_iter().chain(corrupt_end).min() else { return Ok(false) };
             known = next;
             scanner.seek(next);
         }

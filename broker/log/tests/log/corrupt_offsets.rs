@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Whichever batch has a corrupt base offset, and in whichever direction: each read returns the right records, or an error.
 
-mod harness;
-
-use harness::{DIR, NOW_MS, new_log, open, options, records};
+use crate::harness::{DIR, NOW_MS, new_log, open, options, produced, records};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{Log, LogReader, LogSettings, ReadError};
 use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
@@ -222,6 +220,11 @@ fn a_clean_start_keeps_batches_after_a_gap_with_any_recovery_point() {
 
 /// A closed log with a batch at each offset. Transactions of two producers overlap, span segments, and are all aborted.
 fn log_of_aborted_transactions() -> (SimulatedDisk, Log) {
+    log_of_transactions(None)
+}
+
+/// As [`log_of_aborted_transactions`], but the transactions of one epoch are committed.
+fn log_of_transactions(committed_epoch: Option<i16>) -> (SimulatedDisk, Log) {
     let (disk, mut log) = new_log(LogSettings { segment_bytes: 400, index_interval_bytes: 1, ..settings() });
     for epoch in 0..4 {
         for id in [1, 2] {
@@ -239,8 +242,9 @@ fn log_of_aborted_transactions() -> (SimulatedDisk, Log) {
         }
         for id in [1, 2] {
             let producer = ProducerIdAndEpoch { id, epoch: epoch + 1 };
+            let is_commit = committed_epoch == Some(epoch);
             let marker =
-                TransactionMarker { producer, coordinator_epoch: 0, is_commit: false, version: TransactionVersion::V2 };
+                TransactionMarker { producer, coordinator_epoch: 0, is_commit, version: TransactionVersion::V2 };
             log.append(BatchBuilder::marker(marker, NOW_MS), 0, NOW_MS).expect("appended");
         }
     }
@@ -320,32 +324,79 @@ fn a_truncation_replays_earlier_segments_in_spite_of_a_corrupt_offset() {
     }
 }
 
+/// The records of aborted transactions in `log_of_transactions(Some(1))` that a consumer with `read_committed` would return.
+fn visible_aborted_records(log: &Log) -> Vec<Offset> {
+    let (reader, end) = (log.reader(), log.log_end_offset());
+    let is_visible = |offset: Offset| {
+        let slice = reader.read(offset, 1, end, true).ok()?;
+        let batch = Batches::new(&slice.bytes).next()?.ok().filter(|batch| batch.verify().is_ok())?;
+        let aborted = reader.aborted_transactions(offset, offset + 1).ok()?;
+        let id = batch.header.producer_id;
+        Some(!aborted.iter().any(|aborted| aborted.producer_id == id && aborted.first_offset <= offset))
+    };
+    let stable = log.unstable_transactions().last_stable_offset(end);
+    [0, 2, 12, 14, 18, 20].into_iter().filter(|offset| *offset < stable && is_visible(*offset) == Some(true)).collect()
+}
+
 #[test]
-fn after_a_corrupt_header_each_readable_record_of_an_aborted_transaction_is_known_as_aborted() {
-    let lost_files: [&[&str]; 3] = [&["snapshot"], &["index", "snapshot"], &["index", "snapshot", "txnindex"]];
-    // The second one is a length that ends some batches later.
-    let corruptions = (0..20).flat_map(|base| [(base, MAGIC_AT, 0xff), (base, 11, 0x80)]);
-    for ((base, at, mask), lost) in corruptions.flat_map(|corruption| lost_files.map(|lost| (corruption, lost))) {
-        let (disk, log) = log_of_aborted_transactions();
-        drop(log);
-        let (path, position) = find_batch(&disk, base);
-        disk.corrupt(&path, position + at, mask);
-        disk.restart(Outage::ProcessDeath);
-        remove_files(&disk, lost);
-        let (log, _) = open(&disk, options(settings(), true, 24, 0));
-        let (reader, stable) = (log.reader(), log.unstable_transactions().last_stable_offset(24));
-        for (offset, id) in
-            (0..stable).filter_map(|offset| [Some(1), None, Some(2)].get(offset as usize % 6)?.map(|id| (offset, id)))
-        {
-            if let (Ok(_), Ok(aborted)) =
-                (reader.read(offset, 1, 24, true), reader.aborted_transactions(offset, offset + 1))
-            {
-                let is_known =
-                    aborted.iter().any(|aborted| aborted.producer_id == id && aborted.first_offset <= offset);
-                assert!(is_known, "the header at {base}, without {lost:?}: {offset} is not in {aborted:?}");
+fn no_corrupt_byte_makes_an_aborted_record_visible_whichever_files_are_lost() {
+    let lost_files: [&[&str]; 5] =
+        [&[], &["snapshot"], &["index"], &["index", "snapshot"], &["index", "snapshot", "txnindex"]];
+    let (_, intact) = log_of_transactions(Some(1));
+    let size = |base| intact.reader().read(base, 1, 24, true).expect("intact").bytes.len() as u8;
+    let mut failures = Vec::new();
+    for (base, lost) in (0..24).flat_map(|base| lost_files.map(|lost| (base, lost))) {
+        // Each byte after the base offset, and a length that ends exactly with the next batch.
+        let flips = (8..size(base)).flat_map(|at| [0x01, 0x30, 0x80].map(|mask| (at, mask)));
+        let length = size(base) - 12;
+        for (at, mask) in flips.chain([(11, length ^ (length + size(base + 1)))]) {
+            let (disk, _) = log_of_transactions(Some(1));
+            let (path, position) = find_batch(&disk, base);
+            disk.corrupt(&path, position + u64::from(at), mask);
+            disk.restart(Outage::ProcessDeath);
+            remove_files(&disk, lost);
+            // With all files, only a crash causes a replay.
+            let is_clean = !lost.is_empty();
+            let visible = visible_aborted_records(&open(&disk, options(settings(), is_clean, 24, 0)).0);
+            if !visible.is_empty() {
+                failures.push(format!("byte {at} ^ {mask:#x} of batch {base}, without {lost:?}: {visible:?}"));
             }
         }
     }
+    assert!(failures.is_empty(), "{} cases:\n{}", failures.len(), failures.join("\n"));
+}
+
+#[test]
+fn a_corrupt_value_in_an_fsynced_batch_of_any_size_truncates_nothing() {
+    // One of these batches has the size of a marker.
+    for value_bytes in 1..20 {
+        let (disk, mut log) = new_log(settings());
+        for sequence in 0..5 {
+            log.append(produced(1, 0, sequence, 1, &vec![0; value_bytes]), 0, NOW_MS).expect("appended");
+        }
+        log.flush().expect("flushed");
+        drop(log);
+        let (path, next) = find_batch(&disk, 2);
+        disk.corrupt(&path, next - 2, 1);
+        disk.restart(Outage::ProcessDeath);
+        assert_eq!(open(&disk, options(settings(), false, 5, 0)).0.log_end_offset(), 5, "{value_bytes} bytes");
+    }
+}
+
+#[test]
+fn a_segment_without_indexes_stays_readable_after_a_corrupt_value_before_a_gap() {
+    let (disk, mut log) = filled_log(24);
+    (0..20).for_each(|batch| copy_batch(&mut log, 100 + batch * RECORDS));
+    log.close_clean().expect("closed");
+    drop(log);
+    let (path, next) = find_batch(&disk, 100);
+    disk.corrupt(&path, next - 2, 1);
+    disk.restart(Outage::ProcessDeath);
+    remove_files(&disk, &["index"]);
+    let (log, _) = open(&disk, options(settings(), true, 160, 0));
+    let reader = log.reader();
+    assert_eq!(reader.read(100, 2000, 160, true).expect("after the gap").base_offset, 100);
+    assert_eq!(reader.aborted_transactions(100, 160).expect("rebuilt"), []);
 }
 
 #[test]
@@ -430,4 +481,19 @@ fn a_verified_gap_does_not_hide_a_corrupt_length_that_ends_with_it() {
     // The length then includes the batch before the gap.
     disk.corrupt(&path, position + 11, (size - 12) ^ (2 * size - 12));
     assert!(matches!(reader.read(23 * RECORDS, 2000, 103, true), Err(ReadError::CorruptBatch { .. })));
+}
+
+#[test]
+fn a_verified_gap_does_not_hide_a_corrupt_length_that_starts_with_it() {
+    let (disk, mut log) = filled_log(24);
+    copy_batch(&mut log, 100);
+    copy_batch(&mut log, 103);
+    let (path, position) = find_batch(&disk, 23 * RECORDS);
+    let length_up_to = |base| (find_batch(&disk, base).1 - position - 12) as u8;
+    let reader = log.reader();
+    assert_eq!(reader.read(80, 2000, 106, true).expect("a real gap").base_offset, 100);
+    // The length then includes the batch after the gap.
+    disk.corrupt(&path, position + 11, length_up_to(100) ^ length_up_to(103));
+    assert!(reader.locate(80, 2000, 106, 1).is_none());
+    assert!(matches!(reader.read(80, 2000, 106, true), Err(ReadError::CorruptBatch { .. })));
 }

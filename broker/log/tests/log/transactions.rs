@@ -2,12 +2,10 @@
 //! Compares what a consumer with `read_committed` gets with a model, after random transactions, restarts, truncations,
 //! retention and compaction.
 
-mod harness;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use harness::{NOW_MS, new_disk, open, options, small_settings};
+use crate::harness::{NOW_MS, new_disk, open, options, small_settings};
 use odradek_disk::{Disk, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{
     AppendError, CleanerOptions, CleaningState, CleaningStep, CompactionSettings, Log, LogReader, LogSettings,

@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The record with the largest timestamp (KIP-734) is the newest one that is left, whatever was deleted before.
 
-mod harness;
-
-use harness::{NOW_MS, new_disk, open, options, small_settings};
+use crate::harness::{NOW_MS, new_disk, open, options, small_settings};
 use odradek_log::Log;
 use odradek_model::{Offset, Timestamp};
 use odradek_records::{BatchBuilder, BatchOptions, Compression};

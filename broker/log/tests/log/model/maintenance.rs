@@ -5,9 +5,9 @@ use odradek_disk::DiskErrorKind;
 use odradek_log::{CleanerOptions, CleaningPass, CleaningState, CleaningStep, Log, LogError, LogSettings};
 use odradek_model::Offset;
 
-use crate::Verdict;
-use crate::expected::Presence;
-use crate::history::{History, Interrupted};
+use crate::model::Verdict;
+use crate::model::expected::Presence;
+use crate::model::history::{History, Interrupted};
 
 /// Runs a pass until it has replaced one group of segments.
 fn clean_group(log: &mut Log, pass: &mut CleaningPass) -> Result<CleaningState, LogError> {

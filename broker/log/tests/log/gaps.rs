@@ -2,9 +2,9 @@
 //! Logs with offset gaps, as compaction leaves them: recovery, reads, truncation and replication keep every record.
 //! The tests filter the segments by hand, by the rules in `docs/protocol/replication.md`, "Compacted logs".
 
-mod harness;
-
-use harness::{DIR, NOW_MS, batch, new_disk, new_log, open, options, produced, read_all, small_settings, try_open};
+use crate::harness::{
+    DIR, NOW_MS, batch, new_disk, new_log, open, options, produced, read_all, small_settings, try_open,
+};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
 use odradek_log::{AppendError, ExpectedLog, Log, LogOptions, LogSettings};
 use odradek_model::{Offset, TimestampType};

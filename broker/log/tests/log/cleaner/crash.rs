@@ -8,9 +8,9 @@ use odradek_log::Log;
 use odradek_model::Offset;
 use odradek_records::BatchOptions;
 
+use crate::cleaner::history::History;
+use crate::cleaner::passes::{batch, clean, compacted, headers, put, run, start};
 use crate::harness::{DIR, NOW_MS, new_disk, open, options, try_open};
-use crate::history::History;
-use crate::passes::{batch, clean, compacted, headers, put, run, start};
 
 /// A log with small segments, of which some were cleaned already, and all records of its history.
 fn dirty_log(disk: &SimulatedDisk) -> (Log, History) {

@@ -6,9 +6,9 @@ use odradek_model::Offset;
 use odradek_records::{BatchOptions, Compression};
 use proptest::prelude::*;
 
+use crate::cleaner::history::History;
+use crate::cleaner::passes::{DELETE_RETENTION_MS, Key, Value, batch, compacted, headers, run};
 use crate::harness::{NOW_MS, new_disk, open, options};
-use crate::history::History;
-use crate::passes::{DELETE_RETENTION_MS, Key, Value, batch, compacted, headers, run};
 
 #[derive(Clone, Debug)]
 enum Step {

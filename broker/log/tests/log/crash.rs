@@ -2,9 +2,9 @@
 //! Truncates each kind of file at every byte, and crashes at every mutating disk call. Afterwards the log opens,
 //! has all flushed records and only appended ones, in order, and correct producer state.
 
-mod harness;
-
-use harness::{DIR, NOW_MS, batch, new_disk, new_log, open, options, produced, read_all, small_settings, try_open};
+use crate::harness::{
+    DIR, NOW_MS, batch, new_disk, new_log, open, options, produced, read_all, small_settings, try_open,
+};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk};
 use odradek_log::{AppendError, LogSettings};
 use odradek_model::Offset;

@@ -7,9 +7,9 @@ use odradek_log::{AbortedTransaction, Log, ProducerDescription};
 use odradek_model::Offset;
 use odradek_records::Batches;
 
-use crate::Verdict;
-use crate::expected::{Batch, ExpectedLog, Kind, Presence};
-use crate::history::History;
+use crate::model::Verdict;
+use crate::model::expected::{Batch, ExpectedLog, Kind, Presence};
+use crate::model::history::History;
 
 impl History<'_> {
     pub(crate) fn compare(&mut self) -> Verdict {

@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Each start reports a damaged log until the marker is removed, also if an earlier start was interrupted.
 
-mod harness;
-
-use harness::{DIR, NOW_MS, batch, new_log, open, options, small_settings, try_open};
+use crate::harness::{DIR, NOW_MS, batch, new_log, open, options, small_settings, try_open};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk};
 use odradek_log::{ExpectedLog, LogOptions, remove_damage_marker};
 use odradek_model::Offset;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use odradek_log::LogReader;
 use odradek_model::Offset;
 
-use crate::passes::{Key, Value, records};
+use crate::cleaner::passes::{Key, Value, records};
 
 /// Key and value of each record, by offset.
 #[derive(Debug, Default, Clone)]

@@ -21,8 +21,6 @@ mod appends;
 mod compare;
 mod examples;
 mod expected;
-#[path = "../harness/mod.rs"]
-mod harness;
 mod history;
 mod maintenance;
 mod random;

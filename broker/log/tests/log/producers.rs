@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Producer state after restarts, deletion of batches, and full truncation.
 
-mod harness;
-
-use harness::{DIR, NOW_MS, batch, new_log, open, options, produced, small_settings};
+use crate::harness::{DIR, NOW_MS, batch, new_log, open, options, produced, small_settings};
 use odradek_disk::{Disk, OpenMode};
 use odradek_log::{AppendError, LogSettings};
 use odradek_records::{BatchBuilder, BatchOptions};

@@ -8,9 +8,9 @@ use odradek_disk::{Disk, DiskCall, OpenMode, SimulatedDisk};
 use odradek_log::{CleaningState, Log, LogSettings};
 use odradek_model::Offset;
 
+use crate::cleaner::history::History;
+use crate::cleaner::passes::{clean, compacted, put, records, run, start};
 use crate::harness::{DIR, NOW_MS, new_log};
-use crate::history::History;
-use crate::passes::{clean, compacted, put, records, run, start};
 
 /// Appends values with four keys until there are `records`.
 fn fill(log: &mut Log, history: &mut History, records: usize) {

@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The open files of a broker's logs, and changes that begin while the process can open few more.
 
-mod harness;
-
-use harness::{NOW_MS, batch, cache, new_disk, new_log, options, read_all, small_settings};
+use crate::harness::{NOW_MS, batch, cache, new_disk, new_log, options, read_all, small_settings};
 use odradek_disk::{Resource, Shortage};
 use odradek_log::{Log, LogOptions};
 use std::sync::Arc;

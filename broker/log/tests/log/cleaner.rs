@@ -1,9 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Compaction of a log, compared with a model that knows every record.
 
-#[path = "../harness/mod.rs"]
-mod harness;
-
 mod concurrency;
 mod crash;
 mod history;

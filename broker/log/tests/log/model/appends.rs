@@ -4,9 +4,9 @@
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
 use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker, ValidatedBatch};
 
-use crate::Verdict;
-use crate::expected::{Batch, Kind, NO_PRODUCER, Presence, Record};
-use crate::history::History;
+use crate::model::Verdict;
+use crate::model::expected::{Batch, Kind, NO_PRODUCER, Presence, Record};
+use crate::model::history::History;
 
 /// Few keys, so that compaction removes much.
 const KEYS: i64 = 5;

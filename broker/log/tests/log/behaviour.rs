@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Public behaviour of a log: settings, lookups, flushes, disk errors, concurrent readers.
 
-mod harness;
-
-use harness::{DIR, NOW_MS, batch, new_disk, new_log, open, options, produced, read_all, records, small_settings};
+use crate::harness::{
+    DIR, NOW_MS, batch, new_disk, new_log, open, options, produced, read_all, records, small_settings,
+};
 use odradek_disk::{Disk, DiskOperation, Fault, Outage, SimulatedDisk};
 use odradek_log::{AppendError, Log, LogError, LogOptions, LogSettings, ReadError, SegmentCache};
 use odradek_model::TimestampType;
@@ -571,7 +571,7 @@ fn a_directory_with_another_topic_id_is_refused_unchanged() {
     let mut options = options(LogSettings::default(), false, 0, 0);
     options.topic_id = "AAAAAAAAAAAAAAAAAAAAAg".parse().expect("an id");
     let before = disk.counts().mutations;
-    assert!(matches!(harness::try_open(&disk, options), Err(LogError::TopicIdMismatch { .. })));
+    assert!(matches!(crate::harness::try_open(&disk, options), Err(LogError::TopicIdMismatch { .. })));
     assert_eq!(disk.counts().mutations, before);
 }
 

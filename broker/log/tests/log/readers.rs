@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Readers that run between two disk calls of the writer, and the reverse.
 
-mod harness;
-
-use harness::{DIR, NOW_MS, batch, new_disk, options, read_all, small_settings};
+use crate::harness::{DIR, NOW_MS, batch, new_disk, options, read_all, small_settings};
 use odradek_disk::{Disk, DiskCall, OpenMode, Outage, SimulatedDisk};
 use odradek_log::{FileRegion, Log, LogOptions, LogSettings, ReadError, SegmentCache};
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};

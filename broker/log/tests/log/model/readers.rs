@@ -5,9 +5,9 @@ use odradek_disk::FileRegion;
 use odradek_log::ReadError;
 use odradek_records::Batches;
 
-use crate::Verdict;
-use crate::expected::Presence;
-use crate::history::History;
+use crate::model::Verdict;
+use crate::model::expected::Presence;
+use crate::model::history::History;
 
 /// A response that a slow consumer has not received yet.
 #[derive(Debug)]

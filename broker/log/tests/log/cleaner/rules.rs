@@ -7,8 +7,10 @@ use odradek_log::{AppendError, CleanerOptions, CompactionSettings, Log, LogError
 use odradek_model::Offset;
 use odradek_records::{BatchBuilder, BatchOptions};
 
+use crate::cleaner::passes::{
+    DELETE_RETENTION_MS, LARGE_MAP, batch, clean, compacted, headers, put, records, run, start,
+};
 use crate::harness::{DIR, NOW_MS, new_log, open, options, produced};
-use crate::passes::{DELETE_RETENTION_MS, LARGE_MAP, batch, clean, compacted, headers, put, records, run, start};
 
 /// Two batches of this size fit into a segment.
 const FILLER: [u8; 600] = [b'x'; 600];

@@ -12,12 +12,12 @@ use odradek_log::{
 };
 use odradek_model::Offset;
 
-use crate::expected::{ExpectedLog, PRODUCER_EXPIRATION_MS};
 use crate::harness::{DIR, NOW_MS, new_disk};
-use crate::random::Random;
-use crate::readers::HeldRead;
-use crate::restarts::Start;
-use crate::{Events, Verdict};
+use crate::model::expected::{ExpectedLog, PRODUCER_EXPIRATION_MS};
+use crate::model::random::Random;
+use crate::model::readers::HeldRead;
+use crate::model::restarts::Start;
+use crate::model::{Events, Verdict};
 
 /// Opens the log, with or without a planted bug.
 pub(crate) type Opener<'a> = &'a (

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use odradek_disk::{Disk, Outage};
 use odradek_log::{Log, LogOptions, LogRecoveryReport, SegmentCache};
 
-use crate::Verdict;
 use crate::harness::{DIR, topic_id};
-use crate::history::{Checkpoints, History, Process};
+use crate::model::Verdict;
+use crate::model::history::{Checkpoints, History, Process};
 
 /// What precedes a start.
 #[derive(Debug, Clone, Copy)]

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Helpers of the log's tests: logs on a simulated disk, batches, and reading a whole log.
-#![allow(dead_code, unreachable_pub, reason = "each test file uses some of the helpers")]
 
 use odradek_disk::{Disk, SimulatedDisk};
 use odradek_log::{Log, LogError, LogOptions, LogReader, LogRecoveryReport, LogSettings, SegmentCache};
@@ -9,20 +8,20 @@ use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression, Validate
 use std::path::Path;
 use std::sync::Arc;
 
-pub const DIR: &str = "/data/topic-0";
+pub(crate) const DIR: &str = "/data/topic-0";
 /// Current time at the start of a test.
-pub const NOW_MS: i64 = 1_700_000_000_000;
+pub(crate) const NOW_MS: i64 = 1_700_000_000_000;
 
-pub fn topic_id() -> TopicId {
+pub(crate) fn topic_id() -> TopicId {
     "AAAAAAAAAAAAAAAAAAAAAQ".parse().expect("an id")
 }
 
 /// Small segments and dense indexes, so that few records cover all code.
-pub fn small_settings() -> LogSettings {
+pub(crate) fn small_settings() -> LogSettings {
     LogSettings { segment_bytes: 1500, index_interval_bytes: 200, ..LogSettings::default() }
 }
 
-pub fn options(
+pub(crate) fn options(
     settings: LogSettings,
     had_clean_shutdown: bool,
     recovery_point: Offset,
@@ -33,40 +32,40 @@ pub fn options(
     LogOptions { dir, topic_id, settings, had_clean_shutdown, recovery_point, log_start_offset, expected, reserve }
 }
 
-pub fn try_open(disk: &SimulatedDisk, options: LogOptions) -> Result<(Log, LogRecoveryReport), LogError> {
+pub(crate) fn try_open(disk: &SimulatedDisk, options: LogOptions) -> Result<(Log, LogRecoveryReport), LogError> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     Log::open(disk, Arc::default(), options, NOW_MS, &mut |_| {})
 }
 
-pub fn open(disk: &SimulatedDisk, options: LogOptions) -> (Log, LogRecoveryReport) {
+pub(crate) fn open(disk: &SimulatedDisk, options: LogOptions) -> (Log, LogRecoveryReport) {
     try_open(disk, options).expect("corruption never fails an open")
 }
 
 /// A log on an empty disk.
-pub fn new_log(settings: LogSettings) -> (SimulatedDisk, Log) {
+pub(crate) fn new_log(settings: LogSettings) -> (SimulatedDisk, Log) {
     let disk = new_disk(1);
     let (log, _) = open(&disk, options(settings, false, 0, 0));
     (disk, log)
 }
 
-pub fn new_disk(seed: u64) -> SimulatedDisk {
+pub(crate) fn new_disk(seed: u64) -> SimulatedDisk {
     let disk = SimulatedDisk::new(seed);
     disk.create_dir_all(Path::new("/data")).expect("made");
     disk.sync_dir(Path::new("/")).expect("synced");
     disk
 }
 
-pub fn cache() -> Arc<SegmentCache> {
+pub(crate) fn cache() -> Arc<SegmentCache> {
     Arc::default()
 }
 
 /// A batch with one record.
-pub fn batch(timestamp_ms: i64, value: &[u8]) -> ValidatedBatch {
+pub(crate) fn batch(timestamp_ms: i64, value: &[u8]) -> ValidatedBatch {
     records(timestamp_ms, &[value], Compression::None)
 }
 
 /// A batch with one record per value, one millisecond apart.
-pub fn records(timestamp_ms: i64, values: &[&[u8]], compression: Compression) -> ValidatedBatch {
+pub(crate) fn records(timestamp_ms: i64, values: &[&[u8]], compression: Compression) -> ValidatedBatch {
     let mut builder = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
     for (at, value) in values.iter().enumerate() {
         builder.append(timestamp_ms + at as i64, Some(b"k"), Some(value), &[]);
@@ -75,7 +74,7 @@ pub fn records(timestamp_ms: i64, values: &[&[u8]], compression: Compression) ->
 }
 
 /// A batch of `count` records from an idempotent producer.
-pub fn produced(producer_id: i64, epoch: i16, base_sequence: i32, count: usize, value: &[u8]) -> ValidatedBatch {
+pub(crate) fn produced(producer_id: i64, epoch: i16, base_sequence: i32, count: usize, value: &[u8]) -> ValidatedBatch {
     let mut builder = BatchBuilder::new(BatchOptions {
         producer_id,
         producer_epoch: epoch,
@@ -89,7 +88,7 @@ pub fn produced(producer_id: i64, epoch: i16, base_sequence: i32, count: usize, 
 }
 
 /// Offset and value of all records in the log.
-pub fn read_all(reader: &LogReader) -> Vec<(Offset, Vec<u8>)> {
+pub(crate) fn read_all(reader: &LogReader) -> Vec<(Offset, Vec<u8>)> {
     let (start, end) = (reader.log_start_offset(), reader.log_end_offset());
     let mut from = start;
     let mut all = Vec::new();

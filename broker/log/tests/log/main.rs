@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Tests of a log through its public interface, mostly on the simulated disk.
+
+mod behaviour;
+mod cleaner;
+mod corrupt_offsets;
+mod crash;
+mod damage;
+mod gaps;
+mod harness;
+mod model;
+mod newest_record;
+mod open_files;
+mod producers;
+mod readers;
+mod transactions;
