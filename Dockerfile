@@ -1,16 +1,29 @@
 # SPDX-License-Identifier: Apache-2.0
 # The images of the broker, the operator and the command `odradek`, with nothing in them but what they run with.
 #
-# `make dist` lays out one root folder per image: the binary, the shared libraries that it links, certificate
-# authorities, time zones and a non-root account. The build context is the folder that holds these root folders, so
-# that docker, podman and buildah build the same image, offline:
+#   docker build --target odradek-broker --tag odradek-broker .
 #
-#   make dist && docker build -f Dockerfile --target odradek-broker "$CARGO_TARGET_DIR/images"
+# The other targets are odradek-operator and odradek, the default. They share one compilation, and the host needs no Rust.
+# `make images` and releases are built offline, by the stages from scratch alone; tools/release/dist extracts them.
+
+# A Debian with Rust, a C compiler, make, certificate authorities and time zones.
+ARG BUILD_IMAGE=rust:1.95-bookworm
+
+FROM ${BUILD_IMAGE} AS build
+# A profile of Cargo.toml: dist is that of releases, dev compiles several times faster.
+ARG PROFILE=dist
+WORKDIR /source
+COPY . .
+RUN --mount=type=cache,id=odradek-crates,target=/usr/local/cargo/registry,sharing=locked \
+    --mount=type=cache,id=odradek-target,target=/source/target,sharing=locked \
+    CARGO_INCREMENTAL=0 cargo build --locked --profile "$PROFILE" --features odradek/jemalloc \
+      -p odradek -p odradek-broker -p odradek-operator && \
+    ODRADEK_PROFILE="$(echo "$PROFILE" | sed 's/^dev$/debug/')" ODRADEK_ROOT_FOLDERS=/images tools/release/dist
 
 FROM scratch AS odradek-broker
 LABEL org.opencontainers.image.title="odradek-broker" \
       org.opencontainers.image.licenses="Apache-2.0"
-COPY odradek-broker/ /
+COPY --from=build /images/odradek-broker/ /
 USER 65532:65532
 # Clients, brokers and operator, HTTP (probes and metrics).
 EXPOSE 9092 9090 9404
@@ -19,7 +32,7 @@ ENTRYPOINT ["/usr/bin/odradek-broker"]
 FROM scratch AS odradek-operator
 LABEL org.opencontainers.image.title="odradek-operator" \
       org.opencontainers.image.licenses="Apache-2.0"
-COPY odradek-operator/ /
+COPY --from=build /images/odradek-operator/ /
 USER 65532:65532
 # HTTP (probes and metrics).
 EXPOSE 8080
@@ -28,7 +41,7 @@ ENTRYPOINT ["/usr/bin/odradek-operator"]
 FROM scratch AS odradek
 LABEL org.opencontainers.image.title="odradek" \
       org.opencontainers.image.licenses="Apache-2.0"
-COPY odradek/ /
+COPY --from=build /images/odradek/ /
 USER 65532:65532
 # Clients of `odradek dev`, HTTP of `odradek console`.
 EXPOSE 9092 9080

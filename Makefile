@@ -7,35 +7,39 @@ SHELL := /bin/bash
 # One cache folder for tools and builds, so that a fresh clone is not a cold build.
 export ODRADEK_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/odradek
 export CARGO_TARGET_DIR ?= $(ODRADEK_CACHE)/target
-export CARGO_TERM_PROGRESS_WHEN ?= never
+
+# Begins a line that calls a function of this file, which has all selections of packages.
+BUILD = . tools/checks/build.sh &&
+# The brokers as they are shipped, for what compares a speed with a goal. The names of more programs may follow.
+DIST_BUILD = $(BUILD) build_dist odradek odradek-broker
 
 .PHONY: run
 run: setup-base ## Builds and starts a broker on this machine (odradek dev); ends with Ctrl-C.
-	cargo build --release --locked -p odradek
-	@exec $(CARGO_TARGET_DIR)/release/odradek dev $(ARGS)
+	@$(BUILD) build_dev
+	@exec $(CARGO_TARGET_DIR)/debug/odradek dev $(ARGS)
 
 .PHONY: test
-test: setup-test ## All quick tests: unit, property, codec, crash, real clients, the console in Chromium, operator on a real API server.
-	tools/checks/test
+test: setup-test ## All quick tests: unit, simulation, real clients, the console in Chromium, the operator on a real API server; ARGS=name.
+	tools/checks/test $(ARGS)
 
 ##@ Models, simulation and fuzzing
 
 .PHONY: model
 model: setup-base ## Searches the states of the coordination model, up to ODRADEK_STATES for each of its bounds.
-	cargo test --locked --release -p odradek-sim --test model -- --ignored --nocapture
+	$(BUILD) cargo_test_optimised --test sim -- --ignored --nocapture model::
 
 .PHONY: log-model
 log-model: setup-base ## Compares 100,000 random histories of a log with its model, with a fault at any file operation; finds the planted bugs.
-	ODRADEK_LOG_SEEDS=$(or $(SEEDS),0..100000) cargo test --locked --release -p odradek-log --features planted-bugs --test model -- --nocapture
+	$(BUILD) ODRADEK_LOG_SEEDS=$(or $(SEEDS),0..100000) cargo_test_optimised --test log -- --nocapture model:: --skip cleaner::
 
 .PHONY: sim
 sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every planted mistake; 10,000 of whole clusters.
-	ODRADEK_SEEDS=$(or $(SEEDS),0..10000) cargo test --locked --release -p odradek-sim --test quorum -- --include-ignored --nocapture
-	ODRADEK_CLUSTER_SEEDS=$(or $(SEEDS),0..10000) cargo test --locked --release -p odradek-sim --test cluster -- --nocapture
+	$(BUILD) ODRADEK_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --include-ignored --nocapture quorum::
+	$(BUILD) ODRADEK_CLUSTER_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture cluster::
 
 .PHONY: sim-mistakes
 sim-mistakes: setup-base ## Looks for every planted mistake of replicas and controller in histories of clusters; ODRADEK_MISTAKE=part of a name.
-	cargo test --locked --release -p odradek-sim --test cluster -- --ignored --nocapture
+	$(BUILD) cargo_test_optimised --test sim -- --ignored --nocapture cluster::
 
 .PHONY: fuzz
 fuzz: setup-base ## Runs each fuzz target for FUZZ_SECONDS (default 60); ARGS=names of targets, or --help.
@@ -53,70 +57,93 @@ E2E_IMAGES = $(SERVER_IMAGES) $(if $(filter --include-ignored,$(ARGS))$(findstri
 LATER_MINORS = 1 $(if $(filter --include-ignored updates%,$(ARGS)),2)
 LATER_VERSIONS = $(foreach later,$(LATER_MINORS),$(shell awk -F'[".]' '/^version = /{print $$2 "." $$3+$(later) ".0"}' Cargo.toml))
 
-# Selects the packages and features of `make test`, so that no dependency is compiled again. The simulation has a test `cluster` too.
-E2E_TESTS = cargo test --locked --workspace --exclude odradek-sim --features odradek-wire/java,odradek-e2e/kubernetes
+# With E2E_CLUSTER=kind the scenarios and the demo run on kind, and need none of the tools for our own nodes (docs/kind.md).
+ON_KIND = $(filter kind,$(E2E_CLUSTER))
+SETUP_CLUSTER = $(if $(ON_KIND),setup-clients setup-images,setup-e2e)
+AS_ROOT = $(if $(ON_KIND),tools/kind/as-root)
 
-.PHONY: e2e
-e2e: setup-e2e ## Scenarios on a real multi-node Kubernetes with real pods; ARGS=name, or --include-ignored for the long ones too.
+.PHONY: kind
+kind: ## Three brokers on a kind cluster, for clients on this machine; needs only Docker, kind, kubectl and Helm (docs/kind.md).
+	@tools/kind/up
+
+.PHONY: kind-down
+kind-down: ## Removes the cluster of `make kind` with its records.
+	@tools/kind/down
+
+# Images with the programs of `make test`. This version is the last, so that its programs stay in the build folder.
+.PHONY: e2e-images
+e2e-images: setup-images
 	for version in $(LATER_VERSIONS); do \
 		ODRADEK_VERSION=$$version tools/checks/test-programs; \
 		ODRADEK_VERSION=$$version ODRADEK_PROFILE=debug tools/release/images $(SERVER_IMAGES); \
 	done
 	tools/checks/test-programs
 	ODRADEK_PROFILE=debug tools/release/images $(E2E_IMAGES)
-	ODRADEK_BROKER_BIN=$(CARGO_TARGET_DIR)/debug/odradek-broker \
-	$(E2E_TESTS) --test site --test teardown --test brokers --test cluster -- --test-threads=1 $(ARGS)
+
+.PHONY: e2e
+e2e: setup-e2e e2e-images ## Scenarios on a real multi-node Kubernetes with real pods; ARGS=name, or --include-ignored for the long ones too.
+	$(if $(filter-out -%,$(ARGS)),,$(BUILD) cargo_test --test e2e -- --ignored --test-threads=1 site:: teardown::)
+	$(BUILD) use_programs debug && cargo_test --test outages --test scenarios -- $(ARGS)
+
+.PHONY: e2e-kind
+e2e-kind: setup-clients e2e-images ## The scenarios that kind can serve; lists the others with the reason. Linux only; ARGS as for e2e.
+	tools/setup/tool pause-image >/dev/null
+	$(BUILD) E2E_CLUSTER=kind E2E_KUBECONFIG= cargo_test --test scenarios \
+		--config 'target."cfg(unix)".runner = ["$(CURDIR)/tools/kind/as-root"]' -- $(ARGS)
 
 .PHONY: check-outages
 check-outages: setup-test ## Brokers, API server and network fail in every way we know, while clients write; ARGS=name.
-	cargo build --quiet --locked --release -p odradek-broker
-	ODRADEK_BROKER_BIN=$(CARGO_TARGET_DIR)/release/odradek-broker \
-	$(E2E_TESTS) --test site --test brokers -- $(or $(ARGS),--include-ignored)
+	$(DIST_BUILD)
+	$(if $(ARGS),,$(BUILD) cargo_test --test e2e -- --ignored site::)
+	$(BUILD) use_programs dist && ODRADEK_CHECK_GOALS=1 cargo_test --test outages -- $(or $(ARGS),--include-ignored)
 
 .PHONY: demo
-demo: setup-e2e ## Three brokers on a real Kubernetes are changed, killed and drained under load; KEEP=1 leaves it up.
-	$(MAKE) --no-print-directory images IMAGES="$(SERVER_IMAGES)"
-	cargo run --quiet --locked -p odradek-e2e --bin odradek-demo
+demo: $(SETUP_CLUSTER) ## Three brokers on a real Kubernetes are changed, killed and drained under load; KEEP=1 leaves it up; E2E_CLUSTER=kind.
+	tools/checks/test-programs
+	ODRADEK_PROFILE=debug tools/release/images $(SERVER_IMAGES)
+	tools/setup/tool pause-image >/dev/null
+	$(AS_ROOT) $(CARGO_TARGET_DIR)/debug/odradek-demo
 
 .PHONY: demo-down
 demo-down: ## Removes what KEEP=1 make demo left up, also when that was killed.
-	cargo run --quiet --locked -p odradek-e2e --bin odradek-demo -- --down
+	test -x $(CARGO_TARGET_DIR)/debug/odradek-demo || tools/checks/test-programs
+	$(AS_ROOT) $(CARGO_TARGET_DIR)/debug/odradek-demo --down
 
 ##@ Checks with Kafka's clients and tools
 
 .PHONY: check-clients
 check-clients: setup-clients ## 10,000 records with Java's console tools, kcat and librdkafka, each codec; franz-go, if there is Go.
-	tools/checks/clients
+	tools/checks/run clients $(ARGS)
 
 .PHONY: check-failover
 check-failover: setup-clients ## Three brokers, 20 kills, librdkafka and Java's client: nothing acknowledged is lost.
-	tools/checks/failover
+	tools/checks/run failover $(ARGS)
 
 .PHONY: check-clients-failover
 check-clients-failover: setup-clients ## Five clients with default settings, 20 kills: how long their partitions stand still; ARGS=--help for more.
-	cargo build --quiet --locked --release -p odradek-broker -p odradek-failover
-	ODRADEK_BROKER_BIN=$(or $(ODRADEK_BROKER_BIN),$(CARGO_TARGET_DIR)/release/odradek-broker) \
-	ODRADEK_FAILOVER_WRITERS="$$(tools/setup/failover-writers)" $(CARGO_TARGET_DIR)/release/odradek-failover $(ARGS)
+	$(DIST_BUILD) odradek-failover
+	$(BUILD) use_programs dist && \
+	ODRADEK_FAILOVER_WRITERS="$$(tools/setup/failover-writers)" $(CARGO_TARGET_DIR)/dist/odradek-failover $(ARGS)
 
 .PHONY: check-tools
 check-tools: setup-clients ## Kafka's administration tools against three brokers and three of Kafka's, outputs compared.
-	tools/checks/tools
+	tools/checks/run tools $(ARGS)
 
 .PHONY: check-ecosystem
 check-ecosystem: setup-ecosystem ## Kafka Connect between two databases, and MirrorMaker 2, while brokers are killed.
-	tools/checks/ecosystem
+	tools/checks/run ecosystem $(ARGS)
 
 .PHONY: check-migration
 check-migration: setup-migration ## Move topics, users and running clients from Apache Kafka and back, by the commands of docs/migrate.md.
-	tools/checks/ecosystem migration
+	tools/checks/run migration $(ARGS)
 
 .PHONY: check-exactly-once
 check-exactly-once: setup-exactly-once ## Transactions of Kafka Streams, Java's client, librdkafka and franz-go, while clients and brokers are killed.
-	tools/checks/exactly-once
+	tools/checks/run exactly-once $(ARGS)
 
 .PHONY: check-exactly-once-frameworks
 check-exactly-once-frameworks: setup-frameworks ## Transactions of Apache Flink, Spring and Kafka Connect, whose processes fail.
-	tools/checks/exactly-once frameworks
+	tools/checks/run exactly-once-frameworks $(ARGS)
 
 .PHONY: check-upgrade
 check-upgrade: setup-clients ## Upgrades three brokers of an earlier version under load, and raises the feature level; FROM=commit.
@@ -124,24 +151,29 @@ check-upgrade: setup-clients ## Upgrades three brokers of an earlier version und
 
 ##@ Other checks, and benchmarks
 
-# The build that is shipped, for what compares a speed with a goal. One selection of packages, so that each is compiled once.
-DIST_BUILD = cargo build --quiet --locked --profile dist --features odradek/jemalloc \
-	-p odradek -p odradek-broker -p odradek-broker-loss -p odradek-bench -p odradek-isolation --bin odradek --bin odradek-broker
-
 .PHONY: check-isolation
 check-isolation: setup-base ## Attacks a broker with every request, with and without an account, while other clients are measured; ARGS=--help for more.
-	$(DIST_BUILD) --bin odradek-isolation
-	ODRADEK_BIN=$(or $(ODRADEK_BIN),$(CARGO_TARGET_DIR)/dist/odradek) \
-	ODRADEK_BROKER_BIN=$(or $(ODRADEK_BROKER_BIN),$(CARGO_TARGET_DIR)/dist/odradek-broker) \
-	$(CARGO_TARGET_DIR)/dist/odradek-isolation $(ARGS)
+	$(DIST_BUILD) odradek-isolation
+	$(BUILD) use_programs dist && $(CARGO_TARGET_DIR)/dist/odradek-isolation $(ARGS)
+
+# The scenarios on Kubernetes that call `goals::check`.
+SCENARIOS_WITH_GOALS = default_clients_hardly_notice_killed_brokers a_repeatedly_killed_broker_returns_soon \
+	the_status_says_what_is_lost failing_clusters_delay_no_other
+
+.PHONY: check-speed
+check-speed: setup-e2e images ## The goals for speed and memory that `make test` and `make e2e` do not enforce; needs an idle machine.
+	$(BUILD) cargo_test_optimised --test runtime --test server -- --ignored --nocapture --test-threads=1
+	$(BUILD) use_programs dist && for scenario in $(SCENARIOS_WITH_GOALS); do \
+		ODRADEK_CHECK_GOALS=1 cargo_test --test scenarios -- $$scenario; \
+	done
 
 .PHONY: check-monitoring
 check-monitoring: setup-test ## A real Prometheus scrapes brokers and operator: dashboards, alerts with real faults, the cost of a scrape; ARGS=name.
-	tools/checks/monitoring $(ARGS)
+	tools/checks/run monitoring $(ARGS)
 
 .PHONY: check-gitops
 check-gitops: setup-test ## Argo CD's health script and Flux's kstatus judge ten life cycles; the samples, Kustomize, kubectl diff; ARGS=name.
-	$(E2E_TESTS) --test api_server_gitops -- --include-ignored --nocapture --test-threads=1 $(ARGS)
+	tools/checks/run gitops $(ARGS)
 
 .PHONY: check-console
 check-console: setup-console ## The console in Chromium: keyboard, hostile records, accounts, layout, failures, speed; ARGS=name, or --help.
@@ -149,19 +181,16 @@ check-console: setup-console ## The console in Chromium: keyboard, hostile recor
 
 .PHONY: bench
 bench: setup-bench ## Measures Odradek beside Apache Kafka in one run and prints the ratios; ARGS=--help for more.
-	$(DIST_BUILD) --bin odradek-bench --bin odradek-broker-loss
-	ODRADEK_BIN=$(or $(ODRADEK_BIN),$(CARGO_TARGET_DIR)/dist/odradek) \
-	ODRADEK_BROKER_BIN=$(or $(ODRADEK_BROKER_BIN),$(CARGO_TARGET_DIR)/dist/odradek-broker) \
+	$(DIST_BUILD) odradek-bench odradek-broker-loss
+	$(BUILD) use_programs dist && \
 	ODRADEK_BROKER_LOSS_BIN=$(or $(ODRADEK_BROKER_LOSS_BIN),$(CARGO_TARGET_DIR)/dist/odradek-broker-loss) \
 	$(CARGO_TARGET_DIR)/dist/odradek-bench $(ARGS)
 
 ##@ Images and releases
 
-# `odradek` is built by itself, as by `make run`, so that the features of its dependencies do not change the other programs.
 .PHONY: image-programs
 image-programs: setup-base
-	cargo build --quiet --locked --release $(addprefix -p ,$(SERVER_IMAGES))
-	$(if $(filter odradek,$(IMAGES)),cargo build --quiet --locked --release -p odradek)
+	$(BUILD) build_dist $(IMAGES)
 
 .PHONY: images
 images: setup-images image-programs ## Builds the container images and prints their sizes.
@@ -188,24 +217,28 @@ check-release: setup-release ## Checks the folder of `make release`: paths, a ba
 # The part `kubernetes` of `make check-release`.
 .PHONY: check-release-on-kubernetes
 check-release-on-kubernetes: setup-e2e
-	E2E_CLUSTER=own E2E_KUBECONFIG= ODRADEK_RELEASE="$(abspath $(RELEASE))" \
-	$(E2E_TESTS) --test cluster -- a_release_is_installed_from_a_registry
+	$(BUILD) E2E_CLUSTER=own E2E_KUBECONFIG= ODRADEK_RELEASE="$(abspath $(RELEASE))" \
+	cargo_test --test scenarios -- a_release_is_installed_from_a_registry
 
 ##@ Source tree
 
 .PHONY: generate
 generate: ## Generates the CRDs, the CRD chart and manifests/install.yaml from the Rust types; files for GitOps; dashboards and manifests/monitoring.yaml.
-	cargo run --quiet --locked -p odradek-crds --example generate
-	cargo run --quiet --locked -p odradek-crds --example generate_gitops
-	cargo run --quiet --locked -p odradek-monitoring --example generate_monitoring
+	$(BUILD) build_programs odradek-generate
+	$(CARGO_TARGET_DIR)/debug/odradek-generate
 
 .PHONY: lint
-lint: setup-lint ## Format, clippy with warnings denied, licences and sources of dependencies, spelling, TOML, shell scripts.
+lint: setup-lint ## Format, clippy with warnings denied, licences and sources of dependencies, spelling, TOML, shell scripts, workflows.
 	cargo fmt --all --check
-	cargo clippy --quiet --locked --workspace --all-targets -- -D warnings
+	cargo clippy --locked --workspace --lib --bins --tests --examples --test '*' -- -D warnings
 	tools/checks/deny
 	tools/checks/text
 	tools/checks/shell
+	"$$(tools/setup/tool actionlint)"
+
+.PHONY: check-advisories
+check-advisories: setup-lint ## Known vulnerabilities of dependencies; downloads their database.
+	tools/checks/deny advisories
 
 .PHONY: format
 format: ## Formats the code.

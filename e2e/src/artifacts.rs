@@ -7,8 +7,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use crate::tools;
-
 /// Saves the log files of a cluster whose start failed.
 pub(crate) fn save_of_failed_start(own: &Path, components: &Path) -> Result<PathBuf> {
     let folder = new_folder("start")?;
@@ -18,8 +16,8 @@ pub(crate) fn save_of_failed_start(own: &Path, components: &Path) -> Result<Path
 
 /// Creates a folder with a unique name in `E2E_ARTIFACTS`, or in `target/e2e-failures` of the checkout.
 pub(crate) fn new_folder(name: &str) -> Result<PathBuf> {
-    let parent =
-        env::var_os("E2E_ARTIFACTS").map_or_else(|| tools::project_root().join("target/e2e-failures"), PathBuf::from);
+    let parent = env::var_os("E2E_ARTIFACTS")
+        .map_or_else(|| odradek_harness::checkout().join("target/e2e-failures"), PathBuf::from);
     fs::create_dir_all(&parent)?;
     Ok(tempfile::Builder::new().prefix(&format!("{name}-")).tempdir_in(parent)?.keep())
 }

@@ -101,4 +101,4 @@ pub fn token_keys() -> Result<(String, String)> {
 
 /// Timeout for the start of kube-apiserver, etcd or a node. A start takes 4 s on two idle cores, and compilers
 /// may run at the same time.
-pub const START_TIMEOUT: Duration = Duration::from_secs(90);
+pub const START_TIMEOUT: Duration = Duration::from_mins(3);

@@ -9,14 +9,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::Api;
 use tempfile::{NamedTempFile, TempDir};
 use tokio::process::Command;
 
 use crate::cluster::Cluster;
 use crate::command::output;
-use crate::tools;
+use crate::{network, tools};
 
 /// A JVM starts within 2 s, or within 10 s while compilers run. The first rebalance of a group takes another 3 s.
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -28,16 +28,17 @@ pub struct Clients<'a> {
     jars: PathBuf,
     /// The files in the Secret of a User.
     files: Option<TempDir>,
-    is_outside: bool,
+    /// The number of the node whose network the clients use; `None` for the network of this machine.
+    node: Option<u8>,
 }
 
 impl<'a> Clients<'a> {
     pub async fn new(cluster: &'a Cluster, bootstrap: &str) -> Result<Self> {
-        let mut command = Command::new(tools::project_root().join("tools/setup/clients.sh"));
+        let mut command = Command::new(odradek_harness::checkout().join("tools/setup/clients.sh"));
         command.arg("--jars");
         let jars = PathBuf::from(output(command, TIMEOUT).await?.trim_end());
         ensure!(jars.is_dir(), "Apache Kafka's jars are missing: run tools/setup/install clients");
-        Ok(Self { cluster, bootstrap: bootstrap.to_owned(), jars, files: None, is_outside: false })
+        Ok(Self { cluster, bootstrap: bootstrap.to_owned(), jars, files: None, node: Some(1) })
     }
 
     /// Clients that know nothing but the files in the Secret of a User.
@@ -56,7 +57,14 @@ impl<'a> Clients<'a> {
     /// The same clients outside of the cluster, with the network of this machine and another bootstrap address.
     #[must_use]
     pub fn outside(self, bootstrap: &str) -> Self {
-        Self { is_outside: true, bootstrap: bootstrap.to_owned(), ..self }
+        Self { node: None, bootstrap: bootstrap.to_owned(), ..self }
+    }
+
+    /// The same clients on the node of a pod, from which no NetworkPolicy protects the pod.
+    pub async fn on_node_of(self, namespace: &str, pod: &str) -> Result<Self> {
+        let pod = Api::<Pod>::namespaced(self.cluster.client(), namespace).get(pod).await?;
+        let node = pod.spec.and_then(|spec| spec.node_name).context("the pod has no node")?;
+        Ok(Self { node: Some(network::node_number(&node)?), ..self })
     }
 
     /// The settings for Java's clients.
@@ -66,7 +74,10 @@ impl<'a> Clients<'a> {
     }
 
     fn command(&self, program: impl AsRef<OsStr>) -> Result<Command> {
-        let mut command = if self.is_outside { Command::new(program) } else { self.cluster.client_command(program)? };
+        let mut command = match self.node {
+            Some(node) => self.cluster.client_command_on(node, program)?,
+            None => Command::new(program),
+        };
         if let Some(files) = &self.files {
             command.current_dir(files.path());
         }
@@ -85,7 +96,7 @@ impl<'a> Clients<'a> {
     /// A Java tool that gets a file with [`Clients::java_settings`] and others.
     pub fn java_without_settings(&self, class: &str) -> Result<Command> {
         let mut command = self.command(tools::system("java")?)?;
-        let logging = tools::project_root().join("tools/setup/jars/log4j2.xml");
+        let logging = odradek_harness::checkout().join("tools/setup/jars/log4j2.xml");
         command
             .args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"])
             .arg(format!("-Dlog4j2.configurationFile={}", logging.display()))

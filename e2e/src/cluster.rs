@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A Kubernetes cluster that runs pods: the cluster of `E2E_KUBECONFIG`, or else one made by kind if a container
-//! engine works, or else three nodes in three zones, made of real components on this machine. Everything that was
+//! A Kubernetes cluster that runs pods: the cluster of `E2E_KUBECONFIG`, or else one made by kind with
+//! `E2E_CLUSTER=kind`, or else three nodes in three zones, made of real components on this machine. Everything that was
 //! created is removed at the end, also of an interrupted run. The next start removes what a killed run left.
 
 use std::env;
@@ -14,7 +14,7 @@ use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Node as NodeObject;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
-use odradek_client_tests::Process;
+use odradek_harness::Process;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
@@ -25,7 +25,7 @@ use crate::control_plane::{ControlPlane, ControlPlaneOptions};
 use crate::daemon::DaemonCommand;
 use crate::given::GivenCluster;
 use crate::host_lock::HostLock;
-use crate::kind::{self, KindCluster};
+use crate::kind::KindCluster;
 use crate::leftovers::Remover;
 use crate::node::Node;
 use crate::wait::until;
@@ -38,15 +38,19 @@ const TOOL_TIMEOUT: Duration = Duration::from_mins(1);
 /// The zones of the nodes, in their order.
 const ZONES: [&str; 3] = ["a", "b", "c"];
 
-/// What this machine can reach of a cluster. Each value includes the previous ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Reach {
-    /// The API server.
-    Api,
-    /// The network and the processes of the pods.
-    Pods,
-    /// The nodes, which this crate started, with their names, zones and images.
-    Nodes,
+/// What a scenario requires of a cluster. Our own nodes have all of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// Only requests to Kubernetes.
+    ApiServer,
+    /// The nodes `node-1` to `node-3` in three zones on this machine, with their network and processes.
+    LocalNodes,
+    /// Local nodes whose volumes have the size of their claim, and can grow.
+    SizedVolumes,
+    /// Local nodes that enforce no NetworkPolicy.
+    IgnoredPolicies,
+    /// A control plane and container runtimes that this crate has started.
+    OwnComponents,
 }
 
 /// A running cluster.
@@ -79,17 +83,17 @@ struct OwnCluster {
 }
 
 impl Cluster {
-    /// Uses the cluster of `E2E_KUBECONFIG`, or starts one. `E2E_CLUSTER=own` disables kind.
+    /// Uses the cluster of `E2E_KUBECONFIG`, or starts one.
     pub async fn start() -> Result<Self> {
         let given = env::var_os("E2E_KUBECONFIG").filter(|given| !given.is_empty());
         let (source, kubeconfig) = if let Some(given) = given {
             let given = GivenCluster::prepare(Path::new(&given)).await?;
             let kubeconfig = given.kubeconfig().to_owned();
             (Source::Given(given), kubeconfig)
-        } else if env::var_os("E2E_CLUSTER").is_none_or(|choice| choice != "own") && kind::works().await {
+        } else if tools::uses_kind()? {
             let host_lock = HostLock::acquire().await?;
             let workspace = Workspace::create("kind")?;
-            let cluster = KindCluster::create(workspace.path(), &ZONES, host_lock).await?;
+            let cluster = KindCluster::create(workspace.path(), host_lock).await?;
             resolver(workspace.path(), cluster.dns())?;
             let kubeconfig = cluster.kubeconfig().to_owned();
             (Source::Kind(cluster, workspace), kubeconfig)
@@ -102,12 +106,18 @@ impl Cluster {
         Ok(Self { source, kubeconfig, client })
     }
 
-    /// What this machine can reach of the cluster.
-    pub fn reach(&self) -> Reach {
-        match &self.source {
-            Source::Given(_) => Reach::Api,
-            Source::Kind(..) => Reach::Pods,
-            Source::Own(_) => Reach::Nodes,
+    /// Why the cluster cannot serve a scenario with this need; `None` if it can.
+    pub fn lacks(&self, need: Need) -> Option<&'static str> {
+        match (&self.source, need) {
+            (Source::Own(_), _) | (_, Need::ApiServer) | (Source::Kind(..), Need::LocalNodes) => None,
+            (Source::Given(_), _) => Some("the nodes of E2E_KUBECONFIG are not on this machine"),
+            (Source::Kind(..), Need::SizedVolumes) => Some("kind's volumes are folders with the size of the disk"),
+            (Source::Kind(..), Need::IgnoredPolicies) => {
+                Some("kind enforces NetworkPolicies, and the scenario's policy excludes its own clients")
+            }
+            (Source::Kind(..), Need::OwnComponents) => {
+                Some("kind's etcd and containerd are not under the test's control")
+            }
         }
     }
 
@@ -134,6 +144,13 @@ impl Cluster {
         }
     }
 
+    pub(crate) fn kind(&self) -> Option<&KindCluster> {
+        match &self.source {
+            Source::Kind(cluster, _) => Some(cluster),
+            Source::Given(_) | Source::Own(_) => None,
+        }
+    }
+
     /// A client with every right.
     pub fn client(&self) -> Client {
         self.client.clone()
@@ -154,7 +171,7 @@ impl Cluster {
         }
     }
 
-    /// Pulls an image on every node, as [`Node::pull`] does. Only for nodes on this machine.
+    /// Pulls an image on every node, as [`Node::pull`] does. Only for our own nodes.
     pub async fn pull(&self, image: &str, hosts: &Path) -> Result<()> {
         let nodes = self.own().context("the nodes are not on this machine")?.nodes.lock().await;
         try_join_all(nodes.iter().map(|node| node.pull(image, hosts))).await.map(drop)
@@ -162,7 +179,7 @@ impl Cluster {
 
     /// A kubectl command for this cluster.
     pub fn kubectl_command<A: AsRef<OsStr>>(&self, arguments: impl IntoIterator<Item = A>) -> Result<Command> {
-        let mut command = Command::new(tools::kubernetes("kubectl")?);
+        let mut command = Command::new(tools::kubectl()?);
         command.env("KUBECONFIG", &self.kubeconfig).args(arguments);
         Ok(command)
     }
@@ -182,7 +199,7 @@ impl Cluster {
 
     /// A helm command for this cluster.
     pub fn helm_command<A: AsRef<OsStr>>(&self, arguments: impl IntoIterator<Item = A>) -> Result<Command> {
-        let mut command = Command::new(tools::built("helm")?);
+        let mut command = Command::new(tools::helm()?);
         command.env("KUBECONFIG", &self.kubeconfig).args(arguments);
         Ok(command)
     }
@@ -195,10 +212,15 @@ impl Cluster {
     /// A command on this machine with the network and DNS of a pod, so that clients need no image. Fails for a
     /// given cluster.
     pub fn client_command(&self, program: impl AsRef<OsStr>) -> Result<Command> {
+        self.client_command_on(1, program)
+    }
+
+    /// As [`Self::client_command`], in the network of this node, counted from 1.
+    pub fn client_command_on(&self, node: u8, program: impl AsRef<OsStr>) -> Result<Command> {
         let (namespace, folder) = match &self.source {
             Source::Given(_) => bail!("this machine cannot reach the pod network of the cluster of E2E_KUBECONFIG"),
-            Source::Kind(cluster, workspace) => (cluster.network(), workspace.path()),
-            Source::Own(own) => (network::node_namespace(1), own.workspace.path()),
+            Source::Kind(cluster, workspace) => (cluster.network(node), workspace.path()),
+            Source::Own(own) => (network::node_namespace(node), own.workspace.path()),
         };
         let launcher = daemon::launcher(Some(&namespace))?;
         let mut command = Command::new(&launcher[0]);
@@ -231,12 +253,23 @@ impl Cluster {
 
     /// Stops a node permanently. Only for nodes on this machine.
     pub async fn lose_node(&self, name: &str) -> Result<()> {
+        if let Some(kind) = self.kind() {
+            return kind.lose_node(network::node_number(name)?).await;
+        }
         let nodes = self.own().context("the nodes are not on this machine")?.nodes.lock().await;
         nodes.iter().filter(|node| node.name() == name).try_for_each(Node::lose_power)
     }
 
+    /// Cuts a node off from the network, or connects it again. Only for nodes on this machine.
+    pub async fn set_node_connected(&self, node: u8, connected: bool) -> Result<()> {
+        match self.kind() {
+            Some(kind) => kind.set_node_connected(node, connected).await,
+            None => network::set_node_connected(node, connected).await,
+        }
+    }
+
     /// Deletes the data of etcd and starts a new control plane, which the nodes join. They keep their images and the
-    /// folders of their volumes. Only for nodes on this machine.
+    /// folders of their volumes. Only for our own nodes.
     pub async fn lose_control_plane(&self) -> Result<()> {
         let own = self.own().context("the control plane is not on this machine")?;
         let mut plane = own.plane.lock().await;
@@ -248,12 +281,12 @@ impl Cluster {
         wait_until_ready(&mut nodes, &self.client).await
     }
 
-    /// The folder with the logs of components and pods. Only for nodes on this machine.
+    /// The folder with the logs of components and pods. Only for our own nodes.
     pub fn folder(&self) -> Option<&Path> {
         self.own().map(|own| own.workspace.path())
     }
 
-    /// The folder with one log per component. Only for nodes on this machine.
+    /// The folder with one log per component. Only for our own nodes.
     pub fn component_logs(&self) -> Option<&Path> {
         self.own().map(|own| own.logs.as_path())
     }

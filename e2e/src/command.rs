@@ -7,7 +7,7 @@ use std::process::{Command as StdCommand, Output, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use odradek_client_tests::wait_with_deadline;
+use odradek_harness::wait_with_deadline;
 use tokio::process::Command;
 
 use crate::tools;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use kube::Client;
 use kube::api::GetParams;
-use odradek_client_tests::{Process, ports};
+use odradek_harness::{Process, ports};
 use rustix::process::Signal;
 
 use crate::certificates::{Authority, Identity, START_TIMEOUT, token_keys};

@@ -13,7 +13,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::{ControllerMetrics, controller_metrics};
+use odradek_harness::{ControllerMetrics, controller_metrics};
 
 use crate::wait::until;
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
-use odradek_client_tests::Process;
+use odradek_harness::Process;
 
 use crate::tools;
 

@@ -38,6 +38,11 @@ pub async fn save(cluster: &Cluster, name: &str) -> Result<PathBuf> {
     if let Some(own) = cluster.folder() {
         save_logs(own, cluster.component_logs(), &folder)?;
     }
+    if let Some(kind) = cluster.kind()
+        && let Err(error) = kind.export_logs(&folder.join("nodes")).await
+    {
+        fs::write(folder.join("nodes-incomplete.txt"), format!("{error:#}\n"))?;
+    }
     let requests = async {
         for (file, arguments) in REPORTS {
             fs::write(folder.join(file), kubectl(cluster, arguments).await)?;

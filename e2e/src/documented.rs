@@ -24,7 +24,7 @@ pub struct DocumentedCommands {
 impl DocumentedCommands {
     /// Reads a page. Its commands use this namespace unless they name another one.
     pub async fn new(cluster: &Cluster, page: &str, namespace: &str) -> Result<Self> {
-        let path = tools::project_root().join("docs").join(page);
+        let path = odradek_harness::checkout().join("docs").join(page);
         let page = std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
         let folder = tempfile::tempdir()?;
         let config = folder.path().join("kubeconfig");
@@ -44,7 +44,7 @@ impl DocumentedCommands {
 
     /// Runs other commands in the same way.
     pub async fn run_text(&self, commands: &str) -> Result<String> {
-        let kubectl = tools::kubernetes("kubectl")?;
+        let kubectl = tools::kubectl()?;
         let folders =
             kubectl.parent().map(|folder| folder.as_os_str().to_owned()).into_iter().chain(env::var_os("PATH"));
         let mut command = Command::new("bash");

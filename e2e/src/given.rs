@@ -56,7 +56,7 @@ impl GivenCluster {
         let selector = scenario_namespaces();
         self.kubectl(&["delete", "namespaces", "--selector", &selector, "--timeout=180s"]).await?;
         for release in ["odradek-operator", "odradek-crds"] {
-            let mut command = Command::new(tools::built("helm")?);
+            let mut command = Command::new(tools::helm()?);
             command.env("KUBECONFIG", &self.kubeconfig);
             command.args(["uninstall", release, "--namespace", OPERATOR_NAMESPACE, "--ignore-not-found", "--wait"]);
             output(command, TIMEOUT).await?;
@@ -82,7 +82,7 @@ impl GivenCluster {
     }
 
     async fn kubectl(&self, arguments: &[&str]) -> Result<String> {
-        let mut command = Command::new(tools::kubernetes("kubectl")?);
+        let mut command = Command::new(tools::kubectl()?);
         command.env("KUBECONFIG", &self.kubeconfig).args(arguments);
         output(command, TIMEOUT).await
     }

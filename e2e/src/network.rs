@@ -28,6 +28,11 @@ pub fn node_name(node: u8) -> String {
     format!("node-{node}")
 }
 
+/// The inverse of [`node_name`].
+pub fn node_number(name: &str) -> Result<u8> {
+    Ok(name.trim_start_matches("node-").parse()?)
+}
+
 /// The address of a node.
 pub fn node_address(node: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 90, 0, 10 + node)

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use odradek_client_tests::Process;
+use odradek_harness::Process;
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::process::Command;

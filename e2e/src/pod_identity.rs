@@ -12,7 +12,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Namespace, ServiceAccount};
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use kube::api::{Api, PostParams};
-use odradek_client_tests::BrokerHost;
+use odradek_harness::BrokerHost;
 use serde_json::json;
 
 use crate::control_plane::ControlPlane;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use kube::api::{Api, Patch, PatchParams};
+use kube::api::{Api, GetParams, Patch, PatchParams, Request};
 use odradek_crds::Cluster as ClusterResource;
 use rustix::process::Pid;
 use serde_json::{Value, json};
@@ -15,8 +15,8 @@ pub use crate::namespaces::{OPERATOR_NAMESPACE, scenario_namespaces};
 
 use crate::cluster::Cluster;
 use crate::namespaces::labelled_namespace;
+use crate::rights;
 use crate::wait::until;
-use crate::{rights, tools};
 
 /// The version of this checkout: the tag of its images, and `spec.version`.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -29,10 +29,13 @@ pub fn later_version(minors: u32) -> String {
 
 /// Timeout until a broker is ready, which takes seconds on an idle machine.
 pub const READY_TIMEOUT: Duration = Duration::from_mins(3);
+/// The API server ends a request after this time too.
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The archive of an image of a version, written by `make e2e` or `make images`.
 pub fn image_archive(name: &str, version: &str) -> Result<PathBuf> {
-    let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| tools::project_root().join("target"), PathBuf::from);
+    let target =
+        env::var_os("CARGO_TARGET_DIR").map_or_else(|| odradek_harness::checkout().join("target"), PathBuf::from);
     let archive = target.join(format!("images/{name}-{version}.tar"));
     ensure!(archive.is_file(), "{} is missing: run make images", archive.display());
     Ok(archive)
@@ -45,7 +48,7 @@ pub fn image_archives(version: &str) -> Result<[PathBuf; 2]> {
 
 /// A chart's folder.
 pub fn chart(name: &str) -> PathBuf {
-    tools::project_root().join("charts").join(name)
+    odradek_harness::checkout().join("charts").join(name)
 }
 
 /// Imports the images of the operator and the broker of a version on every node.
@@ -175,10 +178,25 @@ pub async fn edit_cluster(cluster: &Cluster, namespace: &str, name: &str, spec: 
     edited.metadata.generation.context("the API server gives every Cluster a generation")
 }
 
-/// An object as JSON. Fails if the object does not exist.
+/// An object as JSON, by the name of its kind for kubectl. Fails if the object does not exist. Waits call this many times
+/// a second; with kubectl, each of them would keep a processor busy.
 pub async fn object(cluster: &Cluster, namespace: &str, kind: &str, name: &str) -> Result<Value> {
-    let text = cluster.kubectl(["get", kind, name, "--namespace", namespace, "--output", "json"]).await?;
-    serde_json::from_str(&text).context("parsing the output of kubectl")
+    let (api, plural) = match kind {
+        "pod" => ("api/v1", "pods"),
+        "pvc" => ("api/v1", "persistentvolumeclaims"),
+        "service" => ("api/v1", "services"),
+        "statefulset" => ("apis/apps/v1", "statefulsets"),
+        "lease" => ("apis/coordination.k8s.io/v1", "leases"),
+        "networkpolicy" => ("apis/networking.k8s.io/v1", "networkpolicies"),
+        "role" => ("apis/rbac.authorization.k8s.io/v1", "roles"),
+        _ => (
+            "apis/odradek.dev/v1alpha1",
+            kind.strip_suffix(".odradek.dev").with_context(|| format!("unknown kind {kind}"))?,
+        ),
+    };
+    let request = Request::new(format!("/{api}/namespaces/{namespace}/{plural}")).get(name, &GetParams::default())?;
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, cluster.client().request(request)).await;
+    response.context("the API server does not respond")?.with_context(|| format!("getting {kind} {name}"))
 }
 
 /// The id of the broker that holds the controller Lease.

@@ -27,7 +27,7 @@ pub const STORAGE_CLASS: &str = "local";
 const PROVISIONER: &str = "odradek.dev/e2e-local";
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// Timeout for mounting a file system in memory.
-const MOUNT_TIMEOUT: Duration = Duration::from_secs(10);
+const MOUNT_TIMEOUT: Duration = Duration::from_mins(1);
 /// Polling is simpler than a watch, and there are few claims and volumes.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

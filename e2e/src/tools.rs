@@ -5,28 +5,42 @@
 use std::collections::BTreeMap;
 use std::env;
 use std::io::{Read as _, Seek as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use odradek_client_tests::wait_with_deadline;
+use anyhow::{Context, Result, bail, ensure};
+use odradek_harness::{checkout, wait_with_deadline};
 
 /// The longest build takes 7 minutes on 2 cores, and may have to wait for that of another process.
 const BUILD_TIMEOUT: Duration = Duration::from_mins(30);
 
-/// The root of the repository.
-pub fn project_root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the manifest of this crate lies in a folder of the project")
+/// Whether `E2E_CLUSTER` asks for kind instead of our own nodes.
+pub fn uses_kind() -> Result<bool> {
+    match env::var("E2E_CLUSTER").unwrap_or_default().as_str() {
+        "kind" => Ok(true),
+        "own" | "" => Ok(false),
+        other => bail!("E2E_CLUSTER is {other:?}, and has to be kind or own"),
+    }
 }
 
-/// The path of a Kubernetes component, such as `kube-apiserver`. All components are one binary with several names.
+/// The path of kubectl. With kind it comes from PATH, so that no component of Kubernetes has to be installed.
+pub fn kubectl() -> Result<PathBuf> {
+    if uses_kind()? { system("kubectl") } else { kubernetes("kubectl") }
+}
+
+/// The path of Helm, from the same source as [`kubectl`].
+pub fn helm() -> Result<PathBuf> {
+    if uses_kind()? { system("helm") } else { built("helm") }
+}
+
+/// The path of a Kubernetes component, such as `kube-apiserver`.
 pub fn kubernetes(component: &str) -> Result<PathBuf> {
-    Ok(built("kubernetes")?.with_file_name(component))
+    Ok(built("kubernetes")?.join(component))
 }
 
-/// The path of a tool that `tools/setup/tool` builds from locked Go modules.
+/// The path that `tools/setup/tool` prints, after it has downloaded or built a missing tool.
 pub fn built(name: &str) -> Result<PathBuf> {
     static KNOWN: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
     // Locked during the build, so that other threads wait for it.
@@ -35,7 +49,7 @@ pub fn built(name: &str) -> Result<PathBuf> {
         return Ok(path.clone());
     }
     let mut printed_to = tempfile::tempfile()?;
-    let mut command = Command::new(project_root().join("tools/setup/tool"));
+    let mut command = Command::new(checkout().join("tools/setup/tool"));
     // Standard error shows the progress.
     command.arg(name).stdin(Stdio::null()).stdout(printed_to.try_clone()?).stderr(Stdio::inherit());
     let mut child = command.spawn().context("running tools/setup/tool")?;

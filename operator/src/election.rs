@@ -242,9 +242,10 @@ mod tests {
         let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", silent.local_addr().unwrap()).parse().unwrap();
         let client = Client::try_from(kube::Config::new(address)).unwrap();
-        let begun = Instant::now();
-        let reason = Election::new(client, "odradek-system", "odradek-operator", "me").renew_until_lost().await;
+        let mut election = Election::new(client, "odradek-system", "odradek-operator", "me");
+        // Compares the order of two timers, which a busy machine does not change.
+        let before_expiry = LEASE_DURATION.checked_sub(RETRY_PERIOD).unwrap();
+        let reason = tokio::time::timeout(before_expiry, election.renew_until_lost()).await.unwrap();
         assert!(reason.contains("cannot renew the Lease"), "{reason}");
-        assert!(begun.elapsed() < LEASE_DURATION.checked_sub(RETRY_PERIOD).unwrap(), "{:?}", begun.elapsed());
     }
 }

@@ -14,19 +14,13 @@ browser_packages() {
 
 # fetch_browser_packages FOLDER: all packages, complete or not at all. None of their installation scripts runs.
 fetch_browser_packages() {
-  local folder="$1" log="$cache/logs/browser-packages.log" started=$SECONDS
+  local folder="$1"
   [ -d "$folder" ] && return
-  mkdir -p "$cache/logs"
-  say "downloading the npm packages of the browser checks, once"
   rm -rf "$folder.new"
   mkdir -p "$folder.new"
   cp "$root"/tests/browser/package*.json "$folder.new/"
-  if ! (cd "$folder.new" && npm ci --ignore-scripts --no-audit --no-fund) >"$log" 2>&1 </dev/null; then
-    tail -n 20 "$log" >&2
-    fail "npm could not download the packages of the browser checks; the whole log is $log"
-  fi
+  (cd "$folder.new" && step npm "downloading the packages of the browser checks" npm ci --ignore-scripts --no-audit --no-fund)
   mv "$folder.new" "$folder"
-  say "downloaded the npm packages in $((SECONDS - started)) s"
 }
 
 install_browser() {

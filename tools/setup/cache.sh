@@ -37,3 +37,36 @@ locked() {
     "$@"
   ) 9>"$cache/locks/$name"
 }
+
+# Seconds between two lines of progress.
+progress_interval=10
+
+# report_progress WHAT LOG PID: print the time and the last line of LOG at intervals, until the process PID ends.
+report_progress() {
+  local started=$SECONDS reported=$SECONDS
+  while sleep 1 2>&- && kill -0 "$3" 2>/dev/null; do
+    ((SECONDS - reported >= progress_interval)) || continue
+    reported=$SECONDS
+    say "  $1, $((SECONDS - started)) s: $(tail -n 1 "$2" | tr -d '[:cntrl:]' | cut -c1-80)"
+  done
+}
+
+# step NAME WHAT COMMAND...: run COMMAND with its output in the log NAME, and show its progress. After a failure, show the end
+# of the log and return COMMAND's status. `set -e` does not apply within COMMAND.
+step() {
+  local name="$1" what="$2" log="$cache/logs/$1.log" caller=$BASHPID started=$SECONDS reporter status=0
+  shift 2
+  mkdir -p "$cache/logs"
+  say "$what"
+  report_progress "$name" "$log" "$caller" >/dev/null 9>&- &
+  reporter=$!
+  "$@" >"$log" 2>&1 </dev/null || status=$?
+  kill "$reporter" 2>/dev/null || true
+  if [ "$status" -eq 0 ]; then
+    say "  $name: done in $((SECONDS - started)) s"
+  else
+    tail -n 20 "$log" >&2
+    say "$what failed; the whole log is $log"
+  fi
+  return "$status"
+}

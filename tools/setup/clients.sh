@@ -45,22 +45,15 @@ clients_jar() {
 
 # fetch_jars FOLDER WHAT PART...: the jars of all parts, complete or not at all.
 fetch_jars() {
-  local folder="$1" what="$2" log="$cache/logs/jars.log" started=$SECONDS part
+  local folder="$1" what="$2" part
   shift 2
   [ -d "$folder" ] && return
-  mkdir -p "$cache/logs"
-  say "downloading the jars of $what from Maven Central, once"
   rm -rf "$folder.new"
-  : >"$log"
   for part in "$@"; do
-    if ! mvn -q -B -f "$setup/jars/$part/pom.xml" dependency:copy-dependencies \
-      -DincludeScope=runtime -DoutputDirectory="$folder.new/$part" >>"$log" 2>&1 </dev/null; then
-      tail -n 20 "$log" >&2
-      fail "Maven could not download the jars of $what; the whole log is $log"
-    fi
+    step jars "downloading the jars of $what from Maven Central: $part" mvn -B -f "$setup/jars/$part/pom.xml" \
+      dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$folder.new/$part"
   done
   mv "$folder.new" "$folder"
-  say "downloaded $(find "$folder" -name '*.jar' | wc -l) jars in $((SECONDS - started)) s"
 }
 
 install_clients() {

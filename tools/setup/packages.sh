@@ -76,15 +76,9 @@ install_from_debian() {
 }
 
 apt_install() {
-  local log="$cache/logs/apt.log"
-  mkdir -p "$cache/logs"
-  say "installing from Debian: $*"
   # Ended from outside, it still puts the policy back.
   trap 'restore_services "$services_policy"; exit 1' INT TERM HUP
-  if ! services_off "$services_policy" install_from_debian "$@" >"$log" 2>&1 </dev/null; then
-    tail -n 20 "$log" >&2
-    fail "installing $* failed; the whole log is $log"
-  fi
+  step apt "installing from Debian: $*" services_off "$services_policy" install_from_debian "$@"
 }
 
 # packages_present: install what `need` found missing, or say how to get it and fail.

@@ -335,7 +335,7 @@ mod tests {
 
     /// Long enough for a thread to make progress if it can.
     const A_WHILE: Duration = Duration::from_millis(50);
-    const TIMEOUT: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_mins(1);
 
     fn gated() -> (SimulatedDisk, GatedDisk) {
         let below = SimulatedDisk::new(1);

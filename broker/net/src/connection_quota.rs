@@ -283,11 +283,11 @@ mod tests {
 
     #[tokio::test]
     async fn the_oldest_idle_connection_of_the_address_with_most_is_displaced() {
+        let started = Instant::now();
         let quota = ConnectionQuota::new(MAX);
         let (victim, client) = admit(&quota, "10.0.0.1").await;
         let (_first, first) = admit(&quota, "10.0.0.2").await;
         let (_second, second) = admit(&quota, "10.0.0.2").await;
-        let started = Instant::now();
         let (third, _) = admit(&quota, "10.0.0.3").await;
         assert!(started.elapsed() >= TIME_TO_SEND, "the clients have some time");
         assert!(third.is_ok() && is_evicted(&first) && !is_evicted(&second) && !is_evicted(&client));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! States that are hard to reach with a real operator. `operator/tests/commands` has the others.
+//! States that are hard to reach with a real operator. `operator/tests/operator/commands` has the others.
 use serde_json::{Value, json};
 
 use super::*;

@@ -12,15 +12,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use odradek_e2e::clients::Clients;
-use odradek_e2e::cluster::{Cluster, Reach};
+use odradek_e2e::cluster::{Cluster, Need};
 use odradek_e2e::cluster_history::ClusterHistory;
-use odradek_e2e::command::output;
+use odradek_e2e::command::{output, system};
 use odradek_e2e::host_lock::{DEMO, HostLock};
 use odradek_e2e::interruption::Interruption;
 use odradek_e2e::load::Load;
 use odradek_e2e::wait::until;
 use odradek_e2e::workspace::Workspace;
-use odradek_e2e::{diagnosis, leftovers, product, tools};
+use odradek_e2e::{diagnosis, kind, leftovers, product, tools};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 
@@ -126,7 +126,11 @@ async fn remove_kept() -> Result<()> {
         let left = leftovers::find(&folder);
         ensure!(left.is_empty(), "parts of the cluster remain:\n{}", left.join("\n"));
     }
-    for kind in ["cluster", "control-plane"] {
+    // Without a running Docker, no cluster of kind runs either.
+    if tools::system("kind").is_ok() && system("docker", ["info"]).await.is_ok() {
+        kind::delete()?;
+    }
+    for kind in ["cluster", "control-plane", "kind"] {
         Workspace::remove_abandoned(kind)?;
     }
     println!("no test cluster remains on this machine");
@@ -165,7 +169,7 @@ async fn run(done: Option<&Path>) -> Result<()> {
 async fn stay(cluster: &Cluster, done: &Path, interruption: &mut Interruption) -> Result<()> {
     println!("\nThe cluster keeps running. To explore it:");
     println!("  export KUBECONFIG={}", cluster.kubeconfig().display());
-    println!("  alias kubectl={}", tools::kubernetes("kubectl")?.display());
+    println!("  alias kubectl={}", tools::kubectl()?.display());
     println!("  kubectl get odc,odt,pods -A");
     println!("To remove it:\n  make demo-down");
     File::create(done)?;
@@ -179,7 +183,7 @@ async fn stay(cluster: &Cluster, done: &Path, interruption: &mut Interruption) -
 
 async fn demonstrate(cluster: &Cluster) -> Result<()> {
     ensure!(
-        cluster.reach() >= Reach::Pods,
+        cluster.lacks(Need::LocalNodes).is_none(),
         "the demonstration needs a cluster whose pods this machine can reach: unset E2E_KUBECONFIG"
     );
     for archive in product::image_archives(product::VERSION)? {
@@ -233,7 +237,7 @@ async fn demonstrate(cluster: &Cluster) -> Result<()> {
     load.wait_for(RECORDS_PER_SECOND as usize).await?;
     change_under_load(cluster, &mut load).await?;
 
-    let read = clients.kcat(&["-q", "-C", "-t", TOPIC, "-c", "3", "-f", "partition %p, offset %o: %s\n"])?;
+    let read = clients.kcat(&["-q", "-C", "-t", TOPIC, "-c", "3", "-f", "partition %p, offset %o: %s\\n"])?;
     step("Read a few records with kcat (librdkafka)", read).await?;
     let checked = load.finish().await?;
     println!(
@@ -272,7 +276,10 @@ async fn change_under_load(cluster: &Cluster, load: &mut Load<'_>) -> Result<()>
     step("Give the node back", cluster.kubectl_command(["uncordon", "node-2"])?).await?;
     step("Wait for its broker", wait_for_cluster(cluster)?).await?;
     print_gap(load, begun)?;
-    let events = ["get", "events", "-n", NAMESPACE, "--field-selector", "involvedObject.kind=Cluster"];
+    // Without the event for each object that the operator has written.
+    let selector = "--field-selector=involvedObject.kind=Cluster,reason!=Created,reason!=Updated";
+    let columns = "--output=custom-columns=REASON:.reason,MESSAGE:.message";
+    let events = ["get", "events", "-n", NAMESPACE, selector, "--sort-by=.metadata.creationTimestamp", columns];
     step("Show what the operator did", cluster.kubectl_command(events)?).await?;
     Ok(())
 }
@@ -323,7 +330,13 @@ fn as_typed(command: &Command) -> String {
         let class = words.iter().position(|word| word.starts_with("org.apache.kafka")).unwrap_or(1);
         words.drain(1..class);
     }
-    words.join(" ")
+    words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
+}
+
+/// A word as a shell needs it.
+fn quoted(word: &str) -> String {
+    let is_plain = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=,".contains(c));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 fn indented(text: &str) -> String {

@@ -5,7 +5,8 @@
 use crate::figures::{Goal, Measure};
 use crate::load;
 use anyhow::{Result, ensure};
-use odradek_client_tests::{Broker, Flavor, StartOptions, native};
+use odradek_client_tests::native;
+use odradek_harness::{Broker, Flavor, StartOptions};
 use serde::Serialize;
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -12,7 +12,8 @@ pub(crate) mod transactions;
 
 use crate::{load, say};
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::{BrokerProcesses, ClusterOptions, Flavor, native};
+use odradek_client_tests::native;
+use odradek_harness::{BrokerProcesses, ClusterOptions, Flavor};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use std::time::{Duration, Instant};
 

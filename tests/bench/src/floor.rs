@@ -5,7 +5,7 @@
 use crate::machine::pin_this_thread;
 use anyhow::{Context, Result, anyhow};
 use crc_fast::CrcAlgorithm;
-use odradek_client_tests::ProcessUsage;
+use odradek_harness::ProcessUsage;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};

@@ -2,7 +2,8 @@
 //! The clients of the benchmark: librdkafka with the same settings for all brokers.
 
 use anyhow::{Result, anyhow, ensure};
-use odradek_client_tests::{Random, native};
+use odradek_client_tests::native;
+use odradek_harness::Random;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::error::KafkaError;

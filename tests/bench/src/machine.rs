@@ -109,7 +109,7 @@ fn java() -> Result<String> {
 
 /// From the name of the broker's jar.
 fn kafka_version() -> Result<String> {
-    let jars = odradek_client_tests::apache_kafka_classpath()?;
+    let jars = odradek_harness::apache_kafka_classpath()?;
     let mut names = jars.iter().filter_map(|jar| jar.file_stem()?.to_str());
     let version = names.find_map(|name| name.strip_prefix("kafka_")?.split('-').nth(1));
     Ok(version.context("no jar of Apache Kafka's broker")?.to_owned())

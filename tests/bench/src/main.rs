@@ -19,7 +19,7 @@ use anyhow::{Context, Result};
 use clap::{Parser, ValueEnum};
 use cluster::{catch_up, failover, overload, partitions, replication, stall, transactions};
 use figures::Measure;
-use odradek_client_tests::Flavor;
+use odradek_harness::Flavor;
 use std::fmt::Debug;
 use std::time::Instant;
 

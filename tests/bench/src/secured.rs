@@ -4,8 +4,8 @@
 
 use crate::figures::{Goal, Measure};
 use anyhow::{Context, Result};
-use odradek_client_tests::tools::TOPICS;
-use odradek_client_tests::{Broker, Flavor, JavaTools, StartOptions, TLS_AND_SCRAM};
+use odradek_harness::tools::TOPICS;
+use odradek_harness::{Broker, Flavor, JavaTools, StartOptions, TLS_AND_SCRAM};
 use serde::Serialize;
 
 const TOPIC: &str = "secured";

@@ -42,7 +42,7 @@ struct Step {
 }
 
 pub(crate) fn measure(quick: bool) -> Result<(Vec<String>, Vec<Measure>)> {
-    let binary = odradek_client_tests::program("odradek-broker-loss", "ODRADEK_BROKER_LOSS_BIN")?;
+    let binary = odradek_harness::program("odradek-broker-loss", "ODRADEK_BROKER_LOSS_BIN")?;
     let mut command = Command::new(&binary);
     if quick {
         command.args(["--partitions", "10000", "--runs", "1"]);

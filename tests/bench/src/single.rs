@@ -6,7 +6,8 @@ use crate::machine::pin_this_thread;
 use crate::warm_up::{self, WarmUp};
 use crate::{floor, load};
 use anyhow::{Context, Result};
-use odradek_client_tests::{Broker, Flavor, StartOptions, native};
+use odradek_client_tests::native;
+use odradek_harness::{Broker, Flavor, StartOptions};
 use serde::Serialize;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -74,7 +75,7 @@ struct Run {
 pub(crate) fn measure(plan: &SingleBrokerPlan, alone: bool) -> Result<Vec<Measure>> {
     // Build the binary and find the jars before pinning and measuring.
     drop(Broker::prepare(Flavor::Odradek, StartOptions::default())?);
-    odradek_client_tests::apache_kafka_classpath()?;
+    odradek_harness::apache_kafka_classpath()?;
     if let Some((_, client)) = &plan.pinning {
         pin_this_thread(client)?;
     }

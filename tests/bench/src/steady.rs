@@ -4,7 +4,7 @@
 
 use crate::load;
 use anyhow::{Result, ensure};
-use odradek_client_tests::Random;
+use odradek_harness::Random;
 use rdkafka::ClientContext;
 use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};

@@ -5,7 +5,7 @@
 use crate::figures::Spread;
 use crate::say;
 use anyhow::Result;
-use odradek_client_tests::Flavor;
+use odradek_harness::Flavor;
 use std::time::{Duration, Instant};
 
 /// Brokers remove the files of a deleted topic after a second. With the default of a minute, the rounds of a warm-up would

@@ -55,10 +55,10 @@ export async function serve(handler, port = 0) {
 
 const usedPorts = new Set();
 
-/** A free port for a program that cannot choose one. It is below the kernel's range for outgoing connections. */
+/** A free port for a program that cannot choose one. It is below those of tests/harness and of the kernel. */
 export async function freePort() {
   for (let attempt = 0; attempt < 1000; attempt++) {
-    const port = randomInt(20_000, 32_000);
+    const port = randomInt(10_000, 20_000);
     const server = usedPorts.has(port) ? null : await serve(undefined, port).catch(() => null);
     if (!server) continue;
     await once(server.close(), "close");

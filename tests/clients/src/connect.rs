@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A worker of Kafka Connect, and MirrorMaker 2, as processes.
 
-use crate::http::{self, Response};
-use crate::jars::{connect_classpath, connect_plugins};
-use crate::process::Process;
-use crate::{ports, programs};
 use anyhow::{Context, Result, bail, ensure};
+use odradek_harness::http::{self, Response};
+use odradek_harness::jars::{connect_classpath, connect_plugins};
+use odradek_harness::{Process, ports, programs};
 use serde_json::Value;
 use std::fmt::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};

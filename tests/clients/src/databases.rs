@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! PostgreSQL and MariaDB as processes, and their command line clients. Must not depend on Kafka.
 
-use crate::jars::postgres_programs;
-use crate::ports;
-use crate::process::{Process, launched_by, log_tail};
 use anyhow::{Context, Result, bail, ensure};
+use odradek_harness::jars::postgres_programs;
+use odradek_harness::{Process, launched_by, log_tail, ports};
 use rustix::process::Signal;
 use std::ffi::OsString;
 use std::fs::File;

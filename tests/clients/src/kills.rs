@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Three brokers of which one after another is killed, while other programs use them. Must not depend on the clients.
 
-use crate::{BrokerProcesses, ClusterOptions, Flavor};
 use anyhow::{Context, Result, anyhow};
+use odradek_harness::{BrokerProcesses, ClusterOptions, Flavor};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 

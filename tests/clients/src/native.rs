@@ -10,7 +10,6 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::message::DeliveryResult;
 use rdkafka::message::Message;
-use rdkafka::metadata::MetadataPartition;
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientContext, TopicPartitionList};
@@ -34,18 +33,6 @@ pub fn configuration(bootstrap: &str) -> ClientConfig {
         // Errors are returned as results. By default librdkafka also prints each refused connection.
         .set("log_level", "0");
     configuration
-}
-
-/// Whether the broker returns metadata within a second.
-pub(crate) fn answers_metadata(bootstrap: &str) -> bool {
-    brokers_known_to(bootstrap) > 0
-}
-
-/// The number of brokers in the metadata of a broker; 0 if it does not respond within a second.
-pub(crate) fn brokers_known_to(bootstrap: &str) -> usize {
-    let client: Result<BaseConsumer, _> = configuration(bootstrap).create();
-    let metadata = client.and_then(|client| client.fetch_metadata(Some("__no_such_topic"), Duration::from_secs(1)));
-    metadata.map_or(0, |metadata| metadata.brokers().len())
 }
 
 /// Creates a topic with one replica of each partition.
@@ -379,38 +366,4 @@ fn replicas_in_sync_by(broker: &str, topic: &str, partitions: i32) -> Result<Vec
             Ok((partition.replicas().len(), partition.isr().len()))
         })
         .collect()
-}
-
-/// Waits until all replicas of all partitions are in sync in the metadata of each broker. Returns how long that took.
-///
-/// # Errors
-/// This takes longer than `limit`; with a broker and a partition that is not in sync.
-pub fn wait_until_in_sync(bootstrap: &str, limit: Duration) -> Result<Duration> {
-    let begun = Instant::now();
-    for broker in bootstrap.split(',') {
-        while let Some(partition) = partition_not_in_sync(broker) {
-            ensure!(begun.elapsed() < limit, "not in sync within {limit:?}, according to {broker}: {partition}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
-    }
-    Ok(begun.elapsed())
-}
-
-/// Describes a partition that is not in sync in the metadata of a broker.
-fn partition_not_in_sync(broker: &str) -> Option<String> {
-    let metadata = (configuration(broker).create::<BaseConsumer>())
-        // A new client knows only this broker.
-        .and_then(|client| client.fetch_metadata(None, Duration::from_secs(5)));
-    let metadata = match metadata {
-        Ok(metadata) => metadata,
-        Err(error) => return Some(format!("no metadata: {error}")),
-    };
-    let topics = metadata.topics().iter();
-    let mut partitions = topics.flat_map(|topic| topic.partitions().iter().map(|partition| (topic.name(), partition)));
-    let is_behind = |(_, partition): &(&str, &MetadataPartition)| {
-        partition.leader() < 0 || partition.isr().len() < partition.replicas().len()
-    };
-    let (topic, partition) = partitions.find(is_behind)?;
-    let (id, leader, replicas, isr) = (partition.id(), partition.leader(), partition.replicas(), partition.isr());
-    Some(format!("{topic}-{id}: leader {leader}, replicas {replicas:?}, in sync {isr:?}"))
 }

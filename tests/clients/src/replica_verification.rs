@@ -2,9 +2,9 @@
 //! Apache Kafka's `kafka-replica-verification`, which reads all replicas from their brokers and compares them
 //! batch by batch. It has its own JVM, because it never exits by itself.
 
-use crate::jars::{apache_kafka_classpath, java};
-use crate::tools::REPLICA_VERIFICATION;
 use anyhow::{Context, Result, bail, ensure};
+use odradek_harness::jars::{apache_kafka_classpath, java};
+use odradek_harness::tools::REPLICA_VERIFICATION;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 use std::sync::mpsc::channel;

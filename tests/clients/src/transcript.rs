@@ -6,8 +6,8 @@
 //! Error texts may differ. Of a failed tool only the exit status, each line up to the first colon, and the names
 //! of exceptions are compared. Must not depend on single tools.
 
-use crate::ToolRun;
 use anyhow::{Context, Result, bail, ensure};
+use odradek_harness::ToolRun;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 

@@ -5,7 +5,8 @@
 use crate::writer::{Client, Writer};
 use crate::{Fault, say};
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::{BrokerProcesses, ClusterOptions, Flavor, native};
+use odradek_client_tests::native;
+use odradek_harness::{BrokerProcesses, ClusterOptions, Flavor};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
@@ -188,7 +189,7 @@ fn leaders(bootstrap: &str, writers: &[Writer]) -> Result<Vec<Vec<i32>>> {
     let client: BaseConsumer = native::configuration(bootstrap).create()?;
     let mut leaders = Vec::new();
     for writer in writers {
-        let metadata = client.fetch_metadata(Some(&writer.topic), Duration::from_secs(10))?;
+        let metadata = client.fetch_metadata(Some(&writer.topic), Duration::from_secs(30))?;
         let topic = metadata.topics().first().context("the topic exists")?;
         let mut of_topic = vec![-1; topic.partitions().len()];
         for partition in topic.partitions() {

@@ -7,7 +7,7 @@ mod writer;
 
 use anyhow::{Result, ensure};
 use clap::{Parser, Subcommand, ValueEnum};
-use odradek_client_tests::Flavor;
+use odradek_harness::Flavor;
 use std::process::ExitCode;
 use std::time::Duration;
 use writer::Client;
@@ -103,7 +103,7 @@ fn check(arguments: &Arguments) -> Result<()> {
         Output::Json => print(&serde_json::to_string_pretty(&gaps)?),
     }
     let exceeded = match (arguments.fault, arguments.longest) {
-        (Fault::Kill, longest) => report::exceeded(&gaps, Some(report::MEDIAN_LIMIT), longest.unwrap_or(LONGEST_GAP)),
+        (Fault::Kill, longest) => report::exceeded(&gaps, Some(report::MAX_MEDIAN), longest.unwrap_or(LONGEST_GAP)),
         (Fault::Pause, longest) => report::exceeded(&gaps, None, longest.unwrap_or(f64::INFINITY)),
     };
     ensure!(exceeded.is_empty(), "limits were exceeded:\n  {}", exceeded.join("\n  "));

@@ -7,7 +7,7 @@ use crate::writer::Client;
 use std::fmt::Write as _;
 
 /// Limit of the median after kills, in seconds. The client's own pause is added ([`Client::back_off`]).
-pub(crate) const MEDIAN_LIMIT: f64 = 0.15;
+pub(crate) const MAX_MEDIAN: f64 = 0.15;
 /// With fewer kills the median says little.
 const MEDIAN_KILLS: usize = 5;
 

@@ -9,7 +9,7 @@
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
-use odradek_client_tests::{Process, apache_kafka_classpath};
+use odradek_harness::{Process, apache_kafka_classpath, checkout};
 use rdkafka::ClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::message::{DeliveryResult, Message as _};
@@ -80,7 +80,7 @@ impl Client {
     }
 
     fn command(self) -> Result<Command> {
-        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("writers");
+        let sources = checkout().join("tests/failover/writers");
         Ok(match self {
             Self::Python => {
                 let mut command = Command::new(installed("python/bin/python")?);

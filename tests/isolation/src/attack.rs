@@ -18,12 +18,13 @@ use crate::requests::encoded_requests;
 use anyhow::{Context, Result, ensure};
 pub(crate) use controller::ControllerAttack;
 pub(crate) use large_state::LargeState;
+use odradek_harness::launched_by;
 use odradek_wire::ApiKey;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 use std::io::{BufRead, BufReader, Write};
 use std::net::Ipv4Addr;
-use std::process::{Child, ChildStdin, Stdio};
+use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
@@ -188,7 +189,7 @@ impl Attacker {
     /// # Errors
     /// The process cannot be started.
     pub(crate) fn prepare(order: &Order) -> Result<Self> {
-        let mut command = ending_with_this_process(&std::env::current_exe()?)?;
+        let mut command = launched_by(&ending_with_this_process()?, Command::new(std::env::current_exe()?));
         command.args(["attack", &serde_json::to_string(order)?]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.spawn().context("starting an attacker")?;
         let (input, output) = (process.stdin.take(), process.stdout.take());

@@ -4,7 +4,7 @@
 use crate::attack::{Attack, AttackSummary, Attacker, Order};
 use crate::cases::Case;
 use crate::cluster::Cluster;
-use crate::victim::{Measured, Operation, Victim};
+use crate::victim::{Latencies, Measured, Operation, Victim};
 use anyhow::Result;
 use serde::Serialize;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Interval in which the broker's memory is read. It grows by at most a gigabyte a second.
 const MEMORY_INTERVAL: Duration = Duration::from_millis(10);
 /// Timeout for the end of an attacker after its time.
-const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
+const FINISH_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// What was measured in a case.
 #[derive(Clone, Debug, Serialize)]
@@ -32,11 +32,11 @@ pub(crate) struct Outcome {
 ///
 /// # Errors
 /// The check itself fails, not the broker under attack.
-pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64) -> Result<Outcome> {
+pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64, latencies: Latencies) -> Result<Outcome> {
     let order = |attack| Order { attack, sources: case.sources.clone(), seconds };
     let mut attacker = case.attack.clone().map(order).map(|order| Attacker::prepare(&order)).transpose()?;
     let mut cluster = start()?;
-    let victims = case.victims.iter().map(|operation| Victim::prepare(*operation, &cluster.endpoints));
+    let victims = case.victims.iter().map(|operation| Victim::prepare(*operation, &cluster.endpoints, latencies));
     let victims: Vec<Victim> = victims.collect::<Result<_>>()?;
     let duration = Duration::from_secs(seconds);
     let has_ended = AtomicBool::new(false);
@@ -51,7 +51,12 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64) -> 
         has_ended.store(true, Ordering::Relaxed);
         (measured, memory.join().expect("reading the memory does not panic"))
     });
-    let victims = measured?;
+    let mut victims = measured?;
+    if latencies == Latencies::Printed {
+        for victim in victims.iter_mut().filter(|victim| victim.failures == 0) {
+            victim.exceeded = None;
+        }
+    }
     let attack = attacker.map_or_else(|| Ok(AttackSummary::default()), |attacker| attacker.finish(FINISH_TIMEOUT))?;
     let mut failures: Vec<String> = victims.iter().filter_map(|victim| victim.exceeded.clone()).collect();
     let (memory_mib, limit_mib) = (memory >> 20, cluster.memory_limit >> 20);
@@ -67,7 +72,8 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64) -> 
     }
     failures.extend(cluster.faults());
     if matches!(case.attack, Some(Attack::Controller(_))) {
-        let restarted = cluster.restart().and_then(|()| Victim::prepare(Operation::Produce, &cluster.endpoints));
+        let restarted =
+            cluster.restart().and_then(|()| Victim::prepare(Operation::Produce, &cluster.endpoints, latencies));
         failures.extend(restarted.err().map(|error| format!("after a restart: {error:#}")));
     }
     Ok(Outcome { name: case.name.clone(), victims, memory_mib, attack, failures })

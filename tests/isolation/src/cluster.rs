@@ -6,32 +6,26 @@ use crate::accounts::{
 };
 use crate::connection::{Connection, TlsFiles, connect};
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::{Process, ProcessUsage, http, ports, program};
+use odradek_harness::certificates::{Ca, Validity};
+use odradek_harness::{BrokerBuilder, Process, ProcessUsage, TIMEOUT, TestFolder, http, ports};
 use odradek_wire::messages::{
     AclCreation, AlterUserScramCredentialsRequest, CreatableTopic, CreateAclsRequest, CreateTopicsRequest,
     ScramCredentialUpsertion,
 };
 use odradek_wire::{ErrorCode, Message as _};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustix::process::Signal;
 use serde_json::json;
+use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::{Duration, Instant};
 
 /// `memoryLimitBytes` of the broker. The check fails if the broker uses more, since a pod would be killed.
 pub(crate) const MEMORY_LIMIT: u64 = 512 << 20;
-/// Timeout of a start. Usually it takes less than a second.
-pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout of each request that creates topics and accounts.
-const SETUP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Partitions of [`PUBLIC_TOPIC`]. Responses about it are much larger than requests.
 pub(crate) const PUBLIC_PARTITIONS: i32 = 50;
 /// Topics that only the administrator may see.
 const HIDDEN_TOPICS: i32 = 50;
 const ADMINISTRATOR: &str = "admin";
-const CONFIG_FILE: &str = "broker.yaml";
 
 /// A running cluster. Dropping it kills the process.
 #[derive(Debug)]
@@ -41,20 +35,14 @@ pub(crate) struct Cluster {
     pub(crate) endpoints: Endpoints,
     /// The memory that the process may use.
     pub(crate) memory_limit: u64,
-    pub(crate) folder: tempfile::TempDir,
+    pub(crate) folder: TestFolder,
+    /// `None` for `odradek dev`.
+    pub(crate) builder: Option<BrokerBuilder>,
 }
 
-/// A command that ends with this process, also when this one is killed.
-pub(crate) fn ending_with_this_process(program: &Path) -> Result<Command> {
-    let mut command = Command::new(std::env::current_exe()?);
-    command.args(["child", "--"]).arg(program);
-    Ok(command)
-}
-
-fn start_broker(folder: &Path) -> Result<Process> {
-    let mut command = ending_with_this_process(&program("odradek-broker", "ODRADEK_BROKER_BIN")?)?;
-    command.args(["run", "--config"]).arg(folder.join(CONFIG_FILE));
-    Process::start("odradek-broker", command, &folder.join("broker.log"))
+/// The launcher of a program that ends with this process, also when this one is killed.
+pub(crate) fn ending_with_this_process() -> Result<Vec<OsString>> {
+    Ok(vec![std::env::current_exe()?.into(), "child".into(), "--".into()])
 }
 
 impl Cluster {
@@ -63,7 +51,7 @@ impl Cluster {
     /// # Errors
     /// The binary cannot be built, or the broker does not start in time; with the end of its log.
     pub(crate) fn start() -> Result<Self> {
-        let folder = tempfile::Builder::new().prefix("odradek-isolation-").tempdir()?;
+        let folder = TestFolder::create()?;
         let [scram, plain, certificates, http] =
             ports::free()?.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
         let signed = Certificates::create(folder.path())?;
@@ -74,7 +62,6 @@ impl Cluster {
         let config = json!({
             "clusterId": "isolation",
             "brokerId": 0,
-            "dataFolder": folder.path().join("data"),
             "listeners": [
                 {"name": "scram", "bind": scram, "sasl": {"mechanisms": ["SCRAM-SHA-512"]}},
                 {"name": "plain", "bind": plain, "tls": broker, "sasl": {"mechanisms": ["PLAIN"]}},
@@ -88,15 +75,15 @@ impl Cluster {
                 "super.users": format!("User:CN={ADMINISTRATOR}"),
             },
         });
-        // JSON is YAML.
-        std::fs::write(folder.path().join(CONFIG_FILE), serde_json::to_vec_pretty(&config)?)?;
-        let process = start_broker(folder.path())?;
+        let builder = BrokerBuilder::new(folder.path().join("broker")).launcher(ending_with_this_process()?);
+        builder.configure(config)?;
+        let process = builder.start()?;
         let files = |identity| TlsFiles { authority: signed.authority.clone(), identity: Some(identity) };
         let endpoints = Endpoints { scram, plain, certificates, http, files: files(signed.victim) };
-        let mut cluster = Self { process, endpoints, memory_limit: MEMORY_LIMIT, folder };
+        let mut cluster = Self { process, endpoints, memory_limit: MEMORY_LIMIT, folder, builder: Some(builder) };
         cluster.wait_until_ready()?;
         let tls = files(signed.administrator).load()?;
-        let stream = connect(Ipv4Addr::LOCALHOST, certificates, SETUP_TIMEOUT)?;
+        let stream = connect(Ipv4Addr::LOCALHOST, certificates, TIMEOUT)?;
         set_up(&mut Connection::encrypted(stream, &tls)?).context("creating topics and accounts")?;
         Ok(cluster)
     }
@@ -106,11 +93,9 @@ impl Cluster {
     /// # Errors
     /// The broker does not start in time, or needs more than its memory for that.
     pub(crate) fn restart(&mut self) -> Result<()> {
-        if !self.folder.path().join(CONFIG_FILE).exists() {
-            return Ok(());
-        }
+        let Some(builder) = &self.builder else { return Ok(()) };
         self.process.kill();
-        self.process = start_broker(self.folder.path())?;
+        self.process = builder.start()?;
         self.wait_until_ready()?;
         let (peak, limit) = (self.usage()?.peak_resident_bytes >> 20, self.memory_limit >> 20);
         ensure!(peak <= limit, "memory: {peak} MiB, at most {limit}");
@@ -118,14 +103,10 @@ impl Cluster {
     }
 
     fn wait_until_ready(&mut self) -> Result<()> {
-        let deadline = Instant::now() + START_TIMEOUT;
-        let is_ready = |http| http::request(http, START_TIMEOUT, "GET", "/readyz", "").is_ok_and(|r| r.status == 200);
-        while !is_ready(self.endpoints.http) {
-            self.process.check_running()?;
-            ensure!(Instant::now() < deadline, "not ready within {START_TIMEOUT:?}: {}", self.process.log_tail());
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        Ok(())
+        self.process.eventually(TIMEOUT, || {
+            ensure!(http::get(self.endpoints.http, "/readyz")?.status == 200, "the broker is not ready");
+            Ok(())
+        })
     }
 
     /// The resources that the broker uses.
@@ -173,25 +154,14 @@ struct Certificates {
 
 impl Certificates {
     fn create(folder: &Path) -> Result<Self> {
-        let mut parameters = CertificateParams::new(Vec::new())?;
-        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        parameters.distinguished_name.push(DnType::CommonName, "isolation");
-        let issuer = CertifiedIssuer::self_signed(parameters, KeyPair::generate()?)?;
+        let issuer = Ca::new("isolation")?;
         let authority = folder.join("ca.crt");
         std::fs::write(&authority, issuer.pem())?;
-        let sign = |name: &str, hosts: Vec<String>| -> Result<(PathBuf, PathBuf)> {
-            let mut parameters = CertificateParams::new(hosts)?;
-            parameters.distinguished_name.push(DnType::CommonName, name);
-            let key = KeyPair::generate()?;
-            let files = (folder.join(format!("{name}.crt")), folder.join(format!("{name}.key")));
-            std::fs::write(&files.0, parameters.signed_by(&key, &issuer)?.pem())?;
-            std::fs::write(&files.1, key.serialize_pem())?;
-            Ok(files)
-        };
+        let sign = |name: &str, hosts: &[&str]| issuer.sign(name, hosts, Validity::Always)?.write(folder, name);
         Ok(Self {
-            broker: sign("broker", vec![Ipv4Addr::LOCALHOST.to_string()])?,
-            administrator: sign(ADMINISTRATOR, Vec::new())?,
-            victim: sign(Account::Victim.name(), Vec::new())?,
+            broker: sign("broker", &["127.0.0.1"])?,
+            administrator: sign(ADMINISTRATOR, &[])?,
+            victim: sign(Account::Victim.name(), &[])?,
             authority,
         })
     }

@@ -2,15 +2,14 @@
 //! `odradek dev` in place of `odradek-broker`: the same attacks on the program of developers.
 
 use crate::accounts::Endpoints;
-use crate::cluster::{Cluster, MEMORY_LIMIT, START_TIMEOUT, ending_with_this_process};
+use crate::cluster::{Cluster, MEMORY_LIMIT, ending_with_this_process};
 use crate::connection::TlsFiles;
-use anyhow::{Context, Result, ensure};
-use odradek_client_tests::{Process, ports, program};
+use anyhow::{Context, Result};
+use odradek_harness::{DevBuilder, DevCluster, TestFolder, ports};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::time::Instant;
 
 const RESOURCES: &str = include_str!("dev_cluster.yaml");
 /// The user with a certificate.
@@ -30,27 +29,14 @@ impl Cluster {
     /// # Errors
     /// The binary cannot be built, or is not ready in time; with the end of its log.
     pub(crate) fn start_dev() -> Result<Self> {
-        let folder = tempfile::Builder::new().prefix("odradek-isolation-").tempdir()?;
+        let folder = TestFolder::create()?;
         let file = folder.path().join("cluster.yaml");
         std::fs::write(&file, RESOURCES)?;
         let [http] = ports::free()?.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-        let mut command = ending_with_this_process(&program("odradek", "ODRADEK_BIN")?)?;
-        command.args(["dev", "--no-console", "--listen", "127.0.0.1:0"]);
-        command.args(["--output", "json", "--http", &http.to_string(), "--file"]);
-        command.arg(file).arg("--data-dir").arg(folder.path().join("data"));
-        command.arg("--control").arg(folder.path().join("control"));
-        let mut process = Process::start("odradek dev", command, &folder.path().join("dev.log"))?;
-        let deadline = Instant::now() + START_TIMEOUT;
-        let ready: Ready = loop {
-            // The log has the line among others.
-            let log = std::fs::read_to_string(process.log())?;
-            if let Some(line) = log.split_inclusive('\n').find(|line| line.starts_with('{') && line.ends_with('\n')) {
-                break serde_json::from_str(line).with_context(|| line.to_owned())?;
-            }
-            process.check_running()?;
-            ensure!(Instant::now() < deadline, "not ready within {START_TIMEOUT:?}: {}", process.log_tail());
-            std::thread::sleep(std::time::Duration::from_millis(20));
-        };
+        let dev = DevBuilder::default().launcher(ending_with_this_process()?);
+        let dev = dev.args(["--no-console", "--http", &http.to_string(), "--file"]).args([file]);
+        let DevCluster { process, ready, folder } = dev.start_in(folder)?;
+        let ready: Ready = serde_json::from_value(ready)?;
         let listener = |name: &str| ready.listeners.get(name).copied().with_context(|| format!("{ready:?}"));
         let user = ready.users.get(CERTIFIED).with_context(|| format!("{ready:?}"))?;
         let files =
@@ -62,6 +48,6 @@ impl Cluster {
             http,
             files,
         };
-        Ok(Self { process, endpoints, memory_limit: MEMORY_LIMIT, folder })
+        Ok(Self { process, endpoints, memory_limit: MEMORY_LIMIT, folder, builder: None })
     }
 }

@@ -23,6 +23,7 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 use std::time::Instant;
+use victim::Latencies;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -60,7 +61,7 @@ struct Arguments {
     /// Send each request only once, without other clients, and print what it costs the broker.
     #[arg(long)]
     costs: bool,
-    /// Only the worst attacks, in less than a minute.
+    /// Only the worst attacks, in less than a minute. Prints the latencies without comparing them with their goals.
     #[arg(long, conflicts_with = "separately")]
     short: bool,
     /// Print the names of the attacks.
@@ -130,10 +131,11 @@ fn check(arguments: &Arguments) -> Result<()> {
         return print_costs(arguments, start);
     }
     let seconds = arguments.seconds.unwrap_or(if arguments.short { 2 } else { 5 });
+    let latencies = if arguments.short { Latencies::Printed } else { Latencies::Compared };
     let begun = Instant::now();
     let mut outcomes = Vec::with_capacity(cases.len());
     for (number, case) in cases.iter().enumerate() {
-        let outcome = check::run(case, start, seconds).with_context(|| case.name.clone())?;
+        let outcome = check::run(case, start, seconds, latencies).with_context(|| case.name.clone())?;
         say(&format!("{}/{} {}", number + 1, cases.len(), report::line(&outcome)));
         outcomes.push(outcome);
     }

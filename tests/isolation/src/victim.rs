@@ -8,7 +8,7 @@ use crate::accounts::{Account, Endpoints, PASSWORD, VICTIM_GROUP, VICTIM_TOPIC};
 use crate::connection::{Connection, connect};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use odradek_client_tests::http;
+use odradek_harness::{TIMEOUT, http};
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::messages::{
     ApiVersionsRequest, CreatableTopic, CreateTopicsRequest, OffsetCommitRequest, OffsetCommitRequestPartition,
@@ -57,6 +57,15 @@ pub(crate) enum Operation {
     CertificateLogin,
     /// Sends the kubelet's liveness probe on a connection of its own.
     Livez,
+}
+
+/// What a check does with the latencies. In both cases no operation may fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Latencies {
+    /// They must be within their [`Limit`].
+    Compared,
+    /// For unoptimised builds and busy machines: each step has a generous timeout.
+    Printed,
 }
 
 /// What an operation must achieve.
@@ -112,9 +121,13 @@ impl Operation {
     }
 
     /// The operation as a function, which keeps its connection open if the operation does.
-    fn client(self, endpoints: &Endpoints) -> Result<Run> {
+    fn client(self, endpoints: &Endpoints, latencies: Latencies) -> Result<Run> {
+        let (timeout, probe_timeout) = match latencies {
+            Latencies::Compared => (STEP_TIMEOUT, PROBE_TIMEOUT),
+            Latencies::Printed => (TIMEOUT, TIMEOUT),
+        };
         let endpoints = endpoints.clone();
-        let scram = move || Connection::scram(Ipv4Addr::LOCALHOST, endpoints.scram, Account::Victim, STEP_TIMEOUT);
+        let scram = move || Connection::scram(Ipv4Addr::LOCALHOST, endpoints.scram, Account::Victim, timeout);
         Ok(match self {
             Self::ApiVersions => on_open_connection(scram, request_versions),
             Self::Produce => {
@@ -131,7 +144,7 @@ impl Operation {
                 let tls = endpoints.files.load()?;
                 Box::new(move || {
                     let mut connection =
-                        Connection::before_password(Ipv4Addr::LOCALHOST, endpoints.plain, &tls, STEP_TIMEOUT)?;
+                        Connection::before_password(Ipv4Addr::LOCALHOST, endpoints.plain, &tls, timeout)?;
                     connection.password(Account::Victim.name(), PASSWORD)?;
                     request_versions(&mut connection)
                 })
@@ -139,12 +152,12 @@ impl Operation {
             Self::CertificateLogin => {
                 let tls = endpoints.files.load()?;
                 Box::new(move || {
-                    let stream = connect(Ipv4Addr::LOCALHOST, endpoints.certificates, STEP_TIMEOUT)?;
+                    let stream = connect(Ipv4Addr::LOCALHOST, endpoints.certificates, timeout)?;
                     request_versions(&mut Connection::encrypted(stream, &tls)?)
                 })
             }
             Self::Livez => Box::new(move || {
-                let response = http::request(endpoints.http, PROBE_TIMEOUT, "GET", "/livez", "")?;
+                let response = http::request(endpoints.http, probe_timeout, "GET", "/livez", "")?;
                 ensure!(response.status == 200, "status {}", response.status);
                 Ok(())
             }),
@@ -257,8 +270,8 @@ impl Victim {
     ///
     /// # Errors
     /// It fails, although there is no attack yet.
-    pub(crate) fn prepare(operation: Operation, endpoints: &Endpoints) -> Result<Self> {
-        let mut run = operation.client(endpoints)?;
+    pub(crate) fn prepare(operation: Operation, endpoints: &Endpoints, latencies: Latencies) -> Result<Self> {
+        let mut run = operation.client(endpoints, latencies)?;
         for _ in 0..WARM_UP {
             run().with_context(|| format!("{} before the attack", operation.name()))?;
         }

@@ -19,7 +19,7 @@
 //! decisions before its epoch record is committed, and committed reads. The simulation has them. A controller that
 //! does not step down breaks no property of the model: promises and compare-and-set prevent that.
 //!
-//! `tests/model.rs` has the bounds. `make model` prints of each search how many states there are and whether those
+//! `tests/sim/model.rs` has the bounds. `make model` prints of each search how many states there are and whether those
 //! were all, or else up to how many steps they were.
 
 mod state;
@@ -81,7 +81,7 @@ pub const MAX_LOG: usize = 5;
 /// The highest epoch.
 pub const MAX_EPOCH: usize = 6;
 
-/// A mistake in the protocol, which a search must find. `tests/model.rs` has the section that each contradicts.
+/// A mistake in the protocol, which a search must find. `tests/sim/model.rs` has the section that each contradicts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Mistake {
     /// A broker that is no voter acquires the Lease.

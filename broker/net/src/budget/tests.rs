@@ -82,8 +82,11 @@ async fn dropping_a_charge_wakes_waiting_ones() {
         second.grow(TOTAL).await;
         second.bytes()
     };
-    let both = async { tokio::join!(waiting, async { drop(large) }) };
-    let (bytes, ()) = timeout(SHORT, both).await.expect("woken");
+    tokio::pin!(waiting);
+    assert!(timeout(SHORT, &mut waiting).await.is_err());
+    drop(large);
+    // A future that is ready at its next poll never times out, however slow the machine is.
+    let bytes = timeout(SHORT, waiting).await.expect("woken");
     assert_eq!(bytes, TOTAL);
 }
 

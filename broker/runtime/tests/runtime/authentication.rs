@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use odradek_harness::TIMEOUT;
 use odradek_runtime::RunningBroker;
 use odradek_runtime::config::{SaslConfig, SaslMechanism, ScramMechanism};
 use odradek_wire::ErrorCode;
@@ -125,32 +126,32 @@ async fn unauthenticated_clients_send_little() {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(&(64 * 1024 + 1_u32).to_be_bytes()).await.unwrap();
     assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0);
+    let begun = Instant::now();
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(&frame_of(&ApiVersionsRequest::default(), 0)).await.unwrap();
     response_to::<ApiVersionsRequest>(&mut stream, 0).await;
-    let begun = Instant::now();
-    assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0);
-    assert!((9..=11).contains(&begun.elapsed().as_secs()), "closed after {:?}", begun.elapsed());
+    assert_eq!(tokio::time::timeout(TIMEOUT, stream.read(&mut [0; 8])).await.unwrap().unwrap(), 0);
+    assert!(begun.elapsed().as_secs() >= 9, "closed after {:?}", begun.elapsed());
     broker.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions_are_prolonged_or_expire() {
     let folder = tempfile::tempdir().unwrap();
-    let (broker, address) = start(&folder, &[("connections.max.reauth.ms", "5000")]).await;
+    let (broker, address) = start(&folder, &[("connections.max.reauth.ms", "20000")]).await;
     let mut kept = connect(address).await;
-    assert_eq!(authenticate(&mut kept, "alice").await.session_lifetime_ms, 5000);
+    assert_eq!(authenticate(&mut kept, "alice").await.session_lifetime_ms, 20_000);
     let mut changed = connect(address).await;
     authenticate(&mut changed, "alice").await;
     let mut expired = connect(address).await;
     authenticate(&mut expired, "alice").await;
 
-    tokio::time::sleep(Duration::from_millis(1500)).await;
+    tokio::time::sleep(Duration::from_secs(10)).await;
     assert_eq!(authenticate(&mut kept, "alice").await.error_code, 0);
     let refused = authenticate(&mut changed, "bob").await;
     assert_eq!(refused.error_code, ErrorCode::SaslAuthenticationFailed.code(), "the principal cannot change");
 
-    tokio::time::sleep(Duration::from_millis(3800)).await;
+    tokio::time::sleep(Duration::from_millis(10_300)).await;
     assert!(may_send_requests(&mut kept).await);
     assert!(!may_send_requests(&mut expired).await);
     broker.shutdown().await;

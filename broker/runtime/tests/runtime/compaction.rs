@@ -8,12 +8,11 @@ use std::time::{Duration, Instant};
 
 use crate::support::{BY_NAME, batch, connect, create, fetch_request, now_ms, produce, start_with};
 use bytes::Bytes;
+use odradek_harness::TIMEOUT;
 use odradek_records::{BatchBuilder, BatchOptions, Batches};
 use odradek_wire::client::Connection;
 use odradek_wire::messages::ConfigResourceType;
 use odradek_wire::{Records, requests};
-
-const SOON: Duration = Duration::from_secs(20);
 
 fn keyed(key: &str, value: Option<&[u8]>) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default());
@@ -79,7 +78,7 @@ async fn a_compacted_topic_keeps_the_last_record_of_each_key() {
         if count <= 12 {
             break;
         }
-        assert!(begun.elapsed() < SOON, "the log still has {count} records");
+        assert!(begun.elapsed() < TIMEOUT, "the log still has {count} records");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let begun = Instant::now();
@@ -88,7 +87,7 @@ async fn a_compacted_topic_keeps_the_last_record_of_each_key() {
         checkpoint.is_ok_and(|text| text.lines().any(|line| line.starts_with("t 0 ")))
     };
     while !is_checkpointed() {
-        assert!(begun.elapsed() < SOON, "the cleaned offset is not stored");
+        assert!(begun.elapsed() < TIMEOUT, "the cleaned offset is not stored");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     broker.shutdown().await;
@@ -128,7 +127,7 @@ async fn changed_settings_interrupt_the_waits_of_the_cleaner() {
     set_for_brokers(&mut client, "log.cleaner.io.max.bytes.per.second", "1000000000").await;
     let begun = Instant::now();
     while log_bytes(&partition) > 2 << 20 {
-        assert!(begun.elapsed() < SOON, "the log still has {} bytes", log_bytes(&partition));
+        assert!(begun.elapsed() < TIMEOUT, "the log still has {} bytes", log_bytes(&partition));
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     broker.shutdown().await;

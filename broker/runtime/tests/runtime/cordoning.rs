@@ -6,6 +6,7 @@
 use std::time::{Duration, Instant};
 
 use crate::support::cluster::{Cluster, create, get, metadata};
+use odradek_harness::TIMEOUT;
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{
     ConfigResourceType, CreatableTopic, CreateTopicsRequest, DescribeLogDirsRequest, FindCoordinatorRequest,
@@ -36,7 +37,7 @@ async fn a_cordoned_controller_becomes_an_empty_broker_without_a_vote_until_the_
     let find = FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..FindCoordinatorRequest::default() };
     let begun = Instant::now();
     while client.call(find.clone()).await.unwrap().coordinators[0].error_code != 0 {
-        assert!(begun.elapsed() < Duration::from_secs(15));
+        assert!(begun.elapsed() < TIMEOUT);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 
@@ -62,7 +63,7 @@ async fn a_cordoned_controller_becomes_an_empty_broker_without_a_vote_until_the_
         if view.contains("\"cordoned\":true,\"replicas\":0}") {
             break;
         }
-        assert!(begun.elapsed() < Duration::from_secs(15), "{view}");
+        assert!(begun.elapsed() < TIMEOUT, "{view}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(log_dir(&mut client).await, (path, true));
@@ -70,7 +71,7 @@ async fn a_cordoned_controller_becomes_an_empty_broker_without_a_vote_until_the_
     assert_eq!(create(&mut client, "three").await, 38, "only two brokers can have replicas");
     let topic =
         CreatableTopic { name: "two".into(), num_partitions: 6, replication_factor: 2, ..CreatableTopic::default() };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..CreateTopicsRequest::default() };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
     assert_eq!(client.call(request).await.unwrap().topics[0].error_code, 0);
     let placed = metadata(&mut client, "two").await.topics.remove(0).partitions;
     assert!(placed.iter().all(|partition| !partition.replica_nodes.contains(&(first as i32))), "{placed:?}");

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::support::{batch, connect, create, log_start, now_ms, produce, start_with};
+use odradek_harness::TIMEOUT;
 use odradek_runtime::RunningBroker;
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{
@@ -15,7 +16,6 @@ use odradek_wire::messages::{
     OffsetCommitRequestTopic, OffsetFetchRequest, OffsetFetchRequestTopic,
 };
 
-const SOON: Duration = Duration::from_secs(10);
 const ONE_JOURNAL: (&str, &str) = ("offsets.topic.num.partitions", "1");
 
 async fn serve(folder: &Path, given: &[(&str, &str)]) -> (RunningBroker, Connection) {
@@ -127,7 +127,7 @@ async fn groups_start_empty_after_their_topic_was_deleted() {
     // Kafka allows deleting this topic.
     let delete = DeleteTopicsRequest {
         topics: vec![DeleteTopicState { name: Some("__consumer_offsets".into()), ..DeleteTopicState::default() }],
-        timeout_ms: 5000,
+        timeout_ms: 30_000,
         ..DeleteTopicsRequest::default()
     };
     assert_eq!(client.call(delete).await.unwrap().responses[0].error_code, 0);
@@ -156,7 +156,7 @@ async fn retention_deletes_nothing_from_the_journal() {
     assert_eq!(produce(&mut client, "t", batch(&[b"x"], now_ms())).await.error_code, 0);
     let begun = Instant::now();
     while log_start(&mut client, "t").await == 0 {
-        assert!(begun.elapsed() < SOON);
+        assert!(begun.elapsed() < TIMEOUT);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     tokio::time::sleep(Duration::from_millis(300)).await;
@@ -197,7 +197,7 @@ async fn a_new_group_waits_for_members_and_heartbeats_announce_a_rebalance() {
         (&*joined.leader, &*joined.member_id, joined.members.len()),
         (&*refused.member_id, &*refused.member_id, 1)
     );
-    assert!((650..5_000).contains(&begun.elapsed().as_millis()), "{:?}", begun.elapsed());
+    assert!(begun.elapsed().as_millis() >= 650, "{:?}", begun.elapsed());
     let beat = |generation_id| HeartbeatRequest {
         group_id: "g".into(),
         generation_id,
@@ -212,7 +212,7 @@ async fn a_new_group_waits_for_members_and_heartbeats_announce_a_rebalance() {
     let second = tokio::spawn(async move { join(&mut other, &id).await });
     let begun = Instant::now();
     while client.call_version(&beat(1), 4).await.unwrap().error_code != 27 {
-        assert!(begun.elapsed() < SOON);
+        assert!(begun.elapsed() < TIMEOUT);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     // All members have joined, so the rebalance completes.

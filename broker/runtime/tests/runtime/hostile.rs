@@ -3,15 +3,13 @@
 //! reason, and keeps serving other clients.
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
-use std::time::Duration;
-
 use crate::support::{batch, connect, create, now_ms, produce, start};
 use bytes::{BufMut, BytesMut};
+use odradek_harness::http::get_async;
+use odradek_harness::{TIMEOUT, eventually_async};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-const SECOND: Duration = Duration::from_secs(1);
 
 /// A request frame: size, API key, version, correlation id, null client id, body.
 fn frame(key: i16, version: i16, body: &[u8]) -> Vec<u8> {
@@ -31,15 +29,12 @@ async fn answer_until_close(address: std::net::SocketAddr, bytes: &[u8]) -> Vec<
     stream.write_all(bytes).await.unwrap();
     let mut answer = Vec::new();
     // A reset counts as closed.
-    let _ = timeout(5 * SECOND, stream.read_to_end(&mut answer)).await.expect("the broker closes");
+    let _ = timeout(TIMEOUT, stream.read_to_end(&mut answer)).await.expect("the broker closes");
     answer
 }
 
 async fn metric(http: std::net::SocketAddr, name: &str) -> u64 {
-    let mut stream = TcpStream::connect(http).await.unwrap();
-    stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await.unwrap();
-    let mut text = String::new();
-    stream.read_to_string(&mut text).await.unwrap();
+    let text = get_async(http, "/metrics").await.unwrap().body;
     let line = text.lines().find(|line| line.starts_with(name)).unwrap_or_else(|| panic!("no {name} in {text}"));
     line.rsplit_once(' ').unwrap().1.parse().unwrap()
 }
@@ -49,12 +44,13 @@ async fn idle_connections_keep_no_probe_out() {
     let folder = tempfile::tempdir().unwrap();
     let (broker, _) = start(folder.path()).await;
     let http = broker.http().unwrap();
-    let mut idle = Vec::new();
+    let (mut idle, begun) = (Vec::new(), std::time::Instant::now());
     for _ in 0..100 {
         idle.push(TcpStream::connect(http).await.unwrap());
     }
-    let answer = answer_until_close(http, b"GET /livez HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
-    assert!(answer.starts_with(b"HTTP/1.1 200 OK"), "{}", String::from_utf8_lossy(&answer));
+    // A probe that waited for idle connections to time out would get its response after these 10 s.
+    let probe = timeout(std::time::Duration::from_secs(10).saturating_sub(begun.elapsed()), get_async(http, "/livez"));
+    assert_eq!(probe.await.unwrap().unwrap().status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,8 +86,12 @@ async fn malformed_requests_close_their_connection_and_are_counted() {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(&[0, 0, 0, 100, 0, 18]).await.unwrap();
     drop(stream);
-    tokio::time::sleep(SECOND / 4).await;
-    assert_eq!(metric(http, &reason("truncated")).await, 1);
+    let is_counted = async || {
+        let text = get_async(http, "/metrics").await?.body;
+        anyhow::ensure!(text.contains(&format!("{} 1\n", reason("truncated"))), "{text}");
+        Ok(())
+    };
+    eventually_async(TIMEOUT, is_counted).await.unwrap();
 
     assert_eq!(produce(&mut good, "t", batch(&[b"still here"], now_ms())).await.error_code, 0);
     broker.shutdown().await;
@@ -103,14 +103,14 @@ async fn an_unknown_version_of_api_versions_gets_version_0_with_error_35() {
     let (broker, address) = start(folder.path()).await;
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(&frame(18, 99, &[0, 1, 2, 3])).await.unwrap();
-    let size = timeout(SECOND, stream.read_i32()).await.unwrap().unwrap();
+    let size = timeout(TIMEOUT, stream.read_i32()).await.unwrap().unwrap();
     let mut answer = vec![0; size as usize];
     stream.read_exact(&mut answer).await.unwrap();
     // Correlation id; error 35; one API: 18 from 0 to 5.
     assert_eq!(answer, [0, 0, 0, 7, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5]);
     // The connection stays open, so that the client can retry with a supported version.
     stream.write_all(&frame(18, 0, &[])).await.unwrap();
-    assert!(timeout(SECOND, stream.read_i32()).await.unwrap().unwrap() > 16);
+    assert!(timeout(TIMEOUT, stream.read_i32()).await.unwrap().unwrap() > 16);
     broker.shutdown().await;
 }
 
@@ -121,7 +121,7 @@ async fn trailing_bytes_after_a_request_are_ignored_like_in_kafka() {
     let mut stream = TcpStream::connect(address).await.unwrap();
     // Metadata 13 for all topics as librdkafka 2.12 sends it: header's tags, null, two flags, tags, three bytes more.
     stream.write_all(&frame(3, 13, &[0, 0, 1, 0, 0, 0, 0, 0])).await.unwrap();
-    let size = timeout(5 * SECOND, stream.read_i32()).await.expect("an answer").expect("not closed");
+    let size = timeout(TIMEOUT, stream.read_i32()).await.expect("an answer").expect("not closed");
     assert!(size > 8, "an answer of {size} bytes");
     assert_eq!(stream.read_i32().await.unwrap(), 7);
     broker.shutdown().await;
@@ -149,7 +149,7 @@ async fn acks_0_gets_no_response_and_a_failure_closes_the_connection() {
     stream.write_all(&bytes).await.unwrap();
     stream.write_all(&frame(18, 0, &[])).await.unwrap();
     // The first response belongs to the second request.
-    let size = timeout(SECOND, stream.read_i32()).await.unwrap().unwrap();
+    let size = timeout(TIMEOUT, stream.read_i32()).await.unwrap().unwrap();
     assert!(size > 0);
     assert_eq!(stream.read_i32().await.unwrap(), 7);
     let fetched =
@@ -166,7 +166,7 @@ async fn acks_0_gets_no_response_and_a_failure_closes_the_connection() {
 
 /// The body of the next response, without the correlation id.
 async fn next_answer(stream: &mut TcpStream) -> Vec<u8> {
-    let size = timeout(5 * SECOND, stream.read_i32()).await.expect("an answer").expect("not closed");
+    let size = timeout(TIMEOUT, stream.read_i32()).await.expect("an answer").expect("not closed");
     assert_eq!(stream.read_i32().await.unwrap(), 7);
     let mut answer = vec![0; size as usize - 4];
     stream.read_exact(&mut answer).await.unwrap();

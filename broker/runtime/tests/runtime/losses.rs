@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::cluster::{Cluster, create, get};
 use crate::support::{BY_NAME, batch, fetch_request, now_ms, produce, try_start};
+use odradek_harness::TIMEOUT;
 use odradek_runtime::VoterExclusionPlan;
 use odradek_wire::Records;
 use odradek_wire::client::Connection;
@@ -13,8 +14,6 @@ use odradek_wire::messages::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, ElectLeadersRequest,
     ElectionType, InitProducerIdRequest, MetadataResponsePartition, TopicPartitions,
 };
-
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Writes a record to partition 0, through its current leader.
 async fn write(cluster: &Cluster, asked: usize, topic: &str, value: &[u8]) -> i64 {
@@ -28,7 +27,7 @@ async fn write(cluster: &Cluster, asked: usize, topic: &str, value: &[u8]) -> i6
                 return answer.base_offset;
             }
         }
-        assert!(begun.elapsed() < PATIENCE, "{topic} accepts no record");
+        assert!(begun.elapsed() < TIMEOUT, "{topic} accepts no record");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -54,7 +53,7 @@ async fn producer_id(client: &mut Connection) -> i64 {
         if answer.error_code == 0 {
             return answer.producer_id;
         }
-        assert!(begun.elapsed() < PATIENCE, "{answer:?}");
+        assert!(begun.elapsed() < TIMEOUT, "{answer:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -123,7 +122,7 @@ async fn metadata_recovers_without_a_permanently_lost_voter_once_it_is_excluded(
 
     let starting = [0, 1].map(|id: usize| tokio::spawn(try_start(cluster.configs[id].clone())));
     for (id, task) in starting.into_iter().enumerate() {
-        let started = tokio::time::timeout(PATIENCE, task).await.expect("both brokers start").unwrap();
+        let started = tokio::time::timeout(TIMEOUT, task).await.expect("both brokers start").unwrap();
         cluster.brokers[id] = Some(started.unwrap());
     }
     cluster.controller().await;
@@ -143,7 +142,7 @@ async fn metadata_recovers_without_a_permanently_lost_voter_once_it_is_excluded(
     let unclean = ElectLeadersRequest {
         election_type: ElectionType::Unclean.into(),
         topic_partitions: Some(vec![TopicPartitions { topic: "t".into(), partitions: vec![0] }]),
-        timeout_ms: 10_000,
+        timeout_ms: 30_000,
     };
     assert_eq!(client.call(unclean).await.unwrap().error_code, 0);
     let leader = cluster.partition(0, "t", 0, |partition| partition.leader_id >= 0).await.leader_id;
@@ -174,7 +173,7 @@ async fn create_pair(client: &mut Connection, topic: &str, replicas: [usize; 2])
         assignments: vec![assignment],
         configs: vec![config],
     };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..CreateTopicsRequest::default() };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
     assert_eq!(client.call(request).await.unwrap().topics[0].error_code, 0);
 }
 
@@ -222,7 +221,8 @@ async fn restart_follower_alone(damage: Damage) {
     let begun = Instant::now();
     let elected = cluster.partition(controller, "t", 0, |partition| {
         assert!(matches!(damage, Damage::None) || partition.leader_id != follower as i32, "{damage:?}: it leads");
-        partition.leader_id == follower as i32 || begun.elapsed() > Duration::from_secs(8)
+        partition.leader_id == follower as i32
+            || (!matches!(damage, Damage::None) && begun.elapsed() > Duration::from_secs(8))
     });
     let elected = elected.await.leader_id == follower as i32;
     assert_eq!(elected, matches!(damage, Damage::None), "{damage:?}");

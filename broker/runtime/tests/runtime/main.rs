@@ -13,7 +13,7 @@ mod metrics;
 mod new_topics;
 mod panics;
 mod refusals;
+mod resources;
 mod serving;
 mod settings;
-#[path = "../support/mod.rs"]
 mod support;

@@ -7,6 +7,7 @@ use std::io::Read as _;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use odradek_harness::{TIMEOUT, eventually_async, http};
 use odradek_runtime::config::settings;
 use odradek_wire::messages::{
     AlterConfigsResource, AlterPartitionReassignmentsRequest, AlterableConfig, CreatableReplicaAssignment,
@@ -14,13 +15,12 @@ use odradek_wire::messages::{
     JoinGroupRequestProtocol, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
     ReassignablePartition, ReassignableTopic,
 };
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpSocket;
 
 use crate::support::cluster::{Cluster, create, get};
 use crate::support::{self, BY_NAME, batch, connect, fetch_request, now_ms, produce, produce_request, start_with};
 
-const PATIENCE: Duration = Duration::from_secs(30);
 const FREQUENT: (&str, &str) = ("metrics.refresh.interval.ms", "100");
 const ONE_JOURNAL: (&str, &str) = ("offsets.topic.num.partitions", "1");
 /// An id with all characters that have to be escaped, and its label.
@@ -58,19 +58,17 @@ impl Series {
 
 /// Scrapes all running brokers until their series satisfy a condition.
 async fn until(cluster: &Cluster, what: &str, condition: impl Fn(&Series) -> bool) -> Series {
-    let begun = Instant::now();
-    loop {
+    eventually_async(TIMEOUT, async || {
         let mut text = String::new();
         for (_, broker) in cluster.alive() {
             text += &get(broker, "/metrics").await.1;
         }
         let series = Series::parse(&text);
-        if condition(&series) {
-            return series;
-        }
-        assert!(begun.elapsed() < PATIENCE, "{what}: {text}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        anyhow::ensure!(condition(&series), "{what}: {text}");
+        Ok(series)
+    })
+    .await
+    .unwrap()
 }
 
 async fn start_cluster() -> Cluster {
@@ -98,7 +96,7 @@ async fn write(cluster: &Cluster, topic: &str, index: i32, values: &[&[u8]], tim
                 return;
             }
         }
-        assert!(begun.elapsed() < PATIENCE, "{topic}-{index} accepts no record");
+        assert!(begun.elapsed() < TIMEOUT, "{topic}-{index} accepts no record");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -128,7 +126,7 @@ async fn commit(cluster: &Cluster, offsets: [i64; 3]) -> usize {
                 return id;
             }
         }
-        assert!(begun.elapsed() < PATIENCE, "no broker accepts the offsets");
+        assert!(begun.elapsed() < TIMEOUT, "no broker accepts the offsets");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -142,7 +140,7 @@ async fn create_on(cluster: &Cluster, topic: &str, broker: usize) {
         assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![broker as i32] }],
         ..CreatableTopic::default()
     };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..CreateTopicsRequest::default() };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
     assert_eq!(cluster.client(broker).await.call(request).await.unwrap().topics[0].error_code, 0);
 }
 
@@ -248,13 +246,10 @@ async fn a_throttled_reassignment_reports_its_remaining_bytes() {
 }
 
 /// Head and body of the response to a scrape with these lines in its head.
-async fn scrape(http: SocketAddr, headers: &str) -> (String, Vec<u8>) {
-    let mut stream = TcpStream::connect(http).await.unwrap();
-    stream.write_all(format!("GET /metrics HTTP/1.0\r\n{headers}\r\n").as_bytes()).await.unwrap();
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response).await.unwrap();
-    let body = response.split_off(response.windows(4).position(|bytes| bytes == b"\r\n\r\n").unwrap() + 4);
-    (String::from_utf8(response).unwrap(), body)
+async fn scrape(server: SocketAddr, headers: &'static [&'static str]) -> (String, Vec<u8>) {
+    let request = move || http::read_bytes(http::send(&server.to_string(), TIMEOUT, "GET /metrics", headers, "")?);
+    let response = tokio::task::spawn_blocking(request).await.unwrap().unwrap();
+    (response.head, response.body)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -270,14 +265,14 @@ async fn concurrent_scrapes_in_both_formats_have_all_partitions() {
     };
     let plain = async {
         for _ in 0..20 {
-            let (head, body) = scrape(http, "").await;
+            let (head, body) = scrape(http, &[]).await;
             assert!(head.contains("text/plain; version=0.0.4") && !head.contains("content-encoding"), "{head}");
             check(str::from_utf8(&body).unwrap());
         }
     };
     let compressed = async {
         for _ in 0..20 {
-            let (head, body) = scrape(http, "Accept: application/openmetrics-text\r\nAccept-Encoding: gzip\r\n").await;
+            let (head, body) = scrape(http, &["Accept: application/openmetrics-text", "Accept-Encoding: gzip"]).await;
             assert!(head.contains("application/openmetrics-text") && head.contains("content-encoding: gzip"), "{head}");
             let mut text = String::new();
             flate2::read::GzDecoder::new(&*body).read_to_string(&mut text).unwrap();
@@ -320,7 +315,7 @@ async fn a_broker_measures_its_requests_groups_disk_and_process() {
         if series.counts("odradek_groups", "CompletingRebalance") == [1] {
             break series;
         }
-        assert!(begun.elapsed() < PATIENCE, "the group is not reported");
+        assert!(begun.elapsed() < TIMEOUT, "the group is not reported");
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
     assert_eq!(series.counts("kafka_consumergroup_members", r#"consumergroup="g""#), [1]);
@@ -366,7 +361,7 @@ async fn scrapers_that_read_nothing_are_disconnected_and_keep_no_other_out() {
                 break 'connected;
             }
         }
-        assert!(begun.elapsed() < PATIENCE, "all connections are still open");
+        assert!(begun.elapsed() < TIMEOUT, "all connections are still open");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     broker.shutdown().await;

@@ -23,7 +23,7 @@ async fn create_topic(client: &mut Connection, topic: &str) {
 async fn add_partition(client: &mut Connection, topic: &str) {
     let topic = CreatePartitionsTopic { name: topic.into(), count: 2, assignments: None };
     let request =
-        CreatePartitionsRequest { topics: vec![topic], timeout_ms: 10_000, ..CreatePartitionsRequest::default() };
+        CreatePartitionsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreatePartitionsRequest::default() };
     let response = client.call(request).await.unwrap();
     assert_eq!(response.results[0].error_code, 0, "{:?}", response.results[0].error_message);
 }

@@ -7,13 +7,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use odradek_disk::{Disk as _, DiskCall, SimulatedDisk};
+use odradek_harness::TIMEOUT;
 use odradek_runtime::{HostResources, RunningBroker};
 use tokio::time::timeout;
 
 use crate::support::cluster::{Cluster, create as create_replicated};
 use crate::support::{batch, config, connect, create, now_ms, produce};
-
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A disk on which these calls panic.
 fn host(folder: &Path, panics: impl Fn(DiskCall<'_>) -> bool + Send + Sync + 'static) -> HostResources {

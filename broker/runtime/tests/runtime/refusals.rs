@@ -5,11 +5,11 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::support::cluster::{Cluster, create as create_in_cluster};
 use crate::support::{batch, config, connect, create, now_ms, produce, start, try_start};
 use odradek_disk::RealDisk;
+use odradek_harness::TIMEOUT;
 use odradek_metadata::MetadataLog;
 use odradek_metadata::records::FeatureLevelRecord;
 use odradek_runtime::PRIVATE_LISTENER;
@@ -110,7 +110,7 @@ async fn unauthenticated_requests_on_the_private_listener_have_no_effect() {
             let mut stream = TcpStream::connect(private).await.unwrap();
             let _ = stream.write_all(frame).await;
             let mut answer = Vec::new();
-            let read = tokio::time::timeout(Duration::from_secs(10), stream.read_to_end(&mut answer)).await;
+            let read = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut answer)).await;
             assert!(read.is_ok() && answer.is_empty(), "broker {id}, frame {number}: {answer:?}");
         }
     }

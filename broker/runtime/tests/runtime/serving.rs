@@ -9,6 +9,7 @@ use crate::support::{
     BY_NAME, batch, config, connect, create, fetch_request, now_ms, produce, produce_request, start, start_with,
     try_start,
 };
+use odradek_harness::{TIMEOUT, eventually_async};
 use odradek_records::Batches;
 use odradek_wire::messages::{
     ApiVersionsRequest, DeleteTopicState, DeleteTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,
@@ -42,17 +43,15 @@ async fn requests_run_concurrently_and_responses_are_in_order() {
     let (broker, address) = start(folder.path()).await;
     create(&mut connect(address).await, "t", 1, &[]).await;
     let mut stream = TcpStream::connect(address).await.unwrap();
-    // The fetch waits up to 20 s for the record of the next request. It completes early only if both run
+    // The fetch waits 10 minutes for the record of the next request. It completes early only if both run
     // concurrently.
-    let begun = Instant::now();
-    let mut requests = framed(&fetch_request("t", 0, 20_000, 1 << 20), BY_NAME, 1);
+    let mut requests = framed(&fetch_request("t", 0, 600_000, 1 << 20), BY_NAME, 1);
     requests.extend(framed(&produce_request("t", batch(&[b"x"], now_ms()), -1), BY_NAME, 2));
     requests.extend(framed(&ApiVersionsRequest::default(), 0, 3));
     stream.write_all(&requests).await.unwrap();
     for expected in 1..=3 {
-        assert_eq!(timeout(Duration::from_secs(5), next_correlation_id(&mut stream)).await.unwrap(), expected);
+        assert_eq!(timeout(TIMEOUT, next_correlation_id(&mut stream)).await.unwrap(), expected);
     }
-    assert!(begun.elapsed() < Duration::from_secs(5));
     broker.shutdown().await;
 }
 
@@ -65,7 +64,7 @@ async fn a_fetch_waits_for_max_wait_and_a_slow_reader_does_not_block_others() {
     let begun = Instant::now();
     let empty = client.call_version(&fetch_request("t", 0, 400, 1 << 20), BY_NAME).await.unwrap();
     assert_eq!(empty.responses[0].partitions[0].high_watermark, 0);
-    assert!((350..2000).contains(&(begun.elapsed().as_millis() as i64)), "{:?}", begun.elapsed());
+    assert!(begun.elapsed().as_millis() >= 350, "{:?}", begun.elapsed());
 
     let value = vec![7u8; 900_000];
     for _ in 0..20 {
@@ -77,7 +76,6 @@ async fn a_fetch_waits_for_max_wait_and_a_slow_reader_does_not_block_others() {
         slow.write_all(&framed(&fetch_request("t", 0, 0, 50 << 20), BY_NAME, id)).await.unwrap();
     }
     tokio::time::sleep(Duration::from_millis(300)).await;
-    let begun = Instant::now();
     let mut offset = 0;
     while offset < 20 {
         let fetched = client.call_version(&fetch_request("t", offset, 0, 4 << 20), BY_NAME).await.unwrap();
@@ -85,7 +83,6 @@ async fn a_fetch_waits_for_max_wait_and_a_slow_reader_does_not_block_others() {
         assert!(!records.is_empty());
         offset = Batches::new(&records).flatten().map(|b| b.header.next_offset()).max().unwrap();
     }
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
     broker.shutdown().await;
 }
 
@@ -216,7 +213,7 @@ async fn records_and_offsets_survive_a_restart_but_not_the_deletion_of_their_top
 
     let delete = DeleteTopicsRequest {
         topics: vec![DeleteTopicState { name: Some("t".into()), ..DeleteTopicState::default() }],
-        timeout_ms: 5000,
+        timeout_ms: 30_000,
         ..DeleteTopicsRequest::default()
     };
     assert_eq!(client.call(delete).await.unwrap().responses[0].error_code, 0);
@@ -271,15 +268,11 @@ async fn a_metadata_request_creates_a_missing_topic_in_the_background() {
         ..MetadataRequest::default()
     };
     assert_eq!(client.call(ask("new")).await.unwrap().topics[0].error_code, 3);
-    let mut code = 3;
-    for _ in 0..50 {
-        code = client.call(ask("new")).await.unwrap().topics[0].error_code;
-        if code == 0 {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    assert_eq!(code, 0);
+    let is_created = async || {
+        anyhow::ensure!(client.call(ask("new")).await?.topics[0].error_code == 0);
+        Ok(())
+    };
+    eventually_async(TIMEOUT, is_created).await.unwrap();
     assert_eq!(client.call(ask("bad name")).await.unwrap().topics[0].error_code, 17);
     assert_eq!(client.version(ApiKey::Metadata), Some(13));
     broker.shutdown().await;

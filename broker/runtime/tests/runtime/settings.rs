@@ -7,6 +7,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::support::{BY_NAME, batch, connect, create, fetch_request, log_start, now_ms, produce, start_with};
+use odradek_harness::TIMEOUT;
+use odradek_harness::http::get_async;
 use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression};
 use odradek_wire::Records;
 use odradek_wire::client::Connection;
@@ -14,11 +16,8 @@ use odradek_wire::messages::{
     ConfigResourceType, DescribeConfigsRequest, DescribeConfigsResource, FindCoordinatorRequest, OffsetCommitRequest,
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetFetchRequest, OffsetFetchRequestTopic,
 };
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 const MIB: u64 = 1 << 20;
-const SOON: Duration = Duration::from_secs(10);
 
 fn bytes_and_segments(partition: &Path) -> (u64, usize) {
     let mut found = (0, 0);
@@ -37,7 +36,7 @@ async fn wait_for_log_start(client: &mut Connection, topic: &str, wanted: std::o
         if wanted.contains(&start) {
             return;
         }
-        assert!(begun.elapsed() < SOON, "{topic} begins at {start}, not in {wanted:?}");
+        assert!(begun.elapsed() < TIMEOUT, "{topic} begins at {start}, not in {wanted:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -154,17 +153,14 @@ async fn with_flush_messages_acknowledged_records_are_fsynced() {
             assert!(checkpoint.lines().any(|line| line == "lazy 0 0"), "{checkpoint}");
             break;
         }
-        assert!(begun.elapsed() < SOON, "{checkpoint}");
+        assert!(begun.elapsed() < TIMEOUT, "{checkpoint}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     broker.shutdown().await;
 }
 
 async fn cold_fetches(broker: &odradek_runtime::RunningBroker) -> u64 {
-    let mut stream = TcpStream::connect(broker.http().unwrap()).await.unwrap();
-    stream.write_all(b"GET /metrics HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
-    let mut text = String::new();
-    stream.read_to_string(&mut text).await.unwrap();
+    let text = get_async(broker.http().unwrap(), "/metrics").await.unwrap().body;
     let line = text.lines().find_map(|line| line.strip_prefix("odradek_cold_fetches_total "));
     line.unwrap().parse().unwrap()
 }
@@ -189,7 +185,7 @@ async fn fetches_of_lagging_consumers_run_on_other_threads() {
         let read: Vec<_> = Batches::new(&records).map(|batch| batch.unwrap().header.base_offset).collect();
         assert!(read.iter().all(|read| *read == offset), "{read:?} at {offset}");
         assert_eq!(cold_fetches(&broker).await, cold, "after a fetch at {offset}");
-        assert!(begun.elapsed() < SOON);
+        assert!(begun.elapsed() < TIMEOUT);
     }
     let fetched = client.call_version(&fetch_request("t", 0, 0, 1 << 20), BY_NAME).await.unwrap();
     assert!(!fetched.responses[0].partitions[0].records.as_ref().unwrap().is_empty());
@@ -236,7 +232,7 @@ async fn the_journal_of_groups_is_compacted_and_survives_a_restart() {
         if client.call(find).await.unwrap().coordinators[0].error_code == 0 {
             break;
         }
-        assert!(begun.elapsed() < SOON);
+        assert!(begun.elapsed() < TIMEOUT);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let journal = folder.path().join("__consumer_offsets-0");
@@ -254,7 +250,7 @@ async fn the_journal_of_groups_is_compacted_and_survives_a_restart() {
         if bytes <= 2 * live + 2 * MIB {
             break;
         }
-        assert!(begun.elapsed() < SOON, "{bytes} bytes");
+        assert!(begun.elapsed() < TIMEOUT, "{bytes} bytes");
         tokio::time::sleep(Duration::from_millis(50)).await;
         commit(&mut client, 100_000).await;
     }

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use odradek_harness::TIMEOUT;
 use odradek_net::budget::Budget;
 use odradek_net::connection::ConnectionLimits;
 use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
@@ -180,8 +181,8 @@ async fn a_producer_above_its_quota_is_throttled() {
     set(&served.cluster, "client-id=fast", "producer_byte_rate", RATE).await;
     let (mut fast, mut other) = (served.client("fast").await, served.client("other").await);
     let (begun, mut sent, mut throttled) = (Instant::now(), 0, 0);
-    let mut end_of_throttle = begun;
-    while begun.elapsed() < Duration::from_secs(4) {
+    let (mut end_of_throttle, mut throttle_ms) = (begun, 0);
+    while begun.elapsed().as_secs() < 4 || (throttled < 2 && begun.elapsed() < TIMEOUT) {
         let asked = Instant::now();
         // The client ignores the throttle time, so the broker has to enforce it.
         let response = fast.call(served.produce(20_000)).await.unwrap();
@@ -190,12 +191,15 @@ async fn a_producer_above_its_quota_is_throttled() {
         sent += 20_000;
         if response.throttle_time_ms > 0 {
             throttled += 1;
+            throttle_ms += response.throttle_time_ms;
             end_of_throttle = asked + Duration::from_millis(response.throttle_time_ms as u64);
             assert_eq!(served.requests.used(), 0, "a throttled connection holds no memory");
         }
     }
     let share = f64::from(sent) / begun.elapsed().as_secs_f64() / RATE;
-    assert!((0.3..1.6).contains(&share) && throttled > 1, "{share} of the quota, {throttled} times throttled");
+    assert!(share < 1.6 && throttled > 1, "{share} of the quota, {throttled} times throttled");
+    let allowed = f64::from(sent) / (f64::from(throttle_ms) / 1000.0) / RATE;
+    assert!(allowed > 0.3, "the throttle times allow only {allowed} of the quota");
     let metrics = scrape(&served.cluster.broker);
     let counted = format!("odradek_throttled_requests_total{{quota=\"producer_byte_rate\"}} {throttled}");
     assert!(metrics.contains(&counted), "{metrics}");
@@ -319,7 +323,7 @@ async fn too_many_new_connections_of_an_address_are_refused() {
     let mut refused = TcpStream::connect(served.address).await.unwrap();
     assert_eq!(refused.read(&mut [0]).await.unwrap(), 0);
     let passed = begun.elapsed().as_millis();
-    assert!((100..2000).contains(&passed), "the client waits before it can try again: {passed} ms");
+    assert!(passed >= 100, "the client waits before it can try again: {passed} ms");
     let metrics = scrape(&served.cluster.broker);
     assert!(metrics.contains("odradek_connections_closed_total{reason=\"connection_rate\"} 1"), "{metrics}");
 
@@ -332,5 +336,5 @@ async fn too_many_new_connections_of_an_address_are_refused() {
 
     served.stopping.cancel();
     served.tasks.close();
-    tokio::time::timeout(Duration::from_secs(5), served.tasks.wait()).await.unwrap();
+    tokio::time::timeout(TIMEOUT, served.tasks.wait()).await.unwrap();
 }

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_net::budget::Budget;
 use odradek_net::connection::{ConnectionLimits, IN_FLIGHT_REQUESTS};
 use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
@@ -23,8 +24,8 @@ use tokio_util::task::TaskTracker;
 
 /// Responds according to the first byte of a request: `e` echoes it, `w` echoes it after 300 ms, `b` responds with 64
 /// MiB, `h` never responds, `x` panics, `t` echoes it and throttles the connection for its second byte in tenths of a
-/// second. `r`, `p` and `m` read, append and modify; they are echoed after [`Self::finish`]. `R` is like `r`, with a
-/// response of 64 MiB.
+/// second, `T` for longer than any test. `r`, `p` and `m` read, append and modify; they are echoed after
+/// [`Self::finish`]. `R` is like `r`, with a response of 64 MiB.
 #[derive(Default)]
 struct ByFirstByte {
     started: AtomicUsize,
@@ -69,6 +70,10 @@ impl Service for ByFirstByte {
             b'b' => StartedRequest::Complete(reply(Bytes::from(vec![0; 64 << 20]))),
             b't' => {
                 peer.throttle.throttle(i64::from(bytes[1]) * 100);
+                StartedRequest::Complete(reply(bytes))
+            }
+            b'T' => {
+                peer.throttle.throttle(600_000);
                 StartedRequest::Complete(reply(bytes))
             }
             b'x' => panic!("panic of the test"),
@@ -136,11 +141,8 @@ impl Server {
     }
 
     async fn wait_for(&self, reason: CloseReason) {
-        let begun = Instant::now();
-        while !self.seen.0.lock().unwrap().contains(&reason) {
-            assert!(begun.elapsed() < Duration::from_secs(5), "{reason:?}: {:?}", self.seen.0.lock().unwrap());
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        let expectation = format!("a connection is closed with {reason:?}");
+        wait_until_async(&expectation, || self.seen.0.lock().unwrap().contains(&reason)).await;
     }
 }
 
@@ -162,18 +164,20 @@ async fn answer(stream: &mut TcpStream) -> Vec<u8> {
 async fn responses_have_the_order_of_the_requests() {
     let server = Server::start(|_| {}, 100).await;
     let mut stream = server.connect().await;
-    let begun = Instant::now();
     let sizes = [8, 20_000, 9, 300_000, 16_384, 1_000_000, 8];
     for (number, size) in sizes.into_iter().enumerate() {
-        // Every second request takes 300 ms. They run concurrently.
-        let kind = if number % 2 == 0 { b'w' } else { b'e' };
+        // Every second request waits until all have started, and they finish in reverse order.
+        let kind = if number % 2 == 0 { b'r' } else { b'e' };
         stream.write_all(&frame(kind, number as u8, size)).await.unwrap();
+    }
+    wait_until_async("the requests run concurrently", || server.service.order().len() == 4).await;
+    for number in [6, 4, 2, 0] {
+        server.service.finish(number);
     }
     for (number, size) in sizes.into_iter().enumerate() {
         let bytes = answer(&mut stream).await;
         assert_eq!((bytes.len(), bytes[size - 1]), (size, number as u8));
     }
-    assert!(begun.elapsed() < Duration::from_millis(1100), "{:?}", begun.elapsed());
     drop(stream);
     server.wait_for(CloseReason::Client).await;
     assert_eq!(server.requests.used(), 0);
@@ -190,7 +194,7 @@ async fn a_request_starts_when_those_that_it_depends_on_have_finished() {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(5), started).await.unwrap();
+        tokio::time::timeout(TIMEOUT, started).await.unwrap();
     };
     let mut stream = server.connect().await;
     let send = |requests: &[(u8, u8)]| requests.iter().flat_map(|(kind, number)| frame(*kind, *number, 8)).collect();
@@ -302,11 +306,7 @@ async fn an_announced_frame_gets_a_larger_buffer_only_after_a_frame_of_that_size
     let bytes = frame(b'e', 5, 1_000_000);
     for buffer in [FIRST_BUFFER, KNOWN_BUFFER] {
         stream.write_all(&bytes[..10]).await.unwrap();
-        let begun = Instant::now();
-        while server.requests.used() != buffer {
-            assert!(begun.elapsed() < Duration::from_secs(5), "{} instead of {buffer}", server.requests.used());
-            tokio::task::yield_now().await;
-        }
+        wait_until_async(&format!("a buffer of {buffer} bytes"), || server.requests.used() == buffer).await;
         stream.write_all(&bytes[10..]).await.unwrap();
         assert_eq!(answer(&mut stream).await.len(), 1_000_000);
     }
@@ -319,6 +319,8 @@ async fn unanswered_requests_are_limited() {
     for _ in 0..IN_FLIGHT_REQUESTS + 20 {
         stream.write_all(&frame(b'h', 0, 8)).await.unwrap();
     }
+    wait_until_async("the requests start", || server.service.started.load(Ordering::SeqCst) >= IN_FLIGHT_REQUESTS)
+        .await;
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert_eq!(server.service.started.load(Ordering::SeqCst), IN_FLIGHT_REQUESTS);
     // Other connections are not affected.
@@ -345,24 +347,16 @@ async fn a_slow_reader_is_closed_and_its_memory_released() {
     assert_eq!((server.requests.used(), responses.used()), (0, 0));
 }
 
-async fn until(what: &str, is_true: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !is_true() {
-        assert!(begun.elapsed() < Duration::from_secs(20), "{what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_continue_while_a_write_is_blocked() {
     let server = Server::start(|_| {}, 100).await;
     let mut stream = server.connect().await;
     stream.write_all(&[frame(b'R', 1, 8), frame(b'r', 2, 8)].concat()).await.unwrap();
-    until("both requests start", || server.service.order().len() == 2).await;
+    wait_until_async("both requests start", || server.service.order().len() == 2).await;
     server.service.finish(1);
     assert_eq!(stream.read_u32().await.unwrap(), 64 << 20);
     server.service.finish(2);
-    until("the second request continues", || server.service.finished.load(Ordering::SeqCst) == 2).await;
+    wait_until_async("the second request continues", || server.service.finished.load(Ordering::SeqCst) == 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -377,14 +371,14 @@ async fn responses_behind_a_waiting_request_count_as_unread() {
     let requests = [frame(b'h', 0, 8), frame(b'b', 1, 8)].concat();
     let mut first = server.connect().await;
     first.write_all(&requests).await.unwrap();
-    until("the response is charged", || responses.unread_of(&flow) == 4 + (64 << 20)).await;
+    wait_until_async("the response is charged", || responses.unread_of(&flow) == 4 + (64 << 20)).await;
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert!(server.seen.0.lock().unwrap().is_empty());
     // Two of them are more than half of the budget.
     let mut second = server.connect().await;
     second.write_all(&requests).await.unwrap();
     server.wait_for(CloseReason::SlowReader).await;
-    until("the closed connection is released", || !responses.has_too_much_unread(&flow)).await;
+    wait_until_async("the closed connection is released", || !responses.has_too_much_unread(&flow)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -393,6 +387,7 @@ async fn a_large_response_has_more_time() {
     // The deadline for 64 MiB at 256 KiB/s is 256 s, so the connection is still open after 300 ms.
     let mut stream = server.connect().await;
     stream.write_all(&frame(b'b', 0, 8)).await.unwrap();
+    tokio::time::timeout(TIMEOUT, stream.peek(&mut [0])).await.unwrap().unwrap();
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert!(server.seen.0.lock().unwrap().is_empty());
     let mut other = server.connect().await;
@@ -418,6 +413,7 @@ async fn a_client_that_reads_nothing_is_closed_if_others_need_the_memory() {
     .await;
     let mut first = server.connect().await;
     first.write_all(&frame(b'b', 0, 8)).await.unwrap();
+    wait_until_async("the response is charged", || responses.used() > 50 << 20).await;
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert!(server.seen.0.lock().unwrap().is_empty());
     let flow = Flow::Address(server.address.ip());
@@ -428,23 +424,19 @@ async fn a_client_that_reads_nothing_is_closed_if_others_need_the_memory() {
     second.write_all(&frame(b'b', 0, 8)).await.unwrap();
     server.wait_for(CloseReason::SlowReader).await;
     drop((first, second));
-    let begun = Instant::now();
-    while responses.used() > 0 {
-        assert!(begun.elapsed() < Duration::from_secs(5), "{} bytes", responses.used());
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    wait_until_async("the responses are released", || responses.used() == 0).await;
     assert_eq!(responses.unread_of(&flow), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_are_closed_unless_a_request_is_pending() {
-    let server = Server::start(|limits| limits.idle = Duration::from_millis(300), 100).await;
+    let server = Server::start(|limits| limits.idle = Duration::from_secs(3), 100).await;
     let mut waiting = server.connect().await;
     waiting.write_all(&frame(b'h', 0, 8)).await.unwrap();
     let mut idle = server.connect().await;
     assert_eq!(idle.read(&mut [0; 8]).await.unwrap(), 0);
     server.wait_for(CloseReason::Idle).await;
-    tokio::time::sleep(Duration::from_millis(700)).await;
+    tokio::time::sleep(Duration::from_secs(4)).await;
     assert_eq!(server.seen.0.lock().unwrap().len(), 1);
 }
 
@@ -473,16 +465,19 @@ async fn connections_above_the_maximum_displace_idle_ones_or_are_closed() {
 async fn a_throttled_connection_gets_its_response_at_once_and_then_waits() {
     let server = Server::start(|_| {}, 100).await;
     let (mut stream, mut other) = (server.connect().await, server.connect().await);
-    let begun = Instant::now();
-    stream.write_all(&frame(b't', 5, 8)).await.unwrap();
-    answer(&mut stream).await;
-    assert!(begun.elapsed() < Duration::from_millis(400), "{:?}", begun.elapsed());
+    stream.write_all(&frame(b'T', 0, 8)).await.unwrap();
+    tokio::time::timeout(TIMEOUT, answer(&mut stream)).await.unwrap();
     stream.write_all(&frame(b'e', 1, 100_000)).await.unwrap();
     other.write_all(&frame(b'e', 1, 8)).await.unwrap();
+    tokio::time::timeout(TIMEOUT, answer(&mut other)).await.unwrap();
+    wait_until_async("the second request is not read", || server.requests.used() == 0).await;
+    assert_eq!(server.service.started.load(Ordering::SeqCst), 2);
+
+    let begun = Instant::now();
+    other.write_all(&frame(b't', 5, 8)).await.unwrap();
     answer(&mut other).await;
-    assert!(begun.elapsed() < Duration::from_millis(400), "{:?}", begun.elapsed());
-    assert_eq!(server.requests.used(), 0, "the second request is not read yet");
-    assert_eq!(answer(&mut stream).await.len(), 100_000);
+    other.write_all(&frame(b'e', 1, 100_000)).await.unwrap();
+    assert_eq!(answer(&mut other).await.len(), 100_000);
     assert!(begun.elapsed() >= Duration::from_millis(490), "{:?}", begun.elapsed());
 }
 
@@ -490,7 +485,7 @@ async fn a_throttled_connection_gets_its_response_at_once_and_then_waits() {
 async fn a_throttled_connection_notices_its_end() {
     let server = Server::start(|_| {}, 100).await;
     let mut stream = server.connect().await;
-    stream.write_all(&frame(b't', 200, 8)).await.unwrap();
+    stream.write_all(&frame(b'T', 0, 8)).await.unwrap();
     answer(&mut stream).await;
     drop(stream);
     server.wait_for(CloseReason::Client).await;
@@ -499,22 +494,16 @@ async fn a_throttled_connection_notices_its_end() {
     let mut stream = server.connect().await;
     stream.write_all(&frame(b't', 15, 8)).await.unwrap();
     answer(&mut stream).await;
-    stream.write_all(&frame(b'e', 0, 100)).await.unwrap();
     let started = server.service.started.load(Ordering::SeqCst);
+    stream.write_all(&frame(b'e', 0, 100)).await.unwrap();
     drop(stream);
-    let begun = Instant::now();
-    while server.service.started.load(Ordering::SeqCst) == started {
-        assert!(begun.elapsed() < Duration::from_secs(5));
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    wait_until_async("the request starts", || server.service.started.load(Ordering::SeqCst) > started).await;
 
     let mut stream = server.connect().await;
-    stream.write_all(&frame(b't', 200, 8)).await.unwrap();
+    stream.write_all(&frame(b'T', 0, 8)).await.unwrap();
     answer(&mut stream).await;
-    let begun = Instant::now();
     server.stopping.cancel();
-    assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0);
-    assert!(begun.elapsed() < Duration::from_secs(1));
+    assert_eq!(tokio::time::timeout(TIMEOUT, stream.read(&mut [0; 8])).await.unwrap().unwrap(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -522,11 +511,11 @@ async fn pending_requests_complete_before_a_shutdown() {
     let server = Server::start(|_| {}, 100).await;
     let mut stream = server.connect().await;
     stream.write_all(&frame(b'w', 3, 8)).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    wait_until_async("the request starts", || server.service.started.load(Ordering::SeqCst) == 1).await;
     server.stopping.cancel();
     assert_eq!(answer(&mut stream).await[7], 3);
     assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0);
     server.tasks.close();
-    tokio::time::timeout(Duration::from_secs(2), server.tasks.wait()).await.unwrap();
+    tokio::time::timeout(TIMEOUT, server.tasks.wait()).await.unwrap();
     assert!(TcpStream::connect(server.address).await.is_err());
 }

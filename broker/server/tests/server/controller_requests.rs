@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_metadata::{
     AlterPartition, AlterPartitionRefusal, ControllerCommand, ControllerReply, CreatedTopic, Heartbeat, HeartbeatReply,
     ProducerIdBlock, RegisterBroker, RegisterBrokerError, StaleHeartbeat,
@@ -23,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::support::publish;
-use crate::support::test_brokers::{TEST_TIMEOUT, TestBroker, connect, until};
+use crate::support::test_brokers::{TestBroker, connect};
 
 fn leading(epoch: i64) -> ControllerStatus {
     ControllerStatus { epoch, is_controller: true, ..ControllerStatus::default() }
@@ -61,11 +62,11 @@ async fn a_broker_registers_and_reopens_closed_connections() {
         metadata_at_start: odradek_model::LogPosition::default(),
     };
     let client = &one.broker.controller_client;
-    assert_eq!(client.register(&registration(Some("a")), TEST_TIMEOUT).await.unwrap(), Ok(17));
-    let refused = client.register(&registration(None), TEST_TIMEOUT).await.unwrap();
+    assert_eq!(client.register(&registration(Some("a")), TIMEOUT).await.unwrap(), Ok(17));
+    let refused = client.register(&registration(None), TIMEOUT).await.unwrap();
     assert_eq!(refused, Err(RegisterBrokerError::LiveSession(BrokerId(1))));
     one.broker.peers.close(BrokerId(2));
-    assert_eq!(client.register(&registration(Some("a")), TEST_TIMEOUT).await.unwrap(), Ok(17));
+    assert_eq!(client.register(&registration(Some("a")), TIMEOUT).await.unwrap(), Ok(17));
     // A broker cannot be registered by another.
     let other = RegisterBroker { broker_id: BrokerId(3), ..registration(Some("a")) };
     assert!(client.register(&other, Duration::from_millis(300)).await.is_err());
@@ -119,7 +120,7 @@ async fn a_forwarded_request_takes_effect_before_its_response() {
         assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
         assert!(one.broker.image().topic("orders").is_some(), "the topic exists here when the response arrives");
     }
-    until("the memory is released", || one.requests.used() == 0 && two.requests.used() == 0).await;
+    wait_until_async("the memory is released", || one.requests.used() == 0 && two.requests.used() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -170,7 +171,7 @@ async fn the_controller_creates_missing_topics_automatically() {
     };
     let answer = connect(one.plain).await.call(request).await.unwrap();
     assert_ne!(answer.topics[0].error_code, 0, "not there yet");
-    until("the controller is asked", || !asked.lock().unwrap().is_empty()).await;
+    wait_until_async("the controller is asked", || !asked.lock().unwrap().is_empty()).await;
     let ControllerCommand::CreateTopics(command) = &asked.lock().unwrap()[0] else { panic!("another command") };
     let topic = &command.topics[0];
     assert_eq!((&*topic.name, topic.partitions, topic.replication_factor), ("orders", -1, -1));
@@ -183,6 +184,8 @@ async fn forwarded_requests_keep_their_order_only_within_a_connection() {
     one.run_controller(following(3, 2), |_| {});
     let order = Arc::<Mutex<Vec<String>>>::default();
     let seen = Arc::clone(&order);
+    let commit = CancellationToken::new();
+    let committed = commit.clone();
     let runtime = Handle::current();
     two.run_controller(leading(3), move |ask| {
         let NodeEvent::Command(command, answer) = ask else { return };
@@ -190,9 +193,11 @@ async fn forwarded_requests_keep_their_order_only_within_a_connection() {
         let name = command.topics[0].name.clone();
         seen.lock().unwrap().push(name.clone());
         // The commit of the slow topic takes a while; the controller handles other requests meanwhile.
-        let wait = if name == "slow" { 500 } else { 0 };
+        let committed = committed.clone();
         runtime.spawn(async move {
-            tokio::time::sleep(Duration::from_millis(wait)).await;
+            if name == "slow" {
+                committed.cancelled().await;
+            }
             let _ = answer.send(Ok(CommittedReply { reply: created(&name), epoch: 3, end: 0 }));
         });
     });
@@ -211,10 +216,9 @@ async fn forwarded_requests_keep_their_order_only_within_a_connection() {
     };
     let mut pipelined = TcpStream::connect(one.plain).await.unwrap();
     pipelined.write_all(&[frame("slow", 1), frame("next", 2)].concat()).await.unwrap();
-    until("the slow one is under way", || !order.lock().unwrap().is_empty()).await;
-    let begun = Instant::now();
+    wait_until_async("the slow one is under way", || !order.lock().unwrap().is_empty()).await;
     connect(one.plain).await.call(request("other")).await.unwrap();
-    assert!(begun.elapsed() < Duration::from_millis(400), "it waited: {:?}", begun.elapsed());
+    commit.cancel();
     for expected in [1, 2] {
         let size = pipelined.read_u32().await.unwrap();
         let mut answer = vec![0; size as usize];
@@ -241,7 +245,7 @@ async fn invalid_envelopes_are_rejected() {
     two.run_controller(leading(3), |ask| panic!("{ask:?}"));
     for key in [0_i16, 18, 10_004, 10_007, 99] {
         let bytes = [&key.to_be_bytes()[..], &[0; 20]].concat();
-        let asked = one.broker.controller_client.forward(&peer, bytes.into(), short).await;
+        let asked = one.broker.controller_client.forward(&peer, bytes.into(), TIMEOUT).await;
         assert!(matches!(asked, Err(ControllerClientError::Unknown(_))), "{key}: {asked:?}");
     }
 }
@@ -302,12 +306,12 @@ async fn requests_follow_hints_to_the_controller_and_stale_responses_are_discard
         leaderless_logs: Vec::new(),
     };
     // Broker 2 is the last known controller, and names broker 3.
-    let (heard, reply) = client.heartbeat(&heartbeat(7), TEST_TIMEOUT).await.unwrap();
+    let (heard, reply) = client.heartbeat(&heartbeat(7), TIMEOUT).await.unwrap();
     assert_eq!((heard, reply), (4, Ok(HeartbeatReply { caught_up: true, fenced: false, may_stop: false })));
-    let (_, stale) = client.heartbeat(&heartbeat(6), TEST_TIMEOUT).await.unwrap();
+    let (_, stale) = client.heartbeat(&heartbeat(6), TIMEOUT).await.unwrap();
     assert_eq!(stale, Err(StaleHeartbeat(BrokerId(1), 6)));
     let command = odradek_metadata::AllocateProducerIds { broker_id: BrokerId(1), broker_epoch: 7 };
-    let block = client.allocate_producer_ids(&command, TEST_TIMEOUT).await.unwrap();
+    let block = client.allocate_producer_ids(&command, TIMEOUT).await.unwrap();
     assert_eq!(block, Ok(ProducerIdBlock { first: 1000, len: 1000 }));
     let proposals = |sequence| AlterPartition {
         broker_id: BrokerId(1),
@@ -316,13 +320,13 @@ async fn requests_follow_hints_to_the_controller_and_stale_responses_are_discard
         sequence,
         partitions: Vec::new(),
     };
-    let (_, late) = client.alter_partition(&proposals(5), TEST_TIMEOUT).await.unwrap();
+    let (_, late) = client.alter_partition(&proposals(5), TIMEOUT).await.unwrap();
     assert_eq!(late, Err(AlterPartitionRefusal::Superseded(5)));
-    let low = client.alter_partition(&proposals(6), TEST_TIMEOUT).await;
+    let low = client.alter_partition(&proposals(6), TIMEOUT).await;
     assert!(matches!(low, Err(ControllerClientError::FeatureLevelTooLow { needed: 2, present: 1 })), "{low:?}");
     // A response with an epoch below the highest known one.
     epoch.store(3, std::sync::atomic::Ordering::SeqCst);
-    let old = client.alter_partition(&proposals(5), TEST_TIMEOUT).await;
+    let old = client.alter_partition(&proposals(5), TIMEOUT).await;
     assert!(matches!(old, Err(ControllerClientError::Unknown(_))), "{old:?}");
     let old = client.heartbeat(&heartbeat(7), Duration::from_millis(300)).await;
     assert!(matches!(old, Err(ControllerClientError::Unknown(_))), "{old:?}");
@@ -349,7 +353,7 @@ async fn the_controller_sends_no_requests_to_other_brokers() {
         wants_shutdown: true,
         leaderless_logs: Vec::new(),
     };
-    let (epoch, reply) = one.broker.controller_client.heartbeat(&heartbeat, TEST_TIMEOUT).await.unwrap();
+    let (epoch, reply) = one.broker.controller_client.heartbeat(&heartbeat, TIMEOUT).await.unwrap();
     assert_eq!((epoch, reply), (2, Ok(HeartbeatReply { caught_up: true, fenced: true, may_stop: true })));
     let command = odradek_metadata::AllocateProducerIds { broker_id: BrokerId(1), broker_epoch: 7 };
     let busy = one.broker.controller_client.allocate_producer_ids(&command, Duration::from_millis(200)).await;

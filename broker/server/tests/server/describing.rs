@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_coordinators::LoadMode;
+use odradek_harness::TIMEOUT;
 use odradek_metadata::BrokerState;
 use odradek_model::OFFSETS_TOPIC;
 use odradek_net::StartedRequest;
@@ -25,8 +26,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::support::cluster::Cluster;
 use crate::support::{Folder, ManualClock, add_topic, answer, decode, later, publish, start};
-
-const SOON: Duration = Duration::from_secs(20);
 
 async fn page(
     cluster: &Cluster,
@@ -267,8 +266,8 @@ impl Groups {
         };
         self.tick(3_000).await;
         self.tick(3_000).await;
-        let dynamic = decode::<JoinGroupRequest>(timeout(SOON, dynamic).await.unwrap(), 3);
-        let fixed = decode::<JoinGroupRequest>(timeout(SOON, fixed).await.unwrap(), 5);
+        let dynamic = decode::<JoinGroupRequest>(timeout(TIMEOUT, dynamic).await.unwrap(), 3);
+        let fixed = decode::<JoinGroupRequest>(timeout(TIMEOUT, fixed).await.unwrap(), 5);
         let assignments: &[(&str, &'static [u8])] = &[(&dynamic.member_id, b"A"), (&fixed.member_id, b"B")];
         let (leader, other) = if dynamic.leader == dynamic.member_id { (&dynamic, &fixed) } else { (&fixed, &dynamic) };
         assert_eq!(later(&self.broker, &sync(leader, assignments), 3).await.error_code, 0);

@@ -4,10 +4,11 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_disk::{Disk, DiskFile, FileRegion, OpenMode, SimulatedDisk};
+use odradek_harness::wait_until_async;
 use odradek_net::budget::Budget;
 use odradek_net::connection::ConnectionLimits;
 use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
@@ -105,11 +106,8 @@ impl Server {
     }
 
     async fn wait_for(&self, reason: CloseReason) {
-        let begun = Instant::now();
-        while !self.seen.0.lock().unwrap().contains(&reason) {
-            assert!(begun.elapsed() < Duration::from_secs(5), "{reason:?}: {:?}", self.seen.0.lock().unwrap());
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        let expectation = format!("a connection is closed with {reason:?}");
+        wait_until_async(&expectation, || self.seen.0.lock().unwrap().contains(&reason)).await;
     }
 }
 
@@ -121,7 +119,7 @@ struct Client {
 
 impl Client {
     fn new(authority: &Authority) -> Self {
-        Self { authority: authority.0.der().clone(), identity: None, version: &TLS13 }
+        Self { authority: authority.der(), identity: None, version: &TLS13 }
     }
 
     async fn connect(&self, server: &Server) -> std::io::Result<TlsStream<TcpStream>> {
@@ -202,7 +200,7 @@ async fn a_session_ends_with_its_certificate() {
     let authority = Authority::new();
     let server = Server::start(&authority.files("broker"), ClientAuth::Required).await;
     let mut client = Client::new(&authority);
-    client.identity = Some(authority.sign_for("client", Duration::from_secs(3)));
+    client.identity = Some(authority.sign_for("client", Duration::from_secs(10)));
     // Clients with the same configuration resume a session, and send no certificate then.
     let config = client.config();
     for resumed in [false, true] {
@@ -211,7 +209,7 @@ async fn a_session_ends_with_its_certificate() {
         let kind = stream.get_ref().1.handshake_kind().unwrap();
         assert_eq!(kind == HandshakeKind::Resumed, resumed);
     }
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    tokio::time::sleep(Duration::from_secs(12)).await;
     let refused = match connect_with(config, &server).await {
         Ok(mut stream) => identify(&mut stream).await.is_err(),
         Err(_) => true,

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use odradek_harness::TIMEOUT;
 use odradek_model::BrokerId;
 use odradek_net::listener::ListenerSecurity;
 use odradek_net::tls::{TlsFiles, TlsServer};
@@ -17,7 +18,7 @@ use odradek_wire::private::ClusterStatusRequest;
 use rcgen::KeyPair;
 
 use crate::support::certificates::Authority;
-use crate::support::test_brokers::{SECRET, TEST_TIMEOUT, TestBroker, connect, identity, peers_with};
+use crate::support::test_brokers::{SECRET, TestBroker, connect, identity, peers_with};
 
 fn public_key(files: &TlsFiles) -> String {
     KeyPair::from_pem(std::str::from_utf8(&files.key).unwrap()).unwrap().public_key_pem()
@@ -37,7 +38,7 @@ async fn ask_as_broker(broker: &TestBroker, files: Option<&TlsFiles>) {
     let tls = files.map(|files| Arc::new(TlsClient::new(files, false).unwrap()));
     let (peers, _losses) = peers_with(identity(1, "test", SECRET), tls);
     peers.set_addresses(BTreeMap::from([broker.entry()]));
-    peers.call(BrokerId(2), PeerLane::Control, &MetadataRequest::default(), TEST_TIMEOUT).await.unwrap();
+    peers.call(BrokerId(2), PeerLane::Control, &MetadataRequest::default(), TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,7 +82,7 @@ async fn without_tls_only_brokers_get_responses() {
     assert!(ask(Ok(connect(broker.private).await), MetadataRequest::default()).await.is_err());
     assert!(ask(Ok(connect(broker.private).await), DeleteTopicsRequest::default()).await.is_err());
     let status = ClusterStatusRequest { path: "/cluster".into() };
-    assert!(connect(broker.private).await.call_peer(&status, TEST_TIMEOUT, 1 << 20).await.is_err());
+    assert!(connect(broker.private).await.call_peer(&status, TIMEOUT, 1 << 20).await.is_err());
     ask_as_broker(&broker, None).await;
     ask(Ok(connect(broker.plain).await), MetadataRequest::default()).await.unwrap();
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use odradek_harness::TIMEOUT;
 use odradek_model::{BrokerId, ProbeOutcome};
 use odradek_net::listener::ListenerSecurity;
 use odradek_net::tls::{TlsFiles, TlsServer};
@@ -21,7 +22,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::support::certificates::Authority;
-use crate::support::test_brokers::{SECRET, TEST_TIMEOUT, TestBroker, identity, peers_with};
+use crate::support::test_brokers::{SECRET, TestBroker, identity, peers_with};
 
 async fn broker_with(files: &TlsFiles, allows_plaintext: bool) -> TestBroker {
     let tls = Some(Arc::new(TlsServer::private(files).unwrap()));
@@ -38,7 +39,7 @@ fn peers_to(address: SocketAddr, files: Option<&TlsFiles>, allows_plaintext: boo
 }
 
 async fn ask(peers: &Peers) -> Result<MetadataResponse, PeerError> {
-    peers.call(BrokerId(2), PeerLane::Control, &MetadataRequest::default(), TEST_TIMEOUT).await
+    peers.call(BrokerId(2), PeerLane::Control, &MetadataRequest::default(), TIMEOUT).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -133,7 +134,7 @@ async fn a_client_with_a_certificate_cannot_be_between_two_brokers() {
     let key = || PrivateKeyDer::from_pem_slice(&key).unwrap();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut roots = RootCertStore::empty();
-    roots.add(authority.0.der().clone()).unwrap();
+    roots.add(authority.der()).unwrap();
     let near = ServerConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
     let near = near.unwrap().with_no_client_auth().with_single_cert(chain(), key()).unwrap();
     let far = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use odradek_harness::TIMEOUT;
 use odradek_metadata::{ControllerCommand, ControllerReply, CreateTopics, NewTopic};
 use odradek_model::{Principal, TopicId};
 use odradek_net::{ConnectionContext, RequestOutcome, Service as _};
@@ -142,7 +143,7 @@ async fn cluster() -> Cluster {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        timeout(Duration::from_secs(20), committed).await.unwrap();
+        timeout(TIMEOUT, committed).await.unwrap();
     }
     let join = JoinGroupRequest {
         group_id: NAMES[HIDDEN].into(),
@@ -178,7 +179,7 @@ async fn open_transaction(cluster: &Cluster, id: &str) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    let producer = timeout(Duration::from_secs(20), started).await.unwrap();
+    let producer = timeout(TIMEOUT, started).await.unwrap();
     let topic = |topic: usize| AddPartitionsToTxnTopic { name: NAMES[topic].into(), partitions: vec![0] };
     let add = AddPartitionsToTxnRequest {
         v3_and_below_transactional_id: id.into(),
@@ -204,7 +205,7 @@ async fn exchange(
     request.encode(&mut encoder, version).unwrap();
     let frame = encoder.finish_contiguous().unwrap();
     let started = Dispatcher::new(Arc::clone(&cluster.broker)).start(frame.clone(), client);
-    let outcome = timeout(Duration::from_secs(20), started.outcome()).await;
+    let outcome = timeout(TIMEOUT, started.outcome()).await;
     let response = match outcome.unwrap_or_else(|_| panic!("no response to {request:?}")) {
         RequestOutcome::Reply(reply) | RequestOutcome::ReplyAndClose(reply, _) => Some(bytes_of(reply.parts).to_vec()),
         RequestOutcome::NoResponse | RequestOutcome::Close(_) => None,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use odradek_coordinators::LoadMode;
 use odradek_groups as groups;
+use odradek_harness::TIMEOUT;
 use odradek_model::{OFFSETS_TOPIC, TopicId};
 use odradek_net::{Service, StartedRequest};
 use odradek_server::dispatch::Dispatcher;
@@ -22,7 +23,6 @@ use uuid::Uuid;
 use crate::support::cluster::Cluster;
 use crate::support::start;
 
-const SOON: Duration = Duration::from_secs(20);
 const PARTITIONS: i32 = 100;
 
 /// The topics have no logs: only the metadata has the second broker.
@@ -82,7 +82,7 @@ async fn offsets_of_a_topic_that_is_deleted_without_a_coordinator_are_deleted_af
             sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(SOON, forgotten).await.expect("the offsets are deleted");
+    timeout(TIMEOUT, forgotten).await.expect("the offsets are deleted");
     assert_eq!(listed_topics(&cluster).await, ["kept"]);
 }
 

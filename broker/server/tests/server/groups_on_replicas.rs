@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use odradek_coordinators::LeadershipUnconfirmed;
 use odradek_groups as groups;
+use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_metadata::{AlterReassignments, BrokerState, ControllerCommand, Reassignment};
 use odradek_model::{BrokerId, OFFSETS_TOPIC, TopicId, TopicIdPartition};
 use odradek_net::{CloseReason, RequestOutcome, StartedRequest};
@@ -15,7 +16,7 @@ use odradek_wire::messages::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::support::replicated_cluster::{Cluster, TEST_TIMEOUT, TOPIC, eventually};
+use crate::support::replicated_cluster::{Cluster, TOPIC};
 use crate::support::start;
 
 fn commit(offset: i64) -> groups::GroupRequest {
@@ -37,7 +38,7 @@ fn committed_offset() -> groups::OffsetFetch {
 
 /// The committed offset according to a broker's coordinator.
 async fn committed(broker: &Broker) -> Result<i64, groups::GroupError> {
-    let read = timeout(TEST_TIMEOUT, broker.coordinators.read(committed_offset()).wait()).await.expect("the read ends");
+    let read = timeout(TIMEOUT, broker.coordinators.read(committed_offset()).wait()).await.expect("the read ends");
     let response = read.expect("the leadership is confirmed")?;
     match response.error {
         Some(error) => Err(error),
@@ -46,7 +47,7 @@ async fn committed(broker: &Broker) -> Result<i64, groups::GroupError> {
 }
 
 async fn commit_on(broker: &Broker, offset: i64) -> Option<groups::GroupError> {
-    match timeout(TEST_TIMEOUT, broker.coordinators.start("g", commit(offset)).wait()).await.expect("a response") {
+    match timeout(TIMEOUT, broker.coordinators.start("g", commit(offset)).wait()).await.expect("a response") {
         Ok(groups::GroupResponse::Commit(response)) => response.topics[0].partitions[0].1,
         Ok(other) => panic!("expected a commit response, got {other:?}"),
         Err(error) => Some(error),
@@ -74,7 +75,7 @@ async fn groups_follow_the_leadership_of_their_journal() {
     let new = cluster.broker(leader.0);
     let begin = Instant::now();
     while committed(&new).await == Err(groups::GroupError::CoordinatorLoadInProgress) {
-        assert!(begin.elapsed() < TEST_TIMEOUT, "the journal is loaded");
+        assert!(begin.elapsed() < TIMEOUT, "the journal is loaded");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert_eq!(committed(&new).await, Ok(5));
@@ -83,7 +84,7 @@ async fn groups_follow_the_leadership_of_their_journal() {
     let reading = tokio::spawn(old.coordinators.read(committed_offset()).wait());
     let begin = Instant::now();
     while !reading.is_finished() {
-        assert!(begin.elapsed() < TEST_TIMEOUT, "the wait ends");
+        assert!(begin.elapsed() < TIMEOUT, "the wait ends");
         cluster.clocks[0].advance(100);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -99,10 +100,10 @@ async fn groups_follow_the_leadership_of_their_journal() {
 
     cluster.connect(0);
     // When the old coordinator learns of the new leader, it closes the connection of waiting requests.
-    let outcome = timeout(TEST_TIMEOUT, pending).await.expect("the request ends");
+    let outcome = timeout(TIMEOUT, pending).await.expect("the request ends");
     assert!(matches!(outcome, RequestOutcome::Close(CloseReason::Unconfirmed)), "{outcome:?}");
-    assert_eq!(timeout(TEST_TIMEOUT, again.wait()).await.expect("the read ends"), Err(LeadershipUnconfirmed));
-    match timeout(TEST_TIMEOUT, lost.wait()).await.expect("the request fails when the leadership is lost") {
+    assert_eq!(timeout(TIMEOUT, again.wait()).await.expect("the read ends"), Err(LeadershipUnconfirmed));
+    match timeout(TIMEOUT, lost.wait()).await.expect("the request fails when the leadership is lost") {
         Ok(groups::GroupResponse::Commit(response)) => {
             assert_eq!(response.topics[0].partitions[0].1, Some(groups::GroupError::NotCoordinator));
         }
@@ -110,7 +111,7 @@ async fn groups_follow_the_leadership_of_their_journal() {
     }
     assert_eq!(committed(&old).await, Err(groups::GroupError::NotCoordinator));
     // The first broker becomes leader again after its log was truncated and has caught up.
-    eventually("it is back in sync", || {
+    wait_until_async("it is back in sync", || {
         let image = cluster.shared.image.lock().unwrap();
         image.topic_by_id(journal).unwrap().partitions[0].isr.contains(&BrokerId(0))
     })
@@ -118,7 +119,7 @@ async fn groups_follow_the_leadership_of_their_journal() {
     cluster.shared.decide(&ControllerCommand::BalanceLeaders);
     let begin = Instant::now();
     while committed(&old).await.is_err() {
-        assert!(begin.elapsed() < TEST_TIMEOUT, "the first one coordinates again");
+        assert!(begin.elapsed() < TIMEOUT, "the first one coordinates again");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert_eq!(committed(&old).await, Ok(6));
@@ -151,10 +152,11 @@ async fn a_rebalance_goes_on_when_the_journal_loses_a_follower() {
     let allow_replication_factor_change = true;
     let command = AlterReassignments { reassignments, allow_replication_factor_change };
     cluster.shared.decide(&ControllerCommand::AlterReassignments(command));
-    eventually("the epoch has risen", || broker.replicas.replica(journal).unwrap().known_leader_epoch() > epoch).await;
+    wait_until_async("the epoch has risen", || broker.replicas.replica(journal).unwrap().known_leader_epoch() > epoch)
+        .await;
     let begin = Instant::now();
     while !joining.is_finished() {
-        assert!(begin.elapsed() < TEST_TIMEOUT, "the rebalance ends");
+        assert!(begin.elapsed() < TIMEOUT, "the rebalance ends");
         cluster.clocks[0].advance(100);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -188,7 +190,7 @@ async fn committed_offsets_are_readable_while_one_other_replica_confirms() {
     cluster.clocks[0].advance(100);
     // The task sleeps by another clock; the next image wakes it.
     cluster.shared.add(&[]);
-    let read = timeout(TEST_TIMEOUT, wait).await.expect("the other replica responds again");
+    let read = timeout(TIMEOUT, wait).await.expect("the other replica responds again");
     assert!(matches!(read, Ok(Ok(ref fetched)) if fetched.error.is_none()), "{read:?}");
     cluster.stop().await;
 }
@@ -220,7 +222,7 @@ async fn a_commit_that_times_out_may_be_committed_later() {
     cluster.connect(2);
     let begin = Instant::now();
     while committed(&leader).await != Ok(6) {
-        assert!(begin.elapsed() < TEST_TIMEOUT, "the append is committed after the replicas have returned");
+        assert!(begin.elapsed() < TIMEOUT, "the append is committed after the replicas have returned");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     cluster.stop().await;
@@ -233,12 +235,12 @@ async fn a_stable_read_ends_while_the_journal_lacks_a_replica() {
     let leader = cluster.broker(0);
     let begin = Instant::now();
     while commit_on(&leader, 5).await.is_some() {
-        assert!(begin.elapsed() < TEST_TIMEOUT, "the first offset is committed");
+        assert!(begin.elapsed() < TIMEOUT, "the first offset is committed");
     }
     cluster.isolate(2);
     let _in_flight = leader.coordinators.start("g", commit(6));
     let read = leader.coordinators.read(groups::OffsetFetch { require_stable: true, ..committed_offset() });
-    let fetched = timeout(TEST_TIMEOUT, read.wait()).await.expect("the wait ends").unwrap().unwrap();
+    let fetched = timeout(TIMEOUT, read.wait()).await.expect("the wait ends").unwrap().unwrap();
     assert_eq!(fetched.topics[0].partitions[0].error, Some(groups::GroupError::UnstableOffsetCommit));
     cluster.stop().await;
 }

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use odradek_harness::TIMEOUT;
 use odradek_net::{ConnectionContext, Flow, RequestOutcome, Service as _, StartedRequest};
 use odradek_partition::Acks;
 use odradek_records::{BatchBuilder, BatchOptions};
@@ -21,8 +22,6 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::support::{Folder, ManualClock, TOPIC_ID, add_topic, answer, decode, later, publish, start};
-
-const SOON: Duration = Duration::from_secs(20);
 
 fn list(timestamps: &[(i32, i64)]) -> ListOffsetsRequest {
     let partition = |(index, timestamp): &(i32, i64)| ListOffsetsPartition {
@@ -138,7 +137,7 @@ async fn closing_the_connection_ends_a_waiting_produce() {
         panic!("the records are not fsynced")
     };
     folder.gate.set(true);
-    let answered = timeout(SOON, waiting).await.expect("the records are fsynced");
+    let answered = timeout(TIMEOUT, waiting).await.expect("the records are fsynced");
     assert_eq!(decode::<ProduceRequest>(answered, 9).responses[0].partition_responses[0].error_code, 0);
     assert_eq!(broker.metrics.waiting_produces.get(), 0);
 }
@@ -161,13 +160,13 @@ async fn lookups_by_timestamp_take_turns() {
     };
     assert!(timeout(Duration::from_millis(50), &mut waiting).await.is_err());
     drop(other);
-    let listed = decode::<ListOffsetsRequest>(timeout(SOON, waiting).await.expect("the other one has ended"), 7);
+    let listed = decode::<ListOffsetsRequest>(timeout(TIMEOUT, waiting).await.expect("the other one has ended"), 7);
     let found = &listed.topics[0].partitions[0];
     assert_eq!((found.error_code, found.offset, found.timestamp), (0, 0, 5_000));
 
     // A lookup of the largest timestamp also reads from the log.
     let StartedRequest::Pending(waiting) = start(&broker, &list(&[(0, -3)]), 7) else { panic!("it has to be read") };
-    let listed = decode::<ListOffsetsRequest>(timeout(SOON, waiting).await.expect("read"), 7);
+    let listed = decode::<ListOffsetsRequest>(timeout(TIMEOUT, waiting).await.expect("read"), 7);
     assert_eq!((listed.topics[0].partitions[0].offset, listed.topics[0].partitions[0].timestamp), (0, 5_000));
 }
 

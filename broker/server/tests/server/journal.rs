@@ -13,6 +13,7 @@ use odradek_disk::{Disk, DiskOperation, Fault, OpenMode, Outage, read_small_file
 use odradek_groups::{
     GroupError, GroupRequest, GroupResponse, GroupSettings, OffsetCommit, OffsetFetch, PartitionCommit, TopicCommit,
 };
+use odradek_harness::TIMEOUT;
 use odradek_model::{OFFSETS_TOPIC, TopicId};
 use odradek_records::Batches;
 use tokio::runtime::Handle;
@@ -24,7 +25,6 @@ use crate::support::{Folder, ManualClock};
 /// Partitions in a commit, and the size of each one's metadata: six commits fill a segment.
 const PARTITIONS: i32 = 50;
 const METADATA: usize = 4_000;
-const SOON: Duration = Duration::from_secs(20);
 
 fn commit(offset: i64) -> GroupRequest {
     commit_of("g", offset)
@@ -108,7 +108,7 @@ async fn a_coordinator_reads_its_journal_again_after_a_panic() {
             tokio::task::yield_now().await;
         }
     };
-    timeout(SOON, committed_again).await.expect("the groups are served again");
+    timeout(TIMEOUT, committed_again).await.expect("the groups are served again");
     assert_eq!(world.committed().await, 7);
     stop.cancel();
     timers.await.unwrap();
@@ -136,7 +136,7 @@ async fn a_journal_is_read_again_after_a_failed_read() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(SOON, loaded).await.expect("the groups are served again");
+    timeout(TIMEOUT, loaded).await.expect("the groups are served again");
     assert_eq!(world.committed().await, 5);
     stop.cancel();
     timers.await.unwrap();

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use odradek_harness::TIMEOUT;
 use odradek_model::OFFSETS_TOPIC;
 use odradek_wire::messages::{
     CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,
@@ -99,7 +100,7 @@ async fn offsets_beyond_the_maximum_are_fetched_by_the_next_request() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        timeout(Duration::from_secs(20), committed).await.unwrap();
+        timeout(TIMEOUT, committed).await.unwrap();
     }
     // The error and the number of offsets of each group.
     let fetch = async |requested: &[&str]| {

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use odradek_harness::{TIMEOUT, ports};
 use odradek_metadata::BrokerState;
 use odradek_model::{BrokerId, ProbeOutcome};
 use odradek_net::{ConnectionContext, RequestOutcome, StartedRequest};
@@ -24,7 +25,6 @@ use crate::support::{decode, start, start_from};
 
 const VERSION: i16 = 12;
 const LONGEST_WAIT: Duration = Duration::from_millis(500);
-const TEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Broker 0 of three, which leads `own`; broker 1 leads `lost`, and broker 2 nothing.
 struct Survivor {
@@ -43,9 +43,8 @@ impl Survivor {
 
     /// Makes a connection to the broker fail.
     async fn lose(&self, broker: i32) {
-        self.set_address(broker, closed_address().await);
-        let asked =
-            self.peers.call(BrokerId(broker), PeerLane::Control, &MetadataRequest::default(), TEST_TIMEOUT).await;
+        self.set_address(broker, closed_address());
+        let asked = self.peers.call(BrokerId(broker), PeerLane::Control, &MetadataRequest::default(), TIMEOUT).await;
         assert!(matches!(asked, Err(PeerError::Connect(_))), "{asked:?}");
     }
 
@@ -75,8 +74,9 @@ impl Survivor {
 }
 
 /// An address that refuses connections.
-async fn closed_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
+fn closed_address() -> SocketAddr {
+    let [port] = ports::free().unwrap();
+    ([127, 0, 0, 1], port).into()
 }
 
 fn leader_in(finished: RequestOutcome) -> i32 {
@@ -93,9 +93,11 @@ async fn awaited(started: StartedRequest) -> (i32, Duration) {
     }
 }
 
-/// Retries timing checks, since any wait may be late on a busy machine: one success in ten attempts is enough.
+/// Retries a scenario that races with the broker's fixed wait of [`LONGEST_WAIT`]. A busy machine can spoil any attempt,
+/// but a broker with the wrong behaviour passes none.
 async fn sometimes(what: &str, attempt: impl AsyncFn() -> bool) {
-    for _ in 0..10 {
+    let begun = Instant::now();
+    while begun.elapsed() < TIMEOUT {
         if attempt().await {
             return;
         }
@@ -131,7 +133,7 @@ async fn metadata_waits_for_the_next_leader() {
 async fn a_metadata_request_detects_a_lost_leader() {
     sometimes("the next leader, before the wait is over", async || {
         let survivor = Survivor::start().await;
-        survivor.set_address(1, closed_address().await);
+        survivor.set_address(1, closed_address());
         let answer = tokio::spawn(awaited(survivor.ask(Some(&["lost"]))));
         tokio::time::sleep(Duration::from_millis(20)).await;
         let is_early = answer.is_finished();
@@ -151,10 +153,9 @@ async fn a_silent_leader_delays_metadata_briefly_and_rarely() {
         survivor.set_address(1, silent.local_addr().unwrap());
         let (old_leader, took) = awaited(survivor.ask(Some(&["lost"]))).await;
         assert_eq!(old_leader, 1);
-        assert!(took >= Duration::from_millis(100), "{took:?}");
         let (old_leader, soon) = survivor.leader_soon("lost").await;
         assert_eq!(old_leader, 1);
-        soon && took < LONGEST_WAIT / 2
+        soon && (Duration::from_millis(100)..LONGEST_WAIT / 2).contains(&took)
     })
     .await;
 }
@@ -213,7 +214,7 @@ async fn new_topics_are_announced_when_their_leader_has_applied_them() {
     let mut creation = Box::pin(survivor.cluster.topic("new", &[&[1, 0]]));
     assert!(timeout(LONGEST_WAIT / 4, &mut creation).await.is_err(), "the leader does not know the topic yet");
     leader.broker.publish(survivor.cluster.image());
-    timeout(TEST_TIMEOUT, creation).await.unwrap();
+    timeout(TIMEOUT, creation).await.unwrap();
     assert_eq!(awaited(survivor.ask(Some(&["new"]))).await.0, 1);
     leader.stopping.cancel();
 }

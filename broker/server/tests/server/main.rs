@@ -29,6 +29,5 @@ mod replication;
 mod scram_credentials;
 mod settings;
 mod storage;
-#[path = "../support/mod.rs"]
 mod support;
 mod transactions;

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use odradek_harness::TIMEOUT;
 use odradek_net::budget::Budget;
 use odradek_net::connection::ConnectionLimits;
 use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
@@ -115,7 +116,7 @@ async fn produces_of_many_clients_stay_within_the_memory_for_requests() {
     let begun = Instant::now();
     while waiting.get() < (CLIENTS * REQUESTS_OF_EACH) as i64 || requests.used() > 0 {
         let state = format!("{} requests wait, {} bytes are charged", waiting.get(), requests.used());
-        assert!(begun.elapsed() < Duration::from_secs(20), "{state}");
+        assert!(begun.elapsed() < TIMEOUT, "{state}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let most = service.most.load(Ordering::SeqCst);

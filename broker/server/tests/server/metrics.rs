@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, mpsc};
 
 use bytes::Bytes;
+use odradek_harness::TIMEOUT;
 use odradek_metadata::BrokerState;
 use odradek_model::BrokerId;
 use odradek_net::budget::Budget;
@@ -30,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::support::cluster::Cluster;
-use crate::support::test_brokers::{SECRET, TEST_TIMEOUT, TestBroker, identity, peers};
+use crate::support::test_brokers::{SECRET, TestBroker, identity, peers};
 use crate::support::{TOPIC_ID, collector, decode_private, publish, scrape};
 
 fn assert_has(text: &str, lines: &[&str]) {
@@ -50,7 +51,7 @@ async fn a_scrape_does_not_wait_for_the_lock_of_a_partition() {
     let rack_of = |_| {
         let (collector, (sender, receiver)) = (Arc::clone(&collector), mpsc::channel());
         std::thread::spawn(move || sender.send(collector.scrape(Format::Prometheus)));
-        *scraped.lock().unwrap() = receiver.recv_timeout(TEST_TIMEOUT).ok();
+        *scraped.lock().unwrap() = receiver.recv_timeout(TIMEOUT).ok();
         None
     };
     replica.preferred_read_replica("rack", 0, None, rack_of).unwrap();
@@ -94,7 +95,7 @@ async fn too_many_scrapes_are_refused_and_cheap_responses_close_their_connection
     };
     tokio::select! {
         () = http::serve(&socket, &health, Some(state), CancellationToken::new()) => unreachable!("it is not stopped"),
-        ended = tokio::time::timeout(TEST_TIMEOUT, clients) => ended.expect("a scrape is refused"),
+        ended = tokio::time::timeout(TIMEOUT, clients) => ended.expect("a scrape is refused"),
     }
 }
 
@@ -164,7 +165,7 @@ async fn a_leader_answers_only_for_what_it_leads() {
             .map(|(position, offset)| UnreadOffset { position, offset })
             .into(),
     };
-    let response = peers.call(BrokerId(0), PeerLane::ConsumerLag, &request, TEST_TIMEOUT).await.unwrap();
+    let response = peers.call(BrokerId(0), PeerLane::ConsumerLag, &request, TIMEOUT).await.unwrap();
     let (empty, unknown) = (ReadableRange { log_start_offset: 0, high_watermark: 0 }, ReadableRange::default());
     assert_eq!(response.partitions, [empty, unknown.clone(), unknown]);
     // A busy machine may leave out all but the first.
@@ -218,11 +219,11 @@ async fn an_older_broker_is_not_asked_and_not_taken_for_lost() {
     let (peers, losses) = peers(identity(1, "test", SECRET));
     peers.set_addresses(BTreeMap::from([(BrokerId(0), address)]));
     let request = ConsumerLagRequest::default();
-    let refused = peers.call(BrokerId(0), PeerLane::ConsumerLag, &request, TEST_TIMEOUT).await;
+    let refused = peers.call(BrokerId(0), PeerLane::ConsumerLag, &request, TIMEOUT).await;
     assert!(matches!(refused, Err(PeerError::UnknownRequest { .. })), "{refused:?}");
-    peers.call(BrokerId(0), PeerLane::Control, &MetadataRequest::default(), TEST_TIMEOUT).await.unwrap();
+    peers.call(BrokerId(0), PeerLane::Control, &MetadataRequest::default(), TIMEOUT).await.unwrap();
     assert!(losses.try_recv().is_err());
 
     peers.set_addresses([upgraded.entry()].into());
-    peers.call(BrokerId(0), PeerLane::ConsumerLag, &request, TEST_TIMEOUT).await.unwrap();
+    peers.call(BrokerId(0), PeerLane::ConsumerLag, &request, TIMEOUT).await.unwrap();
 }

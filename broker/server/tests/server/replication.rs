@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_metadata::records::{PartitionRecord, TopicRecord};
 use odradek_metadata::{AlterReassignments, BrokerState, ControllerCommand, Reassignment, Record};
 use odradek_model::{BrokerId, TopicId, TopicIdPartition};
@@ -18,9 +19,7 @@ use odradek_wire::messages::{
 use odradek_wire::{ErrorCode, Message as _};
 use uuid::Uuid;
 
-use crate::support::replicated_cluster::{
-    Cluster, KEY, Network, TEST_TIMEOUT, answered, code, eventually, fetch, produce,
-};
+use crate::support::replicated_cluster::{Cluster, KEY, Network, answered, code, fetch, produce};
 use crate::support::start;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,7 +28,7 @@ async fn acks_all_waits_for_all_in_sync_replicas() {
     assert_eq!(cluster.produce(0, "a", -1).await, 0);
     assert_eq!([0, 1, 2].map(|id| cluster.log_end(id)), [Some(1); 3], "before the acknowledgement");
     assert_eq!(cluster.produce(1, "b", -1).await, 6, "a follower takes nothing");
-    eventually("followers learn what is committed", || (0..3).all(|id| cluster.high_watermark(id) == 1)).await;
+    wait_until_async("followers learn what is committed", || (0..3).all(|id| cluster.high_watermark(id) == 1)).await;
     // A consumer without a rack, or with an unknown one, reads from the leader, or from a follower up to its high
     // watermark.
     for (id, rack) in [(0, ""), (0, "rack9"), (1, ""), (2, "rack0")] {
@@ -45,14 +44,11 @@ async fn acks_all_waits_for_all_in_sync_replicas() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acks_all_does_not_wait_for_a_timer() {
-    let cluster = Cluster::new(&[0, 1, 2]);
+    let cluster = Cluster::without_fetch_timeouts();
     assert_eq!(cluster.produce(0, "first", -1).await, 0);
-    let begin = Instant::now();
     for number in 0..50 {
         assert_eq!(cluster.produce(0, &number.to_string(), -1).await, 0);
     }
-    // With a wait of 500 ms for each record this would take 25 s.
-    assert!(begin.elapsed() < Duration::from_secs(8), "{:?}", begin.elapsed());
     cluster.stop().await;
 }
 
@@ -68,33 +64,28 @@ async fn fetches_of_an_idle_follower_name_no_partition() {
         let mut last = fetches.iter().rev().take(4);
         fetches.len() >= 4 && last.all(|(epoch, named)| *epoch > 0 && *named == 0)
     };
-    eventually("both followers have a complete fetch session", idle).await;
+    wait_until_async("both followers have a complete fetch session", idle).await;
     let counts = cluster.broker(0).fetch_sessions.counts();
     assert_eq!((counts.sessions, counts.partitions), (2, 2 * 21));
     assert_eq!(cluster.produce(0, "b", -1).await, 0, "a partition that the fetch does not name is served too");
-    eventually("followers learn what is committed", || (0..3).all(|id| cluster.high_watermark(id) == 2)).await;
+    wait_until_async("followers learn what is committed", || (0..3).all(|id| cluster.high_watermark(id) == 2)).await;
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_partition_does_not_wait_for_a_fetch_in_flight() {
-    let cluster = Cluster::new(&[0, 1, 2]);
+    let cluster = Cluster::without_fetch_timeouts();
     assert_eq!(cluster.produce(0, "a", -1).await, 0);
-    let mut waits = Vec::new();
     for number in 0..10u128 {
-        // By now fetches of both followers wait at the leader for half a second, without the new partition.
+        // By now fetches of both followers wait at the leader, without the new partition.
         tokio::time::sleep(Duration::from_millis(30)).await;
         let id = TopicId(Uuid::from_u128(500 + number));
         cluster.create(&format!("new{number}"), id, &[0, 1, 2], &[]);
         let mut request = produce("b", -1);
         request.topic_data[0].topic_id = id.0;
-        let begin = Instant::now();
         let response = answered::<ProduceRequest>(start(&cluster.broker(0), &request, 13)).await;
         assert_eq!(code(&response), 0);
-        waits.push(begin.elapsed());
     }
-    waits.sort_unstable();
-    assert!(waits[5] < Duration::from_millis(150), "{waits:?}");
     cluster.stop().await;
 }
 
@@ -120,9 +111,9 @@ async fn an_isolated_leader_truncates_uncommitted_records() {
     let named = &response.responses[0].partition_responses[0].current_leader;
     assert_eq!(named.leader_id, leader);
     assert_eq!(response.node_endpoints[0].host.as_str(), format!("host{leader}"));
-    eventually("the old leader is back in sync", || cluster.isr() == BTreeSet::from([0, 1, 2])).await;
+    wait_until_async("the old leader is back in sync", || cluster.isr() == BTreeSet::from([0, 1, 2])).await;
     assert_eq!(cluster.log_end(0), Some(2));
-    eventually("all is committed on it", || cluster.high_watermark(0) == 2).await;
+    wait_until_async("all is committed on it", || cluster.high_watermark(0) == 2).await;
     let (theirs, ours) = (cluster.consume(leader, 0, "").await, cluster.consume(0, 0, "").await);
     assert_eq!(theirs.records, ours.records);
     cluster.stop().await;
@@ -158,15 +149,15 @@ async fn a_lagging_follower_leaves_the_isr_and_rejoins() {
     cluster.isolate(1);
     // A silent follower lags only if it lacks a record, such as this one.
     assert_eq!(cluster.produce(0, "c", 1).await, 0);
-    eventually("the second one leaves too", || cluster.isr() == BTreeSet::from([0])).await;
+    wait_until_async("the second one leaves too", || cluster.isr() == BTreeSet::from([0])).await;
     // Below `min.insync.replicas` nothing is acknowledged, and the high watermark does not move.
     assert_eq!(cluster.produce(0, "d", -1).await, 19);
     assert_eq!(cluster.produce(0, "d", 1).await, 0);
     assert_eq!((cluster.log_end(0), cluster.high_watermark(0)), (Some(4), 2));
     cluster.shared.isolated.lock().unwrap().clear();
     cluster.shared.add(&[]);
-    eventually("both are back", || cluster.isr() == BTreeSet::from([0, 1, 2])).await;
-    eventually("all is committed", || (0..3).all(|id| cluster.high_watermark(id) == 4)).await;
+    wait_until_async("both are back", || cluster.isr() == BTreeSet::from([0, 1, 2])).await;
+    wait_until_async("all is committed", || (0..3).all(|id| cluster.high_watermark(id) == 4)).await;
     cluster.stop().await;
 }
 
@@ -182,8 +173,8 @@ async fn a_follower_that_catches_up_gets_identical_bytes() {
     }
     cluster.shared.isolated.lock().unwrap().clear();
     cluster.shared.add(&[]);
-    eventually("it has all", || cluster.log_end(2) == Some(41)).await;
-    eventually("all is committed on it", || cluster.high_watermark(2) == 41).await;
+    wait_until_async("it has all", || cluster.log_end(2) == Some(41)).await;
+    wait_until_async("all is committed on it", || cluster.high_watermark(2) == 41).await;
     let (theirs, ours) = (cluster.consume(0, 0, "").await, cluster.consume(2, 0, "").await);
     assert!(theirs.records.as_ref().is_some_and(|records| records.len() > 400_000));
     assert_eq!(theirs.records, ours.records);
@@ -202,11 +193,11 @@ async fn a_reassignment_moves_all_records() {
         allow_replication_factor_change: true,
     };
     let reply = cluster.shared.decide(&ControllerCommand::AlterReassignments(moved));
-    eventually("it is moved", || cluster.isr() == BTreeSet::from([1, 2])).await;
+    wait_until_async("it is moved", || cluster.isr() == BTreeSet::from([1, 2])).await;
     let partition = cluster.shared.partition();
     assert!(!partition.is_reassigning(), "{reply:?}");
     assert_eq!(cluster.log_end(2), Some(1));
-    eventually("the first broker has no replica any more", || cluster.log_end(0).is_none()).await;
+    wait_until_async("the first broker has no replica any more", || cluster.log_end(0).is_none()).await;
     let disk = cluster.folders[0].replicas.has_partition(&odradek_model::TopicName::new("t").unwrap(), 0);
     assert!(!disk.unwrap(), "its folder is gone");
     let leader = partition.leader.unwrap().0;
@@ -218,40 +209,53 @@ async fn a_reassignment_moves_all_records() {
 
 /// 400 KB at 100 KB per second: the quota of the first second and one response beyond it come at once, so the move
 /// takes two seconds. In-sync followers are not throttled.
-async fn check_throttled_reassignment(given: (&str, &str), of_topic: &[(&str, &str)]) {
-    let cluster = Cluster::with(&[0, 1], &[given], of_topic);
-    for _ in 0..40 {
-        assert_eq!(cluster.produce(0, &"x".repeat(10_000), -1).await, 0);
-    }
-    let begin = Instant::now();
-    cluster.reassign(&[0, 1, 2]);
-    for _ in 0..20 {
-        assert_eq!(cluster.produce(0, "y", -1).await, 0);
-    }
-    assert!(
-        begin.elapsed() < Duration::from_millis(1500),
-        "in-sync followers are not throttled: {:?}",
-        begin.elapsed()
-    );
-    eventually("it is moved", || cluster.isr() == BTreeSet::from([0, 1, 2])).await;
+async fn check_throttled_reassignment(rate_setting: &str, of_topic: &[(&str, &str)]) {
+    let begin_move = async |rate: &str| {
+        let cluster = Cluster::with(&[0, 1], &[(rate_setting, rate), ("replica.lag.time.max.ms", "600000")], of_topic);
+        for _ in 0..40 {
+            assert_eq!(cluster.produce(0, &"x".repeat(10_000), -1).await, 0);
+        }
+        let begin = Instant::now();
+        cluster.reassign(&[0, 1, 2]);
+        for _ in 0..20 {
+            assert_eq!(cluster.produce(0, "y", -1).await, 0);
+        }
+        (cluster, begin)
+    };
+    // At this rate the writes would time out if the in-sync follower were throttled.
+    begin_move("1").await.0.stop().await;
+    let (cluster, begin) = begin_move("100000").await;
+    wait_until_async("it is moved", || cluster.isr() == BTreeSet::from([0, 1, 2])).await;
     assert!(begin.elapsed() > Duration::from_millis(1500), "{:?}", begin.elapsed());
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_added_follower_respects_the_follower_rate() {
-    check_throttled_reassignment(("follower.replication.throttled.rate", "100000"), &[]).await;
+    check_throttled_reassignment("follower.replication.throttled.rate", &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_respects_the_leader_rate() {
     let listed = [("leader.replication.throttled.replicas", "*")];
-    check_throttled_reassignment(("leader.replication.throttled.rate", "100000"), &listed).await;
+    check_throttled_reassignment("leader.replication.throttled.rate", &listed).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[allow(clippy::print_stdout, reason = "shows the measured times")]
+async fn an_image_changes_single_partitions_among_many() {
+    apply_single_changes().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "compares a time with a goal, so it needs an idle machine"]
 async fn applying_an_image_costs_in_proportion_to_its_changes() {
+    let each = apply_single_changes().await;
+    assert!(each < Duration::from_millis(100), "{each:?}");
+}
+
+/// Returns the time for each image.
+#[allow(clippy::print_stdout, reason = "shows the measured times")]
+async fn apply_single_changes() -> Duration {
     let cluster = Cluster::new(&[0, 1, 2]);
     // Broker 0 follows 1000 partitions of 200 topics.
     let topics = 0..200u128;
@@ -303,8 +307,8 @@ async fn applying_an_image_costs_in_proportion_to_its_changes() {
         broker.replicas.replica(key).unwrap().is_leader()
     };
     assert!((0..10).all(led) && !led(10));
-    assert!(each < Duration::from_millis(100), "{each:?}");
     cluster.stop().await;
+    each
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -321,7 +325,7 @@ async fn other_clients_with_the_replica_id_of_a_follower_are_consumers() {
         let request = FetchRequest { replica_state, ..fetch(offset, "") };
         let responses = [
             answered::<FetchRequest>(start(&broker, &request, 18)).await,
-            another.ask(BrokerId(0), request, TEST_TIMEOUT).await.unwrap(),
+            another.ask(BrokerId(0), request, TIMEOUT).await.unwrap(),
         ];
         for response in responses {
             let data = &response.responses[0].partitions[0];

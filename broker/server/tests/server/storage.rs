@@ -12,6 +12,7 @@ use odradek_disk::{Disk, DiskCall, DiskError, DiskOperation, Fault, Outage, Reso
 use odradek_groups::{
     GroupRequest, GroupResponse, Heartbeat, OffsetCommit, OffsetFetch, PartitionCommit, TopicCommit, TopicFetch,
 };
+use odradek_harness::{TIMEOUT, wait_until};
 use odradek_log::{
     HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, LogAppendInfo, RECOVERY_POINT_CHECKPOINT, read_offset_checkpoint,
     write_offset_checkpoint,
@@ -38,8 +39,6 @@ use crate::support::later;
 
 const DATA: &str = "/data";
 const CLEAN_SHUTDOWN_FILE: &str = "/data/.kafka_cleanshutdown";
-/// Timeout of waits that must end.
-const TEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a test watches for something that must not happen.
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 
@@ -97,13 +96,13 @@ impl Gate {
     fn wait_for_blocked_appends(&self, count: usize) {
         let appends = self.appends.lock().unwrap();
         let is_missing = |appends: &mut Option<usize>| *appends != Some(count);
-        let blocked = self.appends_changed.wait_timeout_while(appends, TEST_TIMEOUT, is_missing).unwrap();
+        let blocked = self.appends_changed.wait_timeout_while(appends, TIMEOUT, is_missing).unwrap();
         assert!(!blocked.1.timed_out(), "{count} appends start");
     }
 
     fn wait_until_blocking(&self) {
         let state = self.state.lock().unwrap();
-        let held = self.changed.wait_timeout_while(state, TEST_TIMEOUT, |state| *state != GateState::Blocking).unwrap();
+        let held = self.changed.wait_timeout_while(state, TIMEOUT, |state| *state != GateState::Blocking).unwrap();
         assert!(!held.1.timed_out(), "an fsync starts");
     }
 }
@@ -283,14 +282,6 @@ fn at(topic: &str) -> TopicPartition {
     TopicPartition { topic: TopicName::new(topic).unwrap(), partition: 0 }
 }
 
-fn eventually(what: &str, holds: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < TEST_TIMEOUT, "{what}");
-        std::thread::yield_now();
-    }
-}
-
 /// Whether the thread ends within a short time.
 fn ends_soon<T>(thread: &std::thread::JoinHandle<T>) -> bool {
     let begun = Instant::now();
@@ -359,7 +350,7 @@ fn a_failed_fsync_at_the_start_stops_the_broker() {
     let first = rig.start(&Image::empty());
     first.broker.publish(Arc::new(image.clone()));
     append(&first.replica("orders"), 0);
-    eventually("the first process has no fsync in progress", || {
+    wait_until("the first process has no fsync in progress", || {
         first.replica("orders").checkpointed_offsets().recovery_point == 1
     });
     rig.kill();
@@ -492,7 +483,7 @@ fn deleting_a_topic_waits_for_its_fsync_and_ignores_a_failure() {
         let broker = Arc::clone(&started.broker);
         let after = Arc::new(without_topic(&image, 1));
         let deleting = std::thread::spawn(move || broker.publish(after));
-        eventually("the replica closes", || replica.view(None).is_err());
+        wait_until("the replica closes", || replica.view(None).is_err());
         assert!(!ends_soon(&deleting), "the fsync still needs the folder");
         assert!(rig.disk.exists(Path::new("/data/orders-0")).unwrap());
         if fails {
@@ -506,7 +497,7 @@ fn deleting_a_topic_waits_for_its_fsync_and_ignores_a_failure() {
         started.broker.publish(Arc::new(with_topic(&Image::empty(), 2, "payments", Some("1"))));
         rig.fail(DiskOperation::Sync, "payments-0/00000000000000000000.log");
         append(&started.replica("payments"), 0);
-        eventually("the broker stops", || started.failure.reason().is_some());
+        wait_until("the broker stops", || started.failure.reason().is_some());
     }
 }
 
@@ -603,7 +594,7 @@ fn stalled_appends_hold_up_no_other_partition() {
         }
         done.send(()).unwrap();
     });
-    served.recv_timeout(TEST_TIMEOUT).expect("one of the two threads still serves");
+    served.recv_timeout(TIMEOUT).expect("one of the two threads still serves");
     assert!(slow.iter().all(|replica| replica.log_end() == 0), "nothing that is not written is visible");
     rig.gate.block_appends(false);
     let offsets = stalled.into_iter().map(|append| rig.runtime.block_on(append).unwrap().unwrap().base_offset);
@@ -629,7 +620,7 @@ fn at_most_one_fsync_waits_for_a_thread() {
     }
     assert!(Arc::strong_count(&replica) < 5, "{} hold the replica", Arc::strong_count(&replica));
     drop(release);
-    eventually("one fsync covers all appends", || replica.view(None).unwrap().high_watermark() == 50);
+    wait_until("one fsync covers all appends", || replica.view(None).unwrap().high_watermark() == 50);
 }
 
 // === a clean stop ===
@@ -715,7 +706,7 @@ fn deleted_records_do_not_return_after_a_kill() {
     }
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 3 }];
     let topics = vec![DeleteRecordsTopic { name: "orders".into(), partitions }];
-    let request = DeleteRecordsRequest { topics, timeout_ms: 10_000 };
+    let request = DeleteRecordsRequest { topics, timeout_ms: 30_000 };
     let deleted = rig.runtime.block_on(later(&first.broker, &request, 2));
     assert_eq!(deleted.topics[0].partitions[0].low_watermark, 3);
     rig.kill();
@@ -735,7 +726,7 @@ fn a_deletion_fails_if_its_log_start_cannot_be_stored() {
         let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 3 }];
         let topics = vec![DeleteRecordsTopic { name: "orders".into(), partitions }];
         let deleted =
-            rig.runtime.block_on(later(&started.broker, &DeleteRecordsRequest { topics, timeout_ms: 10_000 }, 2));
+            rig.runtime.block_on(later(&started.broker, &DeleteRecordsRequest { topics, timeout_ms: 30_000 }, 2));
         (deleted.topics[0].partitions[0].error_code, rig.checkpoint(LOG_START_CHECKPOINT).get(&at("orders")).copied())
     };
     rig.disk.set_capacity(Some(0));

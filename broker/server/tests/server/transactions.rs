@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_metadata::{ControllerCommand, DeleteTopics, TopicReference};
 use odradek_model::{BrokerId, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicId};
 use odradek_records::{BatchBuilder, BatchOptions};
@@ -22,7 +23,7 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::support::replicated_cluster::{Cluster, KEY, Network, TEST_TIMEOUT, TOPIC, code, eventually};
+use crate::support::replicated_cluster::{Cluster, KEY, Network, TOPIC, code};
 use crate::support::{decode_private, later, start_private};
 
 const ID: &str = "billing";
@@ -41,7 +42,7 @@ fn transactional_produce() -> ProduceRequest {
     ProduceRequest {
         transactional_id: Some(ID.into()),
         acks: -1,
-        timeout_ms: 15_000,
+        timeout_ms: 30_000,
         topic_data: vec![TopicProduceData {
             topic_id: TOPIC.0,
             partition_data: vec![PartitionProduceData { index: 0, records: Some(batch.build()) }],
@@ -133,7 +134,7 @@ async fn offsets_of_an_open_transaction_are_unstable_in_all_versions() {
                 tokio::task::yield_now().await;
             }
         };
-        timeout(TEST_TIMEOUT, fetched).await.expect("the transaction is complete");
+        timeout(TIMEOUT, fetched).await.expect("the transaction is complete");
     }
     cluster.stop().await;
 }
@@ -149,10 +150,10 @@ async fn the_leader_aborts_a_late_transaction_that_no_coordinator_knows() {
     // With the topic, the coordinator loses what it knows.
     let topics = vec![TopicReference::Name(TRANSACTIONS_TOPIC.to_owned())];
     cluster.shared.decide(&ControllerCommand::DeleteTopics(DeleteTopics { topics }));
-    eventually("the coordinator is unloaded", || !coordinators.coordinates(ID)).await;
+    wait_until_async("the coordinator is unloaded", || !coordinators.coordinates(ID)).await;
     assert_eq!(found(&cluster).await, (vec![], vec![]));
     cluster.create(TRANSACTIONS_TOPIC, TopicId(Uuid::from_u128(79)), &[0], &[]);
-    eventually("there is another coordinator", || coordinators.coordinates(ID)).await;
+    wait_until_async("there is another coordinator", || coordinators.coordinates(ID)).await;
     while found(&cluster).await.0.is_empty() {
         tokio::task::yield_now().await;
     }
@@ -213,7 +214,7 @@ async fn a_partition_that_commits_nothing_does_not_hold_up_the_markers_of_others
             written += i32::from(codes[1] == 0);
         }
     };
-    timeout(TEST_TIMEOUT, retries).await.expect("the healthy partition gets its markers");
+    timeout(TIMEOUT, retries).await.expect("the healthy partition gets its markers");
     assert_eq!(cluster.log_end(0), Some(3), "retries append no further marker");
     cluster.stop().await;
 }

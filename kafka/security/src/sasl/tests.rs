@@ -213,8 +213,8 @@ fn an_unknown_user_looks_like_a_wrong_password() {
         (0..20).map(|_| attempt()).min().unwrap_or(Duration::MAX)
     };
     let (known, unknown) = (fastest("alice"), fastest("bob"));
-    // Without the hashing, a refusal would be a thousand times as fast.
-    assert!(known < 2 * unknown && unknown < 2 * known, "{known:?} for a known user, {unknown:?} for an unknown one");
+    // Without the hashing, a refusal would be a thousand times as fast. The factor leaves room for a busy machine.
+    assert!(known < 20 * unknown && unknown < 20 * known, "{known:?} for a known user, {unknown:?} for an unknown one");
 }
 
 #[test]

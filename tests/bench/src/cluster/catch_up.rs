@@ -7,7 +7,7 @@ use crate::figures::{Goal, Measure};
 use crate::floor::loopback_sender;
 use crate::{load, say};
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::{BrokerProcesses, Flavor};
+use odradek_harness::{BrokerProcesses, Flavor};
 use serde::Serialize;
 use std::fs::File;
 use std::io::{Read, Write};

@@ -7,7 +7,7 @@ use crate::figures::{Goal, Measure};
 use crate::say;
 use crate::steady::{self, SteadyLoad, SteadyProducer, Window};
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::{BrokerProcesses, Flavor};
+use odradek_harness::{BrokerProcesses, Flavor};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{Offset, TopicPartitionList};

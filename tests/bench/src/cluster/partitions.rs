@@ -7,7 +7,8 @@ use super::{MetadataWatch, REPLICAS, TOPIC_SETTINGS, restart, results_of_kafka, 
 use crate::figures::{Goal, Measure};
 use crate::{load, say};
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::{BrokerProcesses, Flavor, native};
+use odradek_client_tests::native;
+use odradek_harness::{BrokerProcesses, Flavor};
 use rdkafka::ClientContext;
 use rdkafka::message::DeliveryResult;
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};

@@ -8,7 +8,8 @@ use crate::steady::{SteadyLoad, SteadyProducer};
 use crate::warm_up::{self, WarmUp};
 use crate::{floor, load};
 use anyhow::Result;
-use odradek_client_tests::{BrokerProcesses, ClusterOptions, Flavor, native};
+use odradek_client_tests::native;
+use odradek_harness::{BrokerProcesses, ClusterOptions, Flavor};
 use serde::Serialize;
 use std::time::{Duration, Instant};
 

@@ -7,7 +7,7 @@ use crate::figures::{Goal, Measure};
 use crate::steady::{SteadyLoad, SteadyProducer, Window};
 use crate::{load, say};
 use anyhow::{Result, ensure};
-use odradek_client_tests::Flavor;
+use odradek_harness::Flavor;
 use serde::Serialize;
 use std::ffi::OsString;
 use std::path::PathBuf;

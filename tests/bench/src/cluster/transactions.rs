@@ -7,7 +7,7 @@ use crate::figures::{Goal, Measure};
 use crate::load;
 use anyhow::{Context, Result, anyhow, ensure};
 use odradek_client_tests::transactional::TransactionalProducer;
-use odradek_client_tests::{BrokerProcesses, Flavor, JavaTools, init_producers};
+use odradek_harness::{BrokerProcesses, Flavor, JavaTools, init_producers};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -116,7 +116,8 @@ impl Transfers {
                     std::thread::sleep(BACKOFF);
                 }
             }
-            repeat(|| self.producer.abort_transaction(TIMEOUT)).with_context(|| format!("aborting transfer {number}"))?;
+            repeat(|| self.producer.abort_transaction(TIMEOUT))
+                .with_context(|| format!("aborting transfer {number}"))?;
         }
         Ok(())
     }

@@ -4,8 +4,8 @@
 
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native::{self, RecordingProducer};
-use odradek_client_tests::tools::{CONFIGS, CONSUMER_GROUPS, LEADER_ELECTION, LOG_DIRS, REASSIGN_PARTITIONS, TOPICS};
-use odradek_client_tests::{Broker, JavaTools, ToolRun};
+use odradek_harness::tools::{CONFIGS, CONSUMER_GROUPS, LEADER_ELECTION, LOG_DIRS, REASSIGN_PARTITIONS, TOPICS};
+use odradek_harness::{Broker, JavaTools, ToolRun};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use std::time::{Duration, Instant};
 

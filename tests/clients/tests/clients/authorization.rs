@@ -4,7 +4,7 @@
 
 use anyhow::{Context, Result};
 use odradek_client_tests::transcript::{ToolStep, compare};
-use odradek_client_tests::{BrokerProcesses, ClusterOptions, Flavor, JavaTools};
+use odradek_harness::{BrokerProcesses, ClusterOptions, Flavor, JavaTools};
 
 const SETTINGS: [(&str, &str); 4] = [
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),

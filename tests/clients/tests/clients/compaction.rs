@@ -3,8 +3,9 @@
 //! compares the last value of each key.
 
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::tools::LOG_COMPACTION_TESTER;
-use odradek_client_tests::{Broker, Flavor, JavaTools, StartOptions, round_trip_records};
+use odradek_client_tests::round_trip_records;
+use odradek_harness::tools::LOG_COMPACTION_TESTER;
+use odradek_harness::{Broker, Flavor, JavaTools, StartOptions};
 
 /// The topic is compacted several times while the tester writes to it.
 const SETTINGS: &[(&str, &str)] =

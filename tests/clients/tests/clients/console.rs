@@ -2,8 +2,9 @@
 //! Apache Kafka's Java tools: console producer and consumer, topics and offsets. Also the groups of the Java client.
 
 use anyhow::{Result, ensure};
-use odradek_client_tests::tools::{CONSOLE_CONSUMER, CONSOLE_PRODUCER, GET_OFFSETS, TOPICS};
-use odradek_client_tests::{Broker, CODECS, JavaTools, RecordPlan, Tally, round_trip_records};
+use odradek_client_tests::{CODECS, RecordPlan, Tally, round_trip_records};
+use odradek_harness::tools::{CONSOLE_CONSUMER, CONSOLE_PRODUCER, GET_OFFSETS, TOPICS};
+use odradek_harness::{Broker, JavaTools};
 
 const PARTITIONS: usize = 3;
 

@@ -8,7 +8,7 @@
 use crate::numbered::{check_records, load, seed, topic};
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native::{self, RecordingProducer};
-use odradek_client_tests::{BrokerStatus, DevCluster, Flavor, JavaTools, Random};
+use odradek_harness::{BrokerStatus, DevCluster, Flavor, JavaTools, Random};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};

@@ -3,8 +3,9 @@
 
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native::{self, RecordingProducer};
-use odradek_client_tests::tools::DUMP_LOG;
-use odradek_client_tests::{Broker, CODECS, Flavor, JavaTools, RecordPlan};
+use odradek_client_tests::{CODECS, RecordPlan};
+use odradek_harness::tools::DUMP_LOG;
+use odradek_harness::{Broker, Flavor, JavaTools};
 use rdkafka::consumer::{CommitMode, Consumer};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -4,6 +4,8 @@
 use crate::secured::{SecuredBroker, renew_certificate};
 use crate::tokens::TokenBroker;
 use anyhow::{Context, Result, ensure};
+use odradek_harness::checkout;
+use odradek_harness::tokens::KeySource;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -13,7 +15,7 @@ struct RoundTrip(PathBuf);
 impl RoundTrip {
     fn build(folder: &Path) -> Result<Self> {
         let program = folder.join("round-trip");
-        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("go");
+        let sources = checkout().join("tests/clients/go");
         let status = Command::new("go").args(["build", "-o"]).arg(&program).arg(".").current_dir(sources).status();
         ensure!(status.context("running go")?.success(), "go build failed");
         Ok(Self(program))
@@ -50,7 +52,7 @@ fn franz_go_connects_with_each_mechanism() -> Result<()> {
         let broker = SecuredBroker::start(arguments)?;
         client.run(&broker.properties).with_context(|| format!("{arguments:?}"))?;
     }
-    let broker = TokenBroker::start_with_token(folder.path())?;
+    let broker = TokenBroker::start(KeySource::File)?;
     client.run(&broker.properties).with_context(|| format!("OAUTHBEARER: {}", broker.process.log_tail()))
 }
 

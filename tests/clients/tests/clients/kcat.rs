@@ -2,7 +2,8 @@
 //! kcat, which uses an old librdkafka.
 
 use anyhow::{Result, ensure};
-use odradek_client_tests::{Broker, CODECS, RecordPlan, Tally, kcat, native, round_trip_records};
+use odradek_client_tests::{CODECS, RecordPlan, Tally, native, round_trip_records};
+use odradek_harness::{Broker, kcat};
 
 const PARTITIONS: usize = 3;
 

@@ -5,7 +5,7 @@
 use crate::numbered::{check_records, load, seed, topic};
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native::{self, RecordingProducer};
-use odradek_client_tests::{Broker, Random};
+use odradek_harness::{Broker, Random};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};

@@ -5,6 +5,8 @@ mod admin;
 mod authorization;
 mod compaction;
 mod console;
+mod ecosystem;
+mod exactly_once;
 mod failover;
 mod files;
 mod franz_go;

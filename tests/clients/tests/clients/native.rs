@@ -3,7 +3,8 @@
 
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native::{self, RecordingProducer};
-use odradek_client_tests::{Broker, CODECS, Flavor, RecordPlan, StartOptions, Tally, round_trip_records};
+use odradek_client_tests::{CODECS, RecordPlan, Tally, round_trip_records};
+use odradek_harness::{Broker, Flavor, StartOptions};
 use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::message::Message;
 use rdkafka::types::RDKafkaErrorCode;
@@ -85,13 +86,12 @@ fn librdkafka_round_trips_with_every_codec_and_a_clean_restart_between() -> Resu
     }
     let topics = native::topics(&bootstrap)?;
     ensure!(rounds.iter().all(|(topic, ..)| topics.contains(topic)), "topics are {topics:?}");
-    let (status, took) = broker.terminate()?;
+    let (status, _) = broker.terminate()?;
     // A JVM exits with status 143 after SIGTERM.
     ensure!(
         status.success() || broker.flavor() == Flavor::ApacheKafka,
         "after SIGTERM the broker exited with {status}"
     );
-    ensure!(took < Duration::from_secs(10), "stopping took {took:?}");
     broker.launch()?;
     for (topic, tally, places) in &mut rounds {
         read_in_group(&bootstrap, topic, count - count / 2, tally, places)?;

@@ -5,46 +5,36 @@
 use crate::numbered::{check_records, topic};
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::keyed::{KeyedGroup, KeyedWriter};
-use odradek_client_tests::{BrokerProcesses, ClusterOptions, Flavor, native};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use odradek_client_tests::native;
+use odradek_harness::certificates::{Ca, Validity};
+use odradek_harness::{BrokerProcesses, ClusterOptions, Flavor, eventually};
 use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const TOPIC: &str = "encrypted";
 const PARTITIONS: i32 = 6;
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 struct Authority {
-    issuer: CertifiedIssuer<'static, KeyPair>,
+    issuer: Ca,
     file: PathBuf,
 }
 
 impl Authority {
     fn new(folder: &Path, name: &str) -> Result<Self> {
-        let mut parameters = CertificateParams::new(Vec::new())?;
-        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        parameters.distinguished_name.push(DnType::CommonName, name);
-        let issuer = CertifiedIssuer::self_signed(parameters, KeyPair::generate()?)?;
+        let issuer = Ca::new(name)?;
         let file = folder.join(format!("{name}.crt"));
         std::fs::write(&file, issuer.pem())?;
         Ok(Self { issuer, file })
     }
 
     /// The key `tls` of a private listener, with a new certificate without any address.
-    fn tls(&self, name: &str, has_expired: bool, allows_plaintext: bool) -> Result<Value> {
-        let mut parameters = CertificateParams::new(Vec::new())?;
-        parameters.distinguished_name.push(DnType::CommonName, name);
-        if has_expired {
-            parameters.not_before = rcgen::date_time_ymd(2000, 1, 1);
-            parameters.not_after = rcgen::date_time_ymd(2001, 1, 1);
-        }
-        let key = KeyPair::generate()?;
-        let (certificate, key_file) = (self.file.with_file_name(format!("{name}.crt")), self.file.with_file_name(name));
-        std::fs::write(&certificate, parameters.signed_by(&key, &self.issuer)?.pem())?;
-        std::fs::write(&key_file, key.serialize_pem())?;
+    fn tls(&self, name: &str, validity: Validity, allows_plaintext: bool) -> Result<Value> {
+        let folder = self.file.parent().context("a file is in a folder")?;
+        let (certificate, key_file) = self.issuer.sign(name, &[], validity)?.write(folder, name)?;
         Ok(json!({
             "certificate": certificate, "key": key_file, "clientCa": self.file, "clientAuth": "required",
             "allowPlaintext": allows_plaintext,
@@ -69,16 +59,13 @@ fn response_in_clear_text(brokers: &BrokerProcesses, id: i32) -> Result<u8> {
 
 /// Waits until the log of a broker has a line with all of these words, after `from` bytes.
 fn wait_for_log(brokers: &BrokerProcesses, id: i32, from: usize, words: &[&str]) -> Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
+    eventually(TIMEOUT, || {
         let log = brokers.log(id);
         let lines = log.get(from..).unwrap_or_default();
-        if lines.lines().any(|line| words.iter().all(|word| line.contains(word))) {
-            return Ok(());
-        }
-        ensure!(Instant::now() < deadline, "broker {id} did not log {words:?}: {lines}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        let is_logged = lines.lines().any(|line| words.iter().all(|word| line.contains(word)));
+        ensure!(is_logged, "broker {id} did not log {words:?}: {lines}");
+        Ok(())
+    })
 }
 
 #[test]
@@ -93,7 +80,7 @@ fn a_cluster_under_load_changes_to_mutual_tls() -> Result<()> {
     for allows_plaintext in [true, false] {
         for id in brokers.ids() {
             // All brokers have TLS before the first one refuses clear text.
-            let tls = authority.tls(&format!("broker-{id}"), false, allows_plaintext)?;
+            let tls = authority.tls(&format!("broker-{id}"), Validity::Always, allows_plaintext)?;
             stop_and_start(&mut brokers, id, tls)?;
             brokers.wait_until_ready()?;
             brokers.wait_until_in_sync(TIMEOUT)?;
@@ -108,25 +95,26 @@ fn a_cluster_under_load_changes_to_mutual_tls() -> Result<()> {
     let results = writer.finish()?;
     ensure!(results.failed.is_empty(), "{:?}", results.failed);
     check_records(&written, &results.acknowledged, results.sent)?;
-    let deadline = Instant::now() + TIMEOUT;
-    while group.committed_total(PARTITIONS) < i64::from(results.sent) {
-        ensure!(Instant::now() < deadline, "the group has not read all records");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    eventually(TIMEOUT, || {
+        ensure!(group.committed_total(PARTITIONS) >= i64::from(results.sent), "the group has not read all records");
+        Ok(())
+    })?;
     group.finish()?;
 
     let foreign = Authority::new(folder.path(), "foreign")?;
     let last = brokers.ids().pop().context("a broker")?;
     // This broker accepts the certificates of the others, so the others end the handshake.
-    let mut of_foreign = foreign.tls("foreign-broker", false, false)?;
+    let mut of_foreign = foreign.tls("foreign-broker", Validity::Always, false)?;
     of_foreign["clientCa"] = json!(authority.file);
-    for (tls, reason) in [(of_foreign, "UnknownIssuer"), (authority.tls("expired", true, false)?, "expired")] {
+    for (tls, reason) in
+        [(of_foreign, "UnknownIssuer"), (authority.tls("expired", Validity::Expired, false)?, "expired")]
+    {
         let logged = [brokers.log(0).len(), brokers.log(last).len()];
         stop_and_start(&mut brokers, last, tls)?;
         wait_for_log(&brokers, 0, logged[0], &["tls_failed", reason])?;
         wait_for_log(&brokers, last, logged[1], &["cannot authenticate the connection to broker", "alert"])?;
     }
-    stop_and_start(&mut brokers, last, authority.tls("valid", false, false)?)?;
+    stop_and_start(&mut brokers, last, authority.tls("valid", Validity::Always, false)?)?;
     brokers.wait_until_ready()?;
     brokers.wait_until_in_sync(TIMEOUT).map(drop)
 }

@@ -3,9 +3,9 @@
 //! user and the configuration of the clients.
 
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::kcat::kcat;
-use odradek_client_tests::tools::{CONSOLE_CONSUMER, CONSOLE_PRODUCER};
-use odradek_client_tests::{Broker, Flavor, JavaTools, StartOptions, openssl};
+use odradek_harness::kcat::kcat;
+use odradek_harness::tools::{CONSOLE_CONSUMER, CONSOLE_PRODUCER};
+use odradek_harness::{Broker, Flavor, JavaTools, StartOptions, openssl};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -130,7 +130,7 @@ fn a_certificate_is_replaced_without_an_error_of_a_client() -> Result<()> {
     let mut written = 1;
     for renewal in 1..=3 {
         renew_certificate(&folder, renewal)?;
-        let deadline = Instant::now() + Duration::from_secs(20);
+        let deadline = Instant::now() + Duration::from_mins(1);
         // New connections all the time, before and after the change.
         while !presented()?.contains(&format!("renewed {renewal}")) {
             ensure!(Instant::now() < deadline, "renewal {renewal} has no effect: {}", secured.broker.log());

@@ -12,7 +12,7 @@ mod users;
 
 use anyhow::{Result, ensure};
 use odradek_client_tests::transcript::{AllowedDifference, compare};
-use odradek_client_tests::{Flavor, JavaTools};
+use odradek_harness::{Flavor, JavaTools};
 use script::{Cluster, Script};
 
 const TABLE: &str = include_str!("../../../../docs/compatibility.md");

@@ -7,13 +7,12 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::{BrokerHost, BrokerProcesses, ClusterOptions, Flavor, Process, ports};
+use odradek_harness::{BrokerHost, BrokerProcesses, ClusterOptions, Flavor, Process, eventually, ports};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::prometheus::{Pod, pod_monitor_job};
-use crate::sources;
-use crate::wait::{PATIENCE, until};
+use crate::{PATIENCE, sources};
 
 /// What the operator builds for a Cluster, as its own tests expect it.
 const CLUSTER_OBJECTS: &str = "operator/plan/tests/fixtures/small.expected.yaml";
@@ -67,7 +66,7 @@ impl Volumes {
         let mut command = Command::new("unshare");
         command.args(["--user", "--map-root-user", "--mount", "sh", "-ec", &script]).current_dir(folder.path());
         let mut holder = Process::start("unshare", command, &folder.path().join("unshare.log"))?;
-        let holder_id = until(PATIENCE, || {
+        let holder_id = eventually(PATIENCE, || {
             holder.check_running().context("this check needs user namespaces")?;
             Ok(std::fs::read_to_string(folder.path().join("holder"))?.trim().to_owned())
         })?;

@@ -1,18 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Each expression of our dashboards and of Strimzi's has data in a real Prometheus.
 
-use std::process::Command;
-
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::{Process, ports, program};
-use odradek_monitoring::dashboard_path;
+use odradek_harness::{DevBuilder, eventually, ports};
 use serde_json::{Value, json};
 
 use crate::prometheus::Prometheus;
 use crate::sources::{self, elements, text};
 use crate::strimzi::{self, Panel};
-use crate::wait::{PATIENCE, until};
-use crate::{brokers, load, series};
+use crate::{PATIENCE, brokers, load, series};
 
 /// Groups without members, whose names have the characters that the text format escapes. Prometheus 2 matches no line
 /// feed with `.`, so the dashboards show only the first.
@@ -20,7 +16,7 @@ const IDLE_GROUPS: [&str; 2] = ["a \"quoted\" \\ name", "a name\nin two lines"];
 
 /// Fails unless each menu of our dashboard has a value, and each expression has data with the menus' defaults.
 pub(crate) fn expect_data(prometheus: &Prometheus, name: &str) -> Result<()> {
-    let dashboard: Value = serde_json::from_str(&sources::read(&dashboard_path(name))?)?;
+    let dashboard: Value = serde_json::from_str(&sources::read(&sources::dashboard_path(name))?)?;
     let mut variables = vec![("$__rate_interval".to_owned(), "1m".to_owned()), ("$__range".into(), "3h".into())];
     let substitute = |variables: &[(String, String)], expression: &str| {
         variables.iter().fold(expression.to_owned(), |expression, (name, value)| expression.replace(name, value))
@@ -58,8 +54,8 @@ fn show_load(bootstrap: &str, replicas: i32, job: &Value) -> Result<(Prometheus,
         load::create_idle_group(bootstrap, group)?;
     }
     let prometheus = Prometheus::start(job, &sources::read(&sources::rules_path())?)?;
-    until(PATIENCE, || expect_data(&prometheus, "cluster"))?;
-    until(PATIENCE, || expect_data(&prometheus, "topics"))?;
+    eventually(PATIENCE, || expect_data(&prometheus, "cluster"))?;
+    eventually(PATIENCE, || expect_data(&prometheus, "topics"))?;
     Ok((prometheus, clients))
 }
 
@@ -67,11 +63,11 @@ fn show_load(bootstrap: &str, replicas: i32, job: &Value) -> Result<(Prometheus,
 fn our_dashboards_and_those_of_strimzi_show_three_brokers() -> Result<()> {
     let brokers = brokers::start(brokers::FAST_SETTINGS)?;
     let (prometheus, _clients) = show_load(&brokers.bootstrap(), 3, &brokers::job(&brokers)?)?;
-    until(PATIENCE, || expect_all(&prometheus, &strimzi::kafka_panels())).context("Strimzi's Kafka dashboard")?;
-    until(PATIENCE, || expect_all(&prometheus, &strimzi::exporter_panels(load::GROUP)))
+    eventually(PATIENCE, || expect_all(&prometheus, &strimzi::kafka_panels())).context("Strimzi's Kafka dashboard")?;
+    eventually(PATIENCE, || expect_all(&prometheus, &strimzi::exporter_panels(load::GROUP)))
         .context("Strimzi's Kafka Exporter dashboard")?;
-    until(PATIENCE, || expect_all(&prometheus, &[strimzi::menus()]))?;
-    until(PATIENCE, || {
+    eventually(PATIENCE, || expect_all(&prometheus, &[strimzi::menus()]))?;
+    eventually(PATIENCE, || {
         let groups = prometheus.label_values("kafka_consumergroup_lag", "consumergroup")?;
         ensure!(groups.iter().eq([IDLE_GROUPS[0], IDLE_GROUPS[1], load::GROUP]), "groups with lag: {groups:?}");
         Ok(())
@@ -83,15 +79,8 @@ fn our_dashboards_and_those_of_strimzi_show_three_brokers() -> Result<()> {
 #[test]
 #[ignore = "make check-monitoring"]
 fn our_dashboards_show_odradek_dev_with_the_documented_scrape_configuration() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let [bootstrap, http] = ports::free()?.map(|port| format!("127.0.0.1:{port}"));
-    let mut command = Command::new(program("odradek", "ODRADEK_BIN")?);
-    command
-        .args(["dev", "--no-console", "--listen", &bootstrap, "--http", &http])
-        .arg("--data-dir")
-        .arg(folder.path().join("data"));
-    command.arg("--control").arg(folder.path().join("control.sock"));
-    let process = Process::start("odradek dev", command, &folder.path().join("dev.log"))?;
+    let [http] = ports::free()?.map(|port| format!("127.0.0.1:{port}"));
+    let dev = DevBuilder::default().args(["--no-console", "--http", &http]).start()?;
 
     let page = sources::read("docs/metrics.md")?;
     let example = page.split("```yaml\n").find(|block| block.starts_with("scrape_configs:"));
@@ -99,5 +88,5 @@ fn our_dashboards_show_odradek_dev_with_the_documented_scrape_configuration() ->
     let mut job = serde_yaml::from_str::<Value>(example)?["scrape_configs"][0].take();
     job["static_configs"][0]["targets"] = json!([http]);
     job["scrape_interval"] = json!("1s");
-    show_load(&bootstrap, 1, &job).map(drop).with_context(|| process.log_tail())
+    show_load(&dev.bootstrap(), 1, &job).map(drop).with_context(|| dev.process.log_tail())
 }

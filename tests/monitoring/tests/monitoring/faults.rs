@@ -7,13 +7,13 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::{BrokerProcesses, native};
+use odradek_client_tests::native;
+use odradek_harness::{BrokerProcesses, eventually};
 use regex::{Captures, Regex};
 
 use crate::brokers::{self, VOLUME_BYTES, Volumes};
 use crate::prometheus::Prometheus;
-use crate::wait::{PATIENCE, until};
-use crate::{load, sources};
+use crate::{PATIENCE, load, sources};
 
 /// All durations of the rules are divided by this.
 const DIVISOR: u64 = 20;
@@ -97,7 +97,7 @@ impl Watched {
 
     /// Waits until none of these alerts is firing or pending.
     fn wait_for_the_end(&self, selector: &str) -> Result<()> {
-        until(PATIENCE, || {
+        eventually(PATIENCE, || {
             let alerts = self.alerts(&format!("ALERTS{{{selector}}}"))?;
             ensure!(alerts.is_empty(), "{alerts:?} continue after the repair");
             Ok(())
@@ -193,7 +193,7 @@ fn a_partition_without_a_leader_is_the_first_alert_after_a_kill() -> Result<()> 
     let mut watched = Watched::start(brokers::start(brokers::FAST_SETTINGS)?, 5)?;
     watched.create_topic(1, &[])?;
     let id = watched.kill_broker()?;
-    until(PATIENCE, || watched.expect_fired(&["PartitionsOffline"]))?;
+    eventually(PATIENCE, || watched.expect_fired(&["PartitionsOffline"]))?;
     watched.brokers.start(id)?;
     watched.wait_for_the_end(r#"severity="critical""#)
 }

@@ -2,10 +2,9 @@
 //! Checks of the rules and dashboards that need no broker.
 
 use anyhow::{Context, Result, ensure};
-use odradek_monitoring::{DASHBOARDS, dashboard_path, generated_files};
 use serde_json::Value;
 
-use crate::sources::{self, elements, text};
+use crate::sources::{self, CHART_FILES, dashboard_path, elements, text};
 
 const RULE_CASES: &str = "tests/monitoring/tests/rules.yaml";
 
@@ -14,14 +13,6 @@ fn rules() -> Result<Vec<Value>> {
     let rules: Vec<Value> = elements(&file["groups"]).flat_map(|group| elements(&group["rules"])).cloned().collect();
     ensure!(!rules.is_empty(), "no rules");
     Ok(rules)
-}
-
-#[test]
-fn generated_files_match_their_sources() -> Result<()> {
-    for (path, content) in generated_files(&sources::root())? {
-        ensure!(sources::read(&path)? == content, "{path} is out of date; run `make generate`");
-    }
-    Ok(())
 }
 
 #[test]
@@ -69,8 +60,8 @@ fn the_go_types_of_grafana_read_the_dashboards() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let program = folder.path().join("check").display().to_string();
     sources::run("go", &["-C", "tests/monitoring/go/dashboards", "build", "-buildvcs=false", "-o", &program, "."])?;
-    for name in DASHBOARDS {
-        sources::run(&program, &[&dashboard_path(name)])?;
+    for path in sources::run("git", &["ls-files", &format!("{CHART_FILES}/dashboards")])?.lines() {
+        sources::run(&program, &[path])?;
     }
     // The program finds unknown fields of the dashboard, of a panel, of its options and of its queries.
     let dashboard = sources::read(&dashboard_path("cluster"))?;

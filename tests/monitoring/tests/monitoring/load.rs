@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use odradek_client_tests::native::{self, RecordingProducer};
+use odradek_harness::eventually;
 use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::wait::{PATIENCE, until};
+use crate::PATIENCE;
 
 pub(crate) const TOPIC: &str = "orders";
 pub(crate) const PARTITIONS: i32 = 6;
@@ -69,7 +70,7 @@ pub(crate) fn consumer(bootstrap: &str) -> Result<Client> {
     consumer.subscribe(&[TOPIC])?;
     // Errors are those of stopped brokers; the client retries.
     let client = Client::repeat(move || drop(consumer.poll(Duration::from_millis(100))));
-    until(PATIENCE, || {
+    eventually(PATIENCE, || {
         let offsets = native::committed_offsets(bootstrap, GROUP, TOPIC, PARTITIONS)?;
         ensure!(offsets.iter().all(Option::is_some), "{GROUP} has committed {offsets:?}");
         Ok(())
@@ -83,5 +84,5 @@ pub(crate) fn create_idle_group(bootstrap: &str, group: &str) -> Result<()> {
     offsets.add_partition_range(TOPIC, 0, PARTITIONS - 1);
     offsets.set_all_offsets(Offset::Offset(1))?;
     let consumer = native::consumer(bootstrap, group, &[])?;
-    until(PATIENCE, || Ok(consumer.commit(&offsets, CommitMode::Sync)?))
+    eventually(PATIENCE, || Ok(consumer.commit(&offsets, CommitMode::Sync)?))
 }

@@ -15,7 +15,9 @@ mod prometheus;
 mod scrape;
 mod sources;
 mod strimzi;
-mod wait;
+
+/// Timeout for what takes several scrapes and evaluations of rules, on a busy machine.
+const PATIENCE: std::time::Duration = std::time::Duration::from_mins(2);
 
 // The checks.
 mod chart;

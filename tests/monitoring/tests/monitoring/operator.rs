@@ -1,19 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Checks with a real API server: the series of the operator's binary, and the objects for prometheus-operator.
 
-use std::net::{Ipv4Addr, SocketAddr};
-use std::process::Command;
+use std::net::SocketAddr;
 
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::{Process, ports, program};
 use odradek_e2e::control_plane::ControlPlane;
 use odradek_e2e::tools;
+use odradek_harness::{OperatorProcess, eventually, program};
 use serde_json::Value;
 
 use crate::prometheus::{Pod, Prometheus, pod_monitor_job};
 use crate::scrape::Scrape;
-use crate::wait::{PATIENCE, until};
-use crate::{chart, dashboards, series, sources};
+use crate::{PATIENCE, chart, dashboards, series, sources};
 
 /// An API server with the plain install. No pod runs.
 struct Kubernetes {
@@ -43,7 +41,7 @@ impl Kubernetes {
 
 /// Waits until the conditions in Prometheus that match `labels` are those of `names`.
 fn expect_conditions(prometheus: &Prometheus, labels: &str, names: &[&str]) -> Result<()> {
-    until(PATIENCE, || {
+    eventually(PATIENCE, || {
         let expression = format!(r#"odradek_operator_condition{{namespace="shop",{labels}}} == 1"#);
         let found = prometheus.label_values(&expression, "name")?;
         ensure!(found.iter().eq(names), "{expression} has {found:?} instead of {names:?}");
@@ -56,15 +54,10 @@ fn the_operator_reports_the_resources_that_exist() -> Result<()> {
     let mut kubernetes = Kubernetes::start()?;
     kubernetes.kubectl(&["create", "namespace", "shop"])?;
     // The definitions are served a moment after their creation.
-    until(PATIENCE, || kubernetes.kubectl(&["apply", "-n", "shop", "-f", "manifests/samples"]))?;
-    let folder = tempfile::tempdir()?;
-    let [port] = ports::free()?;
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let mut command = Command::new(program("odradek-operator", "ODRADEK_OPERATOR_BIN")?);
-    command.args(["run", "--identity", "only", "--http", &address.to_string()]);
-    command.env("KUBECONFIG", kubernetes.plane.kubeconfig()).env_remove("POD_NAME").env_remove("POD_NAMESPACE");
-    let operator = Process::start("the operator", command, &folder.path().join("operator.log"))?;
-    check_series(&mut kubernetes, address).with_context(|| operator.log_tail())
+    eventually(PATIENCE, || kubernetes.kubectl(&["apply", "-n", "shop", "-f", "manifests/samples"]))?;
+    let program = program("odradek-operator", "ODRADEK_OPERATOR_BIN")?;
+    let operator = OperatorProcess::start(program, kubernetes.plane.kubeconfig(), "only")?;
+    check_series(&mut kubernetes, operator.http).with_context(|| operator.process.log_tail())
 }
 
 fn check_series(kubernetes: &mut Kubernetes, address: SocketAddr) -> Result<()> {
@@ -81,8 +74,8 @@ fn check_series(kubernetes: &mut Kubernetes, address: SocketAddr) -> Result<()> 
     kubernetes.kubectl(&["patch", "odt/orders", "-n", "shop", "--type=merge", "-p", change])?;
     expect_conditions(&prometheus, r#"type="Stalled",status="True",kind="Topic""#, &["orders"])?;
     expect_conditions(&prometheus, r#"type="Stalled",status="False""#, &["demo", "orders-app"])?;
-    until(PATIENCE, || prometheus.expect_data(r#"ALERTS{alertname="OdradekResourceStalled",namespace="shop"}"#))?;
-    until(PATIENCE, || dashboards::expect_data(&prometheus, "operator"))?;
+    eventually(PATIENCE, || prometheus.expect_data(r#"ALERTS{alertname="OdradekResourceStalled",namespace="shop"}"#))?;
+    eventually(PATIENCE, || dashboards::expect_data(&prometheus, "operator"))?;
     prometheus.check_rules()?;
     series::compare_operator_with_the_page(address)?;
 
@@ -91,7 +84,7 @@ fn check_series(kubernetes: &mut Kubernetes, address: SocketAddr) -> Result<()> 
 
     // The operator loses its Lease, and no longer knows which resources exist.
     kubernetes.plane.stop_api_server();
-    until(PATIENCE, || {
+    eventually(PATIENCE, || {
         let conditions = Scrape::of(address)?.series("odradek_operator_condition", &["name"])?;
         ensure!(conditions.is_empty(), "an operator without the Lease reports {conditions:?}");
         Ok(())
@@ -118,7 +111,7 @@ fn the_api_server_accepts_the_objects_for_prometheus_operator() -> Result<()> {
     kubernetes.apply(&file("definitions.yaml", &definitions.join("\n---\n"))?)?;
 
     // The definitions are served a moment after their creation.
-    until(PATIENCE, || kubernetes.apply("manifests/monitoring.yaml"))?;
+    eventually(PATIENCE, || kubernetes.apply("manifests/monitoring.yaml"))?;
     let rendered =
         chart::render(&[chart::ALL_ENABLED, "monitoring.rules.labels.release=x", "watchNamespaces={default}"])?;
     kubernetes.apply(&file("chart.yaml", &rendered)?)?;

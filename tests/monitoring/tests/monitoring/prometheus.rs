@@ -7,12 +7,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::{Process, http, ports};
+use odradek_harness::{Process, eventually, http, ports};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::PATIENCE;
 use crate::sources::{self, elements, text};
-use crate::wait::{PATIENCE, until};
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -101,7 +101,7 @@ impl Prometheus {
             .context("`tools/setup/install monitoring` installs Prometheus")?;
         let prometheus = Self { process, address, _folder: folder };
         let targets = elements(&job["static_configs"]).flat_map(|config| elements(&config["targets"])).count();
-        until(PATIENCE, || {
+        eventually(PATIENCE, || {
             let is_up = prometheus.query("up == 1")?.len() == targets;
             ensure!(is_up, "not all targets are up: {}", prometheus.get("/api/v1/targets")?);
             Ok(())

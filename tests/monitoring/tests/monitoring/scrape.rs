@@ -2,12 +2,11 @@
 //! Scrapes a process directly, for checks of single scrapes.
 
 use std::collections::BTreeSet;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::http;
+use odradek_harness::http;
 
 /// The default `scrape_timeout` of Prometheus.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -58,14 +57,9 @@ impl Scrape {
 
 /// Scrapes with the headers of Prometheus, and returns the bytes of the compressed response.
 pub(crate) fn scrape_compressed(address: SocketAddr) -> Result<usize> {
-    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    let accept = "Accept: application/openmetrics-text;version=1.0.0\r\nAccept-Encoding: gzip";
-    stream.write_all(format!("GET /metrics HTTP/1.0\r\n{accept}\r\n\r\n").as_bytes())?;
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response)?;
-    let end = response.windows(4).position(|bytes| bytes == b"\r\n\r\n").context("no HTTP response")?;
-    let head = String::from_utf8_lossy(&response[..end]).to_lowercase();
-    ensure!(head.contains(" 200 ") && head.contains("content-encoding: gzip"), "not compressed: {head}");
-    Ok(response.len() - end - 4)
+    let headers = ["Accept: application/openmetrics-text;version=1.0.0", "Accept-Encoding: gzip"];
+    let response = http::read_bytes(http::send(&address.to_string(), TIMEOUT, "GET /metrics", &headers, "")?)?;
+    let is_compressed = response.header("content-encoding") == Some("gzip");
+    ensure!(response.status == 200 && is_compressed, "not compressed: {}", response.head);
+    Ok(response.body.len())
 }

@@ -6,12 +6,11 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::BrokerProcesses;
 use odradek_client_tests::native::{self, RecordingProducer};
+use odradek_harness::{BrokerProcesses, eventually};
 
 use crate::scrape::{Scrape, scrape_compressed};
-use crate::wait::{PATIENCE, until};
-use crate::{brokers, load};
+use crate::{PATIENCE, brokers, load};
 
 const PARTITIONS_PER_TOPIC: u64 = 100;
 const TOPIC_PREFIX: &str = "many-";
@@ -43,7 +42,7 @@ fn start_brokers() -> Result<(BrokerProcesses, usize)> {
     }
     brokers.wait_until_in_sync(CREATION_TIMEOUT)?;
     let addresses = brokers::http_addresses(&brokers)?;
-    until(CREATION_TIMEOUT, || expect_all_partitions(&addresses, partitions))?;
+    eventually(CREATION_TIMEOUT, || expect_all_partitions(&addresses, partitions))?;
     Ok((brokers, partitions))
 }
 
@@ -115,7 +114,7 @@ fn produce_latency(bootstrap: &str, duration: Duration) -> Result<[Duration; 2]>
         std::thread::sleep((PRODUCE_INTERVAL * (number + 1)).saturating_sub(begun.elapsed()));
     }
     producer.flush()?;
-    until(PATIENCE, || {
+    eventually(PATIENCE, || {
         let deliveries = producer.deliveries();
         let measured = deliveries.acknowledged.iter().filter(|record| record.number >= WARM_UP);
         let mut latencies: Vec<_> =

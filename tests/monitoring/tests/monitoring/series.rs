@@ -60,7 +60,7 @@ fn unknown_series(text: &str) -> Result<BTreeSet<&str>> {
 
 #[test]
 fn dashboards_rules_and_pages_name_only_listed_series() -> Result<()> {
-    let files = sources::run("git", &["ls-files", "*.md", odradek_monitoring::CHART_FILES])?;
+    let files = sources::run("git", &["ls-files", "*.md", sources::CHART_FILES])?;
     ensure!(files.contains("rules.yaml") && files.contains(PAGE), "git lists only {files}");
     let mut errors = Vec::new();
     for file in files.lines() {

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use odradek_e2e::command::output_blocking;
-use odradek_monitoring::CHART_FILES;
 use serde_json::Value;
 
+/// The folder of the chart with rules, PodMonitors and dashboards.
+pub(crate) const CHART_FILES: &str = "charts/odradek-operator/files";
 /// Timeout of a program. Go builds controller-gen in about three minutes on two cores.
 const PROGRAM_TIMEOUT: Duration = Duration::from_mins(20);
 
@@ -21,6 +22,10 @@ pub(crate) fn root() -> PathBuf {
 
 pub(crate) fn read(path: &str) -> Result<String> {
     std::fs::read_to_string(root().join(path)).with_context(|| format!("reading {path}"))
+}
+
+pub(crate) fn dashboard_path(name: &str) -> String {
+    format!("{CHART_FILES}/dashboards/odradek-{name}.json")
 }
 
 pub(crate) fn rules_path() -> String {

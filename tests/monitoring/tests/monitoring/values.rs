@@ -5,13 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::{BrokerProcesses, JavaTools, tools};
+use odradek_harness::{BrokerProcesses, JavaTools, eventually, tools};
 use serde_json::Value;
 
 use crate::scrape::Scrape;
 use crate::sources::{elements, text};
-use crate::wait::{PATIENCE, until};
-use crate::{brokers, load};
+use crate::{PATIENCE, brokers, load};
 
 const IDLE_GROUP: &str = "archive";
 /// Longest time for which no broker may report a partition.
@@ -85,7 +84,7 @@ fn described(java: &mut JavaTools, brokers: &BrokerProcesses) -> Result<BTreeMap
 }
 
 fn compare_with_the_tools(java: &mut JavaTools, brokers: &BrokerProcesses) -> Result<()> {
-    until(PATIENCE, || {
+    eventually(PATIENCE, || {
         let (described, reported) = (described(java, brokers)?, reported(brokers, true)?);
         ensure!(described == reported, "the tools show {described:?}\nthe brokers report {reported:?}");
         Ok(())

@@ -3,7 +3,7 @@
 
 use super::script::{Script, args};
 use anyhow::Result;
-use odradek_client_tests::tools::ACLS;
+use odradek_harness::tools::ACLS;
 
 /// The output with each ACL on the line of its resource, sorted: the tool prints sets in any order.
 pub(crate) fn in_order(stdout: &str) -> String {

@@ -5,7 +5,7 @@ use super::script::{Script, args, joined};
 use super::steps::MOVED;
 use anyhow::{Result, ensure};
 use odradek_client_tests::native;
-use odradek_client_tests::tools::{CONSUMER_GROUPS, GROUPS};
+use odradek_harness::tools::{CONSUMER_GROUPS, GROUPS};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use std::time::{Duration, Instant};

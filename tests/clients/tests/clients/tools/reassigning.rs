@@ -4,7 +4,7 @@
 use super::script::{Script, args, joined};
 use super::steps::{self, MOVED};
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::tools::{CONFIGS, REASSIGN_PARTITIONS, TOPICS};
+use odradek_harness::tools::{CONFIGS, REASSIGN_PARTITIONS, TOPICS};
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -4,9 +4,9 @@
 
 use super::acls::in_order;
 use anyhow::{Context, Result, bail, ensure};
-use odradek_client_tests::tools::ACLS;
 use odradek_client_tests::transcript::{ClusterNames, ToolStep};
-use odradek_client_tests::{BrokerProcesses, ClusterOptions, DevCluster, Flavor, JavaTools, ToolRun};
+use odradek_harness::tools::ACLS;
+use odradek_harness::{BrokerProcesses, ClusterOptions, DevCluster, Flavor, JavaTools, ToolRun};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
 use std::time::{Duration, Instant};

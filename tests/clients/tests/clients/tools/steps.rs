@@ -5,11 +5,11 @@
 use super::reassigning;
 use super::script::{Script, args, joined};
 use anyhow::{Context, Result, bail, ensure};
-use odradek_client_tests::tools::{
+use odradek_client_tests::{native, replica_verification};
+use odradek_harness::tools::{
     BROKER_API_VERSIONS, CLUSTER, CONFIGS, DELETE_RECORDS, GET_OFFSETS, LEADER_ELECTION, LOG_DIRS, METADATA_QUORUM,
     TOPICS,
 };
-use odradek_client_tests::{native, replica_verification};
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 use serde_json::Value;
 use std::time::Duration;

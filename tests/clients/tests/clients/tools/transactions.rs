@@ -5,9 +5,9 @@
 use super::script::{Script, args};
 use super::steps;
 use anyhow::{Context, Result, ensure};
-use odradek_client_tests::ToolRun;
-use odradek_client_tests::tools::{TOPICS, TRANSACTIONS};
 use odradek_client_tests::transactional::{TransactionalProducer, read_committed};
+use odradek_harness::ToolRun;
+use odradek_harness::tools::{TOPICS, TRANSACTIONS};
 
 const TOPIC: &str = "ledger";
 /// Columns with the same values in all clusters. The others have ids, times, and epochs of coordinators.

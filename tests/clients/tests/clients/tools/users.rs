@@ -3,7 +3,7 @@
 
 use super::script::{Script, args};
 use anyhow::Result;
-use odradek_client_tests::tools::CONFIGS;
+use odradek_harness::tools::CONFIGS;
 
 const ALICE: [&str; 4] = ["--entity-type", "users", "--entity-name", "alice"];
 

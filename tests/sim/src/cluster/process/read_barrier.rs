@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The read barrier of the coordinators: offset fetches, and what transaction coordinators answer from
 //! memory, wait until other replicas have confirmed that the journal has no newer leader, as in the server
-//! (`coordinators/offset_read.rs`, `replication/read_barrier.rs`).
+//! (`broker/coordinators/src/offset_read.rs`, `replication/read_barrier.rs`).
 
 use std::collections::BTreeMap;
 

@@ -1,0 +1,28 @@
+# SPDX-License-Identifier: Apache-2.0
+name: Prepare
+description: Installs the toolchains and packages that the make targets need. On Ubuntu, tools/setup only names missing packages.
+inputs:
+  packages:
+    description: More packages of Ubuntu, separated by spaces.
+    default: ""
+runs:
+  using: composite
+  steps:
+    - uses: actions/setup-go@v6
+      with:
+        go-version-file: tools/setup/helm/go.mod
+        cache: false
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        init-shell: none
+    - shell: bash
+      env:
+        PACKAGES: ${{ inputs.packages }}
+      run: |
+        rustup toolchain install
+        rustup component add clippy rustfmt
+        read -ra packages <<<"$PACKAGES"
+        sudo apt-get update
+        sudo apt-get install --yes --no-install-recommends kcat etcd-server prometheus "${packages[@]}"
+        sudo systemctl stop etcd prometheus
+        echo ODRADEK_CHROMIUM=google-chrome >>"$GITHUB_ENV"

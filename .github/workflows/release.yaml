@@ -1,0 +1,33 @@
+# SPDX-License-Identifier: Apache-2.0
+# This workflow has not run yet: the repository is not hosted on GitHub. `make lint` checks it with actionlint.
+#
+# Builds and checks the files of a tag. A maintainer publishes them, as docs/releasing.md describes.
+name: Release
+on:
+  push:
+    tags: ["v*"]
+permissions:
+  contents: read
+jobs:
+  release:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    # The programs need the glibc that they are built with, so this is the oldest supported system. The checks start containers.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged
+    env:
+      # A variable of the repository: host and path below which images and charts will be published.
+      REGISTRY: ${{ vars.REGISTRY }}
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: tools/setup/helm/go.mod
+          cache: false
+      - run: git config --global --add safe.directory "$PWD"
+      - run: make release check-release RELEASE="$PWD/target/release-files"
+      - uses: actions/upload-artifact@v5
+        with:
+          name: odradek-${{ github.ref_name }}
+          path: target/release-files

@@ -1,0 +1,11 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Tests of a partition with a real log.
+
+mod compacted;
+mod following;
+mod harness;
+mod leading;
+mod readers;
+mod real_disk;
+mod replica;
+mod transactions;

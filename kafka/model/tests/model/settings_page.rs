@@ -1,0 +1,88 @@
+// SPDX-License-Identifier: Apache-2.0
+//! `docs/settings.md` lists all settings as the tables have them. `UPDATE_EXPECTED=1 cargo test -p odradek-model --test
+//! settings_page` updates it.
+#![allow(clippy::disallowed_methods, reason = "a test reads and writes the documentation")]
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use odradek_model::{BROKER_SETTINGS, DynamicScope, TopicSettings, dynamic_broker_setting};
+
+const INTRODUCTION: &str = "# Settings
+
+Topics and brokers have the settings of Apache Kafka 4.4, with its names, defaults and valid values; some numbers of brokers
+have a narrower range. A setting that is missing here, or a value without support, is refused with an error that names it
+and what is valid. Settings without effect are accepted, so that existing configurations and tools work; the tables say so.
+
+Topics get their settings from `kafka-topics`, `kafka-configs`, the `Topic` resource or a program's AdminClient. A
+setting that a topic does not have is taken from the brokers: first from a dynamic setting of the broker, then from one
+of all brokers, then from `config` in their configuration (`spec.config` of a `Cluster`), then the default.
+
+`kafka-configs --describe --all` shows the values in effect and where they come from. Settings that are newer than
+feature level 2 need [level 3](operating.md#versions-and-the-feature-level).
+";
+
+const BROKERS: &str = "
+`min.insync.replicas` defaults to one less than the replicas of a topic, and at least 1. `default.replication.factor` defaults to
+3, or to the number of brokers if there are fewer. A broker describes both as a new topic would get them. It also describes
+`listeners`, `advertised.listeners`, `listener.security.protocol.map`, `log.dirs`, `broker.rack` and `node.id`, which follow
+from other keys of its configuration.
+
+## Brokers
+
+Settings that can change without a restart are set with `kafka-configs`, for one broker or for all;
+`cordoned.log.dirs` only for one. The defaults for topics above can change too; `min.insync.replicas` and
+`unclean.leader.election.enable` only for all brokers. In `spec.config` of a `Cluster`, these settings and all names of the
+defaults for topics [change without a restart](clusters.md#settings) too.
+
+| Setting | Default | Changes need a restart | Meaning |
+|---|---|---|---|
+";
+
+fn cell(text: &str) -> String {
+    match text {
+        "" => "empty".to_owned(),
+        "9223372036854775807" | "2147483647" => "none".to_owned(),
+        text => format!("`{text}`"),
+    }
+}
+
+fn page() -> String {
+    let mut page = INTRODUCTION.to_owned();
+    page.push_str(
+        "\n## Topics\n\n| Setting | Default | Default for all topics of a broker | Meaning |\n|---|---|---|---|\n",
+    );
+    for topic in TopicSettings::descriptions() {
+        let brokers: Vec<_> = topic.broker_settings.iter().map(|synonym| format!("`{}`", synonym.name)).collect();
+        let (name, default, meaning) = (topic.name, cell(topic.default), topic.documentation());
+        writeln!(page, "| `{name}` | {default} | {} | {meaning} |", brokers.join(", ")).expect("written to memory");
+    }
+    page.push_str(BROKERS);
+    for setting in BROKER_SETTINGS {
+        let restart = if dynamic_broker_setting(setting.name).is_some() { "no" } else { "yes" };
+        let (name, default, meaning) = (setting.name, cell(setting.default), setting.support.document(setting.meaning));
+        writeln!(page, "| `{name}` | {default} | {restart} | {meaning} |").expect("written to memory");
+    }
+    page
+}
+
+#[test]
+fn the_page_lists_all_settings() {
+    let path =
+        Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it")).join("../../docs/settings.md");
+    if std::env::var_os("UPDATE_EXPECTED").is_some() {
+        std::fs::write(&path, page()).expect("written");
+    }
+    let present = std::fs::read_to_string(&path).expect("docs/settings.md exists");
+    assert!(present == page(), "docs/settings.md differs from the tables; see the comment at the top of this test");
+}
+
+#[test]
+fn only_the_defaults_that_the_controller_applies_are_the_same_on_all_brokers() {
+    let names = TopicSettings::descriptions().iter().filter_map(|topic| topic.broker_settings.first());
+    let for_all = names.filter(|synonym| {
+        dynamic_broker_setting(synonym.name).is_some_and(|(_, scope)| scope == DynamicScope::AllBrokers)
+    });
+    let for_all: Vec<_> = for_all.map(|synonym| synonym.name).collect();
+    assert_eq!(for_all, ["min.insync.replicas", "unclean.leader.election.enable"]);
+}

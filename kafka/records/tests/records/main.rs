@@ -1,0 +1,7 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Tests of record batches: format, validation, compression and filtering.
+
+mod codecs;
+mod format;
+mod produce;
+mod retain;

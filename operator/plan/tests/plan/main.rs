@@ -1,0 +1,14 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Tests of the objects that the operator plans, and of its requests to a real broker.
+
+#![allow(clippy::unwrap_used)]
+
+mod build_expected;
+mod console;
+mod encrypted_broker;
+mod listeners;
+mod local_broker;
+mod placement;
+mod planned;
+mod real_broker;
+mod users;

@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Tests of the operator on a real API server, and of its charts and manifests.
+
+#![allow(clippy::unwrap_used)]
+#![expect(clippy::print_stdout, reason = "prints scenarios and measurements")]
+
+mod certificates;
+mod chart;
+mod clusters;
+mod commands;
+mod console;
+mod converted;
+mod definitions;
+mod gitops;
+mod listeners;
+mod placement;
+mod process;
+mod rollouts;
+mod scenario;
+mod settings;
+mod support;
+mod topics;
+mod users;

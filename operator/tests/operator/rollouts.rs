@@ -1,0 +1,379 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The operator is stopped before and after each write of a rollout or a scale-in, and another one continues. The API
+//! server and the controllers for StatefulSets and disruption budgets are real; kubelet, volumes and brokers are fake.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use hyper::{Method, Request};
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service as ServiceObject};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::api::{ListParams, Patch, PatchParams};
+use kube::client::{Body, ClientBuilder};
+use kube::{Client, Config, ResourceExt};
+use odradek_crds::{Cluster, names};
+use odradek_e2e::cluster_history::ClusterHistory;
+use odradek_e2e::control_plane::ControlPlane;
+use odradek_operator::cluster;
+use odradek_operator::context::Context;
+use odradek_operator::metrics::Metrics;
+use odradek_plan::kafka::Kafka;
+use serde_json::{Value, json};
+use tokio::sync::Notify;
+use tower::{Layer, Service};
+
+use crate::scenario;
+use crate::support::{
+    PATIENCE, TestEnvironment, WriteHook, cluster_condition, install_definitions, nodes, small_cluster,
+};
+
+pub(crate) const BROKERS: usize = 3;
+/// Rollouts that run at the same time, each in its namespace. They mostly wait for the controllers.
+const CONCURRENT: usize = 4;
+
+/// When the operator is stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stop {
+    /// Before the API server receives this write, counted from 1.
+    Before(usize),
+    /// After the API server has processed it, but before the operator knows.
+    After(usize),
+}
+
+/// The writes of one operator process.
+#[derive(Default)]
+struct Writes {
+    stop: Option<Stop>,
+    count: AtomicUsize,
+    has_stopped: AtomicBool,
+    stopped: Notify,
+    /// Method and path of each write, or the name of a request to the brokers.
+    requests: Mutex<Vec<String>>,
+}
+
+impl Writes {
+    /// Notes a write. Returns its number, unless the operator is stopped here.
+    fn begin(&self, what: String) -> Option<usize> {
+        let number = self.count.fetch_add(1, Ordering::SeqCst) + 1;
+        self.requests.lock().unwrap().push(what);
+        let has_stopped = self.has_stopped.load(Ordering::SeqCst) || self.stop == Some(Stop::Before(number));
+        (!has_stopped).then_some(number)
+    }
+
+    /// Observes the requests to the brokers.
+    fn hook(self: &Arc<Self>) -> WriteHook {
+        let writes = Arc::clone(self);
+        Arc::new(move |what, is_done| {
+            let goes_on = if is_done {
+                writes.stop != Some(Stop::After(writes.count.load(Ordering::SeqCst)))
+            } else {
+                writes.begin(what.to_owned()).is_some()
+            };
+            if goes_on { Box::pin(std::future::ready(())) } else { writes.stop() }
+        })
+    }
+
+    fn stop<T>(&self) -> BoxFuture<'static, T>
+    where
+        T: 'static,
+    {
+        self.has_stopped.store(true, Ordering::SeqCst);
+        self.stopped.notify_one();
+        Box::pin(std::future::pending())
+    }
+}
+
+/// Counts the writes of a client, and stops answering at one of them.
+#[derive(Clone)]
+struct WritesLayer(Arc<Writes>);
+
+impl<S> Layer<S> for WritesLayer {
+    type Service = CountedWrites<S>;
+
+    fn layer(&self, inner: S) -> Self::Service {
+        CountedWrites { inner, writes: Arc::clone(&self.0) }
+    }
+}
+
+struct CountedWrites<S> {
+    inner: S,
+    writes: Arc<Writes>,
+}
+
+impl<S> Service<Request<Body>> for CountedWrites<S>
+where
+    S: Service<Request<Body>>,
+    S::Future: Send + 'static,
+    S::Response: Send + 'static,
+    S::Error: Send + 'static,
+{
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = BoxFuture<'static, Result<S::Response, S::Error>>;
+
+    fn poll_ready(&mut self, context: &mut std::task::Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let path = request.uri().path().to_owned();
+        // Events are only for people.
+        if request.method() == Method::GET || path.ends_with("/events") {
+            return Box::pin(self.inner.call(request));
+        }
+        let writes = Arc::clone(&self.writes);
+        let Some(number) = writes.begin(format!("{} {path}", request.method())) else { return writes.stop() };
+        let response = self.inner.call(request);
+        Box::pin(async move {
+            let response = response.await;
+            if writes.stop == Some(Stop::After(number)) { writes.stop().await } else { response }
+        })
+    }
+}
+
+/// Returns the context of a new operator process.
+fn start_operator(test: &TestEnvironment, config: &Config, stop: Option<Stop>) -> (Arc<Context>, Arc<Writes>) {
+    let writes = Arc::new(Writes { stop, ..Writes::default() });
+    let builder = ClientBuilder::try_from(config.clone()).unwrap();
+    let client = builder.with_layer(&WritesLayer(Arc::clone(&writes))).build();
+    let kafka: Arc<dyn Kafka> = Arc::new(test.kafka.with_hook(writes.hook()));
+    let settings = test.context.settings.clone();
+    (Arc::new(Context::new(client, kafka, settings, Metrics::default(), "test")), writes)
+}
+
+#[tokio::test]
+async fn an_operator_that_is_stopped_at_any_write_of_a_rollout_is_replaced_without_harm() {
+    let plane = ControlPlane::start_with(nodes::control_plane_options()).await.unwrap();
+    let mut config = odradek_e2e::kubeconfig::config(plane.kubeconfig()).await.unwrap();
+    // As in the operator's `run`.
+    config.default_retry = false;
+    let client = Client::try_from(config.clone()).unwrap();
+    install_definitions(&client).await;
+
+    stop_at_each_write(&client, &config, Change::Setting).await;
+    stop_at_each_write(&client, &config, Change::ScaleIn).await;
+}
+
+/// What changes in the spec of a Cluster with three brokers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Change {
+    /// A setting, which restarts all brokers.
+    Setting,
+    /// Broker 1 has to go.
+    ScaleIn,
+}
+
+async fn stop_at_each_write(client: &Client, config: &Config, change: Change) {
+    let begun = Instant::now();
+    let undisturbed = format!("{change:?}-undisturbed").to_lowercase();
+    let expected = scenario::run(&undisturbed, Box::pin(rollout(client, config, &undisturbed, change, None))).await;
+    println!("{} writes in {:.1?}:\n{}", expected.writes.len(), begun.elapsed(), expected.writes.join("\n"));
+    let stops = (1..=expected.writes.len()).flat_map(|number| [Stop::Before(number), Stop::After(number)]);
+    let rollouts = stops.map(|stop| {
+        let expected = &expected;
+        async move {
+            let namespace = format!("{change:?}-{stop:?}").to_lowercase().replace('(', "-").replace(')', "");
+            let outcome =
+                scenario::run(&namespace, Box::pin(rollout(client, config, &namespace, change, Some(stop)))).await;
+            let other = difference(&outcome.objects, &expected.objects);
+            assert!(other.is_none(), "scenario {namespace} has another end state: {other:#?}");
+            outcome.was_stopped
+        }
+    });
+    let stopped: Vec<bool> = futures::stream::iter(rollouts).buffer_unordered(CONCURRENT).collect().await;
+    let count = stopped.iter().filter(|was_stopped| **was_stopped).count();
+    println!("{count} of {} rollouts had another operator, in {:.1?}", stopped.len(), begun.elapsed());
+    // Pods that become ready sooner save writes of the status, so a rollout may end before the last numbers.
+    assert!(count * 4 >= stopped.len() * 3, "{change:?}: only {count} of {} operators were stopped", stopped.len());
+}
+
+/// The first lines that differ, found and expected.
+fn difference(found: &[Value], expected: &[Value]) -> Option<(String, String)> {
+    let lines = |objects: &[Value]| serde_json::to_string_pretty(objects).unwrap();
+    let (found, expected) = (lines(found), lines(expected));
+    let at = found.lines().zip(expected.lines()).position(|(one, other)| one != other);
+    let at =
+        at.or_else(|| (found.len() != expected.len()).then(|| found.lines().count().min(expected.lines().count())))?;
+    let around = |text: &str| text.lines().skip(at.saturating_sub(5)).take(12).collect::<Vec<_>>().join("\n");
+    Some((around(&found), around(&expected)))
+}
+
+/// The end of a rollout.
+struct Outcome {
+    /// Whether the operator was stopped during the rollout.
+    was_stopped: bool,
+    /// The writes of the first operator process.
+    writes: Vec<String>,
+    /// The Cluster and its objects, without names and numbers that differ between namespaces.
+    objects: Vec<Value>,
+}
+
+/// Creates a Cluster with three brokers in its own namespace, and changes its spec. The operator is stopped once
+/// during the rollout.
+async fn rollout(client: &Client, config: &Config, namespace: &str, change: Change, stop: Option<Stop>) -> Outcome {
+    let test = TestEnvironment::new(client, namespace).await;
+    let history = ClusterHistory::start(client, namespace, "c").await.unwrap();
+    test.create::<Cluster>(&small_cluster("c").replace("replicas: 1", "replicas: 3")).await;
+    let (operator, writes) = start_operator(&test, config, None);
+    converge(&test, operator, &writes, 1).await;
+    history.wait_until_ready(1, PATIENCE).await.unwrap();
+    let volumes = uids::<PersistentVolumeClaim>(&test).await;
+    assert_eq!(volumes.len(), BROKERS);
+    nodes::form_cluster(&test, "c").await;
+
+    test.kafka.put_partitions(namespace, "c", "t", &[&[0, 1], &[1, 2], &[2, 0], &[1]]);
+
+    let begun = Instant::now();
+    let edit = match change {
+        Change::Setting => json!({"spec": {"config": {"num.partitions": 3}}}),
+        Change::ScaleIn => json!({"spec": {"replicas": 2, "decommission": [1]}}),
+    };
+    test.api::<Cluster>().patch("c", &PatchParams::default(), &Patch::Merge(edit)).await.unwrap();
+    let (operator, writes) = start_operator(&test, config, stop);
+    converge(&test, operator, &writes, 2).await;
+    history.wait_until_ready(2, PATIENCE).await.unwrap();
+    history.check().unwrap();
+    if change == Change::Setting {
+        assert_eq!(history.created_since(begun), BROKERS, "pods were created; {stop:?}");
+    } else {
+        assert_eq!(history.created_since(begun), 0, "pods were created; {stop:?}");
+        let pods = test.api::<Pod>().list(&ListParams::default()).await.unwrap();
+        assert_eq!(pods.iter().map(ResourceExt::name_any).collect::<Vec<_>>(), ["c-0-0", "c-2-0"], "{stop:?}");
+        let layout = test.kafka.layout_of(namespace, "c");
+        assert_eq!(layout.broker_ids(), [0, 2].into(), "{stop:?}");
+    }
+    // The pod that ends may be seen as one that is not ready.
+    assert!(history.most_unavailable_since(begun) <= 1, "brokers were down at the same time; {stop:?}");
+    assert_eq!(uids::<PersistentVolumeClaim>(&test).await, volumes, "{stop:?}");
+    let requests = writes.requests.lock().unwrap().clone();
+    let was_stopped = writes.has_stopped.load(Ordering::SeqCst);
+    Outcome { was_stopped, writes: requests, objects: objects(&test).await }
+}
+
+/// Reconciles the Cluster until it is ready, with another operator once this one has stopped.
+async fn converge(test: &TestEnvironment, mut operator: Arc<Context>, writes: &Writes, generation: i64) {
+    let begun = Instant::now();
+    loop {
+        let cluster = test.cluster("c").await;
+        let observed = cluster.status.as_ref().and_then(|status| status.observed_generation);
+        if observed == Some(generation) && cluster_condition(&cluster, "Ready") == "True/Reconciled" {
+            return;
+        }
+        assert!(begun.elapsed() < PATIENCE, "{}: {:#?}", test.namespace, cluster.status);
+        tokio::select! {
+            outcome = Box::pin(cluster::reconcile(Arc::new(cluster), Arc::clone(&operator))) => drop(outcome.unwrap()),
+            () = writes.stopped.notified() => {
+                operator = Arc::clone(&test.context);
+                // The other operator comes before kubelets and brokers notice anything.
+                continue;
+            }
+        }
+        nodes::play(test, "c", None).await.unwrap();
+        check_no_data_is_lost(test).await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// No StatefulSet may stay without a pod while its broker has replicas.
+async fn check_no_data_is_lost(test: &TestEnvironment) {
+    let layout = test.kafka.layout_of(&test.namespace, "c");
+    let present = test.api::<StatefulSet>().list(&ListParams::default()).await.unwrap();
+    let runs = |id: i32| {
+        let live = present.iter().find(|live| live.name_any() == names::broker("c", id));
+        live.and_then(|live| live.spec.as_ref()?.replicas) == Some(1)
+    };
+    for broker in layout.broker_ids() {
+        assert!(runs(broker) || layout.replicas_on(broker) == 0, "{}: broker {broker} has data", test.namespace);
+    }
+}
+
+pub(crate) async fn uids<K>(test: &TestEnvironment) -> BTreeSet<String>
+where
+    K: kube::Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
+        + Clone
+        + std::fmt::Debug
+        + serde::de::DeserializeOwned,
+{
+    test.api::<K>().list(&ListParams::default()).await.unwrap().iter().filter_map(ResourceExt::uid).collect()
+}
+
+/// The Cluster and its objects, without what differs between namespaces and times.
+async fn objects(test: &TestEnvironment) -> Vec<Value> {
+    async fn list<K>(test: &TestEnvironment) -> Vec<Value>
+    where
+        K: kube::Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
+            + Clone
+            + std::fmt::Debug
+            + serde::Serialize
+            + serde::de::DeserializeOwned,
+    {
+        let objects = test.api::<K>().list(&ListParams::default()).await.unwrap();
+        objects.iter().map(|object| serde_json::to_value(object).unwrap()).collect()
+    }
+    let cluster = test.cluster("c").await;
+    let uid = cluster.uid().unwrap();
+    let status = cluster.status.unwrap();
+    // It says when the certificates expire.
+    let expiry = crate::support::condition(&status.conditions, "CertificatesValid").message.clone();
+    let cluster_id = status.cluster_id.unwrap();
+    let lists = [
+        list::<Cluster>(test).await,
+        list::<StatefulSet>(test).await,
+        list::<ConfigMap>(test).await,
+        list::<ServiceObject>(test).await,
+        list::<PersistentVolumeClaim>(test).await,
+        list::<PodDisruptionBudget>(test).await,
+    ];
+    lists
+        .concat()
+        .into_iter()
+        .map(|mut object| {
+            // The status of other kinds is that of controllers, which may be at work still.
+            if object["kind"] != "Cluster" {
+                object.as_object_mut().unwrap().remove("status");
+            }
+            remove_differences(&mut object);
+            let names = [(&cluster_id, "CLUSTER"), (&uid, "UID"), (&test.namespace, "NAMESPACE"), (&expiry, "EXPIRY")];
+            let text = names.iter().fold(object.to_string(), |text, (name, general)| text.replace(*name, general));
+            serde_json::from_str(&text).unwrap()
+        })
+        .collect()
+}
+
+/// Removes times, uids, versions, addresses, and hashes of what contains them.
+fn remove_differences(value: &mut Value) {
+    const FIELDS: [&str; 18] = [
+        "uid",
+        "resourceVersion",
+        "generation",
+        "observedGeneration",
+        "creationTimestamp",
+        "managedFields",
+        "lastTransitionTime",
+        "blockedSince",
+        "clusterIP",
+        "clusterIPs",
+        "currentRevision",
+        "updateRevision",
+        "revision",
+        "collisionCount",
+        "leaseUid",
+        "odradek.dev/applied",
+        "odradek.dev/config",
+        "odradek.dev/spec",
+    ];
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|name, _| !FIELDS.contains(&name.as_str()));
+            fields.values_mut().for_each(remove_differences);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_differences),
+        _ => {}
+    }
+}

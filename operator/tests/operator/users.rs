@@ -1,0 +1,451 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Tests of Users, and of access from other namespaces, with a real API server and fake brokers.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+use futures::StreamExt;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::events::v1::Event;
+use kube::ResourceExt;
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
+use odradek_crds::{Cluster, Topic, User, names};
+use odradek_e2e::control_plane::ControlPlane;
+use odradek_harness::eventually_async;
+use odradek_operator::controllers::{self, Scope};
+use odradek_operator::user::known_users::revoke_deleted;
+use odradek_plan::certificates::Certificate;
+use odradek_plan::cluster::certificates::text_of;
+use odradek_plan::kafka::users::ScramPassword;
+use odradek_plan::user::acls::{acls, describe};
+use odradek_security::quota::QuotaKey;
+use odradek_security::sasl::ScramMechanism;
+use serde_json::json;
+
+use crate::scenario::scenario;
+use crate::support::users::FakeUser;
+use crate::support::{
+    PATIENCE, TestEnvironment, cluster_condition, condition, install_definitions, small_cluster, topic_condition,
+    until, until_all, until_cached, user_condition,
+};
+
+/// The condition of a User once the operator has done everything.
+const DONE: (&str, &str) = ("Ready", "True/Reconciled");
+
+#[tokio::test]
+async fn users() {
+    let plane = ControlPlane::start().await.unwrap();
+    let client = plane.client().await.unwrap();
+    install_definitions(&client).await;
+    let test = TestEnvironment::new(&client, "users").await;
+    let controllers =
+        tokio::spawn(controllers::run(Scope::Namespace(test.namespace.clone()), Arc::clone(&test.context)));
+
+    scenario!(a_user_waits_for_its_cluster_and_is_then_created(&test));
+    scenario!(changes_in_kafka_are_reverted(&test));
+    scenario!(a_password_is_rotated_on_request(&test));
+    scenario!(a_user_can_have_a_chosen_password(&test));
+    scenario!(the_secret_of_another_owner_is_neither_used_nor_changed(&test));
+    scenario!(a_user_without_a_password_needs_no_secret(&test));
+    scenario!(a_certificate_is_signed_and_replaced_on_request(&test));
+    scenario!(deletion_revokes_the_access(&test));
+    scenario!(a_list_of_users_with_another_owner_is_not_used(&test));
+    scenario!(a_deletion_does_not_wait_for_the_brokers(&test));
+    scenario!(a_thousand_users_are_created_at_once(&test));
+    scenario!(a_user_can_be_deleted_after_its_cluster(&test));
+    controllers.abort();
+}
+
+fn user(name: &str, rest: &str) -> String {
+    format!(
+        "apiVersion: odradek.dev/v1alpha1\nkind: User\nmetadata: {{name: {name}}}\nspec:\n  clusterRef: {{name: c}}\n{rest}"
+    )
+}
+
+fn scram(name: &str, rest: &str) -> String {
+    user(name, &format!("  authentication: {{type: scram-sha-512}}\n{rest}"))
+}
+
+async fn wait(test: &TestEnvironment, name: &str, (type_, expected): (&str, &str)) -> User {
+    eventually_async(PATIENCE, async || {
+        let user = test.api::<User>().get(name).await.unwrap();
+        let has = user.status.as_ref().is_some_and(|status| {
+            status.observed_generation == user.metadata.generation
+                && status.conditions.iter().any(|condition| condition.type_ == type_)
+        });
+        let found = if has { user_condition(&user, type_) } else { "absent".into() };
+        ensure!(found == expected, "{name}: {type_} is {found}, expected {expected}: {:?}", user.status);
+        Ok(user)
+    })
+    .await
+    .unwrap()
+}
+
+async fn password(test: &TestEnvironment, name: &str) -> String {
+    text_of(&test.api::<Secret>().get(name).await.unwrap(), "password").unwrap()
+}
+
+fn in_kafka(test: &TestEnvironment, name: &str) -> Option<FakeUser> {
+    test.kafka.user_of(&test.namespace, "c", name)
+}
+
+async fn annotate(test: &TestEnvironment, name: &str, annotation: &str, value: &str) {
+    let patch = json!({"metadata": {"annotations": {annotation: value}}});
+    test.api::<User>().patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();
+}
+
+async fn until_deleted(test: &TestEnvironment, name: &str) {
+    until(&format!("{name} is deleted"), async || {
+        test.api::<User>().get_opt(name).await.unwrap().is_none().then_some(())
+    })
+    .await;
+}
+
+const RIGHTS: &str = "  authorization:
+    type: simple
+    acls:
+    - {resource: {type: topic, name: orders-, patternType: prefix}, operations: [Read, Describe]}
+    - {resource: {type: group, name: shop}, operations: [Read]}
+  quotas: {producerByteRate: 1000}
+  template: {secret: {metadata: {labels: {team: shop}, annotations: {odradek.dev/salt: forged}}}}
+";
+
+async fn a_user_waits_for_its_cluster_and_is_then_created(test: &TestEnvironment) {
+    test.create::<User>(&scram("shop", RIGHTS)).await;
+    wait(test, "shop", ("Ready", "False/ClusterNotFound")).await;
+    let plain = "{name: plain, port: 9092, type: internal}";
+    let secured = "{name: people, port: 9093, type: internal, tls: true, authentication: {type: scram-sha-512}}, \
+                   {name: machines, port: 9094, type: internal, tls: true, authentication: {type: tls}}";
+    test.create::<Cluster>(&small_cluster("c").replace(plain, secured)).await;
+    wait(test, "shop", ("Ready", "False/ClusterNotAvailable")).await;
+    test.kafka.serve(&test.namespace, "c");
+    until("the StatefulSet is created", async || test.api::<StatefulSet>().get_opt("c-0").await.unwrap()).await;
+    test.start_fake_pod("c").await;
+
+    let done = wait(test, "shop", DONE).await;
+    let status = done.status.as_ref().unwrap();
+    assert_eq!((status.username.as_deref(), status.secret.as_deref()), (Some("shop"), Some("shop")));
+    assert!(done.finalizers().is_empty(), "it would block the deletion of its namespace");
+    let known = in_kafka(test, "shop").unwrap();
+    assert_eq!(known.password(), password(test, "shop").await);
+    let acls: Vec<String> = known.acls.iter().map(describe).collect();
+    let expected =
+        ["allow Read on Topic prefix orders-", "allow Describe on Topic prefix orders-", "allow Read on Group shop"];
+    assert_eq!(acls, expected);
+    assert_eq!(known.quotas.len(), 1);
+
+    let secret = test.api::<Secret>().get("shop").await.unwrap();
+    assert_eq!(secret.owner_references()[0].uid, done.uid().unwrap());
+    assert_eq!(secret.labels()["team"], "shop");
+    assert_ne!(secret.annotations()["odradek.dev/salt"], "forged");
+    assert_eq!(text_of(&secret, "username").as_deref(), Some("shop"));
+    assert!(!secret.annotations().values().any(|value| value.contains(known.password())));
+}
+
+/// The users in Kafka change by hand; the next reconciliation finds it.
+async fn changes_in_kafka_are_reverted(test: &TestEnvironment) {
+    let expected = in_kafka(test, "shop").unwrap();
+    let mut drifted = expected.clone();
+    let other = ScramPassword { mechanism: ScramMechanism::Sha512, password: "guessed".into(), salt: b"x".to_vec() };
+    drifted.passwords = [
+        (ScramMechanism::Sha512, other.clone()),
+        (ScramMechanism::Sha256, ScramPassword { mechanism: ScramMechanism::Sha256, ..other }),
+    ]
+    .into();
+    let all = "[{resource: {type: topic, name: '*'}, operations: [All]}]";
+    drifted.acls = acls("shop", &serde_yaml::from_str::<Vec<_>>(all).unwrap()).unwrap();
+    drifted.quotas.insert(QuotaKey::RequestPercentage, expected.quotas[&QuotaKey::ProducerByteRate]);
+    test.kafka.put_user(&test.namespace, "c", "shop", drifted);
+    annotate(test, "shop", "example.com/look", "again").await;
+    let is_restored = async || (in_kafka(test, "shop").unwrap() == expected).then_some(());
+    until("the drift is corrected", is_restored).await;
+
+    // The brokers have lost their metadata.
+    test.kafka.put_user(&test.namespace, "c", "shop", FakeUser::default());
+    annotate(test, "shop", "example.com/look", "once more").await;
+    until("the user is created again", is_restored).await;
+}
+
+async fn a_password_is_rotated_on_request(test: &TestEnvironment) {
+    let before = password(test, "shop").await;
+    annotate(test, "shop", names::ROTATE_ANNOTATION, "1").await;
+    let after = until("the password is rotated", async || {
+        Some(password(test, "shop").await).filter(|password| *password != before)
+    })
+    .await;
+    assert_eq!(in_kafka(test, "shop").unwrap().password(), after);
+    annotate(test, "shop", "example.com/look", "after the rotation").await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(password(test, "shop").await, after, "rotated once");
+}
+
+async fn a_user_can_have_a_chosen_password(test: &TestEnvironment) {
+    let source = "  authentication: {type: scram-sha-256, password: {secretKeyRef: {name: mine, key: word}}}\n";
+    test.create::<User>(&user("chosen", source)).await;
+    wait(test, "chosen", ("Ready", "False/SecretNotFound")).await;
+    let mine = "{apiVersion: v1, kind: Secret, metadata: {name: mine}, stringData: {word: \"hunter2\\n\"}}";
+    test.create::<Secret>(mine).await;
+    let invalid = wait(test, "chosen", ("Ready", "False/InvalidPassword")).await;
+    let message = &condition(&invalid.status.as_ref().unwrap().conditions, "Ready").message;
+    assert!(message.contains("key word of Secret mine") && !message.contains("hunter2"), "{message}");
+    assert_eq!(in_kafka(test, "chosen"), None);
+
+    let corrected = json!({"stringData": {"word": "hunter2"}});
+    test.api::<Secret>().patch("mine", &PatchParams::default(), &Patch::Merge(&corrected)).await.unwrap();
+    // The Cluster has no listener with SCRAM-SHA-256.
+    wait(test, "chosen", ("Stalled", "True/NoListener")).await;
+    assert_eq!(
+        (in_kafka(test, "chosen").unwrap().password(), password(test, "chosen").await.as_str()),
+        ("hunter2", "hunter2")
+    );
+}
+
+async fn the_secret_of_another_owner_is_neither_used_nor_changed(test: &TestEnvironment) {
+    let foreign = "{apiVersion: v1, kind: Secret, metadata: {name: taken}, stringData: {password: precious}}";
+    let before = test.create::<Secret>(foreign).await;
+    test.create::<User>(&scram("taken", "")).await;
+    let refused = wait(test, "taken", ("Stalled", "True/NameTaken")).await;
+    let message = &condition(&refused.status.as_ref().unwrap().conditions, "Stalled").message;
+    assert!(message.contains("Secret taken exists and has no controller"), "{message}");
+    assert_eq!(test.api::<Secret>().get("taken").await.unwrap(), before);
+    assert_eq!(in_kafka(test, "taken"), None);
+}
+
+async fn a_user_without_a_password_needs_no_secret(test: &TestEnvironment) {
+    test.create::<User>(&scram("changes", RIGHTS)).await;
+    wait(test, "changes", DONE).await;
+    let oauth = json!({"spec": {"authentication": {"type": "oauth"}}});
+    test.api::<User>().patch("changes", &PatchParams::default(), &Patch::Merge(&oauth)).await.unwrap();
+    let ready = wait(test, "changes", ("Ready", "True/Reconciled")).await;
+    assert_eq!(ready.status.unwrap().secret, None);
+    assert_eq!(test.api::<Secret>().get_opt("changes").await.unwrap(), None);
+    let known = in_kafka(test, "changes").unwrap();
+    assert_eq!((known.passwords.len(), known.acls.len()), (0, 3));
+}
+
+async fn a_certificate_is_signed_and_replaced_on_request(test: &TestEnvironment) {
+    test.create::<User>(&user("machine", &format!("  authentication: {{type: tls}}\n{RIGHTS}"))).await;
+    let certificate = async || text_of(&test.api::<Secret>().get("machine").await.unwrap(), "user.crt");
+    let status = wait(test, "machine", DONE).await.status.unwrap();
+    assert_eq!(status.username.as_deref(), Some("CN=machine"));
+    let first = certificate().await.unwrap();
+    assert_eq!(Certificate::parse_all(&first).unwrap()[0].not_after, status.certificate_expires_at.unwrap().0);
+    assert_eq!(in_kafka(test, "CN=machine").unwrap().acls.len(), 3);
+
+    annotate(test, "machine", names::ROTATE_ANNOTATION, "1").await;
+    until("the certificate is replaced", async || certificate().await.filter(|found| *found != first)).await;
+
+    // The name in Kafka changes, and the former one loses its rights.
+    let scram = json!({"spec": {"authentication": {"type": "scram-sha-512"}}});
+    test.api::<User>().patch("machine", &PatchParams::default(), &Patch::Merge(&scram)).await.unwrap();
+    until("the password is set", async || in_kafka(test, "machine")).await;
+    assert_eq!(in_kafka(test, "CN=machine"), None);
+    until("the Secret has no certificate", async || certificate().await.is_none().then_some(())).await;
+}
+
+async fn deletion_revokes_the_access(test: &TestEnvironment) {
+    test.api::<User>().delete("changes", &DeleteParams::default()).await.unwrap();
+    until_deleted(test, "changes").await;
+    until("the access is revoked", async || in_kafka(test, "changes").is_none().then_some(())).await;
+    assert!(in_kafka(test, "shop").is_some());
+}
+
+async fn a_list_of_users_with_another_owner_is_not_used(test: &TestEnvironment) {
+    let yaml = small_cluster("other").replace("  replicas: 1", "  paused: true\n  replicas: 1");
+    let cluster = test.create::<Cluster>(&yaml).await;
+    let name = names::known_users("other", &cluster.uid().unwrap());
+    let foreign =
+        format!("{{apiVersion: v1, kind: Secret, metadata: {{name: {name}}}, stringData: {{by-hand: shop}}}}");
+    let before = test.create::<Secret>(&foreign).await;
+    test.kafka.serve(&test.namespace, "other");
+    test.kafka.put_user(&test.namespace, "other", "by-hand", in_kafka(test, "shop").unwrap());
+    revoke_deleted(&cluster, &test.context).await;
+    let events = test.api::<Event>().list(&ListParams::default()).await.unwrap();
+    let names = |event: &Event| event.note.as_ref().is_some_and(|note| note.contains(&name));
+    assert!(events.iter().any(|event| event.reason.as_deref() == Some("NameTaken") && names(event)), "{events:?}");
+    assert!(test.kafka.user_of(&test.namespace, "other", "by-hand").is_some(), "the list is not trusted");
+    assert_eq!(test.api::<Secret>().get(&name).await.unwrap(), before);
+    test.api::<Cluster>().delete("other", &DeleteParams::default()).await.unwrap();
+}
+
+async fn a_deletion_does_not_wait_for_the_brokers(test: &TestEnvironment) {
+    for name in ["leaves", "returns"] {
+        test.create::<User>(&scram(name, RIGHTS)).await;
+        wait(test, name, DONE).await;
+    }
+    let brokers_have = |name| in_kafka(test, name).is_some();
+    test.kafka.disconnect(&test.namespace, "c");
+    for name in ["leaves", "returns"] {
+        test.api::<User>().delete(name, &DeleteParams::default()).await.unwrap();
+        until_deleted(test, name).await;
+        // There is no garbage collector here.
+        test.api::<Secret>().delete(name, &DeleteParams::default()).await.unwrap();
+    }
+    assert!(brokers_have("leaves") && brokers_have("returns"));
+
+    test.kafka.serve(&test.namespace, "c");
+    test.create::<User>(&scram("returns", RIGHTS)).await;
+    wait(test, "returns", DONE).await;
+    until_cached(test, &test.context.users, "returns").await;
+    test.reconcile("c").await;
+    until("the access is revoked", async || (!brokers_have("leaves")).then_some(())).await;
+    assert!(brokers_have("returns"), "the new User has the name now");
+    let cluster = test.cluster("c").await;
+    let list = names::known_users("c", &cluster.uid().unwrap());
+    until("the list is up to date", async || {
+        let listed = test.api::<Secret>().get(&list).await.unwrap().data.unwrap_or_default();
+        (!listed.contains_key("leaves") && listed.contains_key("returns")).then_some(())
+    })
+    .await;
+}
+
+async fn a_thousand_users_are_created_at_once(test: &TestEnvironment) {
+    const COUNT: usize = 1000;
+    let begun = Instant::now();
+    let names: Vec<String> = (0..COUNT).map(|number| format!("many-{number}")).collect();
+    let creations = names.iter().map(|name| async { test.create::<User>(&scram(name, RIGHTS)).await });
+    futures::stream::iter(creations).buffer_unordered(16).collect::<Vec<_>>().await;
+    let created = begun.elapsed();
+    until_all("Users have their Secrets", COUNT, async || {
+        let users = test.api::<User>().list(&ListParams::default()).await.unwrap();
+        let has_secret = |user: &&User| user.status.as_ref().is_some_and(|status| status.secret.is_some());
+        users.iter().filter(|user| user.name_any().starts_with("many-")).filter(has_secret).count()
+    })
+    .await;
+    println!("{COUNT} Users: created in {created:?}, all known to the brokers after {:?}", begun.elapsed());
+}
+
+async fn a_user_can_be_deleted_after_its_cluster(test: &TestEnvironment) {
+    test.api::<Cluster>().delete("c", &DeleteParams::default()).await.unwrap();
+    wait(test, "shop", ("Ready", "False/ClusterNotFound")).await;
+    test.api::<User>().delete("shop", &DeleteParams::default()).await.unwrap();
+    until_deleted(test, "shop").await;
+}
+
+/// Runs the operator for named namespaces, which has a cache for each of them.
+#[tokio::test]
+async fn other_namespaces_use_a_cluster_within_their_prefixes() {
+    let plane = ControlPlane::start().await.unwrap();
+    let client = plane.client().await.unwrap();
+    install_definitions(&client).await;
+    let kafka = TestEnvironment::new(&client, "kafka").await;
+    let teams = [kafka.beside("team-a").await, kafka.beside("team-b").await];
+    let scopes = [&kafka, &teams[0], &teams[1]].map(|test| Scope::Namespace(test.namespace.clone()));
+    let context = Arc::clone(&kafka.context);
+    let controllers = tokio::spawn(async move {
+        futures::future::join_all(scopes.map(|scope| controllers::run(scope, Arc::clone(&context)))).await;
+    });
+    let access = "  access:
+  - namespaces: {from: Names, names: [team-a, team-b]}
+    prefixes: {topics: [team-], groups: [team-], users: [team-]}
+";
+    kafka.create::<Cluster>(&(small_cluster("c") + access)).await;
+    kafka.kafka.serve("kafka", "c");
+    until("the StatefulSet is created", async || kafka.api::<StatefulSet>().get_opt("c-0").await.unwrap()).await;
+    kafka.start_fake_pod("c").await;
+    until("the Cluster is ready", async || {
+        (cluster_condition(&kafka.cluster("c").await, "Ready") == "True/Reconciled").then_some(())
+    })
+    .await;
+
+    scenario!(admitted_names_are_created(&kafka, &teams[0]));
+    scenario!(attacks_are_refused(&kafka, &teams));
+    scenario!(access_ends_with_its_entry(&kafka, &teams[0]));
+    controllers.abort();
+}
+
+fn abroad(yaml: &str) -> String {
+    yaml.replace("clusterRef: {name: c}", "clusterRef: {name: c, namespace: kafka}")
+}
+
+fn topic(name: &str) -> String {
+    abroad(&format!(
+        "apiVersion: odradek.dev/v1alpha1\nkind: Topic\nmetadata: {{name: {name}}}\nspec:\n  clusterRef: {{name: c}}\n"
+    ))
+}
+
+async fn topic_is(test: &TestEnvironment, name: &str, expected: &str) {
+    let type_ = if expected.starts_with("True/Reconciled") { "Ready" } else { "Stalled" };
+    until(&format!("{name}: {type_} is {expected}"), async || {
+        let topic = test.api::<Topic>().get(name).await.unwrap();
+        let conditions = &topic.status.as_ref()?.conditions;
+        conditions
+            .iter()
+            .any(|condition| condition.type_ == type_)
+            .then(|| topic_condition(&topic, type_))
+            .filter(|found| found == expected)
+    })
+    .await;
+}
+
+async fn admitted_names_are_created(kafka: &TestEnvironment, team: &TestEnvironment) {
+    team.create::<Topic>(&topic("team-orders")).await;
+    topic_is(team, "team-orders", "True/Reconciled").await;
+    assert!(kafka.kafka.topic_of("kafka", "c", "team-orders").is_some());
+    let rights =
+        "  authorization: {type: simple, acls: [{resource: {type: topic, name: team-orders}, operations: [All]}]}\n";
+    team.create::<User>(&abroad(&user("team-shop", &format!("  authentication: {{type: oauth}}\n{rights}")))).await;
+    wait(team, "team-shop", ("Ready", "True/Reconciled")).await;
+    assert_eq!(kafka.kafka.user_of("kafka", "c", "team-shop").unwrap().acls.len(), 1);
+}
+
+async fn attacks_are_refused(kafka: &TestEnvironment, [team, rival]: &[TestEnvironment; 2]) {
+    team.create::<Topic>(&topic("orders")).await;
+    topic_is(team, "orders", "True/NameNotAllowed").await;
+    rival.create::<Topic>(&topic("team-orders")).await;
+    topic_is(rival, "team-orders", "True/TopicConflict").await;
+
+    let acl = |resource: &str| {
+        format!(
+            "  authentication: {{type: oauth}}\n  authorization: {{type: simple, acls: [{{resource: {resource}, operations: [All]}}]}}\n"
+        )
+    };
+    for (name, rest, reason) in [
+        ("admin", acl("{type: topic, name: team-x}"), "NameNotAllowed"),
+        ("team-one", acl("{type: topic, name: '*'}"), "NameNotAllowed"),
+        ("team-two", acl("{type: topic, name: t, patternType: prefix}"), "NameNotAllowed"),
+        ("team-three", acl("{type: topic, name: __consumer_offsets}"), "NameNotAllowed"),
+        ("team-four", acl("{type: transactionalId, name: team-x}"), "NameNotAllowed"),
+        ("team-five", acl("{type: cluster}"), "ClusterAclNotAllowed"),
+    ] {
+        team.create::<User>(&abroad(&user(name, &rest))).await;
+        wait(team, name, ("Stalled", &format!("True/{reason}"))).await;
+        assert_eq!(kafka.kafka.user_of("kafka", "c", name), None, "{name}");
+    }
+    // The second User with a name neither gets the access of the first one, nor ends it.
+    tokio::time::sleep(Duration::from_millis(1100)).await;
+    rival.create::<User>(&abroad(&scram("team-shop", ""))).await;
+    let refused = wait(rival, "team-shop", ("Stalled", "True/UserConflict")).await;
+    let message = &condition(&refused.status.as_ref().unwrap().conditions, "Stalled").message;
+    assert!(message.contains("older User team-shop in namespace team-a"), "{message}");
+    rival.api::<User>().delete("team-shop", &DeleteParams::default()).await.unwrap();
+    until_deleted(rival, "team-shop").await;
+    let known = kafka.kafka.user_of("kafka", "c", "team-shop").unwrap();
+    assert_eq!((known.acls.len(), known.passwords.len()), (1, 0));
+}
+
+async fn access_ends_with_its_entry(kafka: &TestEnvironment, team: &TestEnvironment) {
+    // A User with a refused change keeps its access, but not beyond the entry.
+    let rules = |topic: &str| {
+        let rule = format!("{{resource: {{type: topic, name: {topic}}}, operations: [Read]}}");
+        json!({"type": "simple", "acls": [serde_yaml::from_str::<serde_json::Value>(&rule).unwrap()]})
+    };
+    team.create::<User>(&abroad(&user("team-stuck", "  authentication: {type: oauth}\n"))).await;
+    for (topic, expected) in [("team-x", DONE), ("other", ("Stalled", "True/NameNotAllowed"))] {
+        let patch = json!({"spec": {"authorization": rules(topic)}});
+        team.api::<User>().patch("team-stuck", &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();
+        wait(team, "team-stuck", expected).await;
+        assert_eq!(kafka.kafka.user_of("kafka", "c", "team-stuck").unwrap().acls.len(), 1, "{topic}");
+    }
+    let patch = json!({"spec": {"access": null}});
+    kafka.api::<Cluster>().patch("c", &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();
+    // The change reaches other namespaces with their next reconciliation.
+    until_cached(kafka, &kafka.context.clusters, "c").await;
+    for name in ["team-shop", "team-stuck"] {
+        annotate(team, name, "example.com/look", "again").await;
+        wait(team, name, ("Stalled", "True/NamespaceNotAllowed")).await;
+        assert_eq!(kafka.kafka.user_of("kafka", "c", name), None);
+    }
+}

@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+//! A cluster of an earlier version is upgraded under load. If it had no transactions, it gets the feature level that has them.
+
+use anyhow::{Context, Result, ensure};
+use odradek_client_tests::native;
+use odradek_harness::{BrokerProcesses, ClusterOptions, Flavor, JavaTools};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+const TOPIC: &str = "events";
+const TRANSACTIONAL: &str = "payments";
+const PARTITIONS: i32 = 6;
+const FEATURES: &str = "org.apache.kafka.tools.FeatureCommand";
+/// Timeout of Java's clients: that of the upgrade, and some time to read everything.
+const CLIENTS_TIMEOUT: Duration = Duration::from_mins(5);
+const IN_SYNC_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Replaces one broker after another by the present version.
+#[expect(clippy::print_stdout, reason = "the schedule of a run helps to diagnose its failure")]
+fn upgrade(brokers: &mut BrokerProcesses) -> Result<()> {
+    for id in brokers.ids() {
+        let begun = Instant::now();
+        brokers.terminate(id)?;
+        brokers.host_mut(id)?.launcher.clear();
+        brokers.start(id)?;
+        brokers.wait_until_ready()?;
+        brokers.wait_until_in_sync(IN_SYNC_TIMEOUT)?;
+        println!("broker {id} has the present version, all in sync after {:.1} s", begun.elapsed().as_secs_f64());
+    }
+    Ok(())
+}
+
+fn has_transactions(tools: &mut JavaTools, bootstrap: &str) -> Result<bool> {
+    let described = tools.expect_success(FEATURES, &["--bootstrap-server", bootstrap, "describe"], "")?.stdout;
+    Ok(described.lines().any(|line| line.contains("transaction.version") && line.contains("FinalizedVersionLevel: 2")))
+}
+
+/// Transactions of running producers, from the first feature level that has them.
+fn check_features(tools: &mut JavaTools, bootstrap: &str, had_transactions: bool) -> Result<()> {
+    let transactions = [bootstrap, TRANSACTIONAL, &PARTITIONS.to_string(), "2", "0", "3"];
+    if !had_transactions {
+        let before = tools.run("TransactionalLoad", &transactions, "")?;
+        ensure!(before.status != 0, "there were transactions at the old feature level: {before:?}");
+        let raise = ["--bootstrap-server", bootstrap, "upgrade", "--feature", "odradek.level=5"];
+        tools.expect_success(FEATURES, &raise, "")?;
+    }
+    ensure!(has_transactions(tools, bootstrap)?, "transaction.version is not 2");
+    tools.expect_success("TransactionalLoad", &transactions, "").map(drop)
+}
+
+#[test]
+#[ignore = "needs an earlier version: make check-upgrade"]
+#[expect(clippy::print_stdout, reason = "what the clients have done")]
+fn a_cluster_has_its_records_and_transactions_after_an_upgrade_under_load() -> Result<()> {
+    let earlier = std::env::var_os("ODRADEK_EARLIER_BROKER_BIN").context("ODRADEK_EARLIER_BROKER_BIN is not set")?;
+    ensure!(Path::new(&earlier).is_file(), "ODRADEK_EARLIER_BROKER_BIN is not a file");
+    // Runs the earlier program instead of the one in the first argument.
+    let script = r#"shift; exec "$0" "$@""#;
+    let launcher = vec!["sh".into(), "-c".into(), script.into(), earlier];
+    let options = ClusterOptions { launcher, ..ClusterOptions::default() };
+    let mut brokers = BrokerProcesses::start_local(Flavor::Odradek, options)?;
+    let bootstrap = brokers.bootstrap();
+    for topic in [TOPIC, TRANSACTIONAL] {
+        native::create_replicated_topic(&bootstrap, topic, PARTITIONS, 3, &[("min.insync.replicas", "2")])?;
+    }
+    let had_transactions = has_transactions(&mut JavaTools::start()?, &bootstrap)?;
+    let folder = tempfile::tempdir()?;
+    let stop = folder.path().join("stop");
+    std::thread::scope(|scope| {
+        let clients = scope.spawn(|| -> Result<String> {
+            let stop = stop.to_str().context("the name of a temporary folder")?;
+            let arguments = [&bootstrap, TOPIC, stop];
+            let run = JavaTools::start()?.run_within(CLIENTS_TIMEOUT, "FailoverChecks", &arguments, "")?;
+            Ok(run.succeeded("FailoverChecks")?.stdout)
+        });
+        let upgraded =
+            upgrade(&mut brokers).and_then(|()| check_features(&mut JavaTools::start()?, &bootstrap, had_transactions));
+        std::fs::write(&stop, "")?;
+        let clients = clients.join().map_err(|_| anyhow::anyhow!("the thread of the clients panicked"))?;
+        upgraded?;
+        println!("{}", clients?);
+        Ok(())
+    })
+}

@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Finds the checkout, and finds or builds its binaries.
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{LazyLock, Mutex, PoisonError};
+
+/// The root of the repository. It is found at run time, since checkouts may share a build folder.
+///
+/// # Panics
+/// Neither `CARGO_MANIFEST_DIR` nor, without that variable, the working folder is in a checkout.
+pub fn checkout() -> &'static Path {
+    static ROOT: LazyLock<PathBuf> = LazyLock::new(|| {
+        let start = std::env::var_os("CARGO_MANIFEST_DIR")
+            .map_or_else(|| std::env::current_dir().unwrap_or_default(), PathBuf::from);
+        let root = start.ancestors().find(|folder| folder.join("tests/harness/Cargo.toml").is_file());
+        root.unwrap_or_else(|| panic!("{} is not in a checkout of Odradek", start.display())).to_owned()
+    });
+    &ROOT
+}
+
+/// The `odradek` binary: `ODRADEK_BIN`, or built by cargo.
+pub(crate) fn odradek() -> Result<PathBuf> {
+    program("odradek", "ODRADEK_BIN")
+}
+
+/// The `odradek-broker` binary: `ODRADEK_BROKER_BIN`, or built by cargo.
+pub(crate) fn odradek_broker() -> Result<PathBuf> {
+    program("odradek-broker", "ODRADEK_BROKER_BIN")
+}
+
+/// The binary of the package `name`: the path in the environment `variable`, or built once by cargo, with the
+/// profile and target folder of the running program.
+///
+/// # Errors
+/// The path is not a file, or cargo fails. Later calls return the same error.
+pub fn program(name: &'static str, variable: &str) -> Result<PathBuf> {
+    static FOUND: Mutex<BTreeMap<&str, Result<PathBuf, String>>> = Mutex::new(BTreeMap::new());
+    let mut found = FOUND.lock().unwrap_or_else(PoisonError::into_inner);
+    let program = found.entry(name).or_insert_with(|| find_or_build(name, variable).map_err(|e| format!("{e:#}")));
+    program.clone().map_err(|error| anyhow!("binary {name}: {error}"))
+}
+
+fn find_or_build(name: &str, variable: &str) -> Result<PathBuf> {
+    if let Some(path) = std::env::var_os(variable) {
+        let path = PathBuf::from(path);
+        ensure!(path.is_file(), "{variable} is {}, which is not a file", path.display());
+        return Ok(path);
+    }
+    // target/PROFILE/PROGRAM, or target/PROFILE/deps/PROGRAM for tests.
+    let program = std::env::current_exe()?;
+    let mut folder = program.parent().context("a program is in a folder")?;
+    if folder.ends_with("deps") {
+        folder = folder.parent().context("deps is in a folder")?;
+    }
+    let profile = match folder.file_name().and_then(|name| name.to_str()) {
+        Some("debug") => "dev",
+        Some(name) => name,
+        None => bail!("{} is not in the folder of a cargo profile", program.display()),
+    };
+    let target = folder.parent().context("a profile's folder is in a folder")?;
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    let output = Command::new(cargo)
+        .args(["build", "--quiet", "--package", name, "--bin", name, "--profile", profile, "--target-dir"])
+        .arg(target)
+        .current_dir(checkout())
+        .output()
+        .context("running cargo")?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(folder.join(name))
+}

@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Apache Kafka's jars, which `tools/setup/install clients` installs, and the `java` command that uses them.
+
+use crate::binary::checkout;
+use anyhow::{Context, Result, ensure};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The folder that `tools/setup/clients.sh` prints for `option`.
+fn folder(option: &str) -> Result<PathBuf> {
+    let script = checkout().join("tools/setup/clients.sh");
+    let output = Command::new("bash").arg(&script).arg(option).output();
+    let output = output.with_context(|| format!("running {}", script.display()))?;
+    ensure!(output.status.success(), "{}: {}", script.display(), String::from_utf8_lossy(&output.stderr));
+    Ok(PathBuf::from(String::from_utf8(output.stdout)?.trim()))
+}
+
+/// All jars in the folder that `tools/setup/clients.sh` prints for `option`.
+fn classpath(option: &str) -> Result<Vec<PathBuf>> {
+    let folder = folder(option)?;
+    let mut jars = Vec::new();
+    for entry in std::fs::read_dir(&folder).into_iter().flatten() {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "jar") {
+            jars.push(path);
+        }
+    }
+    ensure!(
+        !jars.is_empty(),
+        "no jars in {}: run `tools/setup/install clients streams frameworks migration`",
+        folder.display()
+    );
+    jars.sort();
+    Ok(jars)
+}
+
+/// All jars of Apache Kafka's broker and tools.
+///
+/// # Errors
+/// The jars are missing; with the command that installs them.
+pub fn apache_kafka_classpath() -> Result<Vec<PathBuf>> {
+    classpath("--jars")
+}
+
+/// All jars of Kafka Connect's worker, its file connectors and MirrorMaker 2.
+pub fn connect_classpath() -> Result<Vec<PathBuf>> {
+    classpath("--connect-jars")
+}
+
+/// All jars of the newest Apache Kafka's broker and tools.
+pub(crate) fn newest_kafka_classpath() -> Result<Vec<PathBuf>> {
+    classpath("--migration-jars")
+}
+
+/// All jars of Kafka Streams, with its examples and test programs.
+pub(crate) fn streams_classpath() -> Result<Vec<PathBuf>> {
+    classpath("--streams-jars")
+}
+
+/// All jars of Apache Flink with its Kafka connector.
+pub(crate) fn flink_classpath() -> Result<Vec<PathBuf>> {
+    classpath("--flink-jars")
+}
+
+/// All jars of Spring Boot with spring-kafka.
+pub(crate) fn spring_classpath() -> Result<Vec<PathBuf>> {
+    classpath("--spring-jars")
+}
+
+/// The folder with a folder for each of Kafka Connect's plugins for databases.
+pub fn connect_plugins() -> Result<PathBuf> {
+    let plugins = folder("--connect-plugins")?;
+    ensure!(plugins.is_dir(), "{} is missing: run `tools/setup/install databases`", plugins.display());
+    Ok(plugins)
+}
+
+/// The folder of PostgreSQL's server programs.
+pub fn postgres_programs() -> Result<PathBuf> {
+    let programs = folder("--postgres")?;
+    ensure!(
+        programs.join("initdb").is_file(),
+        "no initdb in {}: run `tools/setup/install databases`",
+        programs.display()
+    );
+    Ok(programs)
+}
+
+/// `java` with `jars` as its class path and quiet logs.
+pub fn java(jars: &[PathBuf]) -> Result<Command> {
+    let mut command = Command::new("java");
+    let configuration = checkout().join("tools/setup/jars/log4j2.xml");
+    command.arg(format!("-Dlog4j2.configurationFile={}", configuration.display()));
+    // Flink's jars have no log4j.
+    command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn");
+    command.arg("-cp").arg(std::env::join_paths(jars)?);
+    Ok(command)
+}
+
+/// Compiles `tests/clients/java/<name>.java` for each name into a folder.
+pub(crate) fn compile_classes(jars: &[PathBuf], names: &[&str], folder: &Path) -> Result<()> {
+    let output = Command::new("javac")
+        .args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-nowarn", "-proc:none", "-d"])
+        .arg(folder)
+        .arg("-cp")
+        .arg(std::env::join_paths(jars)?)
+        .args(names.iter().map(|name| checkout().join(format!("tests/clients/java/{name}.java"))))
+        .output()
+        .context("running javac (`tools/setup/install clients` installs a JDK)")?;
+    ensure!(output.status.success(), "javac: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
+}

@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What the tests of all crates share: processes, ports, waits, HTTP, certificates, tokens, brokers of Odradek and of
+//! Apache Kafka, and Kafka's tools.
+//!
+//! * `ODRADEK_CHECK_AGAINST=kafka` tests Apache Kafka instead of Odradek;
+//! * `ODRADEK_CHECK_LOG_LEVEL=info` sets the brokers' log level (default `warn`, in `e2e` `info`);
+//! * `ODRADEK_CHECK_KEEP=1` keeps the brokers' data and logs, and prints where they are;
+//! * `ODRADEK_CHECK_LOGS=1` prints the end of each broker's log;
+//! * `ODRADEK_BIN` is the path of the `odradek` binary; by default cargo builds it in the profile of the test;
+//! * `ODRADEK_BROKER_BIN` is the same for `odradek-broker`.
+//!
+//! Must not depend on librdkafka, on Kubernetes, or on a crate of the product: only on its sockets, files and exit codes.
+
+mod apache_kafka;
+mod binary;
+mod broker;
+mod broker_builder;
+mod broker_processes;
+pub mod certificates;
+mod dev;
+pub mod http;
+pub mod jars;
+mod java;
+pub mod kcat;
+mod metadata;
+mod metrics;
+mod operator;
+pub mod ports;
+mod process;
+pub mod programs;
+mod random;
+mod requests;
+mod test_folder;
+pub mod tokens;
+pub mod tools;
+mod wait;
+
+pub use binary::{checkout, program};
+pub use broker::{Broker, Flavor, StartOptions, TLS_AND_SCRAM};
+pub use broker_builder::BrokerBuilder;
+pub use broker_processes::{BrokerHost, BrokerProcesses, ClusterOptions};
+pub use dev::{BrokerStatus, DevBuilder, DevCluster};
+pub use jars::apache_kafka_classpath;
+pub use java::{JavaTools, ToolRun};
+pub use metadata::wait_until_in_sync;
+pub use metrics::{ControllerMetrics, controller_metrics};
+pub use operator::OperatorProcess;
+pub use process::{Process, ProcessUsage, launched_by, log_tail, openssl, wait_with_deadline};
+pub use random::Random;
+pub use requests::{Election, elect_leaders, init_producers, start_fetch};
+pub use test_folder::TestFolder;
+pub use wait::{TIMEOUT, eventually, eventually_async, wait_until, wait_until_async};

@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Random histories of clusters. `ODRADEK_CLUSTER_SEEDS=from..to` runs others, and `ODRADEK_EMPHASIS` gives all
+//! seeds one emphasis, by its name. With `ODRADEK_TRANSACTIONS` all have transactions, with
+//! `ODRADEK_DELETIONS` a client that deletes records. `histories` has more variables.
+
+use odradek_coordinator_runtime::PlantedBug as CoordinatorBug;
+use odradek_groups::PlantedBug as GroupBug;
+use odradek_log::PlantedBug as LogBug;
+use odradek_metadata::PlantedBug as ControllerBug;
+use odradek_partition::PlantedBug as PartitionBug;
+use odradek_quorum::quorum::PlantedBug as QuorumBug;
+use odradek_sim::Happening;
+use odradek_sim::cluster::{Emphasis, Planted, Profile, run};
+use odradek_transactions::PlantedBug as TransactionBug;
+
+fn profile_of(seed: u64) -> Profile {
+    let profile = match std::env::var("ODRADEK_EMPHASIS") {
+        Ok(name) => {
+            let emphasis = Emphasis::ALL.into_iter().find(|emphasis| format!("{emphasis:?}") == name);
+            Profile::with(seed, emphasis.expect("the name of an emphasis"))
+        }
+        Err(_) => Profile::of_seed(seed),
+    };
+    let profile =
+        Profile { deletes_records: profile.deletes_records || std::env::var("ODRADEK_DELETIONS").is_ok(), ..profile };
+    Profile { transactions: profile.transactions || std::env::var("ODRADEK_TRANSACTIONS").is_ok(), ..profile }
+}
+
+#[test]
+fn random_histories_keep_acknowledged_records_and_recover() {
+    crate::histories::check_all("ODRADEK_CLUSTER_SEEDS", profile_of, run, [Happening::BOTH, Happening::CLUSTER]);
+}
+
+#[test]
+fn the_same_seed_gives_the_same_history() {
+    for seed in 0..Emphasis::ALL.len() as u64 {
+        let profile = Profile::of_seed(seed);
+        assert_eq!(run(seed, &profile, true), run(seed, &profile, true), "seed {seed}");
+    }
+}
+
+/// Looks for each mistake in histories of the emphasis that shows it soonest.
+fn find_mistakes(mistakes: impl IntoIterator<Item = (Planted, Emphasis)>) {
+    let profile_of = |seed, (mistake, emphasis), is_planted: bool| Profile {
+        planted: is_planted.then_some(mistake),
+        ..Profile::with(seed, emphasis)
+    };
+    crate::histories::find_mistakes(mistakes, profile_of, run);
+}
+
+/// As [`find_mistakes`], in histories with transactions.
+fn find_mistakes_of_transactions(mistakes: impl IntoIterator<Item = (Planted, Emphasis)>) {
+    let profile_of = |seed, (mistake, emphasis), is_planted: bool| Profile {
+        planted: is_planted.then_some(mistake),
+        transactions: true,
+        ..Profile::with(seed, emphasis)
+    };
+    crate::histories::find_mistakes(mistakes, profile_of, run);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_of_partitions_is_found() {
+    let all = [
+        (PartitionBug::HighWatermarkFromCommittedIsr, Emphasis::Stale),
+        (PartitionBug::ShrinkBeforeCommit, Emphasis::Stale),
+        (PartitionBug::FetchEpochUnchecked, Emphasis::Stale),
+        (PartitionBug::LateResponsesAccepted, Emphasis::Stale),
+        (PartitionBug::TruncateToHighWatermark, Emphasis::Restarts),
+        (PartitionBug::JoinBelowEpochStart, Emphasis::Stale),
+        (PartitionBug::BrokerEpochUnchecked, Emphasis::Stale),
+        (PartitionBug::HighWatermarkFalls, Emphasis::Stale),
+        (PartitionBug::HighWatermarkMovesUnderMinIsr, Emphasis::Disks),
+        (PartitionBug::ProgressKeptOverEpochs, Emphasis::Stale),
+        (PartitionBug::RepeatedMetadataSettles, Emphasis::Stale),
+        (PartitionBug::UnknownOutcomeReverted, Emphasis::Network),
+    ];
+    find_mistakes(all.into_iter().map(|(bug, emphasis)| (Planted::Partition(bug), emphasis)));
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_about_deleted_records_is_found() {
+    let profile_of = |seed, bug, is_planted: bool| Profile {
+        planted: is_planted.then_some(Planted::Partition(bug)),
+        deletes_records: true,
+        ..Profile::with(seed, Emphasis::Restarts)
+    };
+    crate::histories::find_mistakes([PartitionBug::LogStartNotStored], profile_of, run);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_about_refused_batches_is_found() {
+    find_mistakes([
+        (Planted::Partition(PartitionBug::FailedWriteForgotten), Emphasis::Disks),
+        (Planted::Partition(PartitionBug::EarlyRefusalForgotten), Emphasis::Network),
+        (Planted::Partition(PartitionBug::OldLeadersRefusalsIgnored), Emphasis::Elections),
+    ]);
+    find_mistakes_of_transactions([(
+        Planted::Partition(PartitionBug::RefusedVerificationForgotten),
+        Emphasis::Network,
+    )]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_about_links_is_found() {
+    let quorum = [
+        QuorumBug::LateResponseDropped,
+        QuorumBug::PartsAreNoProgress,
+        QuorumBug::StalledBrokerNotFenced,
+        QuorumBug::AnnouncementRenewsContact,
+    ];
+    let all = quorum.map(Planted::Quorum).into_iter().chain([Planted::SlowFetchesRepeated]);
+    find_mistakes(all.map(|planted| (planted, Emphasis::Links)));
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_about_damaged_logs_is_found() {
+    let all = [Planted::DamageNotReported, Planted::DamageForgotten];
+    find_mistakes(all.map(|planted| (planted, Emphasis::Disks)));
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_of_compaction_is_found() {
+    find_mistakes([
+        (Planted::Partition(PartitionBug::UncommittedRecordsCompacted), Emphasis::Stale),
+        (Planted::Partition(PartitionBug::UnflushedRecordsCompacted), Emphasis::Disks),
+        (Planted::Log(LogBug::SegmentEndsDropped), Emphasis::Calm),
+        (Planted::Log(LogBug::TombstonesRemovedAtOnce), Emphasis::Calm),
+        (Planted::Log(LogBug::TombstonesRemovedByTimeAlone), Emphasis::Absences),
+        (Planted::Log(LogBug::MarkersRemovedByTimeAlone), Emphasis::Absences),
+        (Planted::Partition(PartitionBug::MissedRemovalsIgnored), Emphasis::Absences),
+        (Planted::Log(LogBug::NoPassAfterHold), Emphasis::Absences),
+        (Planted::ReplacementForgotten, Emphasis::Disks),
+    ]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_of_coordinators_is_found() {
+    find_mistakes([(Planted::Coordinator(CoordinatorBug::StaysAfterOtherLeader), Emphasis::Stale)]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_about_transactions_is_found() {
+    find_mistakes_of_transactions([
+        (Planted::Partition(PartitionBug::LateTransactionChecksAccepted), Emphasis::Stale),
+        (Planted::Partition(PartitionBug::UncommittedMarkersStable), Emphasis::Stale),
+        (Planted::Transactions(TransactionBug::EndAnsweredBeforeCommit), Emphasis::Stale),
+        (Planted::Transactions(TransactionBug::CompleteWithoutAllMarkers), Emphasis::Restarts),
+        (Planted::Transactions(TransactionBug::PreparedNotResumed), Emphasis::Restarts),
+        (Planted::Transactions(TransactionBug::TimeoutKeepsEpoch), Emphasis::Calm),
+        (Planted::Transactions(TransactionBug::RepeatedEndNotWritten), Emphasis::Coordinators),
+        (Planted::Transactions(TransactionBug::RepeatedAddNotWritten), Emphasis::Coordinators),
+        (Planted::Log(LogBug::OldCoordinatorsAccepted), Emphasis::Coordinators),
+        (Planted::Log(LogBug::RepeatedMarkersRefused), Emphasis::Restarts),
+        (Planted::Log(LogBug::AbortedIndexTruncated), Emphasis::Stale),
+        (Planted::Groups(GroupBug::TransactionalOffsetsVisibleAtOnce), Emphasis::Calm),
+        (Planted::Transactions(TransactionBug::VerifiedWithoutBarrier), Emphasis::Coordinators),
+        (Planted::Transactions(TransactionBug::RefusedWithoutBarrier), Emphasis::Coordinators),
+        (Planted::Transactions(TransactionBug::AbortAfterRefusedAddFails), Emphasis::Faultless),
+        (Planted::Transactions(TransactionBug::ResponseAwaitsStuckPartition), Emphasis::Faultless),
+        (Planted::Partition(PartitionBug::VoidAnswerEndsTransaction), Emphasis::Faultless),
+    ]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_of_the_controller_is_found() {
+    let emphasis = |bug| match bug {
+        ControllerBug::IneligibleReplicasAccepted | ControllerBug::PartitionEpochNotChecked => Emphasis::Stale,
+        ControllerBug::LeaderEpochNotRaised => Emphasis::Restarts,
+        ControllerBug::ReassignmentCompletedEarly => Emphasis::Churn,
+        _ => Emphasis::Disks,
+    };
+    find_mistakes(ControllerBug::ALL.map(|bug| (Planted::Controller(bug), emphasis(bug))));
+}

@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Random histories of the quorum. `ODRADEK_SEEDS=from..to` runs others; `histories` has more variables.
+
+use odradek_quorum::quorum::PlantedBug;
+use odradek_sim::Happening;
+use odradek_sim::quorum::{Planted, Profile, run};
+
+#[test]
+fn random_histories_keep_committed_records_and_recover() {
+    crate::histories::check_all("ODRADEK_SEEDS", Profile::of_seed, run, [Happening::BOTH, Happening::QUORUM]);
+}
+
+#[test]
+#[ignore = "a minute: make sim"]
+fn every_planted_mistake_is_found() {
+    let members = [
+        PlantedBug::PromiseQuorumOfOne,
+        PlantedBug::NonVoterAcquiresLease,
+        PlantedBug::NoCatchUp,
+        PlantedBug::CommitWithoutPendingSet,
+        PlantedBug::ChangeWithoutCheck,
+        PlantedBug::PendingForgottenAfterRead,
+        PlantedBug::OlderEpochsCounted,
+        PlantedBug::UnmatchedAcknowledged,
+        PlantedBug::CommittedWithoutMatch,
+        PlantedBug::RecoveryWithoutAll,
+        PlantedBug::OneWitnessIsEnough,
+        PlantedBug::LateResponseDropped,
+        PlantedBug::PartsAreNoProgress,
+    ];
+    let others = [Planted::LeaseWithoutCompareAndSet, Planted::LostFolderKeepsIdentity];
+    let profile_of =
+        |seed, mistake, is_planted: bool| Profile { planted: is_planted.then_some(mistake), ..Profile::of_seed(seed) };
+    crate::histories::find_mistakes(members.into_iter().map(Planted::Member).chain(others), profile_of, run);
+}
+
+#[test]
+fn the_same_seed_gives_the_same_history() {
+    let (mut real_logs, mut lost_leases) = (0, 0);
+    for seed in 0..12 {
+        let profile = Profile::of_seed(seed);
+        real_logs += usize::from(profile.real_log);
+        lost_leases += usize::from(profile.loses_lease);
+        assert_eq!(run(seed, &profile, true), run(seed, &profile, true), "seed {seed}");
+    }
+    assert!(real_logs > 0 && lost_leases > 0, "{real_logs} with real logs, {lost_leases} with a lost Lease");
+}

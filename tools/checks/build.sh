@@ -1,0 +1,45 @@
+# SPDX-License-Identifier: Apache-2.0
+# The selections of packages that the make targets compile. To be sourced in the root of the checkout.
+#
+# Cargo compiles a package again for each set of features, and the set depends on the selected packages. So each profile has
+# one selection, and callers choose only targets within it (docs/decisions/0019-one-build-for-development.md).
+# shellcheck shell=bash # a sourced file has no shebang
+
+export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-${ODRADEK_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/odradek}/target}"
+
+# build_dev: debug/odradek alone. Its libraries get the features of the workspace from tools/features.
+build_dev() {
+  cargo build --locked -p odradek -p odradek-features --bin odradek
+}
+
+# build_programs NAME...: these programs in debug/, as the tests have them. Naming a test activates the features of
+# dev-dependencies; that of tidy is the smallest.
+build_programs() {
+  cargo build --locked --workspace --test tree "${@/#/--bin=}"
+}
+
+cargo_test() {
+  cargo test --locked --workspace "$@"
+}
+
+cargo_nextest() {
+  cargo nextest run --locked --workspace "$@"
+}
+
+# build_dist NAME...: these programs in dist/, optimised as in a release.
+build_dist() {
+  cargo build --locked --profile dist --features odradek/jemalloc -p odradek -p odradek-broker -p odradek-operator \
+    -p odradek-bench -p odradek-broker-loss -p odradek-failover -p odradek-isolation "${@/#/--bin=}"
+}
+
+# cargo_test_optimised ARGUMENT...: for the long simulations, and for measurements within the broker.
+cargo_test_optimised() {
+  cargo test --locked --release -p odradek-sim -p odradek-log -p odradek-server -p odradek-runtime "$@"
+}
+
+# use_programs debug|dist: tell tests where the programs are, unless the caller has chosen others.
+use_programs() {
+  export ODRADEK_BIN="${ODRADEK_BIN:-$CARGO_TARGET_DIR/$1/odradek}"
+  export ODRADEK_BROKER_BIN="${ODRADEK_BROKER_BIN:-$CARGO_TARGET_DIR/$1/odradek-broker}"
+  export ODRADEK_OPERATOR_BIN="${ODRADEK_OPERATOR_BIN:-$CARGO_TARGET_DIR/$1/odradek-operator}"
+}

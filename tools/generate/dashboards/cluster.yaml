@@ -1,0 +1,226 @@
+# SPDX-License-Identifier: Apache-2.0
+# tools/generate/src/monitoring/dashboard.rs describes the fields. `make generate` writes the file for Grafana.
+title: Odradek / Cluster
+description: Health, traffic and latency of one cluster, and its brokers side by side.
+scope: namespace="$namespace",odradek_cluster="$cluster"
+variables:
+- {name: namespace, series: odradek_build_info, label: namespace}
+- {name: cluster, series: 'odradek_build_info{namespace="$namespace"}', label: odradek_cluster}
+rows:
+- title: Health
+  panels:
+  - title: Brokers
+    description: Registered brokers that are not fenced.
+    kind: number
+    queries:
+    - expr: sum(kafka_controller_kafkacontroller_activebrokercount{$scope})
+  - title: Fenced brokers
+    description: Brokers that are down or cut off. One at a time is normal during a rollout.
+    kind: number
+    normal: {value: 0, otherwise: orange}
+    queries:
+    - expr: sum(kafka_controller_kafkacontroller_fencedbrokercount{$scope})
+  - title: Active controllers
+    description: Without a controller no leader is elected and no topic is changed.
+    kind: number
+    normal: {value: 1, otherwise: red}
+    queries:
+    - expr: sum(kafka_controller_kafkacontroller_activecontrollercount{$scope})
+  - title: Offline partitions
+    description: Partitions without a leader. Clients can neither read nor write them.
+    kind: number
+    normal: {value: 0, otherwise: red}
+    queries:
+    - expr: sum(kafka_controller_kafkacontroller_offlinepartitionscount{$scope})
+  - title: Below min ISR
+    description: Partitions that refuse writes with acks=all.
+    kind: number
+    normal: {value: 0, otherwise: red}
+    queries:
+    - expr: sum(kafka_server_replicamanager_underminisrpartitioncount{$scope})
+  - title: Under-replicated
+    description: Partitions with a replica that is not in sync.
+    kind: number
+    normal: {value: 0, otherwise: orange}
+    queries:
+    - expr: sum(kafka_server_replicamanager_underreplicatedpartitions{$scope})
+  - title: Offline replicas
+    description: Replicas with a damaged log or a disk error.
+    kind: number
+    normal: {value: 0, otherwise: orange}
+    queries:
+    - expr: sum(kafka_server_replicamanager_offlinereplicacount{$scope})
+  - title: Unclean elections
+    description: Elections in the time range of the dashboard that may have lost acknowledged records.
+    kind: number
+    normal: {value: 0, otherwise: red}
+    queries:
+    - expr: ceil(sum(increase(kafka_controller_controllerstats_uncleanleaderelections_total{$scope}[$__range])))
+  - title: Partitions in trouble
+    description: A rollout shows as one rise of under-replicated partitions for each broker.
+    queries:
+    - legend: offline
+      expr: sum(kafka_controller_kafkacontroller_offlinepartitionscount{$scope})
+    - legend: below min ISR
+      expr: sum(kafka_server_replicamanager_underminisrpartitioncount{$scope})
+    - legend: at min ISR
+      expr: sum(kafka_server_replicamanager_atminisrpartitioncount{$scope})
+    - legend: under-replicated
+      expr: sum(kafka_server_replicamanager_underreplicatedpartitions{$scope})
+    - legend: with a late transaction
+      expr: sum(kafka_server_replicamanager_partitionswithlatetransactionscount{$scope})
+    - legend: logs that cannot be compacted
+      expr: sum(kafka_log_logcleanermanager_uncleanable_partitions_count{$scope})
+  - title: ISR changes
+    description: Changes without a restart of a broker mean that a follower is too slow.
+    unit: ops
+    queries:
+    - legend: shrinks
+      expr: sum(rate(kafka_server_replicamanager_isrshrinks_total{$scope}[$__rate_interval]))
+    - legend: expands
+      expr: sum(rate(kafka_server_replicamanager_isrexpands_total{$scope}[$__rate_interval]))
+  - title: Age of the controller Lease
+    description: Time since each broker last read the Lease. It rises while the API server does not answer.
+    unit: s
+    queries:
+    - legend: "{{instance}}"
+      expr: odradek_lease_age_seconds{$scope}
+- title: Traffic
+  panels:
+  - title: Bytes
+    description: Record batches from producers and to consumers, without replication.
+    unit: Bps
+    queries:
+    - legend: in
+      expr: sum(rate(kafka_server_brokertopicmetrics_bytesin_total{$scope,topic=""}[$__rate_interval]))
+    - legend: out
+      expr: sum(rate(kafka_server_brokertopicmetrics_bytesout_total{$scope,topic=""}[$__rate_interval]))
+  - title: Requests
+    description: Requests of clients and of other brokers.
+    unit: reqps
+    queries:
+    - legend: "{{request}}"
+      expr: sum by (request) (rate(kafka_network_requestmetrics_requests_total{$scope}[$__rate_interval])) > 0
+  - title: Failed requests
+    description: Counted for each partition. Clients retry most of them, as after a change of the leader.
+    unit: reqps
+    queries:
+    - legend: Produce
+      expr: sum(rate(kafka_server_brokertopicmetrics_failedproducerequests_total{$scope,topic=""}[$__rate_interval]))
+    - legend: Fetch
+      expr: sum(rate(kafka_server_brokertopicmetrics_failedfetchrequests_total{$scope,topic=""}[$__rate_interval]))
+- title: Latency
+  panels:
+  - title: Requests, 99th percentile
+    description: Of all brokers together. Produce includes the wait for the in-sync replicas.
+    unit: s
+    queries:
+    - legend: "{{request}}"
+      expr: histogram_quantile(0.99, sum by (request, le) (rate(odradek_request_seconds_bucket{$scope}[$__rate_interval])))
+  - title: Appends, 99th percentile
+    description: Writes to the logs. If Produce is slow and these are not, look at the network and the followers.
+    unit: s
+    queries:
+    - legend: "{{instance}}"
+      expr: histogram_quantile(0.99, sum by (instance, le) (rate(odradek_append_seconds_bucket{$scope}[$__rate_interval])))
+  - title: fsync, 99th percentile
+    description: Producers wait for an fsync only in topics with flush.messages.
+    unit: s
+    queries:
+    - legend: "{{instance}}"
+      expr: histogram_quantile(0.99, sum by (instance, le) (rate(odradek_fsync_seconds_bucket{$scope}[$__rate_interval])))
+- title: Brokers
+  panels:
+  - title: Bytes in
+    description: Record batches from producers. One broker far above the others leads the busy partitions.
+    unit: Bps
+    queries:
+    - legend: "{{instance}}"
+      expr: rate(kafka_server_brokertopicmetrics_bytesin_total{$scope,topic=""}[$__rate_interval])
+  - title: Leaders
+    description: Partitions that each broker leads.
+    queries:
+    - legend: "{{instance}}"
+      expr: kafka_server_replicamanager_leadercount{$scope}
+  - title: Connections
+    description: Open connections of all listeners.
+    queries:
+    - legend: "{{instance}}"
+      expr: sum by (instance) (kafka_server_socket_server_metrics_connection_count{$scope})
+  - title: CPU
+    description: Cores that each broker uses.
+    queries:
+    - legend: "{{instance}}"
+      expr: rate(process_cpu_seconds_total{$scope}[$__rate_interval])
+  - title: Busy share of the threads that serve clients
+    description: Near 100 % requests wait for a thread.
+    unit: percentunit
+    queries:
+    - legend: "{{instance}}"
+      expr: 1 - kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent{$scope}
+  - title: Resident memory
+    description: Without the page cache.
+    unit: bytes
+    queries:
+    - legend: "{{instance}}"
+      expr: process_resident_memory_bytes{$scope}
+  - title: Memory for requests in use
+    description: At 100 % a broker reads less from its clients.
+    unit: percentunit
+    queries:
+    - legend: "{{instance}}"
+      expr: odradek_request_budget_used_bytes{$scope} / odradek_request_budget_bytes{$scope}
+  - title: Open files
+    description: Share of the limit of the process. Logs and connections count.
+    unit: percentunit
+    queries:
+    - legend: "{{instance}}"
+      expr: process_open_fds{$scope} / process_max_fds{$scope}
+  - title: Versions
+    description: Brokers by version. Several versions are normal only during an upgrade.
+    kind: table
+    column: brokers
+    queries:
+    - expr: count by (version) (odradek_build_info{$scope})
+- title: Volumes
+  panels:
+  - title: Used share
+    description: A broker refuses records when only the reserve for metadata is left.
+    unit: percentunit
+    queries:
+    - legend: "{{instance}}"
+      expr: 1 - odradek_volume_available_bytes{$scope} / odradek_volume_size_bytes{$scope}
+  - title: Available space
+    description: Space on the volume of each broker.
+    unit: bytes
+    queries:
+    - legend: "{{instance}}"
+      expr: odradek_volume_available_bytes{$scope}
+  - title: Disk traffic
+    description: Reads mean that consumers or followers ask for records outside the page cache.
+    unit: Bps
+    queries:
+    - legend: "{{instance}} writes"
+      expr: rate(kafka_server_kafkaserver_linux_disk_write_bytes{$scope}[$__rate_interval])
+    - legend: "{{instance}} reads"
+      expr: rate(kafka_server_kafkaserver_linux_disk_read_bytes{$scope}[$__rate_interval])
+- title: Rebalance
+  panels:
+  - title: Replicas
+    description: Replicas on each broker.
+    queries:
+    - legend: "{{instance}}"
+      expr: kafka_server_replicamanager_partitioncount{$scope}
+  - title: Partitions that move
+    description: Reassignments in progress, and partitions whose preferred replica is not the leader.
+    queries:
+    - legend: reassigning
+      expr: sum(odradek_reassigning_partitions{$scope})
+    - legend: without their preferred leader
+      expr: sum(kafka_controller_kafkacontroller_preferredreplicaimbalancecount{$scope})
+  - title: Bytes to copy
+    description: What the reassignments in progress have not copied yet.
+    unit: bytes
+    queries:
+    - legend: remaining
+      expr: sum(odradek_reassignment_remaining_bytes{$scope})
