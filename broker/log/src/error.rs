@@ -40,6 +40,19 @@ pub enum LogError {
         /// Log end offset.
         end: Offset,
     },
+    /// Producer snapshots are lost, and the marker of a transaction may be in the corrupt part of a segment. Taking it for
+    /// open could hide committed records, and taking it for ended could show aborted ones.
+    #[error(
+        "{} is corrupt and no producer snapshot covers it, so the outcome of the transaction at offset {first_offset} is unknown; \
+         if another replica is in sync, delete this replica's directory and restart the broker",
+        segment.display()
+    )]
+    UnknownTransactionOutcome {
+        /// The corrupt file.
+        segment: PathBuf,
+        /// Where the transaction begins.
+        first_offset: Offset,
+    },
     /// A segment below the recovery point cannot be read.
     #[error(transparent)]
     Read(#[from] ReadError),

@@ -477,7 +477,10 @@ fn append_error(error: LogError) -> AppendError {
     match error {
         LogError::Disk(error) => AppendError::Disk(error),
         LogError::Failed { dir } => AppendError::Failed { dir },
-        LogError::TopicIdMismatch { .. } | LogError::OffsetOutOfRange { .. } | LogError::Read(_) => {
+        LogError::TopicIdMismatch { .. }
+        | LogError::UnknownTransactionOutcome { .. }
+        | LogError::OffsetOutOfRange { .. }
+        | LogError::Read(_) => {
             unreachable!("an append cannot return {error}")
         }
     }

@@ -50,8 +50,9 @@ impl ProducerReplay {
         self.producers.update(header, control, self.modified_ms.max(header.max_timestamp).min(self.now_ms))
     }
 
-    pub(crate) fn has_open_transactions(&self) -> bool {
-        !self.producers.open.is_empty()
+    /// The first offset of the oldest open transaction.
+    pub(crate) fn first_open_offset(&self) -> Option<Offset> {
+        self.producers.unstable.first_open
     }
 
     /// The first offsets of open transactions that compaction may have removed with their markers, by producer.

@@ -63,8 +63,9 @@ impl LogLoader<'_> {
             }
             for &earlier in files.sizes.range(done..base).map(|(earlier, _)| earlier) {
                 let order = BatchOrder::of_listed(earlier, &files.sizes);
-                is_complete &=
+                let skipped_to =
                     self.replay_segment(order, &mut |header, control, _| _ = replay.apply(header, control))?;
+                is_complete &= skipped_to.is_none();
             }
             let rebuilt = self.index_segment(BatchOrder::of_listed(base, &files.sizes), &mut replay)?;
             is_complete &= rebuilt.as_ref().is_some_and(|rebuilt| rebuilt.is_complete);
@@ -110,7 +111,7 @@ impl LogLoader<'_> {
         let rebuilt = rebuild_indexes(&mut scanner, order, self.index_interval, |scanner, header| {
             let control = match scanner.verified_control(header, order.end_offset) {
                 // It cannot hide the end of a transaction, so the rest of the segment stays readable.
-                Err(ScanError::Batch(error)) if !header.is_transactional() && !replay.has_open_transactions() => {
+                Err(ScanError::Batch(error)) if !header.is_transactional() && replay.first_open_offset().is_none() => {
                     tracing::error!(dir = %self.dir.display(), offset = header.base_offset, %error, "corrupt batch");
                     is_complete = false;
                     return Ok(None);

@@ -11,7 +11,7 @@ use crate::planted::PlantedBug;
 use crate::producers::{ProducerReplay, ProducerStateManager};
 use crate::recovery::{LogLoader, ProgressReporter};
 use crate::recovery_report::LogRecoveryReport;
-use crate::salvage::visit_batches;
+use crate::salvage::{BaseOffset, visit_batches};
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::Segment;
 use odradek_disk::{DiskError, OpenMode};
@@ -144,6 +144,10 @@ impl LogLoader<'_> {
     }
 
     /// Replays the segments with these base offsets, which were fsynced.
+    ///
+    /// # Errors
+    /// I/O errors, and `UnknownTransactionOutcome` if a transaction from before a corrupt batch is still open after them. The
+    /// indexes of these segments have the outcome of all other transactions.
     pub(super) fn replay_fsynced(
         &self,
         sizes: &BTreeMap<Offset, u64>,
@@ -151,44 +155,57 @@ impl LogLoader<'_> {
         state: &mut ReplayedState,
         progress: &mut ProgressReporter<'_>,
     ) -> Result<(), LogError> {
+        let mut last_skip = None;
         for (&base, &size) in sizes.range(bases) {
             let before = progress.progress.done;
-            self.replay_segment(BatchOrder::of_listed(base, sizes), &mut |header, control, position| {
+            let order = BatchOrder::of_listed(base, sizes);
+            let skipped_to = self.replay_segment(order, &mut |header, control, position| {
                 state.replay(header, control);
                 progress.set_done(before + position);
             })?;
             progress.set_done(before + size);
+            if let Some(skipped_to) = skipped_to.filter(|offset| *offset > state.producers.from) {
+                last_skip = Some((base, skipped_to));
+            }
         }
-        Ok(())
+        match (last_skip, state.producers.first_open_offset()) {
+            (Some((base, skipped_to)), Some(first_offset)) if first_offset < skipped_to => {
+                Err(LogError::UnknownTransactionOutcome { segment: FileKind::Log.path(self.dir, base), first_offset })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Calls `replay` with each batch of an fsynced segment that a read can reach, and its position. Reads fail at a corrupt
-    /// header, and work again from the next index entry on. Returns whether those were all batches.
+    /// header, and work again from the next index entry on. Returns the offset after the last batch that it had to skip.
     pub(super) fn replay_segment(
         &self,
         order: BatchOrder,
         replay: &mut dyn FnMut(&BatchHeader, Option<ControlRecord>, u64),
-    ) -> Result<bool, LogError> {
+    ) -> Result<Option<Offset>, LogError> {
         let base = order.next_offset;
         let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::Read)?;
         let mut scanner = BatchScanner::headers(&*file, 0, order.size);
-        let mut is_complete = true;
+        let mut skipped_to: Option<Offset> = None;
         let mut stored = None;
         // The last position that is known to start a batch. A corrupt length leads the scanner beyond later ones.
         let mut known = 0;
         loop {
             // The end of a batch with a valid header and a wrong checksum: reads work again from there.
             let mut corrupt_end = None;
-            let replayed = visit_batches(&mut scanner, order, |scanner, header, _| {
+            let replayed = visit_batches(&mut scanner, order, |scanner, header, base_offset| {
                 known = scanner.position();
                 let control = scanner
                     .verified_control(header, order.end_offset)
                     .inspect_err(|_| corrupt_end = Some(known + header.size_bytes() as u64))?;
+                if base_offset == BaseOffset::Stored {
+                    skipped_to = skipped_to.map(|offset| offset.min(header.base_offset));
+                }
                 replay(header, control, known);
                 Ok(())
             });
             match replayed {
-                Ok(()) => return Ok(is_complete),
+                Ok(()) => return Ok(skipped_to),
                 Err(ScanError::Disk(error)) => return Err(error.into()),
                 Err(ScanError::Batch(error)) if stored.is_none() => {
                     tracing::error!(
@@ -199,9 +216,9 @@ impl LogLoader<'_> {
                 }
                 Err(ScanError::Batch(_)) => {}
             }
-            is_complete = false;
+            skipped_to = Some(order.end_offset);
             let indexed = stored.as_ref().and_then(|indexes| indexes.position_after(known));
-            let Some(next) = indexed.into_iter().chain(corrupt_end).min() else { return Ok(false) };
+            let Some(next) = indexed.into_iter().chain(corrupt_end).min() else { return Ok(skipped_to) };
             known = next;
             scanner.seek(next);
         }

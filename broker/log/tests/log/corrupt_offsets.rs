@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Whichever batch has a corrupt base offset, and in whichever direction: each read returns the right records, or an error.
 
-use crate::harness::{DIR, NOW_MS, new_log, open, options, produced, records};
+use crate::harness::{DIR, NOW_MS, new_log, open, options, produced, records, try_open};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
-use odradek_log::{Log, LogReader, LogSettings, ReadError};
+use odradek_log::{Log, LogError, LogReader, LogSettings, ReadError};
 use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
 use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression, TransactionMarker};
 use std::path::{Path, PathBuf};
@@ -324,8 +324,9 @@ fn a_truncation_replays_earlier_segments_in_spite_of_a_corrupt_offset() {
     }
 }
 
-/// The records of aborted transactions in `log_of_transactions(Some(1))` that a consumer with `read_committed` would return.
-fn visible_aborted_records(log: &Log) -> Vec<Offset> {
+/// The records of [`log_of_transactions`] that a consumer with `read_committed` would return although they are aborted, or skip
+/// although they are committed.
+fn records_with_wrong_outcome(log: &Log, committed_epoch: i16) -> Vec<Offset> {
     let (reader, end) = (log.reader(), log.log_end_offset());
     let is_visible = |offset: Offset| {
         let slice = reader.read(offset, 1, end, true).ok()?;
@@ -335,35 +336,62 @@ fn visible_aborted_records(log: &Log) -> Vec<Offset> {
         Some(!aborted.iter().any(|aborted| aborted.producer_id == id && aborted.first_offset <= offset))
     };
     let stable = log.unstable_transactions().last_stable_offset(end);
-    [0, 2, 12, 14, 18, 20].into_iter().filter(|offset| *offset < stable && is_visible(*offset) == Some(true)).collect()
+    let is_wrong = |offset: &Offset| is_visible(*offset) == Some(offset / 6 != i64::from(committed_epoch));
+    [0, 2, 6, 8, 12, 14, 18, 20].into_iter().filter(|offset| *offset < stable).filter(is_wrong).collect()
 }
 
 #[test]
-fn no_corrupt_byte_makes_an_aborted_record_visible_whichever_files_are_lost() {
+fn no_corrupt_byte_changes_the_outcome_of_a_transaction_whichever_files_are_lost() {
     let lost_files: [&[&str]; 5] =
         [&[], &["snapshot"], &["index"], &["index", "snapshot"], &["index", "snapshot", "txnindex"]];
     let (_, intact) = log_of_transactions(Some(1));
     let size = |base| intact.reader().read(base, 1, 24, true).expect("intact").bytes.len() as u8;
     let mut failures = Vec::new();
-    for (base, lost) in (0..24).flat_map(|base| lost_files.map(|lost| (base, lost))) {
+    let cases = (0..24).flat_map(|base| lost_files.map(|lost| (base, lost)));
+    // The aborts after the committed epoch are in a sealed segment, or in the last one.
+    for (base, lost, epoch) in cases.flat_map(|(base, lost)| [1, 2].map(|epoch| (base, lost, epoch))) {
         // Each byte after the base offset, and a length that ends exactly with the next batch.
         let flips = (8..size(base)).flat_map(|at| [0x01, 0x30, 0x80].map(|mask| (at, mask)));
         let length = size(base) - 12;
         for (at, mask) in flips.chain([(11, length ^ (length + size(base + 1)))]) {
-            let (disk, _) = log_of_transactions(Some(1));
+            let (disk, _) = log_of_transactions(Some(epoch));
             let (path, position) = find_batch(&disk, base);
             disk.corrupt(&path, position + u64::from(at), mask);
             disk.restart(Outage::ProcessDeath);
             remove_files(&disk, lost);
-            // With all files, only a crash causes a replay.
-            let is_clean = !lost.is_empty();
-            let visible = visible_aborted_records(&open(&disk, options(settings(), is_clean, 24, 0)).0);
-            if !visible.is_empty() {
-                failures.push(format!("byte {at} ^ {mask:#x} of batch {base}, without {lost:?}: {visible:?}"));
+            // With all files, only a crash causes a replay. It also rebuilds the aborted transactions of the last segment.
+            let is_clean = !lost.is_empty() && epoch == 1;
+            let wrong = match try_open(&disk, options(settings(), is_clean, 24, 0)) {
+                Err(LogError::UnknownTransactionOutcome { .. }) if lost.contains(&"snapshot") => continue,
+                opened => records_with_wrong_outcome(&opened.expect("opened").0, epoch),
+            };
+            if !wrong.is_empty() {
+                failures
+                    .push(format!("byte {at} ^ {mask:#x} of batch {base}, epoch {epoch}, without {lost:?}: {wrong:?}"));
             }
         }
     }
     assert!(failures.is_empty(), "{} cases:\n{}", failures.len(), failures.join("\n"));
+}
+
+#[test]
+fn a_corrupt_marker_without_snapshots_fails_the_open_only_if_its_transaction_seems_open() {
+    // Producer 1 commits at 16. Its next marker is in the last segment, unlike the one after 10.
+    for (marker, in_doubt) in [(10, None), (16, Some(12))] {
+        let (disk, _) = log_of_transactions(Some(2));
+        let (path, position) = find_batch(&disk, marker);
+        disk.corrupt(&path, position + 70, 1);
+        remove_files(&disk, &["snapshot"]);
+        // The first start must leave nothing that the second one trusts.
+        for _ in 0..2 {
+            disk.restart(Outage::ProcessDeath);
+            let found = try_open(&disk, options(settings(), false, 24, 0)).err().map(|error| match error {
+                LogError::UnknownTransactionOutcome { segment, first_offset } if segment == path => first_offset,
+                error => panic!("{error}"),
+            });
+            assert_eq!(found, in_doubt);
+        }
+    }
 }
 
 #[test]

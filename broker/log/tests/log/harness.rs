@@ -38,7 +38,7 @@ pub(crate) fn try_open(disk: &SimulatedDisk, options: LogOptions) -> Result<(Log
 }
 
 pub(crate) fn open(disk: &SimulatedDisk, options: LogOptions) -> (Log, LogRecoveryReport) {
-    try_open(disk, options).expect("corruption never fails an open")
+    try_open(disk, options).expect("corruption alone never fails an open")
 }
 
 /// A log on an empty disk.
