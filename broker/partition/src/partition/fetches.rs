@@ -2,6 +2,8 @@
 //! How a leader handles fetches of its followers: it validates them, records the follower's progress, and updates
 //! ISR, high watermark and low watermark. Must not read records; [`PartitionView`] does.
 
+use std::ops::Range;
+
 use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicTime, Offset, TopicPartition};
 
 use super::{Partition, PartitionEffect, Role};
@@ -152,15 +154,18 @@ impl Partition {
         }
     }
 
-    /// Waits for an append. The follower has read up to `seen_end`, the log end of its view.
+    /// Waits for an append or a deletion. The follower's log has the offsets `follower_log`, and it has read up to `seen_end`,
+    /// the log end of its view.
     pub fn wait_follower_fetch(
         &mut self,
         token: WaitToken,
-        fetch_offset: Offset,
+        follower_log: Range<Offset>,
         seen_end: Offset,
     ) -> Result<Waiting, WaitError> {
-        let waits_for = seen_end.max(fetch_offset);
-        if self.leader_state().is_none() || self.log.log_end_offset() > waits_for {
+        let waits_for = seen_end.max(follower_log.end);
+        // The deletion may have begun after the view was taken.
+        let awaits_log_start = self.waits.has_deletions() && follower_log.start < self.log.log_start_offset();
+        if self.leader_state().is_none() || self.log.log_end_offset() > waits_for || awaits_log_start {
             return Ok(Waiting::Ready);
         }
         self.waits.wait_appended(token, waits_for)?;

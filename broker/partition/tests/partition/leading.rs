@@ -314,17 +314,17 @@ fn a_followers_fetch_waits_for_the_log_end() {
     replicas.elect(0, 1, 1, &[0, 1]);
     let plan = replicas.plan(1);
     let request = replicas.request(1, &plan);
-    assert_eq!(replicas.on(0).wait_follower_fetch(WaitToken(1), 0, 0), Ok(Waiting::Registered));
+    assert_eq!(replicas.on(0).wait_follower_fetch(WaitToken(1), 0..0, 0), Ok(Waiting::Registered));
     assert_eq!(replicas.on(0).wait_fetch(WaitToken(2), 0, 0, 1, READ), Ok(Waiting::Registered));
     assert_eq!(
         replicas.append(0, 1),
         [PartitionEffect::WakeFetch(WaitToken(1))],
         "a consumer waits for the high watermark"
     );
-    assert_eq!(replicas.on(0).wait_follower_fetch(WaitToken(3), 0, 0), Ok(Waiting::Ready));
+    assert_eq!(replicas.on(0).wait_follower_fetch(WaitToken(3), 0..0, 0), Ok(Waiting::Ready));
     // Looking again does not change the follower's progress.
     assert!(matches!(replicas.on(0).follower_view(&request), Ok(FollowerFetchOutcome::Read(_))));
-    assert_eq!(replicas.on(0).wait_follower_fetch(WaitToken(4), 1, 1), Ok(Waiting::Registered));
+    assert_eq!(replicas.on(0).wait_follower_fetch(WaitToken(4), 0..1, 1), Ok(Waiting::Registered));
     assert_eq!(
         replicas.on(0).become_leaderless(),
         [PartitionEffect::WakeFetch(WaitToken(2)), PartitionEffect::WakeFetch(WaitToken(4))]
@@ -346,11 +346,15 @@ fn records_are_deleted_when_all_live_replicas_have_deleted_them() {
         let refused = replicas.on(0).deletion_offset(offset).expect_err("refused");
         assert!(matches!(refused, DeleteRecordsError::OffsetOutOfRange { high_watermark: 4, .. }));
     }
-    assert_eq!(replicas.on(0).wait_follower_fetch(WaitToken(9), 4, 4), Ok(Waiting::Registered));
+    assert_eq!(replicas.on(0).wait_follower_fetch(WaitToken(9), 0..4, 4), Ok(Waiting::Registered));
     replicas.delete_records(0, 3);
     // The follower's fetch returns at once with the new log start.
     let effects = replicas.on(0).wait_deletion(WaitToken(1), 3).expect("leads");
     assert_eq!(effects, [PartitionEffect::WakeFetch(WaitToken(9))]);
+    // So does a fetch that has read before the deletion, and begins to wait only now.
+    assert_eq!(replicas.on(0).wait_follower_fetch(WaitToken(10), 0..4, 4), Ok(Waiting::Ready));
+    assert_eq!(replicas.on(0).wait_follower_fetch(WaitToken(11), 3..4, 4), Ok(Waiting::Registered));
+    replicas.on(0).cancel(WaitToken(11));
     assert_eq!(replicas.on(0).low_watermark(), 0);
     // A follower adopts the log start with one fetch, stores it, and reports it with the next.
     replicas.catch_up(1);

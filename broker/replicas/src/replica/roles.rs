@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The operations of a replica as leader and as follower: role changes from the metadata, steps of a follower,
 //! fetches of followers. Must not send requests.
+use std::ops::Range;
 use std::sync::{Arc, PoisonError};
 
 use odradek_log::LogError;
@@ -253,16 +254,16 @@ impl Replica {
             && self.lock().leadership().is_some_and(|led| !led.in_sync.contains(&follower))
     }
 
-    /// Calls `wake` once when there are more records for a follower, or when this replica is no longer the leader.
-    /// `None` if that is the case already.
+    /// Calls `wake` once when there are more records for a follower, a deletion waits for it, or this replica is no longer the
+    /// leader. `None` if that is the case already.
     pub fn wait_follower_fetch(
         self: &Arc<Self>,
         wake: impl FnOnce() + Send + 'static,
-        offset: Offset,
+        follower_log: Range<Offset>,
         seen_end: Offset,
     ) -> Result<Option<RequestWait>, WaitError> {
         let wait = self.insert_waiter(Waiter::FollowerFetch(Box::new(wake)));
-        match self.lock().wait_follower_fetch(wait.token, offset, seen_end) {
+        match self.lock().wait_follower_fetch(wait.token, follower_log, seen_end) {
             Ok(Waiting::Registered) => Ok(Some(wait)),
             Ok(Waiting::Ready) => Ok(None),
             Err(error) => Err(error),

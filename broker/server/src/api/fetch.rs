@@ -190,7 +190,7 @@ async fn wait_and_read(
     while !read.is_complete(&fetch) {
         let waits = match register_waits(&fetch, &read, &notify) {
             Ok(Some(waits)) => waits,
-            // Records were appended since the last pass.
+            // Records were appended or deleted since the last pass.
             Ok(None) => {
                 read = read_again(&broker, &fetch).await;
                 continue;
@@ -236,15 +236,16 @@ fn register_waits(
             }
             FetchClient::Follower { .. } if fetch.session.is_armed(&partition.requested) => continue,
             FetchClient::Follower { .. } => {
+                let follower_log = partition.requested.position.log_start_offset..partition.offset;
                 let waker = fetch.session.waker(&partition.requested).filter(|_| !partition.is_throttled);
                 if let Some(waker) = waker {
-                    let wait = replica.wait_follower_fetch(waker, partition.offset, *visible_end)?;
+                    let wait = replica.wait_follower_fetch(waker, follower_log, *visible_end)?;
                     let Some(wait) = wait else { return Ok(None) };
                     fetch.session.arm(&partition.requested, wait);
                     continue;
                 }
                 let notify = Arc::clone(notify);
-                replica.wait_follower_fetch(move || notify.notify_one(), partition.offset, *visible_end)?
+                replica.wait_follower_fetch(move || notify.notify_one(), follower_log, *visible_end)?
             }
         };
         match wait {

@@ -2,9 +2,9 @@
 //! DeleteRecords with three replicas, and where it is refused.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use odradek_harness::{TIMEOUT, wait_until_async};
+use odradek_harness::wait_until_async;
 use odradek_metadata::BrokerState;
 use odradek_model::OFFSETS_TOPIC;
 use odradek_wire::messages::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
@@ -65,15 +65,7 @@ async fn a_deletion_ends_the_wait_of_the_fetches_of_followers() {
     for _ in 0..10 {
         assert_eq!(cluster.produce(0, "a", -1).await, 0);
         let end = cluster.log_end(0).unwrap();
-        // A fetch that has read and does not wait yet misses the wake-up (`wait_follower_fetch`). The retry wakes it.
-        let deadline = Instant::now() + TIMEOUT;
-        let result = loop {
-            match delete_at(&cluster, 0, ("t", 0, -1), 500, 2).await {
-                (_, 7) if Instant::now() < deadline => {}
-                result => break result,
-            }
-        };
-        assert_eq!(result, (end, 0));
+        assert_eq!(delete(&cluster, -1).await, (end, 0));
         assert_eq!(log_starts(), [end; 3]);
     }
     assert_eq!(cluster.consume(0, 0, "").await.error_code, 1);

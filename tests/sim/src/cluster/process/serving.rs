@@ -206,7 +206,7 @@ impl Process {
             for (PartitionRequest { key, plan }, log_end) in fetch.partitions.iter().zip(read.log_ends) {
                 let token = self.new_token(operation);
                 let Some(replica) = self.replicas.get_mut(key) else { continue };
-                match replica.partition.wait_follower_fetch(token, plan.fetch_offset, log_end) {
+                match replica.partition.wait_follower_fetch(token, plan.log_start_offset..plan.fetch_offset, log_end) {
                     Ok(Waiting::Registered) => tokens.push((*key, token)),
                     Ok(Waiting::Ready) | Err(_) => {
                         self.tokens.remove(&token);
