@@ -9,7 +9,8 @@ image_archive() {
   local context="$1" dockerfile="$2" target="$3" name="$4" archive="$5"
   local store="$cache/buildah" log="$cache/logs/buildah.log"
   mkdir -p "$cache/logs" "$(dirname "$archive")"
-  local buildah=(buildah --root "$store/root" --runroot "$store/run" --storage-driver vfs)
+  # No registry is asked, and buildah fails if one of these variables leads to no file with credentials.
+  local buildah=(env -u DOCKER_CONFIG -u REGISTRY_AUTH_FILE buildah --root "$store/root" --runroot "$store/run" --storage-driver vfs)
   rm -f "$archive.new"
   if ! {
     "${buildah[@]}" bud --isolation chroot --pull-never ${target:+--target "$target"} \
