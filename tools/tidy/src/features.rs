@@ -82,6 +82,19 @@ pub fn planted_bugs(release: &str) -> Vec<String> {
         .collect()
 }
 
+/// The options `-p` and `--features` of a function in the script with all selections.
+///
+/// # Panics
+/// If the function is missing: then nothing could be checked.
+pub fn selection(files: &[SourceFile], function: &str) -> String {
+    let script = files.iter().find(|file| file.path == SELECTIONS).expect("the script with all selections");
+    let (_, rest) = script.text.split_once(&format!("\n{function}() {{")).expect("a function of the script");
+    let words: Vec<&str> =
+        rest.split_whitespace().filter(|word| *word != "\\").take_while(|word| *word != "}").collect();
+    let options = words.windows(2).filter(|pair| ["-p", "--features"].contains(&pair[0]));
+    options.collect::<Vec<_>>().concat().join(" ")
+}
+
 /// Commands in the Makefile and the checks that compile a selection of their own.
 pub fn stray_builds(files: &[SourceFile]) -> Vec<String> {
     let mut complaints = Vec::new();
@@ -146,6 +159,12 @@ mod tests {
     fn planted_bugs_in_a_release_are_reported() {
         assert_eq!(planted_bugs(&tree("kubernetes,planted-bugs", [""; 3])).len(), 1);
         assert_eq!(planted_bugs(&tree("kubernetes", [""; 3])).len(), 0);
+    }
+
+    #[test]
+    fn a_selection_has_the_packages_and_features_of_one_function() {
+        let script = "\na() {\n  cargo build --features x/y -p x -p \\\n z --bin x\n}\nb() {\n  cargo build -p b\n}";
+        assert_eq!(selection(&[SourceFile::new(SELECTIONS, script)], "a"), "--features x/y -p x -p z");
     }
 
     #[test]

@@ -57,9 +57,18 @@ pub fn upward_dependencies(files: &[SourceFile]) -> Vec<String> {
     unknown_upward_dependencies(files, TEST_EXCEPTIONS)
 }
 
+/// The checks know a dependency by its key in the manifest, so another key would hide a package of the workspace.
+fn renamed_packages(files: &[SourceFile]) -> Vec<String> {
+    files
+        .iter()
+        .filter(|file| file.path.ends_with("Cargo.toml") && file.text.contains("package = \"odradek"))
+        .map(|file| format!("{}: renames a package of the workspace; use its own name", file.path))
+        .collect()
+}
+
 fn unknown_upward_dependencies(files: &[SourceFile], exceptions: &[(&str, &str, &str)]) -> Vec<String> {
     let manifests = Manifest::all(files);
-    let mut complaints = Vec::new();
+    let mut complaints = renamed_packages(files);
     let mut unused = exceptions.to_vec();
     for manifest in &manifests {
         let from = manifest.folder;
@@ -119,6 +128,12 @@ mod tests {
             let complaints = unknown_upward_dependencies(&crates(from, section, to), &[]);
             assert_eq!(complaints.len(), expected, "{from}, {section}, {to}: {complaints:?}");
         }
+    }
+
+    #[test]
+    fn a_renamed_package_is_reported() {
+        let manifest = SourceFile::new("Cargo.toml", "[workspace.dependencies]\nlog = { package = \"odradek-log\" }");
+        assert_eq!(unknown_upward_dependencies(&[manifest], &[]).len(), 1);
     }
 
     #[test]

@@ -22,7 +22,7 @@ mod vocabulary;
 
 pub use banned::banned_calls;
 pub use dependencies::{AllowedDependencies, undeclared_dependencies};
-pub use features::{planted_bugs, second_feature_sets, stray_builds};
+pub use features::{planted_bugs, second_feature_sets, selection, stray_builds};
 pub use functions::functions_too_long;
 pub use layers::{unknown_folders, upward_dependencies};
 pub use module_cycles::module_cycles;

@@ -49,7 +49,7 @@ type ModulePath<'a> = Vec<&'a str>;
 type Imports<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a str>>;
 
 /// Groups of sibling modules that import each other: directly, through other siblings, or through a re-export of a
-/// parent. Also exceptions that match no cycle.
+/// parent. Also exceptions that match no cycle. A re-export with `*` is not followed.
 pub fn module_cycles(files: &[SourceFile]) -> Vec<String> {
     unknown_cycles(files, EXCEPTIONS)
 }

@@ -5,7 +5,7 @@ use odradek_tidy::{
     AllowedDependencies, SourceFile, banned_calls, cargo_tree, catch_all_names, extra_test_programs,
     file_apis_outside_the_adapter, files_too_long, forbidden_words, functions_too_long, home_made_words,
     misnamed_constants, missing_headings, missing_licence_lines, missing_purpose_lines, module_cycles, numbered_rules,
-    other_versions, planted_bugs, second_feature_sets, stray_builds, tracked_files, undeclared_dependencies,
+    other_versions, planted_bugs, second_feature_sets, selection, stray_builds, tracked_files, undeclared_dependencies,
     unknown_folders, upward_dependencies,
 };
 
@@ -15,6 +15,11 @@ fn assert_clean(check: impl Fn(&[SourceFile]) -> Vec<String>) {
 
 fn assert_none(complaints: &[String]) {
     assert!(complaints.is_empty(), "{} complaints:\n{}", complaints.len(), complaints.join("\n"));
+}
+
+/// The dependency tree that a function of `tools/checks/build.sh` compiles.
+fn tree_of(function: &str) -> String {
+    cargo_tree(&format!("{} --edges normal,build", selection(&tracked_files(), function)))
 }
 
 #[test]
@@ -50,13 +55,13 @@ fn constants_have_standard_names() {
 
 #[test]
 fn make_run_and_make_test_have_one_set_of_features() {
-    let run = cargo_tree("-p odradek -p odradek-features --edges normal,build");
+    let run = tree_of("build_dev");
     assert_none(&second_feature_sets(&run, &cargo_tree("--workspace --edges normal,build,dev")));
 }
 
 #[test]
 fn releases_have_no_planted_bugs() {
-    assert_none(&planted_bugs(&cargo_tree("-p odradek -p odradek-broker -p odradek-operator --edges normal,build")));
+    assert_none(&planted_bugs(&tree_of("build_dist")));
 }
 
 #[test]
