@@ -199,8 +199,8 @@ impl Cluster {
 
     /// A helm command for this cluster.
     pub fn helm_command<A: AsRef<OsStr>>(&self, arguments: impl IntoIterator<Item = A>) -> Result<Command> {
-        let mut command = Command::new(tools::helm()?);
-        command.env("KUBECONFIG", &self.kubeconfig).args(arguments);
+        let mut command = Command::from(tools::helm(&self.kubeconfig)?);
+        command.args(arguments);
         Ok(command)
     }
 

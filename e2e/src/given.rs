@@ -56,8 +56,7 @@ impl GivenCluster {
         let selector = scenario_namespaces();
         self.kubectl(&["delete", "namespaces", "--selector", &selector, "--timeout=180s"]).await?;
         for release in ["odradek-operator", "odradek-crds"] {
-            let mut command = Command::new(tools::helm()?);
-            command.env("KUBECONFIG", &self.kubeconfig);
+            let mut command = Command::from(tools::helm(&self.kubeconfig)?);
             command.args(["uninstall", release, "--namespace", OPERATOR_NAMESPACE, "--ignore-not-found", "--wait"]);
             output(command, TIMEOUT).await?;
         }

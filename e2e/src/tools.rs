@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::env;
 use std::io::{Read as _, Seek as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -30,9 +30,15 @@ pub fn kubectl() -> Result<PathBuf> {
     if uses_kind()? { system("kubectl") } else { kubernetes("kubectl") }
 }
 
-/// The path of Helm, from the same source as [`kubectl`].
-pub fn helm() -> Result<PathBuf> {
-    if uses_kind()? { system("helm") } else { built("helm") }
+/// A Helm command for the cluster of a kubeconfig. Helm comes from the same source as [`kubectl`].
+pub fn helm(kubeconfig: &Path) -> Result<Command> {
+    let mut command = Command::new(if uses_kind()? { system("helm")? } else { built("helm")? });
+    // Variables such as HELM_KUBEAPISERVER override the kubeconfig.
+    for (name, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("HELM_KUBE")) {
+        command.env_remove(name);
+    }
+    command.env("KUBECONFIG", kubeconfig);
+    Ok(command)
 }
 
 /// The path of a Kubernetes component, such as `kube-apiserver`.
