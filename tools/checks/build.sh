@@ -18,8 +18,22 @@ build_programs() {
   cargo build --locked --workspace --test tree "${@/#/--bin=}"
 }
 
+# run_tests ARGUMENT...: `cargo test`, which by itself would succeed if a misspelt or outdated filter selects no test.
+run_tests() {
+  local tests list=(-- --list)
+  if [[ ! " $* " =~ \ --(no-run|list|help)\  ]]; then
+    if [[ " $* " == *" -- "* ]]; then list=(--list); fi
+    tests="$(cargo test --locked "$@" "${list[@]}")" || return
+    if ! grep -q ': test$' <<<"$tests"; then
+      echo "no test matches: $*" >&2
+      return 1
+    fi
+  fi
+  cargo test --locked "$@"
+}
+
 cargo_test() {
-  cargo test --locked --workspace "$@"
+  run_tests --workspace "$@"
 }
 
 cargo_nextest() {
@@ -34,7 +48,7 @@ build_dist() {
 
 # cargo_test_optimised ARGUMENT...: for the long simulations, and for measurements within the broker.
 cargo_test_optimised() {
-  cargo test --locked --release -p odradek-sim -p odradek-log -p odradek-server -p odradek-runtime "$@"
+  run_tests --release -p odradek-sim -p odradek-log -p odradek-server -p odradek-runtime "$@"
 }
 
 # use_programs debug|dist: tell tests where the programs are, unless the caller has chosen others.
