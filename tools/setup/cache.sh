@@ -15,6 +15,10 @@ fail() {
   exit 1
 }
 
+# Scripts and tests run in different folders, and the Makefile splits paths at white space.
+[[ "$cache" == /* && "$cache" != *[[:space:]]* ]] ||
+  fail "the cache folder is '$cache': set ODRADEK_CACHE to an absolute path without white space"
+
 # workspace_version: the version of Odradek, whose only source is Cargo.toml.
 workspace_version() {
   sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' "$root/Cargo.toml"
@@ -27,13 +31,19 @@ key() {
   { printf '%s\n' "$text"; cat -- "$@"; } | sha256sum | cut -c1-16
 }
 
+# Twice the timeout of the longest step, an installation by apt.
+lock_timeout_s=3600
+
 # locked NAME COMMAND...: run COMMAND while no other process on this machine does the same for NAME.
 locked() {
   local name="$1"
   shift
   mkdir -p "$cache/locks"
   (
-    flock 9
+    if ! flock --wait 1 9; then
+      say "waiting for another process that has locked $cache/locks/$name"
+      flock --wait "$lock_timeout_s" 9 || fail "$cache/locks/$name is still locked after $lock_timeout_s s"
+    fi
     "$@"
   ) 9>"$cache/locks/$name"
 }

@@ -11,7 +11,8 @@ download_prebuilt() {
   shift
   [ -e "$folder/complete" ] && return
   rm -rf "$folder"
-  step conda-forge "downloading from conda-forge: $*" timeout "$micromamba_timeout_s" micromamba create --yes \
+  # Without --foreground, micromamba would be in a process group that Ctrl-C does not reach.
+  step conda-forge "downloading from conda-forge: $*" timeout --foreground "$micromamba_timeout_s" micromamba create --yes \
     --root-prefix "$cache/micromamba" --prefix "$folder" --override-channels -c conda-forge "$@" && touch "$folder/complete"
 }
 

@@ -25,7 +25,8 @@ rust_present() {
   minimum="$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' "$root/Cargo.toml")"
   how="install Rust $minimum or newer with rustup (https://rustup.rs), or run: rustup update stable"
   if ! command -v cargo >/dev/null || ! command -v rustc >/dev/null; then fail "cargo is missing: $how"; fi
-  version="$(cd "$root" && rustc --version 2>/dev/null | sed -n 's/^rustc \([0-9.]*\).*/\1/p')"
+  # Here rustup may download the version of rust-toolchain.toml, so its progress and errors stay visible.
+  version="$(cd "$root" && rustc --version | sed -n 's/^rustc \([0-9.]*\).*/\1/p')" || true
   new_enough Rust "$version" "$minimum" "$how"
 }
 
@@ -37,7 +38,7 @@ go_present() {
   how="install Go $minimum or newer (https://go.dev/dl), before the old one in PATH"
   command -v go >/dev/null || fail "go is missing: $how"
   # Asked in the module that wants the most: a Go that may fetch a newer one by itself (GOTOOLCHAIN=auto) does so.
-  version="$(cd "$(dirname "$newest")" && GOFLAGS='' GOWORK=off go env GOVERSION 2>/dev/null | sed -n 's/^go\([0-9.]*\).*/\1/p')"
+  version="$(cd "$(dirname "$newest")" && GOFLAGS='' GOWORK=off go env GOVERSION | sed -n 's/^go\([0-9.]*\).*/\1/p')" || true
   new_enough Go "$version" "$minimum" "$how"
 }
 
@@ -48,7 +49,7 @@ java_present() {
     command -v "$tool" >/dev/null || fail "$tool is missing: $how"
     # `openjdk version "17.0.15" 2025-04-15`, `javac 17.0.15`; before 9 it was 1.8.
     version="$("$tool" -version 2>&1 |
-      sed -n -e 's/^.* version "\([0-9.]*\).*/\1/p' -e 's/^javac \([0-9.]*\).*/\1/p' | head -n 1)"
+      sed -n -e 's/^.* version "\([0-9.]*\).*/\1/p' -e 's/^javac \([0-9.]*\).*/\1/p' | head -n 1)" || true
     new_enough "$tool" "$version" "$java_minimum" "$how"
   done
 }

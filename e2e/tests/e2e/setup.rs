@@ -78,6 +78,38 @@ fn the_error_for_an_old_compiler_says_how_to_update_it() {
 }
 
 #[test]
+fn a_compiler_that_fails_is_named() {
+    let fakes = Fakes::new();
+    for (program, check) in [("rustc", "rust_present"), ("go", "go_present helm"), ("java", "java_present")] {
+        fakes.add(program, "exit 1");
+        let error = fakes.error(check);
+        assert!(error.contains("does not tell its version"), "{program}: {error}");
+    }
+}
+
+#[test]
+fn a_wait_for_a_lock_is_reported_and_ends() {
+    let error = Fakes::new().error("lock_timeout_s=0; locked jars locked jars true");
+    assert!(error.contains("waiting for another process") && error.contains("jars is still locked"), "{error}");
+}
+
+#[test]
+fn an_unusable_cache_folder_is_refused() {
+    for folder in ["relative", "/white space"] {
+        let error = Fakes::new().error(&format!("ODRADEK_CACHE='{folder}' tools/setup/clients.sh --jars"));
+        assert!(error.contains("set ODRADEK_CACHE"), "{error}");
+    }
+}
+
+#[test]
+fn a_filter_must_select_a_test() {
+    let fakes = Fakes::new();
+    fakes.add("cargo", "case \"$*\" in *known*--list) echo 'known: test' ;; esac");
+    fakes.assert_success(". tools/checks/build.sh; cargo_test known; cargo_test -- known; cargo_test --no-run");
+    assert!(fakes.error(". tools/checks/build.sh; cargo_test -- other").contains("no test matches"));
+}
+
+#[test]
 fn newer_compilers_are_accepted() {
     let fakes = Fakes::new();
     fakes.add("cargo", "true");
