@@ -40,18 +40,17 @@ pub enum LogError {
         /// Log end offset.
         end: Offset,
     },
-    /// Producer snapshots are lost, and the marker of a transaction may be in the corrupt part of a segment. Taking it for
-    /// open could hide committed records, and taking it for ended could show aborted ones.
+    /// Producer snapshots are lost, and the start or end of a transaction may be in the corrupt part of a segment. A state
+    /// without it would hide committed records, show aborted ones, or accept duplicates, also after the segment is repaired.
     #[error(
-        "{} is corrupt and no producer snapshot covers it, so the outcome of the transaction at offset {first_offset} is unknown; \
-         if another replica is in sync, delete this replica's directory and restart the broker",
+        "{} is corrupt and no producer snapshot covers it, so the state of producers and transactions is unknown; \
+         if another replica is in sync, delete this replica's directory and restart the broker; \
+         otherwise restore the directory from a backup, restart the broker, and request an unclean election",
         segment.display()
     )]
-    UnknownTransactionOutcome {
+    UnknownProducerState {
         /// The corrupt file.
         segment: PathBuf,
-        /// Where the transaction begins.
-        first_offset: Offset,
     },
     /// A segment below the recovery point cannot be read.
     #[error(transparent)]

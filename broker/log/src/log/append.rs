@@ -478,7 +478,7 @@ fn append_error(error: LogError) -> AppendError {
         LogError::Disk(error) => AppendError::Disk(error),
         LogError::Failed { dir } => AppendError::Failed { dir },
         LogError::TopicIdMismatch { .. }
-        | LogError::UnknownTransactionOutcome { .. }
+        | LogError::UnknownProducerState { .. }
         | LogError::OffsetOutOfRange { .. }
         | LogError::Read(_) => {
             unreachable!("an append cannot return {error}")

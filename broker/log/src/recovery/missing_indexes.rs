@@ -13,6 +13,7 @@ use crate::index::SegmentIndexes;
 use crate::partition_files::{read_aborted_index, read_producer_snapshot, remove_if_exists};
 use crate::planted::PlantedBug;
 use crate::producers::{ProducerReplay, ProducerStateManager};
+use crate::recovery::replay::TransactionVerifier;
 use crate::recovery::{ListedFiles, LogLoader, ProgressReporter};
 use crate::recovery_report::LogRecoveryReport;
 use crate::salvage::rebuild_indexes;
@@ -25,7 +26,7 @@ struct RebuiltIndexes {
     indexes: SegmentIndexes,
     /// Also true for a marker whose transaction the replay does not know.
     has_abort_marker: bool,
-    /// False if the replay has skipped a corrupt batch.
+    /// False if the replay has found a corrupt batch.
     is_complete: bool,
 }
 
@@ -63,8 +64,9 @@ impl LogLoader<'_> {
             }
             for &earlier in files.sizes.range(done..base).map(|(earlier, _)| earlier) {
                 let order = BatchOrder::of_listed(earlier, &files.sizes);
-                let skipped_to =
-                    self.replay_segment(order, &mut |header, control, _| _ = replay.apply(header, control))?;
+                let skipped_to = self.replay_segment(order, replay.from, &mut |header, control, _| {
+                    replay.apply(header, control);
+                })?;
                 is_complete &= skipped_to.is_none();
             }
             let rebuilt = self.index_segment(BatchOrder::of_listed(base, &files.sizes), &mut replay)?;
@@ -108,6 +110,7 @@ impl LogLoader<'_> {
         let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::Read)?;
         let mut scanner = BatchScanner::headers(&*file, 0, size);
         let (mut has_abort_marker, mut is_complete) = (false, true);
+        let mut verifier = TransactionVerifier::default();
         let rebuilt = rebuild_indexes(&mut scanner, order, self.index_interval, |scanner, header| {
             let control = match scanner.verified_control(header, order.end_offset) {
                 // It cannot hide the end of a transaction, so the rest of the segment stays readable.
@@ -118,6 +121,13 @@ impl LogLoader<'_> {
                 }
                 control => control?,
             };
+            match verifier.verify(scanner, header) {
+                Err(ScanError::Batch(error)) => {
+                    tracing::error!(dir = %self.dir.display(), offset = header.base_offset, %error, "corrupt batch");
+                    is_complete = false;
+                }
+                verified => verified?,
+            }
             has_abort_marker |= matches!(control, Some(ControlRecord::Abort { .. }));
             Ok(replay.apply(header, control))
         });

@@ -15,7 +15,7 @@ use crate::salvage::{BaseOffset, visit_batches};
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::Segment;
 use odradek_disk::{DiskError, OpenMode};
-use odradek_model::{LeaderEpoch, Offset};
+use odradek_model::{LeaderEpoch, Offset, ProducerId};
 use odradek_records::{BatchHeader, ControlRecord};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
@@ -62,6 +62,26 @@ impl ReplayedState {
             self.epochs.assign(epoch, header.base_offset);
         }
         self.producers.apply(header, control)
+    }
+}
+
+/// Verifies the checksums of the batches in a sealed segment that may begin a transaction. A corrupt producer id or flag would
+/// hide that transaction, or open one that never ends.
+#[derive(Default)]
+pub(super) struct TransactionVerifier {
+    /// Producers with an intact batch outside a transaction, which therefore have none. The producer state has each of them too.
+    idempotent: BTreeSet<ProducerId>,
+}
+
+impl TransactionVerifier {
+    pub(super) fn verify(&mut self, scanner: &mut BatchScanner<'_>, header: &BatchHeader) -> Result<(), ScanError> {
+        if header.is_transactional() {
+            scanner.batch(header)?.verify()?;
+        } else if header.producer_id >= 0 && !self.idempotent.contains(&header.producer_id) {
+            scanner.batch(header)?.verify()?;
+            self.idempotent.insert(header.producer_id);
+        }
+        Ok(())
     }
 }
 
@@ -146,8 +166,7 @@ impl LogLoader<'_> {
     /// Replays the segments with these base offsets, which were fsynced.
     ///
     /// # Errors
-    /// I/O errors, and `UnknownTransactionOutcome` if a transaction from before a corrupt batch is still open after them. The
-    /// indexes of these segments have the outcome of all other transactions.
+    /// I/O errors, and `UnknownProducerState` if the producer snapshot does not cover a corrupt batch.
     pub(super) fn replay_fsynced(
         &self,
         sizes: &BTreeMap<Offset, u64>,
@@ -155,32 +174,29 @@ impl LogLoader<'_> {
         state: &mut ReplayedState,
         progress: &mut ProgressReporter<'_>,
     ) -> Result<(), LogError> {
-        let mut last_skip = None;
         for (&base, &size) in sizes.range(bases) {
             let before = progress.progress.done;
             let order = BatchOrder::of_listed(base, sizes);
-            let skipped_to = self.replay_segment(order, &mut |header, control, position| {
+            let skipped_to = self.replay_segment(order, state.producers.from, &mut |header, control, position| {
                 state.replay(header, control);
                 progress.set_done(before + position);
             })?;
             progress.set_done(before + size);
-            if let Some(skipped_to) = skipped_to.filter(|offset| *offset > state.producers.from) {
-                last_skip = Some((base, skipped_to));
+            if skipped_to > Some(state.producers.from) {
+                return Err(LogError::UnknownProducerState { segment: FileKind::Log.path(self.dir, base) });
             }
         }
-        match (last_skip, state.producers.first_open_offset()) {
-            (Some((base, skipped_to)), Some(first_offset)) if first_offset < skipped_to => {
-                Err(LogError::UnknownTransactionOutcome { segment: FileKind::Log.path(self.dir, base), first_offset })
-            }
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// Calls `replay` with each batch of an fsynced segment that a read can reach, and its position. Reads fail at a corrupt
     /// header, and work again from the next index entry on. Returns the offset after the last batch that it had to skip.
+    ///
+    /// Applies a [`TransactionVerifier`] to the batches from `verify_from` on.
     pub(super) fn replay_segment(
         &self,
         order: BatchOrder,
+        verify_from: Offset,
         replay: &mut dyn FnMut(&BatchHeader, Option<ControlRecord>, u64),
     ) -> Result<Option<Offset>, LogError> {
         let base = order.next_offset;
@@ -188,6 +204,7 @@ impl LogLoader<'_> {
         let mut scanner = BatchScanner::headers(&*file, 0, order.size);
         let mut skipped_to: Option<Offset> = None;
         let mut stored = None;
+        let mut verifier = TransactionVerifier::default();
         // The last position that is known to start a batch. A corrupt length leads the scanner beyond later ones.
         let mut known = 0;
         loop {
@@ -195,9 +212,13 @@ impl LogLoader<'_> {
             let mut corrupt_end = None;
             let replayed = visit_batches(&mut scanner, order, |scanner, header, base_offset| {
                 known = scanner.position();
-                let control = scanner
-                    .verified_control(header, order.end_offset)
-                    .inspect_err(|_| corrupt_end = Some(known + header.size_bytes() as u64))?;
+                let mut verify = || {
+                    if header.base_offset >= verify_from {
+                        verifier.verify(scanner, header)?;
+                    }
+                    scanner.verified_control(header, order.end_offset)
+                };
+                let control = verify().inspect_err(|_| corrupt_end = Some(known + header.size_bytes() as u64))?;
                 if base_offset == BaseOffset::Stored {
                     skipped_to = skipped_to.map(|offset| offset.min(header.base_offset));
                 }

@@ -67,6 +67,14 @@ fn remove_files(disk: &SimulatedDisk, extensions: &[&str]) {
     }
 }
 
+/// Leaves the snapshots before and after the last segment, so that only the rebuilding of indexes replays batches.
+fn remove_indexes_and_older_snapshots(disk: &SimulatedDisk) {
+    remove_files(disk, &["index"]);
+    let mut snapshots = files(disk, "snapshot");
+    snapshots.sort();
+    snapshots.iter().rev().skip(2).for_each(|path| disk.remove_file(path).expect("removed"));
+}
+
 /// File and position of the batch with this base offset.
 fn find_batch(disk: &SimulatedDisk, base: Offset) -> (PathBuf, u64) {
     for path in files(disk, "log") {
@@ -289,7 +297,7 @@ fn no_index_of_aborted_transactions_is_rebuilt_from_a_part_of_the_log() {
             .collect::<Vec<_>>()
     };
     let before = aborted_indexes();
-    remove_files(&disk, &["index", "snapshot"]);
+    remove_indexes_and_older_snapshots(&disk);
     let (log, _) = open(&disk, options(settings(), true, 24, 0));
     assert_eq!(aborted_indexes(), before);
     assert_eq!(log.reader().aborted_transactions(6, 20).expect("readable"), expected);
@@ -350,10 +358,10 @@ fn no_corrupt_byte_changes_the_outcome_of_a_transaction_whichever_files_are_lost
     let cases = (0..24).flat_map(|base| lost_files.map(|lost| (base, lost)));
     // The aborts after the committed epoch are in a sealed segment, or in the last one.
     for (base, lost, epoch) in cases.flat_map(|(base, lost)| [1, 2].map(|epoch| (base, lost, epoch))) {
-        // Each byte after the base offset, and a length that ends exactly with the next batch.
+        // Each byte after the base offset, a length that ends exactly with the next batch, and the transactional flag.
         let flips = (8..size(base)).flat_map(|at| [0x01, 0x30, 0x80].map(|mask| (at, mask)));
         let length = size(base) - 12;
-        for (at, mask) in flips.chain([(11, length ^ (length + size(base + 1)))]) {
+        for (at, mask) in flips.chain([(11, length ^ (length + size(base + 1))), (22, 0x10)]) {
             let (disk, _) = log_of_transactions(Some(epoch));
             let (path, position) = find_batch(&disk, base);
             disk.corrupt(&path, position + u64::from(at), mask);
@@ -361,10 +369,22 @@ fn no_corrupt_byte_changes_the_outcome_of_a_transaction_whichever_files_are_lost
             remove_files(&disk, lost);
             // With all files, only a crash causes a replay. It also rebuilds the aborted transactions of the last segment.
             let is_clean = !lost.is_empty() && epoch == 1;
-            let wrong = match try_open(&disk, options(settings(), is_clean, 24, 0)) {
-                Err(LogError::UnknownTransactionOutcome { .. }) if lost.contains(&"snapshot") => continue,
-                opened => records_with_wrong_outcome(&opened.expect("opened").0, epoch),
+            let mut wrong = match try_open(&disk, options(settings(), is_clean, 24, 0)) {
+                Err(LogError::UnknownProducerState { .. }) if lost.contains(&"snapshot") => Vec::new(),
+                opened => {
+                    let (mut log, _) = opened.expect("opened");
+                    let wrong = records_with_wrong_outcome(&log, epoch);
+                    log.close_clean().expect("closed");
+                    wrong
+                }
             };
+            // An administrator restores only the sealed segment, and keeps what was built from the corrupt one.
+            if base < 20 {
+                disk.corrupt(&path, position + u64::from(at), mask);
+                disk.restart(Outage::ProcessDeath);
+                let (log, _) = open(&disk, options(settings(), is_clean, 24, 0));
+                wrong.extend(records_with_wrong_outcome(&log, epoch));
+            }
             if !wrong.is_empty() {
                 failures
                     .push(format!("byte {at} ^ {mask:#x} of batch {base}, epoch {epoch}, without {lost:?}: {wrong:?}"));
@@ -375,21 +395,21 @@ fn no_corrupt_byte_changes_the_outcome_of_a_transaction_whichever_files_are_lost
 }
 
 #[test]
-fn a_corrupt_marker_without_snapshots_fails_the_open_only_if_its_transaction_seems_open() {
-    // Producer 1 commits at 16. Its next marker is in the last segment, unlike the one after 10.
-    for (marker, in_doubt) in [(10, None), (16, Some(12))] {
+fn a_corrupt_batch_of_a_transaction_fails_the_open_if_no_snapshot_covers_it() {
+    // The first batch of a transaction, and two markers.
+    for base in [6, 10, 16] {
         let (disk, _) = log_of_transactions(Some(2));
-        let (path, position) = find_batch(&disk, marker);
+        let (path, position) = find_batch(&disk, base);
         disk.corrupt(&path, position + 70, 1);
         remove_files(&disk, &["snapshot"]);
         // The first start must leave nothing that the second one trusts.
         for _ in 0..2 {
             disk.restart(Outage::ProcessDeath);
-            let found = try_open(&disk, options(settings(), false, 24, 0)).err().map(|error| match error {
-                LogError::UnknownTransactionOutcome { segment, first_offset } if segment == path => first_offset,
-                error => panic!("{error}"),
-            });
-            assert_eq!(found, in_doubt);
+            let error = try_open(&disk, options(settings(), false, 24, 0)).err();
+            assert!(
+                matches!(&error, Some(LogError::UnknownProducerState { segment }) if *segment == path),
+                "{error:?}"
+            );
         }
     }
 }
@@ -434,7 +454,7 @@ fn segments_without_transactions_get_indexes_after_a_corrupt_one() {
     drop(log);
     disk.corrupt(&find_batch(&disk, 0).0, MAGIC_AT, 0xff);
     disk.restart(Outage::ProcessDeath);
-    remove_files(&disk, &["index", "snapshot"]);
+    remove_indexes_and_older_snapshots(&disk);
     let (log, _) = open(&disk, options(settings(), true, 30 * RECORDS, 0));
     assert!((11 * RECORDS..30 * RECORDS).all(|from| check_reads(&log.reader(), from, 250, "after a corrupt segment")));
 }
