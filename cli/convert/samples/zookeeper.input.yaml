@@ -49,7 +49,7 @@ items:
           brokersService: {metadata: {labels: {team: data}}}
           pod:
             topologySpreadConstraints:
-              - {maxSkew: 1, topologyKey: zone, labelSelector: {matchLabels: {strimzi.io/kind: Kafka}}}
+              - {maxSkew: 1, topologyKey: zone, labelSelector: {matchLabels: {strimzi.io/component-type: zookeeper}}}
       zookeeper: {replicas: 3, storage: {type: ephemeral}}
       clientsCa: {generateCertificateAuthority: false}
     status: {clusterId: abc, conditions: [{type: Ready, status: "True"}]}

@@ -13,6 +13,7 @@ mod input;
 mod listener;
 mod metadata;
 mod secrets;
+mod selectors;
 mod services;
 mod setting;
 mod template;

@@ -56,6 +56,11 @@ impl<'a> Brokers<'a> {
         Ok(Self { count, pools: pools.into_iter().map(|(_, pool)| pool).collect(), kafka })
     }
 
+    /// The node pools with brokers, the largest first. Without node pools the `Kafka`.
+    pub(super) fn resources(&self) -> Vec<&'a Value> {
+        self.pools.iter().map(Field::peek_resource).collect()
+    }
+
     /// The field that holds for the largest pool: its own, or else that of `spec.kafka`. Reports those that differ.
     pub(super) fn shared(&self, path: &str) -> Field<'a> {
         let default = self.kafka.at(path);

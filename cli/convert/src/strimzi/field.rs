@@ -79,6 +79,11 @@ impl<'a> Field<'a> {
         self.value
     }
 
+    /// The whole resource that has the field, without using it.
+    pub(super) fn peek_resource(&self) -> &'a Value {
+        &self.document.value
+    }
+
     pub(super) fn exists(&self) -> bool {
         !self.value.is_null()
     }

@@ -106,6 +106,12 @@ fn peers(given: &Field<'_>) -> Value {
         if has("ipBlock") == (has("podSelector") || has("namespaceSelector")) {
             peer.remark(Severity::Security, "needs either ipBlock, or podSelector or namespaceSelector; correct it");
         }
+        if super::selectors::names_strimzi(&peer.peek()["podSelector"]) {
+            peer.remark(
+                Severity::Note,
+                "kept, and admits only pods with Strimzi's labels; change it if they leave Strimzi",
+            );
+        }
     }
     compact(given.copy_as("Cluster", "listeners.networkPolicyPeers"))
 }

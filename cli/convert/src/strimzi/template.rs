@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Converts the templates of pods and volumes, and reports those of objects that Odradek does not have.
 
-use odradek_crds::names::CLUSTER_LABEL;
 use serde_json::{Value, json};
 
 use super::brokers::Brokers;
 use super::context::Context;
 use super::field::Field;
+use super::selectors::Placement;
 use crate::resource::compact;
 use crate::{Severity, validate};
 
@@ -27,7 +27,7 @@ pub(super) fn convert(context: &Context<'_>, brokers: &Brokers<'_>, service: &Va
         .get("securityContext")
         .refuse("the operator determines that of the container; put user and group into template.pod.securityContext");
     let template = json!({
-        "pod": pod(context, &brokers.shared("template.pod")),
+        "pod": pod(context, brokers, &brokers.shared("template.pod")),
         "service": service,
         "persistentVolumeClaim": object(&brokers.shared("template.persistentVolumeClaim")),
     });
@@ -47,7 +47,7 @@ pub(super) fn convert(context: &Context<'_>, brokers: &Brokers<'_>, service: &Va
     compact(template)
 }
 
-fn pod(context: &Context<'_>, given: &Field<'_>) -> Value {
+fn pod(context: &Context<'_>, brokers: &Brokers<'_>, given: &Field<'_>) -> Value {
     let mut pod = json!({"metadata": object(given)["metadata"]});
     for name in ["tolerations", "priorityClassName", "imagePullSecrets"] {
         pod[name] = compact(given.get(name).copy_as("Cluster", &format!("template.pod.{name}")));
@@ -56,8 +56,9 @@ fn pod(context: &Context<'_>, given: &Field<'_>) -> Value {
         let message = "create these Secrets in the new namespace too";
         given.get("imagePullSecrets").remark(Severity::Note, message);
     }
+    let placement = Placement::new(context, brokers, &pod["metadata"]["labels"]);
     for name in ["affinity", "topologySpreadConstraints", "securityContext"] {
-        pod[name] = compact(pod_field(context, name, &given.get(name)));
+        pod[name] = compact(pod_field(&placement, name, &given.get(name)));
     }
     let message = "not copied, since it is meant for Kafka; see template.pod.volumes";
     given.report_each("volumes templatedVolumes", Severity::Lost, message);
@@ -71,43 +72,16 @@ fn pod(context: &Context<'_>, given: &Field<'_>) -> Value {
     compact(pod)
 }
 
-/// A field with a type of Kubernetes. It is converted as a whole or not at all, since a part has another meaning.
-fn pod_field(context: &Context<'_>, name: &str, given: &Field<'_>) -> Value {
-    let mut value = given.peek().clone();
-    select_new_brokers(context, &mut value);
-    if value.to_string().contains("\"strimzi.io/") {
-        given
-            .lose("selects pods by Strimzi's labels; use spec.hostSpread, spec.rack, or the label odradek.dev/cluster");
-    } else if let Err(problem) = validate::pod_field(name, &value) {
+/// A field with a type of Kubernetes. An invalid one is left out as a whole, since a part has another meaning.
+fn pod_field(placement: &Placement<'_>, name: &str, given: &Field<'_>) -> Value {
+    if let Err(problem) = validate::pod_field(name, given.peek()) {
         given.refuse(&format!("not converted: {problem}"));
-    } else {
-        if value != *given.peek() {
-            given.note("selects the new brokers by the label odradek.dev/cluster in place of Strimzi's");
-        }
-        given.accept();
-        return value;
+        return Value::Null;
     }
-    Value::Null
-}
-
-/// Replaces the labels by which selectors find all brokers of the old cluster.
-fn select_new_brokers(context: &Context<'_>, value: &mut Value) {
-    let old = context.old_cluster;
-    match value {
-        Value::Object(fields) => {
-            for (key, old) in [("strimzi.io/cluster", old.to_owned()), ("strimzi.io/name", format!("{old}-kafka"))] {
-                if fields.get(key) == Some(&json!(old)) {
-                    fields.remove(key);
-                    fields.insert(CLUSTER_LABEL.to_owned(), json!(context.cluster));
-                }
-                if fields.get("key") == Some(&json!(key)) && fields.get("values") == Some(&json!([old])) {
-                    fields.insert("key".to_owned(), json!(CLUSTER_LABEL));
-                    fields.insert("values".to_owned(), json!([context.cluster]));
-                }
-            }
-            fields.values_mut().for_each(|value| select_new_brokers(context, value));
-        }
-        Value::Array(items) => items.iter_mut().for_each(|item| select_new_brokers(context, item)),
-        _ => {}
+    given.accept();
+    match name {
+        "affinity" => placement.affinity(given),
+        "topologySpreadConstraints" => placement.rules(given),
+        _ => given.peek().clone(),
     }
 }

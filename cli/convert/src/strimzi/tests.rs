@@ -314,3 +314,81 @@ fn no_command_writes_a_secret_with_the_name_of_an_old_one() {
         assert!(conversion.yaml().contains(name));
     }
 }
+
+/// The pod template for this one, and the highest severity of the findings about it.
+fn convert_pod(pod: &Value) -> (Value, Option<Severity>) {
+    let kafka = KAFKA.replace("replicas", &format!("template: {{pod: {pod}}}, replicas"));
+    let kafka = kafka.replace("namespace: one", "namespace: one, labels: {team: shop}");
+    let conversion = run(&[&kafka], Target { cluster: Some("b".to_owned()), ..new_namespace() }).unwrap();
+    let findings = conversion.findings.iter().filter(|finding| finding.path.contains("template.pod"));
+    (conversion.resources()[0]["spec"]["template"]["pod"].clone(), findings.map(|finding| finding.severity).max())
+}
+
+/// A pod template with a rule for nodes, and with the selector in each kind of rule for pods.
+fn pod_with(selector: Option<&Value>) -> Value {
+    let nodes = json!([{"matchExpressions": [{"key": "strimzi.io/node", "operator": "Exists"}]}]);
+    let required = "requiredDuringSchedulingIgnoredDuringExecution";
+    let mut pod = json!({"affinity": {"nodeAffinity": {required: {"nodeSelectorTerms": nodes}}}});
+    if let Some(selector) = selector {
+        let term = json!({"topologyKey": "row", "labelSelector": selector});
+        pod["affinity"]["podAntiAffinity"][required] = json!([term]);
+        pod["affinity"]["podAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] =
+            json!([{"weight": 1, "podAffinityTerm": term}]);
+        pod["topologySpreadConstraints"] = json!([{"maxSkew": 1, "topologyKey": "row", "whenUnsatisfiable": "DoNotSchedule", "labelSelector": selector}]);
+    }
+    pod
+}
+
+#[test]
+fn a_selector_of_the_old_brokers_selects_the_new_ones() {
+    let (own, all) = (("odradek.dev/cluster", "b"), ("app.kubernetes.io/name", "odradek"));
+    for (old, new) in [
+        (("strimzi.io/name", "a-kafka"), own),
+        (("strimzi.io/pool-name", "kafka"), own),
+        (("app.kubernetes.io/part-of", "strimzi-a"), own),
+        (("app.kubernetes.io/instance", "a"), own),
+        (("team", "shop"), own),
+        (("app.kubernetes.io/name", "kafka"), all),
+        (("app.kubernetes.io/managed-by", "strimzi-cluster-operator"), all),
+        (("strimzi.io/component-type", "kafka"), all),
+    ] {
+        let forms = |(key, value): (&str, &str)| {
+            let expression = json!({"key": key, "operator": "In", "values": [value]});
+            [json!({"matchLabels": {key: value}}), json!({"matchExpressions": [expression]})]
+        };
+        for (old, new) in forms(old).iter().zip(&forms(new)) {
+            assert_eq!(convert_pod(&pod_with(Some(old))), (pod_with(Some(new)), Some(Severity::Note)), "{old}");
+        }
+    }
+}
+
+#[test]
+fn a_selector_of_other_pods_is_kept_or_reported() {
+    let name = "app.kubernetes.io/name";
+    let names = |operator, values: &[&str]| json!({"matchExpressions": [{"key": name, "operator": operator, "values": values}]});
+    let other = json!({"matchLabels": {name: "redis", "app.kubernetes.io/instance": "a"}});
+    assert_eq!(convert_pod(&pod_with(Some(&other))), (pod_with(Some(&other)), None));
+    for (old, new) in [
+        (names("In", &["kafka", "zookeeper"]), Some(names("In", &["odradek"]))),
+        (names("NotIn", &["kafka"]), None),
+        (json!({"matchLabels": {name: "zookeeper", "strimzi.io/cluster": "a"}}), None),
+        (json!({"matchLabels": {"app.kubernetes.io/part-of": "strimzi-other"}}), None),
+    ] {
+        assert_eq!(convert_pod(&pod_with(Some(&old))), (pod_with(new.as_ref()), Some(Severity::Lost)), "{old}");
+    }
+}
+
+#[test]
+fn the_namespaces_and_label_keys_of_a_rule_are_converted_or_reported() {
+    let term = "/affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution/0";
+    for (field, value, namespaces, severity) in [
+        ("namespaces", "one", Some(json!(["one", "new"])), Severity::Note),
+        ("namespaces", "other", None, Severity::Lost),
+        ("matchLabelKeys", "strimzi.io/pool-name", None, Severity::Lost),
+    ] {
+        let mut pod = pod_with(Some(&json!({"matchLabels": {"strimzi.io/cluster": "a"}})));
+        pod.pointer_mut(term).unwrap()[field] = json!([value]);
+        let (pod, highest) = convert_pod(&pod);
+        assert_eq!((pod.pointer(term).map(|term| term["namespaces"].clone()), highest), (namespaces, Some(severity)));
+    }
+}
