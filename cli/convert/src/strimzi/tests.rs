@@ -392,3 +392,27 @@ fn the_namespaces_and_label_keys_of_a_rule_are_converted_or_reported() {
         assert_eq!((pod.pointer(term).map(|term| term["namespaces"].clone()), highest), (namespaces, Some(severity)));
     }
 }
+
+#[test]
+fn a_defect_in_a_skipped_document_does_not_stop_the_others() {
+    let expected = run(&[KAFKA, TOPIC], Target::default()).unwrap();
+    for (document, severity) in [
+        ("kind: PodMonitor\nlabels: {strimzi.io/kind: Kafka}\nlabels: hunter2", Severity::Note),
+        ("apiVersion: kafka.strimzi.io/v1\nkind: KafkaConnect\nspec: [\"hunter2", Severity::Note),
+        ("password: hunter2: [", Severity::Lost),
+        (&KAFKA.replace("strimzi.io", "example.com"), Severity::Lost),
+        (&topic("Upper_Case", "{}"), Severity::Lost),
+        (&user("u", "{}").replace("/v1", "/v1alpha1"), Severity::Security),
+        (&TOPIC.replace("KafkaTopic", "Kafkauser"), Severity::Security),
+    ] {
+        let conversion = run(&[KAFKA, document, TOPIC], Target::default()).unwrap();
+        assert_eq!(conversion.resources(), expected.resources(), "{document}");
+        assert_eq!(conversion.count(severity), expected.count(severity) + 1, "{document}");
+        assert!(!json!(conversion).to_string().contains("hunter2"));
+    }
+    // The first one lacks the marker between two documents.
+    for document in ["kind: Secret\nkind: KafkaUser", "apiVersion: kafka.strimzi.io/v1\nkind: $KIND: a"] {
+        let error = run(&[KAFKA, document], Target::default()).unwrap_err();
+        assert!(error.starts_with("f, line 4,"), "{error}");
+    }
+}
