@@ -12,6 +12,7 @@ mod field;
 mod input;
 mod listener;
 mod metadata;
+mod namespaces;
 mod secrets;
 mod selectors;
 mod services;
@@ -61,7 +62,7 @@ pub fn convert(files: &[File], options: &Options) -> Result<Conversion, InputErr
             own_users.filter_map(|(_, user)| user.as_ref()).filter(|user| validate::refusals(user).is_empty());
         let brokers = brokers::Brokers::new(context, &own_pools)?;
         let cluster = cluster::convert(context, &brokers, &accepted.map(user::principal).collect());
-        specs.extend(cluster.as_ref().map(|cluster| (context.cluster_key(), cluster["spec"].clone())));
+        specs.extend(cluster.as_ref().map(|cluster| (context.kafka_key(), cluster["spec"].clone())));
         output.add(context, cluster)?;
     }
     for pool in &pools {
@@ -72,12 +73,12 @@ pub fn convert(files: &[File], options: &Options) -> Result<Conversion, InputErr
     }
     let managed = topic::oldest(&topics);
     for context in &topics {
-        let brokers = specs.get(&context.cluster_key()).and_then(|spec| spec["replicas"].as_i64());
+        let brokers = specs.get(&context.kafka_key()).and_then(|spec| spec["replicas"].as_i64());
         output.add(context, topic::convert(context, brokers, &managed))?;
     }
     user::note_taken_secrets(&users);
     for (context, user) in users.iter().zip(converted_users) {
-        if let Some((user, cluster)) = user.as_ref().zip(specs.get(&context.cluster_key())) {
+        if let Some((user, cluster)) = user.as_ref().zip(specs.get(&context.kafka_key())) {
             user::compare_with_cluster(context, &user["spec"], cluster);
         }
         output.add(context, user)?;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::field::{Document, Field};
+use super::namespaces;
 use super::secrets::{Part, SecretCopy, SecretEntry, SecretSource};
 use crate::resource::Target;
 use crate::{Severity, names};
@@ -62,7 +63,8 @@ impl<'a> Context<'a> {
         let kafka = named().find(|kafka| kafka.namespace == document.namespace);
         let kafka = kafka.or_else(|| named().find(|kafka| may_manage(kafka, document)));
         let namespace = options.target.namespace.as_deref().or_else(|| kafka?.namespace.as_deref());
-        let namespace = namespace.or(document.namespace.as_deref());
+        let is_watched = kafka.and_then(|kafka| namespaces::watched(kafka, document)) == document.namespace.as_deref();
+        let namespace = namespace.or(document.namespace.as_deref().filter(|_| !is_watched));
         if options.target.namespace.is_none() && document.namespace.as_deref().is_some_and(|own| Some(own) != namespace)
         {
             document.root().at("metadata.namespace").lose(
@@ -89,6 +91,11 @@ impl<'a> Context<'a> {
 
     pub(super) fn old_cluster_namespace(&self) -> Option<&'a str> {
         self.kafka.unwrap_or(self.document).namespace.as_deref()
+    }
+
+    /// Identifies the `Kafka`, whichever namespace this document names.
+    pub(super) fn kafka_key(&self) -> Option<String> {
+        self.kafka.map(Document::object)
     }
 
     /// Namespace and name of the `Cluster`.
@@ -130,11 +137,6 @@ impl<'a> Context<'a> {
 
 /// Whether a `Kafka` with the right name may manage a document that does not have the same namespace.
 fn may_manage(kafka: &Document, document: &Document) -> bool {
-    let operator = match document.kind.as_str() {
-        "KafkaTopic" => "topicOperator",
-        "KafkaUser" => "userOperator",
-        _ => "",
-    };
-    let watched = kafka.root().peek()["spec"]["entityOperator"][operator]["watchedNamespace"].as_str();
+    let watched = namespaces::watched(kafka, document);
     kafka.namespace.is_none() || document.namespace.is_none() || watched == document.namespace.as_deref()
 }

@@ -7,6 +7,7 @@ use serde_json::Value;
 use thiserror::Error;
 
 use super::field::Document;
+use super::namespaces;
 use crate::{Conversion, Severity, names};
 
 /// Maximum size of all files together. `kubectl get` prints up to 3 KiB for a topic, so 20,000 of them fit.
@@ -45,7 +46,7 @@ struct Defect {
 /// The resources of the four kinds. Adds a finding for each other document.
 pub(super) fn parse(files: &[File], conversion: &mut Conversion) -> Result<Vec<Document>, InputError> {
     let mut documents = Vec::new();
-    let mut sources = BTreeMap::new();
+    let mut sources = Vec::new();
     let mut defects = Vec::new();
     for file in files {
         for (source, value) in values(file, &mut defects)? {
@@ -62,12 +63,15 @@ pub(super) fn parse(files: &[File], conversion: &mut Conversion) -> Result<Vec<D
                 defects.push(Defect { source, problem, severity });
                 continue;
             }
-            let document = Document::new(&source, value);
-            if let Some(first) = sources.insert(document.object(), source.clone()) {
-                let object = document.object();
-                return Err(InputError(format!("{source}: {object} is also in {first}; give only one of them")));
-            }
-            documents.push(document);
+            documents.push(Document::new(&source, value));
+            sources.push(source);
+        }
+    }
+    namespaces::complete(&mut documents);
+    let mut first_sources = BTreeMap::new();
+    for (object, source) in documents.iter().map(Document::object).zip(&sources) {
+        if let Some(first) = first_sources.insert(object.clone(), source) {
+            return Err(InputError(format!("{source}: {object} is also in {first}; give only one of them")));
         }
     }
     for Defect { source, problem, severity } in defects {

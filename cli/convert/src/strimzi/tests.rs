@@ -416,3 +416,33 @@ fn a_defect_in_a_skipped_document_does_not_stop_the_others() {
         assert!(error.starts_with("f, line 4,"), "{error}");
     }
 }
+
+const USER_WITH_RULES: &str = "{authentication: {type: scram-sha-512}, \
+    authorization: {type: simple, acls: [{resource: {type: cluster}, operations: [All]}]}}";
+
+#[test]
+fn the_result_is_the_same_whichever_documents_name_the_namespace() {
+    let documents = [KAFKA.to_owned(), topic("t", "{replicas: 3}"), user("u", USER_WITH_RULES)];
+    for target in [Target::default(), new_namespace()] {
+        let without = |mask: usize| {
+            let [kafka, topic, user] =
+                [0, 1, 2].map(|at| documents[at].replacen(", namespace: one", "", (mask >> at) & 1));
+            run(&[&kafka, &topic, &user], target.clone()).unwrap()
+        };
+        assert_eq!(without(0).count(Severity::Security), 1);
+        for mask in 1..7 {
+            assert_eq!(without(mask), without(0), "{mask:03b}");
+        }
+    }
+}
+
+#[test]
+fn resources_are_checked_against_a_kafka_whose_namespace_is_unknown() {
+    let kafka = KAFKA.replace(", namespace: one", "");
+    let (topic, user) = (topic("t", "{replicas: 3}").replace("one", "two"), user("u", USER_WITH_RULES));
+    let conversion = run(&[&kafka, &topic, &user], Target::default()).unwrap();
+    assert!(conversion.resources()[0]["metadata"]["namespace"].is_null());
+    for path in ["metadata.namespace", "spec.replicas", "spec.authorization"] {
+        assert!(conversion.findings.iter().any(|finding| finding.path == path), "{path}");
+    }
+}
