@@ -1,24 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The settings `ssl.*` of Kafka's Java client: trust store and key store, in PEM or PKCS #12. The content of a file
-//! decides its format, not `ssl.truststore.type` or `ssl.keystore.type`.
+//! The settings `ssl.*` of Kafka's Java client: trust store and key store, in PEM, PKCS #12 or JKS. The content of a
+//! file decides its format, not `ssl.truststore.type` or `ssl.keystore.type`.
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use odradek_client::Tls;
+use odradek_security::jks::{self, InvalidStore};
 use p12_keystore::error::Error as Pkcs12Error;
 use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
-use pkcs5::EncryptionScheme;
-use pkcs5::der::asn1::AnyRef;
-use pkcs5::der::{Decode as _, SliceReader};
+use pkcs5::der::asn1::{AnyRef, ObjectIdentifier};
+use pkcs5::der::{self, Encode as _, Tag, TagNumber};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::files::Files;
 use super::properties::Properties;
 
-/// The first bytes of Java's own formats, JKS and JCEKS.
-const JAVA_MAGIC: [[u8; 4]; 2] = [[0xfe, 0xed, 0xfe, 0xed], [0xce; 4]];
+/// The content type `data` of PKCS #7.
+const DATA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.7.1");
+/// `pkcs8ShroudedKeyBag` of PKCS #12.
+const ENCRYPTED_KEY_BAG: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.12.10.1.2");
 
 type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
@@ -63,16 +65,13 @@ pub(super) fn tls(settings: &Properties, files: &mut Files) -> Result<Tls> {
 enum Store {
     Pem(String),
     Pkcs12(Vec<u8>),
+    Jks(Vec<u8>),
 }
 
 fn read_store(path: &Path, files: &mut Files) -> Result<Store> {
     let content = files.read(path)?;
-    if JAVA_MAGIC.iter().any(|magic| content.starts_with(magic)) {
-        bail!(
-            "{0} has the format JKS, which only Java reads; `keytool -importkeystore -srckeystore {0} -destkeystore \
-             store.p12 -deststoretype PKCS12` converts it",
-            path.display()
-        );
+    if jks::is_store(&content) {
+        return Ok(Store::Jks(content));
     }
     let text = String::from_utf8_lossy(&content);
     Ok(if text.contains("-----BEGIN ") { Store::Pem(text.into_owned()) } else { Store::Pkcs12(content) })
@@ -82,6 +81,13 @@ fn trust_store(path: &Path, settings: &Properties, files: &mut Files) -> Result<
     const PASSWORD: &str = "ssl.truststore.password";
     let authorities = match read_store(path, files)? {
         Store::Pem(text) => certificates(&text)?,
+        Store::Jks(content) => match jks::trusted_certificates(&content, settings.get(PASSWORD)) {
+            Ok(all) => all.into_iter().map(|certificate| certificate.to_vec().into()).collect(),
+            Err(InvalidStore::Checksum) => {
+                bail!("cannot open {}: {PASSWORD} is wrong, or the file is damaged", path.display())
+            }
+            Err(error) => bail!("cannot open {}: {error}; {}", path.display(), keytool_advice(path)),
+        },
         Store::Pkcs12(content) => {
             let archive = Pkcs12Archive::from_pkcs12(&content, settings.get(PASSWORD).unwrap_or_default());
             let all = archive.map_err(|error| explain(&error, path, PASSWORD))?.certs;
@@ -97,6 +103,12 @@ fn key_store(path: &Path, settings: &Properties, files: &mut Files) -> Result<Id
     const PASSWORD: &str = "ssl.keystore.password";
     match read_store(path, files)? {
         Store::Pem(text) => Ok((certificates(&text)?, private_key(&text, settings)?)),
+        // No well-kept library has the ciphers that Sun has designed for these keys.
+        Store::Jks(_) => bail!(
+            "{} has the format JKS or JCEKS, whose keys only Java decrypts; {}",
+            path.display(),
+            keytool_advice(path)
+        ),
         Store::Pkcs12(content) => {
             let password = settings.get(PASSWORD).unwrap_or_default();
             let store = KeyStore::from_pkcs12(&content, password, Pkcs12ImportPolicy::Strict);
@@ -109,14 +121,19 @@ fn key_store(path: &Path, settings: &Properties, files: &mut Files) -> Result<Id
     }
 }
 
-fn explain(error: &Pkcs12Error, path: &Path, password: &str) -> anyhow::Error {
+fn keytool_advice(path: &Path) -> String {
     let path = path.display();
+    format!("`keytool -importkeystore -srckeystore {path} -destkeystore store.p12 -deststoretype PKCS12` converts it")
+}
+
+fn explain(error: &Pkcs12Error, path: &Path, password: &str) -> anyhow::Error {
+    let (advice, path) = (keytool_advice(path), path.display());
     match error {
         Pkcs12Error::MacError(_) => anyhow!("cannot open {path}: {password} is wrong or missing"),
         Pkcs12Error::UnsupportedEncryptionScheme | Pkcs12Error::UnsupportedMacAlgorithm => anyhow!(
             "{path} has an outdated encryption; `openssl pkcs12 -legacy -noenc -in {path} -out store.pem` converts it"
         ),
-        other => anyhow!("{path} is neither PEM nor PKCS12: {other}"),
+        other => anyhow!("{path} is neither PEM nor PKCS12 in a supported form ({other}); if Java reads it, {advice}"),
     }
 }
 
@@ -148,17 +165,31 @@ fn private_key(text: &str, settings: &Properties) -> Result<PrivateKeyDer<'stati
     let (label, mut content) = first.context("found no key in PEM (-----BEGIN PRIVATE KEY-----)")?;
     if label == "ENCRYPTED PRIVATE KEY" {
         let password = settings.get("ssl.key.password").context("the key is encrypted; set ssl.key.password")?;
-        content = decrypt(&content, password).context(
-            "cannot decrypt the key: ssl.key.password is wrong, or the key is not encrypted by AES (`openssl pkcs8 \
-             -topk8 -v2 aes256` converts it)",
-        )?;
+        content = decrypt(&content, password)?;
     }
     PrivateKeyDer::try_from(content).map_err(|_| anyhow!("the key is malformed"))
 }
 
 /// Decrypts an `EncryptedPrivateKeyInfo` (RFC 5958, section 3).
-fn decrypt(encrypted: &[u8], password: &str) -> Option<Vec<u8>> {
-    let mut fields = SliceReader::new(AnyRef::from_der(encrypted).ok()?.value()).ok()?;
-    let scheme = EncryptionScheme::decode(&mut fields).ok()?;
-    scheme.decrypt(password, AnyRef::decode(&mut fields).ok()?.value()).ok()
+fn decrypt(encrypted: &[u8], password: &str) -> Result<Vec<u8>> {
+    let archive =
+        archive_of_key(encrypted).ok().and_then(|archive| Pkcs12Archive::from_pkcs12(&archive, password).ok());
+    archive.and_then(|archive| Some(archive.keys.first()?.key.as_der().to_vec())).context(
+        "cannot decrypt the key: ssl.key.password is wrong, or the cipher is not supported (`openssl pkcs8 -topk8 \
+         -provider legacy -provider default -v1 PBE-SHA1-3DES -in old.key -out new.key` converts it, also for Java)",
+    )
+}
+
+/// A PKCS #12 archive with only this encrypted key (RFC 7292, section 4). Keys for Java have the encryption schemes of
+/// PKCS #12, which the library offers only for archives.
+fn archive_of_key(encrypted: &[u8]) -> der::Result<Vec<u8>> {
+    let wrap = |tag: Tag, content: &[u8]| AnyRef::new(tag, content)?.to_der();
+    let typed = |id: ObjectIdentifier, content: &[u8]| {
+        let content = wrap(Tag::ContextSpecific { constructed: true, number: TagNumber(0) }, content)?;
+        wrap(Tag::Sequence, &[id.to_der()?, content].concat())
+    };
+    let list_of = |item: &[u8]| typed(DATA, &wrap(Tag::OctetString, &wrap(Tag::Sequence, item)?)?);
+    let bags = list_of(&typed(ENCRYPTED_KEY_BAG, encrypted)?)?;
+    let version = 3_u8.to_der()?;
+    wrap(Tag::Sequence, &[version, list_of(&bags)?].concat())
 }

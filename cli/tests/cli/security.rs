@@ -153,6 +153,48 @@ fn the_files_of_users_work_unchanged() {
 }
 
 #[test]
+fn the_older_formats_of_java_are_read_or_name_their_conversion() {
+    let cluster = Secured::start();
+    let folder = cluster.folder.path();
+    let openssl = |line: &str| openssl(&line.split(' ').collect::<Vec<_>>(), folder).unwrap();
+    for key in ["ca.crt", "user.crt", "user.key"] {
+        std::fs::copy(cluster.path("carol", key), folder.join(key)).unwrap();
+    }
+    let config = |trust_store: &str, key_store: &str| {
+        cluster.write(&format!(
+            "security.protocol=SSL\nbootstrap.servers={}\nssl.truststore.location={}\nssl.keystore.location={}\n\
+             ssl.keystore.password=right\nssl.key.password=right",
+            cluster.read("carol", "bootstrap-servers"),
+            folder.join(trust_store).display(),
+            folder.join(key_store).display()
+        ))
+    };
+
+    // One trusted certificate, with the alias `a`. Without a password the checksum does not count.
+    openssl("x509 -in ca.crt -outform DER -out ca.der");
+    let ca = std::fs::read(folder.join("ca.der")).unwrap();
+    let header = b"\xfe\xed\xfe\xed\0\0\0\x02\0\0\0\x01\0\0\0\x02\0\x01a\0\0\0\0\0\0\0\0\0\x05X.509";
+    std::fs::write(folder.join("ca.jks"), [&header[..], &(ca.len() as u32).to_be_bytes(), &ca, &[0; 20]].concat())
+        .unwrap();
+    openssl("pkcs12 -export -legacy -in user.crt -inkey user.key -passout pass:right -out old.p12");
+    succeed(&config("ca.jks", "old.p12"), &["topic", "list"], "");
+    assert!(failure(&config("ca.crt", "ca.jks")).contains("keytool -importkeystore"));
+
+    let encrypted = |cipher: &str| {
+        openssl(&format!(
+            "pkcs8 -topk8 -provider legacy -provider default {cipher} -in user.key -passout pass:right -out key"
+        ));
+        let both = std::fs::read_to_string(folder.join("key")).unwrap() + &cluster.read("carol", "user.crt");
+        std::fs::write(folder.join("both.pem"), both).unwrap();
+        config("ca.crt", "both.pem")
+    };
+    for cipher in ["-v1 PBE-SHA1-3DES", "-v1 PBE-SHA1-RC2-40", "-v2 des3"] {
+        succeed(&encrypted(cipher), &["topic", "list"], "");
+    }
+    assert!(failure(&encrypted("-v1 PBE-MD5-DES")).contains("openssl pkcs8 -topk8"));
+}
+
+#[test]
 fn errors_tell_the_causes_apart_and_have_no_password() {
     let cluster = Secured::start();
     let (alice, carol) = (cluster.read("alice", "client.properties"), cluster.read("carol", "client.properties"));

@@ -4,6 +4,7 @@
 
 pub mod acl;
 mod certificate;
+pub mod jks;
 pub mod principal_mapping;
 pub mod quota;
 pub mod sasl;

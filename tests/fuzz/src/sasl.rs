@@ -110,5 +110,8 @@ fn certificate(input: &mut Unstructured<'_>) -> Result<()> {
         Ok(certificate) => drop(MAPPING.user(&certificate.subject)),
         Err(_) => assert_ne!(der, CERTIFICATE),
     }
+    let mut store = include_bytes!("../../../kafka/security/testdata/key-and-certificate.jks").to_vec();
+    edit(input, &mut store)?;
+    drop(odradek_security::jks::trusted_certificates(&store, None));
     Ok(())
 }
