@@ -4,6 +4,11 @@
 //! A handshake needs about a millisecond of computation, and thousands of clients may reconnect at once. So at most
 //! half of the threads that serve sockets compute handshakes at a time, and addresses take turns. Handshakes that wait
 //! for their client do not count, so a client that stops in the middle delays no other one.
+
+#[cfg(test)]
+mod certificate_tests;
+mod client_verifier;
+
 use std::error::Error;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -12,15 +17,16 @@ use std::task::Poll;
 use std::{fmt, io};
 
 use odradek_model::Principal;
-use odradek_security::Certificate;
 use odradek_security::principal_mapping::PrincipalMapping;
+use odradek_security::{Certificate, NormalizedCertificate};
 
 pub use odradek_wire::client::{TlsFiles, TlsFilesError};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{InvalidMessage, RootCertStore, ServerConfig};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{CertificateError, InvalidMessage, RootCertStore, ServerConfig};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
@@ -28,6 +34,7 @@ use super::Flow;
 use super::connection_quota::ConnectionPermit;
 use super::transport::{ReadAhead, TlsStream};
 use super::turns::Turns;
+use client_verifier::ClientVerifier;
 
 /// Whether clients prove their identity by a certificate (`ssl.client.auth`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -79,11 +86,12 @@ impl TlsServer {
         mapping: Option<PrincipalMapping>,
     ) -> Result<Self, TlsFilesError> {
         let threads = std::thread::available_parallelism().map_or(1, usize::from);
+        let current = Current::new(files, client_auth, mapping.is_none())?;
         Ok(Self {
             client_auth,
             mapping,
             operator_keys: RwLock::default(),
-            current: RwLock::new(Current::new(files, client_auth)?),
+            current: RwLock::new(current),
             computing: Turns::new(threads.div_ceil(2)),
         })
     }
@@ -99,7 +107,7 @@ impl TlsServer {
 
     /// Uses other files for new connections. After an error the former ones stay in use.
     pub fn replace(&self, files: &TlsFiles) -> Result<(), TlsFilesError> {
-        let current = Current::new(files, self.client_auth)?;
+        let current = Current::new(files, self.client_auth, self.mapping.is_none())?;
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
         Ok(())
     }
@@ -123,7 +131,7 @@ impl TlsServer {
         permit.serve_client();
         let config = Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner).config);
         let handshake = TlsAcceptor::from(config).accept(ReadAhead::new(socket));
-        let stream = poll_in_turns(&self.computing, handshake, permit).await.map_err(explain_clear_text)?;
+        let stream = poll_in_turns(&self.computing, handshake, permit).await.map_err(explain_refusal)?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let principal = certificate.map(|certificate| self.principal(certificate)).transpose()?;
         Ok((stream, principal.flatten()))
@@ -148,7 +156,8 @@ impl TlsServer {
 }
 
 impl Current {
-    fn new(files: &TlsFiles, client_auth: ClientAuth) -> Result<Self, TlsFilesError> {
+    /// The private listener has no clients from Kafka, so it accepts only the certificates that rustls accepts.
+    fn new(files: &TlsFiles, client_auth: ClientAuth, is_private: bool) -> Result<Self, TlsFilesError> {
         let (chain, key) = files.certificate_and_key()?;
         let unusable = |error: &dyn fmt::Display| TlsFilesError::Unusable(error.to_string());
         let expires_at = Certificate::parse(&chain[0]).map_err(|error| unusable(&error))?.not_after;
@@ -160,10 +169,19 @@ impl Current {
             ClientAuth::None => builder.with_no_client_auth(),
             ClientAuth::Requested | ClientAuth::Required => {
                 let is_optional = client_auth == ClientAuth::Requested;
-                builder.with_client_cert_verifier(verifier(files.authorities()?, is_optional, provider)?)
+                builder.with_client_cert_verifier(verifier(
+                    files.authorities()?,
+                    is_optional,
+                    is_private,
+                    Arc::clone(&provider),
+                )?)
             }
         };
-        let mut config = builder.with_single_cert(chain, key).map_err(|error| unusable(&error))?;
+        // rustls compares the key with a certificate that it can parse. Clients get the original.
+        let copy = NormalizedCertificate::of_server(&chain[0]).filter(|_| !is_private);
+        let parsable = copy.map_or_else(|| chain[0].clone(), |copy| copy.der().clone());
+        let key = CertifiedKey::from_der(vec![parsable], key, &provider).map_err(|error| unusable(&error))?.key;
+        let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key))));
         // Clients that reconnect prove their identity by a ticket, which saves most of the computation.
         config.ticketer = aws_lc_rs::Ticketer::new().map_err(|error| unusable(&error))?;
         Ok(Self { config: Arc::new(config), expires_at })
@@ -173,19 +191,31 @@ impl Current {
 fn verifier(
     authorities: RootCertStore,
     is_optional: bool,
+    is_private: bool,
     provider: Arc<CryptoProvider>,
 ) -> Result<Arc<dyn rustls::server::danger::ClientCertVerifier>, TlsFilesError> {
-    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(authorities), provider);
+    let (authorities, algorithms) = (Arc::new(authorities), provider.signature_verification_algorithms);
+    let builder = WebPkiClientVerifier::builder_with_provider(Arc::clone(&authorities), provider);
     let builder = if is_optional { builder.allow_unauthenticated() } else { builder };
-    builder.build().map_err(|error| TlsFilesError::Unusable(error.to_string()))
+    let strict = builder.build().map_err(|error| TlsFilesError::Unusable(error.to_string()))?;
+    Ok(if is_private { strict } else { Arc::new(ClientVerifier { strict, authorities, algorithms }) })
 }
 
-/// Says in other words that a client does not use TLS.
-fn explain_clear_text(error: io::Error) -> io::Error {
+/// Says in other words that a client does not use TLS, and how to replace a certificate that only Java accepts.
+fn explain_refusal(error: io::Error) -> io::Error {
     let cause = error.get_ref().and_then(<dyn Error + Send + Sync>::downcast_ref);
     match cause {
         Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
             io::Error::new(error.kind(), "the client does not use TLS")
+        }
+        Some(rustls::Error::InvalidCertificate(
+            CertificateError::BadSignature
+            | CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::Other(_),
+        )) => {
+            let advice = "if Kafka accepts the certificate, sign a new one: `openssl x509 -req -sha256 -in user.csr -CA \
+                ca.crt -CAkey ca.key` (docs/listeners.md, \"Certificates from Kafka\")";
+            io::Error::new(error.kind(), format!("{error}; {advice}"))
         }
         _ => error,
     }

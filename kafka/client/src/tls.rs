@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::{fmt, io};
 
+use odradek_security::NormalizedCertificate;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
@@ -85,12 +86,13 @@ impl Tls {
     ) -> Result<Self, InvalidTls> {
         let invalid = |error: rustls::Error| InvalidTls::Identity(error.to_string());
         let key = aws_lc_rs::default_provider().key_provider.load_private_key(key).map_err(invalid)?;
-        let identity = CertifiedKey::new(chain, key);
-        // Other errors mean that rustls cannot parse the certificate, such as one of X.509 version 1. Servers may.
-        if let Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch)) = identity.keys_match() {
+        let copy = chain.first().and_then(|own| NormalizedCertificate::of_client(own));
+        let parsable = CertifiedKey::new(copy.map_or_else(|| chain.clone(), |copy| vec![copy.der().clone()]), key);
+        // Other errors mean that rustls cannot parse the certificate. Servers may.
+        if let Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch)) = parsable.keys_match() {
             return Err(InvalidTls::Identity("the key belongs to another certificate".to_owned()));
         }
-        Ok(Self { identity: Some(Arc::new(identity)), ..self })
+        Ok(Self { identity: Some(Arc::new(CertifiedKey::new(chain, parsable.key))), ..self })
     }
 
     /// Presents no client certificate.
@@ -149,7 +151,8 @@ fn lacks_issuer(error: &rustls::Error) -> bool {
     }
 }
 
-/// The verification of rustls, with an optional check of the name. As in Java, a trusted certificate needs no issuer.
+/// The verification of rustls, with an optional check of the name. As in Java, a trusted certificate needs no issuer,
+/// and the certificates that [`NormalizedCertificate`] describes are valid.
 #[derive(Debug)]
 struct Verifier {
     tls: Tls,
@@ -166,9 +169,19 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let is_trusted = self.tls.trusted.iter().any(|trusted| trusted.as_ref() == certificate.as_ref());
-        let certificate = ParsedCertificate::try_from(certificate)?;
-        let (authorities, algorithms) = (&self.tls.authorities, self.algorithms.all);
-        match verify_server_cert_signed_by_trust_anchor(&certificate, authorities, intermediates, now, algorithms) {
+        let copy = NormalizedCertificate::of_server(certificate);
+        let certificate = ParsedCertificate::try_from(copy.as_ref().map_or(certificate, |copy| copy.der()))?;
+        let verify = |algorithms: &[&dyn SignatureVerificationAlgorithm]| {
+            verify_server_cert_signed_by_trust_anchor(
+                &certificate,
+                &self.tls.authorities,
+                intermediates,
+                now,
+                algorithms,
+            )
+        };
+        let algorithms = self.algorithms.all;
+        match copy.as_ref().map_or_else(|| verify(algorithms), |copy| copy.verify(algorithms, verify)) {
             Err(error) if !lacks_issuer(&error) => return Err(error),
             Err(_) if !is_trusted => return Err(CertificateError::UnknownIssuer.into()),
             _ => {}
@@ -185,7 +198,13 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+        let copy = NormalizedCertificate::of_server(certificate);
+        verify_tls12_signature(
+            message,
+            copy.as_ref().map_or(certificate, |copy| copy.der()),
+            signature,
+            &self.algorithms,
+        )
     }
 
     fn verify_tls13_signature(
@@ -194,7 +213,13 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        let copy = NormalizedCertificate::of_server(certificate);
+        verify_tls13_signature(
+            message,
+            copy.as_ref().map_or(certificate, |copy| copy.der()),
+            signature,
+            &self.algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -230,5 +255,30 @@ mod tests {
         assert!(verify(&valid, "other").contains("NotValidForName"));
         assert!(verify(&expired, "broker").contains("Expired"));
         assert!(verify(&self_signed(4000), "broker").contains("UnknownIssuer"));
+    }
+
+    #[test]
+    fn the_common_name_is_the_host_only_without_alternative_names_and_within_name_constraints() {
+        let mut authority = CertificateParams::default();
+        authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let permitted_subtrees = vec![rcgen::GeneralSubtree::DnsName("example".to_owned())];
+        authority.name_constraints = Some(rcgen::NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+        let authority = rcgen::CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
+        let tls = Tls::new(vec![authority.der().clone()]).unwrap();
+        let verifier = Verifier { tls, algorithms: aws_lc_rs::default_provider().signature_verification_algorithms };
+        for (common_name, alternative, host, expected) in [
+            ("a.example", None, "a.example", "Ok"),
+            ("a.example", None, "b.example", "NotValidForName"),
+            ("a.example", Some("b.example"), "a.example", "NotValidForName"),
+            ("10.0.0.1", None, "10.0.0.1", "NotValidForName"),
+            ("a.test", None, "a.test", "NameConstraintViolation"),
+        ] {
+            let mut parameters = CertificateParams::new(alternative.map(str::to_owned).as_slice()).unwrap();
+            parameters.distinguished_name.push(rcgen::DnType::CommonName, common_name);
+            let certificate = parameters.signed_by(&KeyPair::generate().unwrap(), &authority).unwrap();
+            let result =
+                verifier.verify_server_cert(certificate.der(), &[], &host.try_into().unwrap(), &[], UnixTime::now());
+            assert!(format!("{result:?}").contains(expected), "{common_name} for {host}: {result:?}");
+        }
     }
 }

@@ -2,6 +2,8 @@
 //! Reads the subject, the public key and the expiry of an X.509 certificate (RFC 5280). Verifies nothing: the TLS
 //! library has done that.
 
+pub(crate) mod normalized;
+
 use std::fmt::Write as _;
 
 use thiserror::Error;

@@ -9,4 +9,5 @@ pub mod principal_mapping;
 pub mod quota;
 pub mod sasl;
 
+pub use certificate::normalized::NormalizedCertificate;
 pub use certificate::{Certificate, InvalidCertificate};

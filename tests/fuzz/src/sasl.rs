@@ -5,12 +5,12 @@
 use std::sync::LazyLock;
 
 use arbitrary::{Result, Unstructured};
-use odradek_security::Certificate;
 use odradek_security::principal_mapping::PrincipalMapping;
 use odradek_security::sasl::{
     MIN_ITERATIONS, PasswordChecker, SaslExchange, SaslMechanism, SaslStep, ScramCredential, ScramCredentials,
     ScramMechanism, TokenSettings, TokenVerifier,
 };
+use odradek_security::{Certificate, NormalizedCertificate};
 
 use crate::edits::edit;
 
@@ -109,6 +109,11 @@ fn certificate(input: &mut Unstructured<'_>) -> Result<()> {
     match Certificate::parse(&der) {
         Ok(certificate) => drop(MAPPING.user(&certificate.subject)),
         Err(_) => assert_ne!(der, CERTIFICATE),
+    }
+    for copy in [NormalizedCertificate::of_client(&der), NormalizedCertificate::of_server(&der)].into_iter().flatten() {
+        if let (Ok(original), Ok(copy)) = (Certificate::parse(&der), Certificate::parse(copy.der())) {
+            assert_eq!(original, copy);
+        }
     }
     let mut store = include_bytes!("../../../kafka/security/testdata/key-and-certificate.jks").to_vec();
     edit(input, &mut store)?;
