@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::manifest_files;
 
-/// Namespace of resources without one, if the Cluster has none either.
+/// Namespace of resources without one, if the files do not determine that of the Cluster.
 const DEFAULT_NAMESPACE: &str = "default";
 /// Maximum length of a resource's name.
 const MAX_NAME_LENGTH: usize = 253;
@@ -66,7 +66,7 @@ impl Resources {
         }
         let of_cluster = documents.iter().find(|(_, document)| kind(document) == Some("Cluster"));
         let namespace = of_cluster.and_then(|(_, document)| document["metadata"]["namespace"].as_str());
-        let namespace = namespace.unwrap_or(DEFAULT_NAMESPACE).to_owned();
+        let namespace = namespace.or_else(|| implied_namespace(&documents)).unwrap_or(DEFAULT_NAMESPACE).to_owned();
         let mut resources = Self::default();
         let mut known = BTreeSet::new();
         for (source, mut document) in documents {
@@ -123,6 +123,19 @@ impl Resources {
         };
         self.secrets.iter().map(|found| &found.resource).find(is_wanted)
     }
+}
+
+/// The namespace in which Topics and Users expect their Cluster, if they name only one. On Kubernetes, Argo CD or
+/// `kubectl -n` gives it to the other resources.
+fn implied_namespace(documents: &[(String, Value)]) -> Option<&str> {
+    let named: BTreeSet<&str> = documents
+        .iter()
+        .filter(|(_, one)| matches!(kind(one), Some("Topic" | "User")))
+        .filter_map(|(_, one)| {
+            one["spec"]["clusterRef"]["namespace"].as_str().or(one["metadata"]["namespace"].as_str())
+        })
+        .collect();
+    named.first().copied().filter(|_| named.len() == 1)
 }
 
 /// Adds a document, or the resources in a `List`, as `kubectl get --output yaml` prints them.
@@ -221,6 +234,19 @@ mod tests {
         ] {
             let error = parse(&text).unwrap_err();
             assert!(error.starts_with(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn resources_without_a_namespace_get_the_only_one_that_others_name() {
+        let topic = |namespace: &str| TOPIC.replace("name: a", &format!("name: b, namespace: {namespace}"));
+        for (others, expected) in [
+            (topic("shop"), "shop"),
+            (topic("shop").replace("name: c", "name: c, namespace: kafka"), "kafka"),
+            (format!("{}\n---\n{}", topic("shop"), topic("bank")), "default"),
+        ] {
+            let resources = parse(&format!("{TOPIC}\n---\n{others}")).unwrap();
+            assert_eq!(resources.topics[0].resource.metadata.namespace.as_deref(), Some(expected));
         }
     }
 
