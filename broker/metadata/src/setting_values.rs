@@ -147,10 +147,15 @@ impl<'a> BrokerLayers<'a> {
                     continue;
                 }
                 let kind = synonym.kind(topic.kind);
+                let unit = match synonym.unit {
+                    3_600_000 => "in hours",
+                    60_000 => "in minutes",
+                    _ => "in milliseconds",
+                };
                 settings.push(BrokerSettingEntry {
                     name: synonym.name,
                     kind,
-                    documentation: topic.documentation(),
+                    documentation: topic.documentation().replace("in milliseconds", unit),
                     value: self.broker_setting(synonym.name, kind, &names),
                 });
             }
@@ -170,4 +175,18 @@ impl<'a> BrokerLayers<'a> {
 /// Whether a broker setting changes only with a restart.
 pub fn is_read_only(name: &str) -> bool {
     dynamic_broker_setting(name).is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_is_described_in_its_own_unit() {
+        let settings = BrokerLayers([(None, Source::Static); 4]).broker_settings();
+        for name in ["log.retention.hours", "log.retention.minutes", "log.roll.hours", "log.roll.jitter.hours"] {
+            let text = &settings.iter().find(|setting| setting.name == name).unwrap().documentation;
+            assert!(text.contains(name.rsplit('.').next().unwrap()) && !text.contains("milliseconds"), "{text}");
+        }
+    }
 }
