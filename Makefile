@@ -91,6 +91,10 @@ e2e-kind: setup-clients e2e-images ## The scenarios that kind can serve; lists t
 	$(BUILD) E2E_CLUSTER=kind E2E_KUBECONFIG= cargo_test --test scenarios \
 		--config 'target."cfg(unix)".runner = ["$(CURDIR)/tools/kind/as-root"]' -- $(ARGS)
 
+.PHONY: check-operator
+check-operator: setup-test ## 200 random histories of changes, deletions and restores against the operator; finds its planted bugs; SEEDS=0..20.
+	tools/checks/run operator $(ARGS)
+
 .PHONY: check-outages
 check-outages: setup-test ## Brokers, API server and network fail in every way we know, while clients write; ARGS=name.
 	$(DIST_BUILD)

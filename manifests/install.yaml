@@ -60,6 +60,48 @@ spec:
                     Admits Topics and Users of other namespaces. All their names in Kafka have to
                     begin with the prefixes of one entry.
                   properties:
+                    limits:
+                      description: What each of the namespaces may use.
+                      properties:
+                        consumerByteRate:
+                          description: >-
+                            Highest quota of a User for reading, in bytes per second. A User without that
+                            quota gets this one.
+                          format: int64
+                          minimum: 1
+                          type: integer
+                        controllerMutationRate:
+                          description: >-
+                            Highest quota of a User for created and deleted partitions per second. A User
+                            without that quota gets this one.
+                          format: int64
+                          minimum: 1
+                          type: integer
+                        minReplicas:
+                          description: Lowest spec.replicas of a Topic.
+                          format: int32
+                          minimum: 1
+                          type: integer
+                        partitions:
+                          description: >-
+                            Maximum number of partitions of all topics together. New Topics then need
+                            spec.partitions.
+                          format: int32
+                          minimum: 0
+                          type: integer
+                        producerByteRate:
+                          description: >-
+                            Highest quota of a User for writing, in bytes per second. A User without that
+                            quota gets this one.
+                          format: int64
+                          minimum: 1
+                          type: integer
+                        topics:
+                          description: Maximum number of topics.
+                          format: int32
+                          minimum: 0
+                          type: integer
+                      type: object
                     namespaces:
                       description: The namespaces.
                       properties:
@@ -1829,6 +1871,8 @@ spec:
           rule: "!has(oldSelf.status) || !has(oldSelf.status.topicId) || self.spec.clusterRef == oldSelf.spec.clusterRef"
         - message: topicName cannot change once the topic exists; create another Topic
           rule: "!has(oldSelf.status) || !has(oldSelf.status.topicId) || (has(self.spec.topicName) ? self.spec.topicName : self.metadata.name) == (has(oldSelf.spec.topicName) ? oldSelf.spec.topicName : oldSelf.metadata.name)"
+    selectableFields:
+    - jsonPath: .spec.topicName
     served: true
     storage: true
     subresources:
@@ -2248,7 +2292,7 @@ rules:
   verbs: [get, create, patch, delete]
 - apiGroups: [""]
   resources: [secrets]
-  verbs: [get, create, update, patch, delete]
+  verbs: [get, list, watch, create, update, patch, delete]
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, create, patch, delete]

@@ -30,6 +30,7 @@ jobs:
           - check-exactly-once-frameworks
           - check-failover
           - check-gitops
+          - check-operator
           - check-isolation
           - check-monitoring
           - check-outages

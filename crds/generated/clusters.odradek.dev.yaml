@@ -58,6 +58,48 @@ spec:
                     Admits Topics and Users of other namespaces. All their names in Kafka have to
                     begin with the prefixes of one entry.
                   properties:
+                    limits:
+                      description: What each of the namespaces may use.
+                      properties:
+                        consumerByteRate:
+                          description: >-
+                            Highest quota of a User for reading, in bytes per second. A User without that
+                            quota gets this one.
+                          format: int64
+                          minimum: 1
+                          type: integer
+                        controllerMutationRate:
+                          description: >-
+                            Highest quota of a User for created and deleted partitions per second. A User
+                            without that quota gets this one.
+                          format: int64
+                          minimum: 1
+                          type: integer
+                        minReplicas:
+                          description: Lowest spec.replicas of a Topic.
+                          format: int32
+                          minimum: 1
+                          type: integer
+                        partitions:
+                          description: >-
+                            Maximum number of partitions of all topics together. New Topics then need
+                            spec.partitions.
+                          format: int32
+                          minimum: 0
+                          type: integer
+                        producerByteRate:
+                          description: >-
+                            Highest quota of a User for writing, in bytes per second. A User without that
+                            quota gets this one.
+                          format: int64
+                          minimum: 1
+                          type: integer
+                        topics:
+                          description: Maximum number of topics.
+                          format: int32
+                          minimum: 0
+                          type: integer
+                      type: object
                     namespaces:
                       description: The namespaces.
                       properties:

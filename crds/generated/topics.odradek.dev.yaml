@@ -214,6 +214,8 @@ spec:
           rule: "!has(oldSelf.status) || !has(oldSelf.status.topicId) || self.spec.clusterRef == oldSelf.spec.clusterRef"
         - message: topicName cannot change once the topic exists; create another Topic
           rule: "!has(oldSelf.status) || !has(oldSelf.status.topicId) || (has(self.spec.topicName) ? self.spec.topicName : self.metadata.name) == (has(oldSelf.spec.topicName) ? oldSelf.spec.topicName : oldSelf.metadata.name)"
+    selectableFields:
+    - jsonPath: .spec.topicName
     served: true
     storage: true
     subresources:

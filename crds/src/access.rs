@@ -16,6 +16,39 @@ pub struct AccessRule {
     pub namespaces: AccessNamespaces,
     /// What the names have to begin with.
     pub prefixes: AccessPrefixes,
+    /// What each of the namespaces may use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<AccessLimits>,
+}
+
+/// Limits for the Topics and Users of one namespace. A missing field limits nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct AccessLimits {
+    /// Maximum number of topics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    pub topics: Option<i32>,
+    /// Maximum number of partitions of all topics together. New Topics then need spec.partitions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0))]
+    pub partitions: Option<i32>,
+    /// Lowest spec.replicas of a Topic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub min_replicas: Option<i32>,
+    /// Highest quota of a User for writing, in bytes per second. A User without that quota gets this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub producer_byte_rate: Option<i64>,
+    /// Highest quota of a User for reading, in bytes per second. A User without that quota gets this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub consumer_byte_rate: Option<i64>,
+    /// Highest quota of a User for created and deleted partitions per second. A User without that quota gets this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub controller_mutation_rate: Option<i64>,
 }
 
 /// Namespaces that a Cluster admits.

@@ -26,6 +26,7 @@ mod schema;
 pub mod security;
 pub mod template;
 pub mod topic;
+mod truncation;
 pub mod user;
 
 pub use cluster::{Cluster, ClusterSpec, ClusterStatus};

@@ -51,6 +51,13 @@ pub const ADOPT_VOLUMES_ANNOTATION: &str = "odradek.dev/adopt-volumes";
 /// Annotation of a broker's PersistentVolumeClaim and StatefulSet: the last value of [`RELEASE_VOLUME_ANNOTATION`] that has
 /// had its effect. It applies to no later volume.
 pub const RELEASED_ANNOTATION: &str = "odradek.dev/released";
+/// Annotation of a broker's Service: the operator has cordoned the broker. It leaves the cordon of an administrator alone.
+pub const CORDONED_ANNOTATION: &str = "odradek.dev/cordoned";
+/// Annotation of the bootstrap Service: the operator has throttled the replication. It leaves the throttle of an administrator alone.
+pub const THROTTLED_ANNOTATION: &str = "odradek.dev/throttled";
+/// Annotation of a Cluster. With `true`, brokers are restarted without a dry run of their next pod, for policies that admit
+/// pods only from the controllers of Kubernetes.
+pub const SKIP_DRY_RUN_ANNOTATION: &str = "odradek.dev/skip-pod-dry-run";
 /// Finalizer of resources with `deletionPolicy: Delete`.
 pub const FINALIZER: &str = "odradek.dev/deletion-policy";
 

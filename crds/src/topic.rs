@@ -28,6 +28,7 @@ use crate::schema;
     namespaced,
     status = "TopicStatus",
     derive = "PartialEq",
+    selectable = ".spec.topicName",
     doc = "A topic of a Kafka cluster managed by Odradek.",
     validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.topicId) || self.spec.clusterRef == oldSelf.spec.clusterRef").message("clusterRef cannot change once the topic exists; create another Topic"),
     validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.topicId) || (has(self.spec.topicName) ? self.spec.topicName : self.metadata.name) == (has(oldSelf.spec.topicName) ? oldSelf.spec.topicName : oldSelf.metadata.name)").message("topicName cannot change once the topic exists; create another Topic"),

@@ -137,6 +137,19 @@ pub fn cluster_manifest_with_file_systems(namespace: &str, name: &str, replicas:
     cluster_manifest(namespace, name, replicas).replace("size: 1Gi", "size: 1000Mi")
 }
 
+/// A User of a Cluster in the same namespace, without rules. `authentication` is its type.
+pub fn user_manifest(namespace: &str, name: &str, cluster: &str, authentication: &str) -> String {
+    format!(
+        r"apiVersion: odradek.dev/v1alpha1
+kind: User
+metadata: {{name: {name}, namespace: {namespace}}}
+spec:
+  clusterRef: {{name: {cluster}}}
+  authentication: {{type: {authentication}}}
+"
+    )
+}
+
 /// A Topic of a Cluster in the same namespace.
 pub fn topic_manifest(namespace: &str, name: &str, cluster: &str, partitions: u32) -> String {
     format!(

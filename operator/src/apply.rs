@@ -131,6 +131,10 @@ where
         }
     };
     check_owner(&live, ownership)?;
+    let live_json = serde_json::to_value(&live).expect("Kubernetes objects are plain JSON");
+    if covers(&live_json, &desired) {
+        return Ok((outcome, live));
+    }
     // Brokers write their Leases too, and would lose what they have written.
     let is_restored = matches!(ownership, Ownership::ControlledOrClusterId(..)) && is_orphan(&live) && kind != "Lease";
     if let Some(patch) = field_ownership_patch(live.meta(), is_restored) {
@@ -139,10 +143,6 @@ where
             api.patch(&name, &PatchParams::default(), &Patch::Merge(&patch)),
         )
         .await?;
-    }
-    let live_json = serde_json::to_value(&live).expect("Kubernetes objects are plain JSON");
-    if covers(&live_json, &desired) {
-        return Ok((outcome, live));
     }
     let before = live.resource_version();
     let after = with_timeout(

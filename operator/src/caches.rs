@@ -1,38 +1,58 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The cached resources of all watched namespaces. An operator for named namespaces has a cache for each of them, but a
-//! Topic or User may refer to a Cluster in another namespace, and conflict with one there.
+//! Topic or User may refer to a Cluster in another namespace, and conflict with one there. So a change in one namespace also
+//! triggers reconciliations in others.
 
+use std::collections::HashSet;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures::FutureExt;
 use futures::future::join_all;
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt};
 use kube::Resource;
 use kube::api::ObjectMeta;
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::{ObjectRef, Store};
 use odradek_plan::kafka::ClusterKey;
+use tokio::sync::Notify;
 use tokio::time::Instant;
+
+use crate::triggers::NamespacedName;
 
 /// How long reconciliations wait for the first lists of all namespaces after the start. A namespace that the operator
 /// may not read must not block the others.
 const FIRST_LISTS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A store, with its namespace if it has only one.
-type NamespaceStore<K> = (Option<String>, Store<DeserializeGuard<K>>);
+/// The resources of one controller.
+struct NamespaceStore<K: Resource<DynamicType = ()> + 'static> {
+    /// `None` for all namespaces.
+    namespace: Option<String>,
+    store: Store<DeserializeGuard<K>>,
+    triggered: Arc<Triggered>,
+}
+
+/// The resources that a controller has yet to queue, each at most once.
+#[derive(Default)]
+struct Triggered {
+    keys: Mutex<HashSet<NamespacedName>>,
+    added: Notify,
+}
 
 /// The cached resources of kind `K`; one store for each controller. Clones share the stores.
 #[derive(Clone)]
 pub struct Cache<K: Resource<DynamicType = ()> + 'static> {
     /// One for each watched namespace, or a single one without.
     stores: Arc<Mutex<Vec<NamespaceStore<K>>>>,
+    /// Cached resources with a change that their generation does not show, until their next reconciliation.
+    changed: Arc<Mutex<HashSet<NamespacedName>>>,
     wait_until: Instant,
 }
 
 impl<K: Resource<DynamicType = ()> + 'static> Default for Cache<K> {
     fn default() -> Self {
-        Self { stores: Arc::default(), wait_until: Instant::now() + FIRST_LISTS_TIMEOUT }
+        Self { stores: Arc::default(), changed: Arc::default(), wait_until: Instant::now() + FIRST_LISTS_TIMEOUT }
     }
 }
 
@@ -43,16 +63,52 @@ impl<K: Resource<DynamicType = ()> + 'static> fmt::Debug for Cache<K> {
 }
 
 impl<K: Resource<DynamicType = ()> + Clone + 'static> Cache<K> {
-    /// Adds the store of a controller for a namespace, or for all.
-    pub fn add(&self, store: Store<DeserializeGuard<K>>, namespace: Option<String>) {
-        self.stores.lock().unwrap_or_else(PoisonError::into_inner).push((namespace, store));
+    /// Adds the store of a controller for a namespace, or for all. Returns those of its resources that [`Self::trigger`] selects.
+    pub fn add(
+        &self,
+        store: Store<DeserializeGuard<K>>,
+        namespace: Option<String>,
+    ) -> BoxStream<'static, NamespacedName> {
+        let triggered = Arc::<Triggered>::default();
+        lock(&self.stores).push(NamespaceStore { namespace, store, triggered: Arc::clone(&triggered) });
+        let rounds = stream::unfold(triggered, |triggered| async move {
+            triggered.added.notified().await;
+            let keys = std::mem::take(&mut *lock(&triggered.keys));
+            Some((stream::iter(keys), triggered))
+        });
+        rounds.flatten().boxed()
+    }
+
+    /// Has the matching resources reconciled. `matches` must not read this cache.
+    pub fn trigger(&self, matches: impl Fn(&K) -> bool) {
+        for NamespaceStore { store, triggered, .. } in &*lock(&self.stores) {
+            for object in store.state().iter().filter(|object| object.0.as_ref().is_ok_and(&matches)) {
+                lock(&triggered.keys).insert(NamespacedName::of(object.as_ref()));
+                triggered.added.notify_one();
+            }
+        }
+    }
+
+    /// Lets the next reconciliation of a resource go before routine checks, although its status is current.
+    pub fn mark_changed(&self, key: NamespacedName) {
+        lock(&self.changed).insert(key);
+    }
+
+    /// Removes the mark of [`Self::mark_changed`]; true if there was one.
+    pub fn take_changed(&self, key: &NamespacedName) -> bool {
+        lock(&self.changed).remove(key)
+    }
+
+    /// The watched namespaces; `None` stands for all.
+    pub fn namespaces(&self) -> Vec<Option<String>> {
+        lock(&self.stores).iter().map(|one| one.namespace.clone()).collect()
     }
 
     /// Whether the cache has all resources of a namespace: it is watched, and its first list is complete.
     pub fn covers(&self, namespace: &str) -> bool {
-        let stores = self.stores.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut watching = stores.iter().filter(|(only, _)| only.as_deref().is_none_or(|only| only == namespace));
-        watching.any(|(_, store)| store.wait_until_ready().now_or_never().is_some_and(|ready| ready.is_ok()))
+        let stores = lock(&self.stores);
+        let mut watching = stores.iter().filter(|one| one.namespace.as_deref().is_none_or(|only| only == namespace));
+        watching.any(|one| one.store.wait_until_ready().now_or_never().is_some_and(|ready| ready.is_ok()))
     }
 
     /// Calls `visitor` with each resource, or with the metadata of one that cannot be deserialized.
@@ -89,7 +145,11 @@ impl<K: Resource<DynamicType = ()> + Clone + 'static> Cache<K> {
 
 impl<K: Resource<DynamicType = ()> + 'static> Cache<K> {
     fn stores(&self) -> Vec<Store<DeserializeGuard<K>>> {
-        let stores = self.stores.lock().unwrap_or_else(PoisonError::into_inner);
-        stores.iter().map(|(_, store)| store.clone()).collect()
+        let stores = lock(&self.stores);
+        stores.iter().map(|one| one.store.clone()).collect()
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

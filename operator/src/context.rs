@@ -27,6 +27,7 @@ use self::stalled_clusters::StalledClusters;
 use crate::backoff::Backoff;
 use crate::caches::Cache;
 use crate::metrics::Metrics;
+use crate::planted::Planted;
 
 /// Shared by all reconciliations.
 pub struct Context {
@@ -54,6 +55,8 @@ pub struct Context {
     pub known_users: KnownUsers,
     /// What was found out about the certificates of Clusters.
     pub certificate_checks: CertificateChecks,
+    /// Set only by tests.
+    pub planted: Planted,
     recorder: Recorder,
 }
 
@@ -84,6 +87,7 @@ impl Context {
             users: Cache::default(),
             known_users: KnownUsers::default(),
             certificate_checks: CertificateChecks::default(),
+            planted: Planted::default(),
             recorder,
         }
     }

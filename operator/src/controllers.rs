@@ -4,8 +4,8 @@
 //! Only Clusters, Topics and Users are cached, without managed fields. Other watches receive metadata only. An object
 //! that cannot be deserialized does not stop a watch.
 
+mod dependents;
 mod outages;
-mod users;
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, SelectAll};
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::Api;
 use kube::core::DeserializeGuard;
@@ -24,26 +24,32 @@ use kube::runtime::controller::{Action, ReconcileRequest, trigger_with};
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::{Config, WatchStreamExt, applier, watcher};
 use kube::{Client, Resource, ResourceExt};
-use odradek_crds::{Cluster, Topic, names};
+use odradek_crds::{Cluster, Topic, User, names};
 use odradek_plan::cluster::reference::{ClusterState, ReferencedCluster};
 use odradek_plan::kafka::ClusterKey;
-use odradek_plan::topic::status::is_reconciled;
-use odradek_plan::topic::validate::{cluster_key, is_same_topic};
+use odradek_plan::{topic as topics, user as users};
 use serde::de::DeserializeOwned;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
-use crate::cluster;
+use crate::caches::Cache;
 use crate::context::Context;
 use crate::metrics::Metrics;
 use crate::reconcile_error::ReconcileError;
-use crate::topic;
-use crate::triggers::{self, Change, ChangeTracker, NamespacedName};
-use crate::unreadable;
+use crate::triggers::{self, ChangeTracker, NamespacedName};
+use crate::{cluster, topic, unreadable, user};
 
 /// Maximum number of concurrent reconciliations of Clusters. Each makes about 20 calls and mostly waits.
 const CLUSTER_CONCURRENCY: u16 = 8;
-/// Maximum number of concurrent reconciliations of Topics. Each makes a few calls and mostly waits.
-const TOPIC_CONCURRENCY: u16 = 16;
+/// Maximum number of concurrent reconciliations of Topics, and of Users. Each makes a few calls and mostly waits.
+const CONCURRENCY: u16 = 16;
+/// How many of them may check resources that are reconciled already, as all are after a start. The other workers stay free for
+/// new and changed resources.
+const ROUTINE_CONCURRENCY: usize = 8;
+/// A routine check that finds no worker is requeued after a random time, at most this one for each cached resource. So at most 400
+/// ask each second, however many wait.
+const ROUTINE_RETRY_MS: u64 = 5;
 /// Changes within this time are handled by one reconciliation.
 const DEBOUNCE: Duration = Duration::from_millis(50);
 /// Requeue interval after an error.
@@ -95,80 +101,76 @@ impl Scope {
 
 /// Runs the controllers for Clusters, Topics and Users. Never returns.
 pub async fn run(scope: Scope, context: Arc<Context>) {
-    tokio::join!(
-        run_clusters(scope.clone(), Arc::clone(&context)),
-        run_topics(scope.clone(), Arc::clone(&context)),
-        users::run(scope, context),
-    );
+    // A task for each kind, so that thousands of Users do not delay a Topic.
+    let mut controllers = JoinSet::new();
+    controllers.spawn(run_clusters(scope.clone(), Arc::clone(&context)));
+    controllers.spawn(run_topics(scope.clone(), Arc::clone(&context)));
+    controllers.spawn(run_users(scope, context));
+    controllers.join_all().await;
 }
 
 async fn run_clusters(scope: Scope, context: Arc<Context>) {
     let client = &context.client;
-    let cleanup = Arc::clone(&context);
-    let (store, changes) = watch::<Cluster, Cluster>(&scope, client, hash_metadata, move |_, change| match change {
-        Change::Modified(key) => vec![key],
-        Change::Deleted(NamespacedName { namespace, name }) => {
-            cleanup.backoff.reset(cluster::KIND, &namespace, &name);
-            let key = ClusterKey { namespace, name };
-            cleanup.kafka.forget(&key);
-            cleanup.known_users.forget(&key);
-            cleanup.stalled_clusters.remove(&key);
-            cluster::certificates::forget(&key, &cleanup);
-            Vec::new()
-        }
-    });
-    context.clusters.add(store.clone(), scope.namespace());
-    let mut queue = SelectAll::new();
-    queue.push(changes);
+    let on_event = dependents::of_clusters(Arc::clone(&context));
+    let (store, mut queue) = watch(cluster::KIND, &scope, &context, &context.clusters, on_event);
+    queue.push(secrets(&scope, Arc::clone(&context)));
     queue.push(related::<StatefulSet>(&scope, client));
     queue.push(related::<Service>(&scope, client));
     queue.push(related::<ConfigMap>(&scope, client));
     queue.push(related::<PersistentVolumeClaim>(&scope, client));
     queue.push(related::<Pod>(&scope, client));
     queue.push(outages::changes(store.clone(), Arc::clone(&context)));
-    work(cluster::KIND, CLUSTER_CONCURRENCY, &context, store, queue, |cluster, context| {
-        Box::pin(cluster::reconcile(cluster, context))
-    })
+    work(
+        cluster::KIND,
+        CLUSTER_CONCURRENCY,
+        &context,
+        store,
+        queue,
+        |_| false,
+        |cluster, context| Box::pin(cluster::reconcile(cluster, context)),
+    )
     .await;
 }
 
 async fn run_topics(scope: Scope, context: Arc<Context>) {
-    let client = &context.client;
-    let cleanup = Arc::clone(&context);
-    let (store, changes) = watch::<Topic, Topic>(&scope, client, hash_metadata, move |topics, change| match change {
-        Change::Modified(key) => vec![key],
-        // A Topic that conflicted with the deleted one may manage the topic now.
-        Change::Deleted(key) => {
-            cleanup.backoff.reset(topic::KIND, &key.namespace, &key.name);
-            keys_where(topics, topic::has_topic_conflict)
-        }
-    });
-    context.topics.add(store.clone(), scope.namespace());
-    let topics = store.clone();
-    let affected_topics = move |clusters: &Store<Guarded<Cluster>>, change| {
-        let (Change::Modified(NamespacedName { namespace, name })
-        | Change::Deleted(NamespacedName { namespace, name })) = change;
-        let key = ClusterKey { namespace, name };
-        // Reconciled Topics are affected only by the end of their Cluster.
-        let exists = matches!(state_of(find(clusters, &key).as_deref()), ClusterState::Exists(_));
-        keys_where(&topics, |topic| {
-            topic.spec.cluster_ref.name == key.name && cluster_key(topic) == key && !(exists && is_reconciled(topic))
-        })
+    let (store, queue) =
+        watch(topic::KIND, &scope, &context, &context.topics, dependents::of_topics(Arc::clone(&context)));
+    let is_routine = |topic: &Topic| {
+        !context.topics.take_changed(&NamespacedName::of(topic)) && topics::status::is_reconciled(topic)
     };
-    let (clusters, cluster_changes) = watch::<Cluster, Topic>(&scope, client, hash_for_topics, affected_topics);
-    let mut queue = SelectAll::new();
-    queue.push(changes);
-    queue.push(cluster_changes);
-    work(topic::KIND, TOPIC_CONCURRENCY, &context, store, queue, move |topic, context| {
-        let (scope, clusters) = (scope.clone(), clusters.clone());
+    work(topic::KIND, CONCURRENCY, &context, store, queue, is_routine, move |topic, context| {
+        let scope = scope.clone();
         Box::pin(async move {
-            let cluster = referenced_cluster(&cluster_key(&topic), &scope, &clusters, &context).await;
+            let Some(cluster) = referenced_cluster(&topics::validate::cluster_key(&topic), &scope, &context).await
+            else {
+                return Ok(Action::requeue(ERROR_RETRY));
+            };
             context.topics.wait_until_ready().await;
-            let is_sibling = |other: &Topic| other.uid() != topic.uid() && is_same_topic(&topic, other);
+            let is_sibling =
+                |other: &Topic| topics::validate::is_same_topic(&topic, other) && other.uid() != topic.uid();
             topic::reconcile(&topic, &context.topics.select(is_sibling), &cluster, &context).await
         })
     })
     .await;
+}
+
+async fn run_users(scope: Scope, context: Arc<Context>) {
+    let (store, queue) =
+        watch(user::KIND, &scope, &context, &context.users, dependents::of_users(Arc::clone(&context)));
+    let revocations = user::known_users::revoke_after_deletions(Arc::clone(&context));
+    let is_routine =
+        |user: &User| !context.users.take_changed(&NamespacedName::of(user)) && users::status::is_reconciled(user);
+    let reconciliations = work(user::KIND, CONCURRENCY, &context, store, queue, is_routine, move |user, context| {
+        let scope = scope.clone();
+        Box::pin(async move {
+            let Some(cluster) = referenced_cluster(&users::validate::cluster_key(&user), &scope, &context).await else {
+                return Ok(Action::requeue(ERROR_RETRY));
+            };
+            context.users.wait_until_ready().await;
+            user::reconcile(&user, &cluster, &context).await
+        })
+    });
+    tokio::join!(reconciliations, revocations);
 }
 
 /// Reconciles the resources whose keys the queue yields, at most `concurrency` at a time. A resource that cannot be
@@ -179,6 +181,7 @@ async fn work<K>(
     context: &Arc<Context>,
     store: Store<Guarded<K>>,
     queue: SelectAll<Requests<K>>,
+    is_routine: impl Fn(&K) -> bool,
     reconcile: impl Fn(Arc<K>, Arc<Context>) -> BoxFuture<'static, Result<Action, ReconcileError>>,
 ) where
     K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
@@ -189,11 +192,19 @@ async fn work<K>(
         + Sync
         + 'static,
 {
+    let (routine, cached) = (Arc::new(Semaphore::new(ROUTINE_CONCURRENCY)), store.clone());
     let reconcile_or_report = |object: Arc<Guarded<K>>, context: Arc<Context>| -> BoxFuture<'static, _> {
         match &object.0 {
             Ok(resource) => {
+                let permit = is_routine(resource).then(|| Arc::clone(&routine).try_acquire_owned()).transpose();
+                let Ok(permit) = permit else {
+                    let longest = ROUTINE_RETRY_MS * cached.len().max(1) as u64;
+                    let wait = Duration::from_millis(triggers::hash(&Instant::now()) % longest);
+                    return Box::pin(std::future::ready(Ok(Action::requeue(wait))));
+                };
                 let reconciliation = reconcile(Arc::new(resource.clone()), Arc::clone(&context));
                 Box::pin(async move {
+                    let _permit = permit;
                     reconcile_with_metrics(kind, &context.metrics, RECONCILE_TIMEOUT, reconciliation).await
                 })
             }
@@ -216,43 +227,12 @@ async fn work<K>(
         .await;
 }
 
-/// The keys of all cached resources that match the predicate.
-fn keys_where<K>(store: &Store<Guarded<K>>, matches: impl Fn(&K) -> bool) -> Vec<NamespacedName>
-where
-    K: Resource<DynamicType = ()> + Clone + 'static,
-{
-    let objects = store.state();
-    let matching = objects.iter().filter_map(|object| object.0.as_ref().ok()).filter(|resource| matches(resource));
-    matching.map(NamespacedName::of).collect()
-}
-
-/// Hashes the properties of a Cluster on which its Topics depend.
-fn hash_for_topics(cluster: &Guarded<Cluster>) -> u64 {
-    let Ok(cluster) = &cluster.0 else { return 0 };
-    let ClusterState::Exists(state) = ClusterState::of(cluster) else { return triggers::hash(&cluster.metadata.uid) };
-    let ready = cluster.status.as_ref().and_then(|status| status.ready_replicas).unwrap_or(0);
-    triggers::hash(&(&cluster.metadata.uid, &state, ready >= state.brokers))
-}
-
-/// State of the Cluster that a Topic or User refers to. `clusters` are those whose changes trigger its reconciliation.
-/// Only an operator for named namespaces has to look for others.
-async fn referenced_cluster(
-    key: &ClusterKey,
-    scope: &Scope,
-    clusters: &Store<Guarded<Cluster>>,
-    context: &Context,
-) -> ClusterState {
-    // Before the first list is complete, each Cluster would seem to be missing.
-    if scope.covers(&key.namespace) {
-        let _ = clusters.wait_until_ready().await;
-        return state_of(find(clusters, key).as_deref());
-    }
+/// State of the Cluster that a Topic or User refers to. `None` before the first list of its own controller is complete, since each
+/// Cluster would seem to be missing.
+async fn referenced_cluster(key: &ClusterKey, scope: &Scope, context: &Context) -> Option<ClusterState> {
     context.clusters.wait_until_ready().await;
-    state_of(context.clusters.get(key).as_deref())
-}
-
-fn find(clusters: &Store<Guarded<Cluster>>, key: &ClusterKey) -> Option<Arc<Guarded<Cluster>>> {
-    clusters.get(&ObjectRef::new(&key.name).within(&key.namespace))
+    let is_known = !scope.covers(&key.namespace) || context.clusters.covers(&key.namespace);
+    is_known.then(|| state_of(context.clusters.get(key).as_deref()))
 }
 
 /// State of a Cluster in the cache. An unreadable Cluster counts as not available.
@@ -264,14 +244,15 @@ fn state_of(cluster: Option<&Guarded<Cluster>>) -> ClusterState {
     }
 }
 
-/// Watches and caches the resources of kind `K`. `keys_to_reconcile` maps each change of `relevant_hash` to the
-/// resources of kind `R` that have to be reconciled.
-fn watch<K, R>(
+/// Watches and caches the resources of kind `K`. The queue has those that have changed, and those that others trigger. `on_event`
+/// gets each event once the cache has it.
+fn watch<K>(
+    kind: &'static str,
     scope: &Scope,
-    client: &Client,
-    relevant_hash: fn(&Guarded<K>) -> u64,
-    keys_to_reconcile: impl Fn(&Store<Guarded<K>>, Change) -> Vec<NamespacedName> + Send + 'static,
-) -> (Store<Guarded<K>>, Requests<R>)
+    context: &Arc<Context>,
+    cache: &Cache<K>,
+    mut on_event: impl FnMut(&watcher::Event<Guarded<K>>) + Send + 'static,
+) -> (Store<Guarded<K>>, SelectAll<Requests<K>>)
 where
     K: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
         + Clone
@@ -280,12 +261,13 @@ where
         + Send
         + Sync
         + 'static,
-    R: Resource<DynamicType = ()> + Send + 'static,
 {
     let (store, writer) = reflector::store::<Guarded<K>>();
-    let cache = store.clone();
+    let request = |key: NamespacedName| Ok(ReconcileRequest::from(ObjectRef::new(&key.name).within(&key.namespace)));
+    let triggered = cache.add(store.clone(), scope.namespace()).map(request);
+    let (context, cache) = (Arc::clone(context), cache.clone());
     let mut tracker = ChangeTracker::default();
-    let requests = watcher(scope.api::<Guarded<K>>(client), watcher::Config::default().page_size(PAGE_SIZE))
+    let requests = watcher(scope.api::<Guarded<K>>(&context.client), watcher::Config::default().page_size(PAGE_SIZE))
         .default_backoff()
         .modify(|object| {
             // Managed fields take twice the memory of the resource and are not needed.
@@ -294,25 +276,35 @@ where
         // Updates the store before the queue, so that the reconciliation finds the change.
         .reflect(writer)
         .flat_map(move |event| {
-            let requests: Vec<_> = match event {
-                Ok(event) => tracker
-                    .changes(&event, relevant_hash)
-                    .into_iter()
-                    .flat_map(|change| keys_to_reconcile(&cache, change))
-                    .map(|key| {
-                        Ok(ReconcileRequest::from(ObjectRef::<Guarded<R>>::new(&key.name).within(&key.namespace)))
-                    })
-                    .collect(),
-                Err(error) => vec![Err(error)],
+            let event = match event {
+                Ok(event) => event,
+                Err(error) => return stream::iter(vec![Err(error)]),
             };
+            on_event(&event);
+            let mut requests = Vec::new();
+            for change in tracker.changes(&event, |object| triggers::hash_metadata(object.meta())) {
+                if change.after.is_none() {
+                    context.backoff.reset(kind, &change.key.namespace, &change.key.name);
+                    cache.take_changed(&change.key);
+                    continue;
+                }
+                if change.before.is_some() {
+                    cache.mark_changed(change.key.clone());
+                }
+                requests.push(request(change.key));
+            }
             stream::iter(requests)
         });
-    (store, requests.boxed())
+    (store, stream::select_all([requests.boxed(), triggered.boxed()]))
 }
 
-/// Hashes the changes that the reconciliation of the resource itself depends on.
-fn hash_metadata<K: Resource>(object: &Guarded<K>) -> u64 {
-    triggers::hash_metadata(object.meta())
+/// Watches the metadata of all Secrets, since those with passwords or CAs of the user have no label. Caches nothing, and yields
+/// only the errors of the watch.
+fn secrets(scope: &Scope, context: Arc<Context>) -> Requests<Cluster> {
+    let config = watcher::Config::default().page_size(PAGE_SIZE).fields("type!=helm.sh/release.v1");
+    let events = watcher(scope.api::<PartialObjectMeta<Secret>>(&context.client), config).default_backoff();
+    let errors = events.map(move |event| event.map(|event| dependents::of_secrets(&event, &context)).err().map(Err));
+    errors.filter_map(std::future::ready).boxed()
 }
 
 /// Watches the metadata of objects that have a Cluster's label.

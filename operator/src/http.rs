@@ -2,7 +2,7 @@
 //! The operator's HTTP server, with `/livez`, `/readyz` and `/metrics`.
 
 use std::convert::Infallible;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,13 +14,13 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
 use tracing::{debug, info};
 
 use crate::metrics::Metrics;
 
-/// Maximum number of connections, for the kubelet's probes and a few scrapers.
-const MAX_CONNECTIONS: usize = 32;
+/// Maximum number of connections. The kubelet's probes and a few scrapers need ten. Each may hold a response with all metrics.
+const MAX_CONNECTIONS: usize = 64;
 /// Timeout for the headers of a request.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum lifetime of a connection.
@@ -53,21 +53,28 @@ pub async fn bind(address: SocketAddr) -> anyhow::Result<TcpListener> {
     Ok(listener)
 }
 
-/// Serves requests. Never returns.
+/// Serves requests. Never returns. If there are too many connections, the address with the most loses its oldest one, so that no
+/// client can keep the probes out.
 pub async fn serve(listener: TcpListener, health: Health, metrics: Metrics) {
-    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    // The oldest first.
+    let mut connections: Vec<(IpAddr, JoinHandle<()>)> = Vec::new();
     loop {
-        let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
+        let (stream, client) = match listener.accept().await {
+            Ok(accepted) => accepted,
             Err(error) => {
                 debug!(%error, "cannot accept an HTTP connection; retrying");
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             }
         };
+        connections.retain(|(_, task)| !task.is_finished());
+        if connections.len() == MAX_CONNECTIONS {
+            let held = |at: &usize| connections.iter().filter(|(address, _)| *address == connections[*at].0).count();
+            let displaced = (0..MAX_CONNECTIONS).rev().max_by_key(held).unwrap_or_default();
+            connections.remove(displaced).1.abort();
+        }
         let (health, metrics) = (health.clone(), metrics.clone());
-        tokio::spawn(async move {
+        let task = tokio::spawn(async move {
             let service = service_fn(move |request: Request<Incoming>| {
                 let response = respond(&request, &health, &metrics);
                 async move { Ok::<_, Infallible>(response) }
@@ -80,8 +87,8 @@ pub async fn serve(listener: TcpListener, health: Health, metrics: Metrics) {
             if let Ok(Err(error)) = tokio::time::timeout(CONNECTION_TIMEOUT, connection).await {
                 debug!(%error, "HTTP connection failed");
             }
-            drop(permit);
         });
+        connections.push((client.ip(), task));
     }
 }
 
@@ -102,4 +109,32 @@ fn respond(request: &Request<Incoming>, health: &Health, metrics: &Metrics) -> R
         );
     }
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpStream;
+
+    use super::*;
+
+    async fn is_served(stream: &mut TcpStream) -> bool {
+        stream.write_all(b"GET /livez HTTP/1.1\r\nhost: operator\r\n\r\n").await.is_ok()
+            && stream.read(&mut [0; 512]).await.is_ok_and(|bytes| bytes > 0)
+    }
+
+    #[tokio::test]
+    async fn a_new_connection_displaces_the_oldest_one() {
+        let listener = bind((Ipv4Addr::LOCALHOST, 0).into()).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(serve(listener, Health::default(), Metrics::default()));
+        let mut held = Vec::new();
+        for _ in 0..=MAX_CONNECTIONS {
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            assert!(is_served(&mut stream).await);
+            held.push(stream);
+        }
+        assert!(!is_served(&mut held[0]).await);
+        assert!(is_served(&mut held[MAX_CONNECTIONS - 1]).await, "it has waited until all others timed out");
+    }
 }

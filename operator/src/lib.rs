@@ -17,6 +17,7 @@ pub mod http;
 pub mod live_cluster;
 pub mod metrics;
 pub mod options;
+pub mod planted;
 mod random;
 pub mod reconcile_error;
 pub mod resource_writes;

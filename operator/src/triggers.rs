@@ -26,55 +26,55 @@ impl NamespacedName {
     }
 }
 
-/// A relevant change.
+/// A change of the relevant fields of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
-    /// The object was created, or its relevant fields have changed.
-    Modified(NamespacedName),
-    /// The object was deleted.
-    Deleted(NamespacedName),
+pub struct Change<V> {
+    pub key: NamespacedName,
+    /// `None` if the object is new, or in the first list.
+    pub before: Option<V>,
+    /// `None` if the object was deleted.
+    pub after: Option<V>,
 }
 
-/// Detects relevant changes by comparing hashes of the relevant fields.
-#[derive(Debug, Default)]
-pub struct ChangeTracker {
-    last: HashMap<NamespacedName, u64>,
-    /// Hashes of the objects listed so far, while the watch lists all objects again.
-    listed: HashMap<NamespacedName, u64>,
+/// Detects changes of `V`: the relevant fields of each object, or their hash.
+#[derive(Debug)]
+pub struct ChangeTracker<V> {
+    last: HashMap<NamespacedName, V>,
+    /// The objects listed so far, while the watch lists all objects again.
+    listed: HashMap<NamespacedName, V>,
 }
 
-impl ChangeTracker {
-    /// Returns the relevant changes of an event. `relevant_hash` hashes the relevant fields of an object.
-    pub fn changes<K: ResourceExt>(&mut self, event: &Event<K>, relevant_hash: impl Fn(&K) -> u64) -> Vec<Change> {
+impl<V> Default for ChangeTracker<V> {
+    fn default() -> Self {
+        Self { last: HashMap::new(), listed: HashMap::new() }
+    }
+}
+
+impl<V: Clone + PartialEq> ChangeTracker<V> {
+    /// Returns the relevant changes of an event.
+    pub fn changes<K: ResourceExt>(&mut self, event: &Event<K>, relevant: impl Fn(&K) -> V) -> Vec<Change<V>> {
+        let mut changes = Vec::new();
         match event {
-            Event::Init => {
-                self.listed.clear();
-                Vec::new()
-            }
-            Event::InitApply(object) => {
-                self.listed.insert(NamespacedName::of(object), relevant_hash(object));
-                Vec::new()
-            }
+            Event::Init => self.listed.clear(),
+            Event::InitApply(object) => drop(self.listed.insert(NamespacedName::of(object), relevant(object))),
             Event::InitDone => {
-                let previous = std::mem::replace(&mut self.last, std::mem::take(&mut self.listed));
-                let modified = self.last.iter().filter(|(key, hash)| previous.get(key) != Some(hash));
-                let deleted = previous.keys().filter(|key| !self.last.contains_key(key));
-                let modified = modified.map(|(key, _)| Change::Modified(key.clone()));
-                modified.chain(deleted.cloned().map(Change::Deleted)).collect()
+                let mut previous = std::mem::replace(&mut self.last, std::mem::take(&mut self.listed));
+                for (key, after) in &self.last {
+                    changes.push(Change { key: key.clone(), before: previous.remove(key), after: Some(after.clone()) });
+                }
+                changes.extend(previous.into_iter().map(|(key, last)| Change { key, before: Some(last), after: None }));
             }
             Event::Apply(object) => {
-                let (key, hash) = (NamespacedName::of(object), relevant_hash(object));
-                if self.last.insert(key.clone(), hash) == Some(hash) {
-                    return Vec::new();
-                }
-                vec![Change::Modified(key)]
+                let (key, after) = (NamespacedName::of(object), relevant(object));
+                changes.push(Change { before: self.last.insert(key.clone(), after.clone()), key, after: Some(after) });
             }
             Event::Delete(object) => {
-                let deleted = NamespacedName::of(object);
-                self.last.remove(&deleted);
-                vec![Change::Deleted(deleted)]
+                let key = NamespacedName::of(object);
+                changes.push(Change { before: self.last.remove(&key), key, after: None });
             }
         }
+        changes.retain(|change| change.before != change.after);
+        changes
     }
 }
 
@@ -116,14 +116,11 @@ mod tests {
         }
     }
 
-    fn feed(tracker: &mut ChangeTracker, event: &Event<ConfigMap>) -> Vec<String> {
+    fn feed(tracker: &mut ChangeTracker<u64>, event: &Event<ConfigMap>) -> Vec<String> {
         let changes = tracker.changes(event, |object| hash_metadata(&object.metadata));
         changes
             .into_iter()
-            .map(|change| match change {
-                Change::Modified(key) => format!("modified {}", key.name),
-                Change::Deleted(key) => format!("deleted {}", key.name),
-            })
+            .map(|change| format!("{} {}", change.after.map_or("deleted", |_| "modified"), change.key.name))
             .collect()
     }
 

@@ -95,6 +95,7 @@ const SCENARIOS: &[Scenario] = scenarios![
     LocalNodes Long default_clients::default_clients_hardly_notice_killed_brokers,
     LocalNodes Long killed_broker::a_repeatedly_killed_broker_returns_soon,
     LocalNodes Long new_authority::clients_survive_another_authority,
+    LocalNodes Long new_authority::a_certificate_works_while_both_authorities_are_replaced,
     LocalNodes Long placement::brokers_run_where_and_how_the_spec_says,
     IgnoredPolicies Long listener_options::listeners_have_their_certificates_ports_and_peers,
     LocalNodes Long settings::settings_change_while_the_brokers_run,

@@ -16,18 +16,41 @@ const NAMESPACE: &str = "many";
 const HEALTHY: &str = "healthy";
 const FAILING: usize = 199;
 const RESOURCES: usize = 2000;
-/// Timeout until all resources are ready, which takes nine minutes on two cores, most of it in the API server.
+/// Timeout of a phase. Each takes a few minutes at most on two cores, most of it in the API server.
 const TIMEOUT: Duration = Duration::from_mins(20);
+/// Time from the creation of their Cluster until all Topics and Users are ready.
+const ALL_READY_GOAL: Duration = Duration::from_mins(1);
 /// Time until a new Topic is ready.
-const NEW_TOPIC_GOAL: Duration = Duration::from_secs(5);
+const NEW_TOPIC_GOAL: Duration = Duration::from_secs(2);
+/// A list of all Topics or Users costs the API server and kubectl about a second.
+const LIST_INTERVAL: Duration = Duration::from_secs(5);
 /// The limit in the chart's values.
 const MAX_MEMORY_KIB: u64 = 128 * 1024;
 
 pub(crate) async fn failing_clusters_delay_no_other(cluster: &Cluster) -> Result<()> {
     cluster.apply(&product::namespace_manifest(NAMESPACE)).await?;
+    let begun = Instant::now();
+    let mut manifests = String::new();
+    for number in 0..RESOURCES {
+        writeln!(manifests, "{}---", product::topic_manifest(NAMESPACE, &format!("t-{number}"), HEALTHY, 1))?;
+        writeln!(
+            manifests,
+            "{}---",
+            product::user_manifest(NAMESPACE, &format!("u-{number}"), HEALTHY, "scram-sha-512")
+        )?;
+    }
+    apply_all(cluster, &manifests).await?;
+    wait_for_all(cluster, "False").await?;
+    println!("  {RESOURCES} Topics and {RESOURCES} Users wait for their Cluster after {:.0?}", begun.elapsed());
+
+    let begun = Instant::now();
     let listener = "listeners:\n  - {name: scram, port: 9093, type: internal, authentication: {type: scram-sha-512}}";
     cluster.apply(&product::cluster_manifest(NAMESPACE, HEALTHY, 1).replace("listeners:", listener)).await?;
-    product::wait_for_condition(cluster, NAMESPACE, "clusters.odradek.dev", HEALTHY, "Ready", "True").await?;
+    wait_for_all(cluster, "True").await?;
+    println!("  all are ready {:.0?} after the creation of their Cluster", begun.elapsed());
+    goals::check("the time until all resources are ready", begun.elapsed(), ALL_READY_GOAL)?;
+    count_writes(cluster).await?;
+
     let begun = Instant::now();
     let mut manifests = String::new();
     for number in 0..FAILING {
@@ -35,27 +58,8 @@ pub(crate) async fn failing_clusters_delay_no_other(cluster: &Cluster) -> Result
         write!(manifests, "{manifest}  template: {{pod: {{nodeSelector: {{disk: none}}}}}}\n---\n")?;
     }
     apply_all(cluster, &manifests).await?;
-    let mut manifests = String::new();
-    for number in 0..RESOURCES {
-        writeln!(manifests, "{}---", product::topic_manifest(NAMESPACE, &format!("t-{number}"), HEALTHY, 1))?;
-        write!(
-            manifests,
-            "apiVersion: odradek.dev/v1alpha1\nkind: User\nmetadata: {{name: u-{number}, namespace: {NAMESPACE}}}\n\
-             spec: {{clusterRef: {{name: {HEALTHY}}}, authentication: {{type: scram-sha-512}}}}\n---\n"
-        )?;
-    }
-    apply_all(cluster, &manifests).await?;
-    for kind in ["topics.odradek.dev", "users.odradek.dev"] {
-        until(&format!("all {kind} are ready"), TIMEOUT, async || {
-            let ready = "jsonpath={.items[*].status.conditions[?(@.type==\"Ready\")].status}";
-            let ready = cluster.kubectl(["get", kind, "-n", NAMESPACE, "-o", ready]).await?;
-            let count = ready.split_whitespace().filter(|status| *status == "True").count();
-            ensure!(count == RESOURCES, "{count} of {RESOURCES}");
-            Ok(())
-        })
-        .await?;
-    }
-    println!("  all resources are ready after {:.0} s", begun.elapsed().as_secs_f64());
+    wait_for(cluster, "clusters.odradek.dev", "False", FAILING).await?;
+    println!("  {FAILING} Clusters that cannot be scheduled have their status after {:.0?}", begun.elapsed());
 
     for number in 0..5 {
         let took = time_for_a_new_topic(cluster, &format!("new-{number}")).await?;
@@ -63,11 +67,60 @@ pub(crate) async fn failing_clusters_delay_no_other(cluster: &Cluster) -> Result
     }
     check_memory(cluster).await?;
 
-    // A new operator lists all resources at once, and reconciles them before a new one.
+    // A new operator checks all resources, and a new one must not wait for that.
     product::restart_operator(cluster).await?;
     println!("  after a restart of the operator:");
-    time_for_a_new_topic(cluster, "after-restart").await?;
+    goals::check("the time for a new Topic", time_for_a_new_topic(cluster, "after-restart").await?, NEW_TOPIC_GOAL)?;
     check_memory(cluster).await
+}
+
+/// Waits until the condition `Ready` of all Topics and Users has this status.
+async fn wait_for_all(cluster: &Cluster, status: &str) -> Result<()> {
+    wait_for(cluster, "topics.odradek.dev", status, RESOURCES).await?;
+    wait_for(cluster, "users.odradek.dev", status, RESOURCES).await
+}
+
+async fn wait_for(cluster: &Cluster, kind: &str, status: &str, expected: usize) -> Result<()> {
+    until(&format!("Ready of {expected} {kind} is {status}"), TIMEOUT, async || {
+        let ready = "jsonpath={.items[*].status.conditions[?(@.type==\"Ready\")].status}";
+        let ready = cluster.kubectl(["get", kind, "-n", NAMESPACE, "-o", ready]).await?;
+        let count = ready.split_whitespace().filter(|found| *found == status).count();
+        if count < expected {
+            tokio::time::sleep(LIST_INTERVAL).await;
+        }
+        ensure!(count >= expected, "only {count}");
+        Ok(())
+    })
+    .await
+}
+
+/// Prints how often the operator writes for a new Topic, and for a new User.
+async fn count_writes(cluster: &Cluster) -> Result<()> {
+    let so_far = async || {
+        let metrics = cluster.kubectl(["get", "--raw", "/metrics"]).await?;
+        let has = |line: &str, label: &str, values: &[&str]| {
+            values.iter().any(|value| line.contains(&format!(",{label}=\"{value}\"")))
+        };
+        let writes = metrics.lines().filter(|line| {
+            line.starts_with("apiserver_request_total{")
+                && has(line, "resource", &["topics", "users", "secrets", "events"])
+                && has(line, "verb", &["POST", "PUT", "PATCH", "APPLY"])
+        });
+        writes.map(|line| Ok(line.rsplit(' ').next().unwrap_or_default().parse::<u64>()?)).sum::<Result<u64>>()
+    };
+    for (kind, manifest, goal) in [
+        ("topics.odradek.dev", product::topic_manifest(NAMESPACE, "counted", HEALTHY, 1), 1),
+        ("users.odradek.dev", product::user_manifest(NAMESPACE, "counted", HEALTHY, "scram-sha-512"), 3),
+    ] {
+        let before = so_far().await?;
+        apply_all(cluster, &manifest).await?;
+        product::wait_for_condition(cluster, NAMESPACE, kind, "counted", "Ready", "True").await?;
+        // One of them is the creation.
+        let writes = so_far().await? - before - 1;
+        println!("  writes for one of {kind}: {writes}");
+        goals::check("the number of writes", writes, goal)?;
+    }
+    Ok(())
 }
 
 async fn time_for_a_new_topic(cluster: &Cluster, name: &str) -> Result<Duration> {

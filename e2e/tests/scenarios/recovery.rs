@@ -18,13 +18,29 @@ const KIND: &str = "clusters.odradek.dev";
 const NAME: &str = "demo";
 const TOPIC: &str = "orders";
 const SECOND_TOPIC: &str = "payments";
+const LOGINS_TOPIC: &str = "logins";
+/// Each has the name of its type.
+const USERS: [&str; 4] = ["scram-sha-512", "scram-sha-256", "tls", "oauth"];
+const SECURED_LISTENERS: &str =
+    "  - {name: sha512, port: 9093, type: internal, tls: true, authentication: {type: scram-sha-512}}
+  - {name: sha256, port: 9094, type: internal, authentication: {type: scram-sha-256}}
+  - {name: mtls, port: 9095, type: internal, tls: true, authentication: {type: tls}}
+";
 const BROKERS: i32 = 3;
 const BACKUP: &str = "What to back up";
 const RESTORE: &str = "A new Kubernetes cluster with the old volumes";
 
 pub(crate) async fn records_outlive_the_kubernetes_cluster(cluster: &Cluster) -> Result<()> {
     let namespace = "new-kubernetes";
-    create(cluster, namespace, &[TOPIC, SECOND_TOPIC]).await?;
+    create(cluster, namespace, &[TOPIC, SECOND_TOPIC, LOGINS_TOPIC], SECURED_LISTENERS).await?;
+    let mut old_logins = Vec::new();
+    for user in USERS {
+        cluster.apply(&product::user_manifest(namespace, user, NAME, user)).await?;
+        let ready = product::wait_for_condition(cluster, namespace, "users.odradek.dev", user, "Ready", "True").await?;
+        if !ready["status"]["secret"].is_null() {
+            old_logins.push((user, Clients::of_user(cluster, namespace, user).await?));
+        }
+    }
     let commands = DocumentedCommands::new(cluster, "recovery.md", namespace).await?;
     let clients = Clients::new(cluster, &product::bootstrap(namespace, NAME)).await?;
     let identity = product::object(cluster, namespace, KIND, NAME).await?["status"]["clusterId"].clone();
@@ -36,6 +52,13 @@ pub(crate) async fn records_outlive_the_kubernetes_cluster(cluster: &Cluster) ->
             history::check_log(&read_log(&clients, topic).await?, acknowledged)?;
             println!("  {topic}: {} records acknowledged, none lost", acknowledged.len());
         }
+        for user in USERS {
+            product::wait_for_condition(cluster, namespace, "users.odradek.dev", user, "Ready", "True").await?;
+        }
+        for (user, clients) in &old_logins {
+            clients.produce_with_kcat(LOGINS_TOPIC, &[(*user).to_owned()]).await.context(*user)?;
+            println!("  {user}: a client logs in with the files from before the backup");
+        }
         Ok(())
     };
     commands.run(BACKUP, 0).await?;
@@ -44,6 +67,7 @@ pub(crate) async fn records_outlive_the_kubernetes_cluster(cluster: &Cluster) ->
     let first = lose_control_plane_under_load(cluster, namespace, &clients, TOPIC).await?;
     let begun = Instant::now();
     commands.run(RESTORE, 0).await?;
+    commands.run(RESTORE, 1).await?;
     check(&[(TOPIC, &first)]).await?;
     println!("  with a backup of the claims, recovered after {:.1} s", begun.elapsed().as_secs_f64());
 
@@ -58,11 +82,12 @@ pub(crate) async fn records_outlive_the_kubernetes_cluster(cluster: &Cluster) ->
         "kubectl patch --local -f volumes.yaml --type merge -o json -p '{\"spec\": {\"claimRef\": null}}' | kubectl apply -f -\n",
         claims.join("---\n")
     );
-    commands.run_text(&format!("{restore}kubectl apply -f claims.yaml -f secrets.yaml -f resources.yaml")).await?;
+    commands.run_text(&format!("{restore}kubectl apply -f claims.yaml")).await?;
+    commands.run(RESTORE, 1).await?;
     let stalled = product::wait_for_condition(cluster, namespace, KIND, NAME, "Stalled", "True").await?;
     let (_, reason, message) = product::condition(&stalled, "Stalled").context("no condition")?;
     ensure!(reason == "VolumesFound" && message.contains("odradek.dev/adopt-volumes=true"), "{reason}: {message}");
-    commands.run(RESTORE, 1).await?;
+    commands.run(RESTORE, 2).await?;
     check(&[(TOPIC, &first), (SECOND_TOPIC, &second)]).await?;
     println!("  without one, recovered after {:.1} s", begun.elapsed().as_secs_f64());
     clients.produce_with_kcat(TOPIC, &["after the recovery".to_owned()]).await
@@ -86,7 +111,7 @@ async fn lose_control_plane_under_load(
 
 pub(crate) async fn brokers_go_on_after_a_restore_without_owners(cluster: &Cluster) -> Result<()> {
     let namespace = "without-owners";
-    create(cluster, namespace, &[TOPIC]).await?;
+    create(cluster, namespace, &[TOPIC], "").await?;
     let clients = Clients::new(cluster, &product::bootstrap(namespace, NAME)).await?;
     let mut load = Load::start(&clients, TOPIC, 100).await?;
     load.wait_for(500).await?;
@@ -115,9 +140,10 @@ pub(crate) async fn brokers_go_on_after_a_restore_without_owners(cluster: &Clust
     Ok(())
 }
 
-async fn create(cluster: &Cluster, namespace: &str, topics: &[&str]) -> Result<()> {
+async fn create(cluster: &Cluster, namespace: &str, topics: &[&str], more_listeners: &str) -> Result<()> {
     cluster.apply(&product::namespace_manifest(namespace)).await?;
-    cluster.apply(&product::cluster_manifest(namespace, NAME, BROKERS as u32)).await?;
+    let manifest = product::cluster_manifest(namespace, NAME, BROKERS as u32);
+    cluster.apply(&manifest.replace("  storage:", &format!("{more_listeners}  storage:"))).await?;
     product::wait_for_condition(cluster, namespace, KIND, NAME, "Ready", "True").await?;
     for name in topics {
         let topic = product::topic_manifest(namespace, name, NAME, 6);

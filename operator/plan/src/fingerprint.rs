@@ -40,6 +40,15 @@ fn write(value: &Value, out: &mut impl FnMut(&[u8])) {
     }
 }
 
+/// The value of an annotation, in a form that fits into a field of the status and differs for different values.
+pub(crate) fn shortened(request: &str, max_length: usize) -> String {
+    if request.chars().count() <= max_length {
+        return request.to_owned();
+    }
+    let start: String = request.chars().take(max_length / 2).collect();
+    format!("{start}…{}", of(&request.into()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

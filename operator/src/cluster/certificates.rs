@@ -2,8 +2,8 @@
 //! Reads and writes the Secrets with the certificates of a Cluster. `odradek_plan::cluster::certificates` decides what
 //! they contain.
 //!
-//! Secrets are neither listed nor watched, so that the operator needs no right to do so. They are read by name, and
-//! only now and then: of a Cluster with 200 brokers there are more than 200.
+//! Secrets are not cached. They are read by name, after a change and now and then: of a Cluster with 200 brokers there are more
+//! than 200.
 
 use std::collections::BTreeMap;
 
@@ -11,19 +11,27 @@ use futures::{StreamExt, TryStreamExt, stream};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, PostParams};
 use kube::{Resource, ResourceExt};
+use odradek_crds::user::AuthenticationType;
 use odradek_crds::{Cluster, names};
 use odradek_plan::OPERATOR;
+use odradek_plan::certificates::Certificate;
 use odradek_plan::cluster::ObservedCluster;
 use odradek_plan::cluster::certificates::{self, CertificateState};
 use odradek_plan::cluster::pod::{self, PodState};
 use odradek_plan::cluster::status::PhaseFailure;
 use odradek_plan::cluster::validate::Broker;
 use odradek_plan::kafka::ClusterKey;
+use odradek_plan::user::certificate::dependent_on;
+use odradek_plan::user::validate::cluster_key;
 
 use super::objects::{Writer, call_failure};
 use super::{CONCURRENT_CALLS, key};
 use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
+use crate::planted::PlantedBug;
+
+/// Maximum number of Users in a message. One is enough to keep a CA, so the Secrets of further ones are not read.
+const MAX_NAMED_USERS: usize = 10;
 
 /// Forgets a deleted Cluster, or lets the next reconciliation read its Secrets again.
 pub fn forget(cluster: &ClusterKey, context: &Context) {
@@ -69,7 +77,20 @@ impl Writer<'_> {
             .collect();
         let found: Vec<_> = stream::iter(reads).buffered(CONCURRENT_CALLS).try_collect().await.map_err(call_failure)?;
         let found: BTreeMap<String, Secret> = found.into_iter().flatten().collect();
-        let mut plan = certificates::plan(self.valid, observed, &found, Context::now().0);
+        let now = Context::now().0;
+        let mut plan = certificates::plan(self.valid, observed, &found, now);
+        if !plan.dropped_for_clients.is_empty() && !self.context.planted.has(PlantedBug::ClientsCaDroppedAtOnce) {
+            let (users, clients) = self.dependent_users(&plan.dropped_for_clients).await?;
+            plan = certificates::plan_with_clients(self.valid, observed, &found, &clients, now);
+            if plan.dropped_for_clients.is_empty() {
+                plan.state.replacement = Some(format!(
+                    "the former key of the clients-ca stays trusted until these Users have had a new certificate for five \
+                     minutes, or are deleted: {}{}",
+                    users.join(", "),
+                    if users.len() == MAX_NAMED_USERS { ", and perhaps more" } else { "" }
+                ));
+            }
+        }
         for secret in found.values() {
             plan.state.record_copies(secret);
         }
@@ -83,6 +104,38 @@ impl Writer<'_> {
             plan.state.record_copies(secret);
         }
         Ok(plan.state)
+    }
+
+    /// The first Users whose clients still need one of these CAs, and their certificates.
+    async fn dependent_users(
+        &self,
+        authorities: &[Certificate],
+    ) -> Result<(Vec<String>, Vec<Vec<Certificate>>), PhaseFailure> {
+        let (cluster, context) = (key(self.cluster), self.context);
+        context.users.wait_until_ready().await;
+        let mut users = context.users.select(|user| {
+            let username = user.status.as_ref().and_then(|status| status.username.as_ref());
+            // A restored User has its certificate before its status, and a paused one after a change of its type.
+            let is_signed = user.spec.authentication.type_ == AuthenticationType::Tls;
+            (is_signed || username.is_some_and(|name| name.starts_with("CN="))) && cluster_key(user) == cluster
+        });
+        users.sort_by_cached_key(|user| (user.namespace(), user.name_any()));
+        let (mut names, mut chains) = (Vec::new(), Vec::new());
+        for user in users {
+            let (namespace, name) = (user.namespace().unwrap_or_default(), user.name_any());
+            let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &namespace);
+            let secret =
+                with_timeout(format!("get Secret {name}"), secrets.get_opt(&name)).await.map_err(call_failure)?;
+            let Some(chain) = secret.and_then(|secret| dependent_on(authorities, &secret, Context::now().0)) else {
+                continue;
+            };
+            names.push(format!("{namespace}/{name}"));
+            chains.push(chain);
+            if names.len() == MAX_NAMED_USERS {
+                break;
+            }
+        }
+        Ok((names, chains))
     }
 
     /// Creates a Secret, or replaces the one with this resource version.

@@ -12,7 +12,8 @@ use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, DeletionPolicy, names};
-use odradek_plan::cluster::status;
+use odradek_plan::cluster::deletion::{self, Deletion};
+use odradek_plan::cluster::status::{self, PhaseFailure};
 use serde_json::json;
 use tracing::info;
 
@@ -23,14 +24,6 @@ use crate::resource_writes;
 
 /// Page size for listing pods, which bounds the memory in namespaces with many pods.
 const PODS_AT_ONCE: u32 = 200;
-
-/// Why a deletion is not complete.
-struct PendingDeletion {
-    /// Reason for the condition.
-    reason: &'static str,
-    /// Message for the condition.
-    message: String,
-}
 
 /// Adds the finalizer if the policy is `Delete`, and removes it otherwise.
 pub async fn sync_finalizer(cluster: &Cluster, context: &Context) -> Result<(), ReconcileError> {
@@ -49,10 +42,8 @@ pub async fn finalize(cluster: &Cluster, context: &Context) -> Result<Action, Re
     if !cluster.finalizers().iter().any(|finalizer| finalizer == names::FINALIZER) {
         return Ok(Action::await_change());
     }
-    if cluster.deletion_policy() == DeletionPolicy::Delete
-        && let Some(wait) = delete_data(cluster, &namespace, &name, context).await?
-    {
-        let status = status::deleting_status(cluster, wait.reason, wait.message, &Context::now());
+    if let Some(wait) = delete_data(cluster, &namespace, &name, context).await? {
+        let status = status::deleting_status(cluster, wait, &Context::now());
         if super::write_status(cluster, status, context).await? {
             context.backoff.reset(super::KIND, &namespace, &name);
         }
@@ -69,10 +60,27 @@ async fn delete_data(
     namespace: &str,
     name: &str,
     context: &Context,
-) -> Result<Option<PendingDeletion>, ReconcileError> {
+) -> Result<Option<PhaseFailure>, ReconcileError> {
     let stateful_sets: Api<StatefulSet> = Api::namespaced(context.client.clone(), namespace);
     let labelled = ListParams::default().labels(&format!("{}={name}", names::CLUSTER_LABEL));
     let found = with_timeout("list StatefulSets", stateful_sets.list_metadata(&labelled)).await?;
+    let claims = own_claims(cluster, namespace, &labelled, context).await?;
+    match deletion::of_cluster(
+        cluster,
+        &found.items,
+        claims.iter().any(|claim| claim.metadata.deletion_timestamp.is_none()),
+    ) {
+        Deletion::Delete => {}
+        Deletion::Wait(wait) => return Ok(Some(wait)),
+        Deletion::Keep(reason) => {
+            let note = format!("kept the volumes, since {reason}");
+            info!(cluster = name, namespace, "{note}");
+            context
+                .publish_event(&cluster.object_ref(&()), None, EventType::Normal, "KeptVolume", "Delete", note)
+                .await;
+            return Ok(None);
+        }
+    }
     let is_ours = |live: &&PartialObjectMeta<StatefulSet>| {
         live.owner_references().iter().any(|owner| Some(&owner.uid) == cluster.metadata.uid.as_ref())
     };
@@ -82,7 +90,8 @@ async fn delete_data(
         delete_with(&stateful_sets, live.meta(), DeleteParams::foreground()).await?;
     }
     if let Some(first) = ours.first() {
-        return Ok(Some(PendingDeletion {
+        return Ok(Some(PhaseFailure {
+            stalled: false,
             reason: "StoppingBrokers",
             message: format!(
                 "waiting until {} StatefulSet(s) and their pods are deleted, such as {}",
@@ -91,7 +100,7 @@ async fn delete_data(
             ),
         }));
     }
-    let wait = delete_volumes(cluster, namespace, name, context).await?;
+    let wait = delete_volumes(cluster, &claims, namespace, name, context).await?;
     if wait.is_none() {
         release_lease(cluster, namespace, name, context).await?;
         super::certificates::release_authorities(cluster, context).await?;
@@ -124,29 +133,36 @@ async fn release_lease(
     Ok(())
 }
 
+/// The claims with the data of the Cluster.
+async fn own_claims(
+    cluster: &Cluster,
+    namespace: &str,
+    labelled: &ListParams,
+    context: &Context,
+) -> Result<Vec<PartialObjectMeta<PersistentVolumeClaim>>, CallError> {
+    let Some(cluster_id) = cluster.status.as_ref().and_then(|status| status.cluster_id.as_ref()) else {
+        return Ok(Vec::new());
+    };
+    let claims: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), namespace);
+    let mut found = with_timeout("list PersistentVolumeClaims", claims.list_metadata(labelled)).await?.items;
+    found.retain(|claim| {
+        claim.annotations().get(names::CLUSTER_ID_ANNOTATION) == Some(cluster_id)
+            && names::broker_of_volume_claim(&cluster.name_any(), &claim.name_any()).is_some()
+    });
+    Ok(found)
+}
+
 /// Deletes the volumes that no pod mounts. Returns the reason if a volume is still mounted.
 async fn delete_volumes(
     cluster: &Cluster,
+    ours: &[PartialObjectMeta<PersistentVolumeClaim>],
     namespace: &str,
     name: &str,
     context: &Context,
-) -> Result<Option<PendingDeletion>, ReconcileError> {
-    let Some(cluster_id) = cluster.status.as_ref().and_then(|status| status.cluster_id.clone()) else {
-        return Ok(None);
-    };
+) -> Result<Option<PhaseFailure>, ReconcileError> {
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), namespace);
-    let labelled = ListParams::default().labels(&format!("{}={name}", names::CLUSTER_LABEL));
-    let found = with_timeout("list PersistentVolumeClaims", claims.list_metadata(&labelled)).await?;
-    let ours: Vec<_> = found
-        .items
-        .into_iter()
-        .filter(|claim| {
-            let holds_our_data = claim.annotations().get(names::CLUSTER_ID_ANNOTATION) == Some(&cluster_id);
-            holds_our_data && names::broker_of_volume_claim(name, &claim.name_any()).is_some()
-        })
-        .collect();
     let mounted = find_mounted(&ours.iter().map(ResourceExt::name_any).collect::<Vec<_>>(), namespace, context).await?;
-    for claim in &ours {
+    for claim in ours {
         let claim_name = claim.name_any();
         if claim.metadata.deletion_timestamp.is_some() || mounted.iter().any(|(taken, _)| *taken == claim_name) {
             continue;
@@ -164,7 +180,8 @@ async fn delete_volumes(
             .publish_event(&cluster.object_ref(&()), related, EventType::Normal, "DeletedVolume", "Delete", note)
             .await;
     }
-    Ok(mounted.first().map(|(claim, pod)| PendingDeletion {
+    Ok(mounted.first().map(|(claim, pod)| PhaseFailure {
+        stalled: false,
         reason: status::VOLUME_MOUNTED,
         message: format!(
             "pod {pod} mounts PersistentVolumeClaim {claim}, which has to be deleted; delete the pod, or set \

@@ -4,6 +4,7 @@
 //! Each phase has its own condition, so a volume that cannot be resized does not block a new configuration.
 //! Waiting for something is a condition and a requeue, not an error.
 
+mod admission;
 pub mod certificates;
 mod console;
 pub mod deletion;
@@ -26,6 +27,7 @@ use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, ClusterStatus};
+use odradek_plan::cluster::certificates::VOLUMES_NOT_RESTORED;
 use odradek_plan::cluster::console::condition as console_condition;
 use odradek_plan::cluster::pod::{self, PodState};
 use odradek_plan::cluster::status::ReconcileReport;
@@ -49,6 +51,9 @@ pub const KIND: &str = "Cluster";
 /// Requeue interval if there is nothing to do, to detect changes without a watch: a broker that does not respond
 /// although its pod is ready, or a conflicting object that was deleted.
 const RESYNC: Duration = Duration::from_secs(30);
+
+/// Requeue interval while no pod has a node. The watch reports when one gets it.
+const UNSCHEDULED_RESYNC: Duration = Duration::from_mins(10);
 
 /// Maximum requeue interval while a restart waits for other brokers to be in sync, which no watch reports.
 const RESTART_RETRY: Duration = Duration::from_secs(5);
@@ -108,6 +113,9 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
         let wait = if awaits_console { context.backoff.next(KIND, &namespace, &name).min(RESYNC) } else { RESYNC };
         return Ok(Action::requeue(wait));
     }
+    if waits_only_for_scheduler(&report) {
+        return Ok(Action::requeue(UNSCHEDULED_RESYNC));
+    }
     let wait = context.backoff.next(KIND, &namespace, &name);
     Ok(Action::requeue(if report.restart.is_some() { wait.min(RESTART_RETRY) } else { wait }))
 }
@@ -146,10 +154,16 @@ async fn reconcile_objects(
         (report.scaling, report.nearly_full) = scaler.scale(view).await;
     }
     let mut valid = scaling::without_retiring(all, &report.scaling.retiring);
+    if report.observed.volume_claims.is_empty()
+        && let Some(failure) = &report.certificates.failure
+    {
+        // Secrets that could not be read may be restored ones too.
+        valid.may_create &= failure.stalled && failure.reason != VOLUMES_NOT_RESTORED;
+    }
     if valid.pause != Pause::Everything {
         volumes::recreate_unbound(&Writer { cluster, valid: &valid, context }, &mut report).await;
         let released = volumes::release(cluster, &mut valid, &report.observed, context).await;
-        report.fail(released.err().map(scaling::reconcile_failure));
+        report.fail(released.err());
         if view.is_some() {
             volumes::refill(cluster, &mut valid, &ask, &mut report, context).await;
         }
@@ -170,6 +184,16 @@ async fn reconcile_objects(
         report.bootstrap = Some(context.kafka.bootstrap(&key).await.map(drop));
     }
     report
+}
+
+/// Whether each broker has a pod without a node, and no step has failed.
+fn waits_only_for_scheduler(report: &ReconcileReport) -> bool {
+    let pods = &report.observed.pods;
+    let has_failure = report.configuration.is_some() || report.restart.is_some() || !report.storage.is_empty();
+    !has_failure
+        && !pods.is_empty()
+        && pods.len() == report.brokers.len()
+        && pods.values().all(|live| !pod::is_scheduled(live) && !pod::is_ready(live))
 }
 
 /// Whether objects may be written: the Cluster has brokers and is not paused.
@@ -199,6 +223,7 @@ fn brokers_to_ask(observed: &ObservedCluster) -> Vec<i32> {
 
 /// Writes the status and publishes events if it has changed; true if so.
 async fn write_status(cluster: &Cluster, status: ClusterStatus, context: &Context) -> Result<bool, ReconcileError> {
+    let status = status.truncated();
     if cluster.status.as_ref() == Some(&status) {
         return Ok(false);
     }

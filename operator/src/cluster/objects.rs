@@ -62,7 +62,12 @@ impl Writer<'_> {
             if self.valid.omitted.network_policies {
                 return Ok(());
             }
-            self.write_unlisted(&objects.network_policy).await.map(drop)
+            let mut policy = objects.network_policy.clone();
+            let live = self.get(&policy).await?;
+            if let Some(live) = &live {
+                build::keep_former_ports(&mut policy, live, self.valid);
+            }
+            self.write(&policy, live.as_ref()).await.map(drop)
         };
         let (account, policy) = futures::join!(self.write_unlisted(&objects.service_account), policy);
         failures.extend(account.err().into_iter().chain(policy.err()));
@@ -244,10 +249,16 @@ impl Writer<'_> {
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned,
     {
+        self.write(desired, self.get(desired).await?.as_ref()).await
+    }
+
+    async fn get<K>(&self, desired: &K) -> Result<Option<K>, CallError>
+    where
+        K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
+    {
         let (kind, name) = (K::kind(&()), desired.name_any());
         let api: Api<K> = Api::namespaced(self.context.client.clone(), &self.valid.namespace);
-        let live = with_timeout(format!("get {kind} {name}"), api.get_opt(&name)).await?;
-        self.write(desired, live.as_ref()).await
+        with_timeout(format!("get {kind} {name}"), api.get_opt(&name)).await
     }
 
     /// Writes a volume, which belongs to the Kafka cluster and not to the resource.

@@ -18,9 +18,10 @@ use odradek_plan::cluster::{ObservedCluster, crash, lease, pod, volume};
 use serde_json::json;
 use tracing::{info, warn};
 
+use super::admission::try_pod;
 use super::key;
 use super::objects::call_failure;
-use crate::calls::with_timeout;
+use crate::calls::{CallError, with_timeout};
 use crate::context::Context;
 
 /// How a pod is stopped.
@@ -65,7 +66,7 @@ impl Restarter<'_> {
         if let Some(broker) = plan.restart
             && let Some(live) = observed.pods.get(&broker)
         {
-            last = Some(Attempt { broker, result: self.restart(broker, live).await });
+            last = Some(Attempt { broker, result: self.restart(broker, live, observed).await });
         }
         last
     }
@@ -73,7 +74,10 @@ impl Restarter<'_> {
     /// Replaces the pod of a killed broker, which Kubernetes would restart only after a pause ([`crash`]).
     async fn replace_killed(&self, observed: &ObservedCluster) -> Option<Attempt> {
         let brokers = self.valid.brokers.len();
-        let (broker, kill) = crash::pod_to_replace(&observed.pods, brokers, &Context::now())?;
+        let is_ephemeral = matches!(self.valid.storage, Storage::Ephemeral { .. });
+        let (broker, kill) = crash::pod_to_replace(&observed.pods, brokers, is_ephemeral, &Context::now())?;
+        // The present pod starts late, a refused one never.
+        try_pod(self.cluster, broker, None, observed, self.context).await.ok()?;
         let live = &observed.pods[&broker];
         let reason = format!("{kill}; Kubernetes would wait before it starts the broker again");
         let mut result = self.stop(broker, live, Means::Deletion, &reason).await;
@@ -109,14 +113,19 @@ impl Restarter<'_> {
     }
 
     /// Restarts a running broker if the controller agrees. Otherwise the error says what this waits for.
-    async fn restart(&self, broker: i32, live: &Pod) -> Result<(), PhaseFailure> {
+    async fn restart(&self, broker: i32, live: &Pod, observed: &ObservedCluster) -> Result<(), PhaseFailure> {
         let key = key(self.cluster);
         let is_ready = pod::is_ready(live);
+        try_pod(self.cluster, broker, None, observed, self.context).await?;
         let answer = self.context.kafka.may_stop(&key, self.ask, broker).await;
         let unavailable = match rollout::stop_decision(broker, is_ready, &answer) {
             StopDecision::Restart { unavailable } => unavailable,
             StopDecision::Wait(reason) => return Err(reason),
         };
+        // A Cluster that is blocked takes no slot, and moves no leaders.
+        if is_ready && let Err(error) = self.evict(live, true).await {
+            return self.refusal(live, Means::Eviction, error).map_or(Ok(()), Err);
+        }
         if !self.context.rollout_slots.take(&key, Instant::now()) {
             let message = format!("broker {broker} waits until the rollouts of other Clusters have ended");
             return Err(PhaseFailure { reason: "WaitingForOtherClusters", message, stalled: false });
@@ -130,7 +139,7 @@ impl Restarter<'_> {
             Some(partitions) => format!("it has an old revision; unavailable until it is back: {partitions}"),
         };
         let means = if is_ready { Means::Eviction } else { Means::Deletion };
-        self.stop(broker, live, means, &reason).await
+        self.stop(broker, live, means, &reason).await.inspect_err(|_| self.context.rollout_slots.free(&key))
     }
 
     /// Stops the pod, so that the StatefulSet controller creates it with the current template.
@@ -157,11 +166,7 @@ impl Restarter<'_> {
                 let params = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
                 with_timeout(format!("delete Pod {name}"), pods.delete(&name, &params)).await.map(drop)
             }
-            Means::Eviction => {
-                let (params, eviction) = (PostParams::default(), eviction(live));
-                let request = pods.create_subresource::<_, Status>("eviction", &name, &params, &eviction);
-                with_timeout(format!("evict Pod {name}"), request).await.map(drop)
-            }
+            Means::Eviction => self.evict(live, false).await,
         };
         match stopped {
             Ok(()) => {
@@ -171,9 +176,28 @@ impl Restarter<'_> {
                 self.context.publish_event(&about, pod, EventType::Normal, "RestartingPod", "Roll", note).await;
                 Ok(())
             }
-            // The pod is deleted, has been replaced or has changed.
-            Err(error) if matches!(error.code(), Some(404 | 409)) => Ok(()),
-            Err(error) if error.code() == Some(429) => Err(PhaseFailure {
+            Err(error) => self.refusal(live, means, error).map_or(Ok(()), Err),
+        }
+    }
+
+    async fn evict(&self, live: &Pod, dry_run: bool) -> Result<(), CallError> {
+        let pods: Api<Pod> = Api::namespaced(self.context.client.clone(), &self.valid.namespace);
+        let (name, params, eviction) =
+            (live.name_any(), PostParams { dry_run, ..PostParams::default() }, eviction(live, dry_run));
+        let request = pods.create_subresource::<_, Status>("eviction", &name, &params, &eviction);
+        with_timeout(format!("evict Pod {name}"), request).await.map(drop)
+    }
+
+    /// Why a pod was not stopped; `None` if it is deleted, has been replaced or has changed.
+    fn refusal(&self, live: &Pod, means: Means, error: CallError) -> Option<PhaseFailure> {
+        let name = live.name_any();
+        match error.code() {
+            Some(404 | 409) => None,
+            // For example, since two budgets select the pod.
+            Some(500) if means == Means::Eviction => {
+                Some(PhaseFailure { reason: "EvictionRefused", message: error.to_string(), stalled: false })
+            }
+            Some(429) => Some(PhaseFailure {
                 reason: "WaitingForDisruptionBudget",
                 message: format!(
                     "the PodDisruptionBudget does not allow to evict pod {name}: another one is not ready, or was \
@@ -186,17 +210,18 @@ impl Restarter<'_> {
                 ),
                 stalled: false,
             }),
-            Err(error) => Err(call_failure(error)),
+            _ => Some(call_failure(error)),
         }
     }
 }
 
 /// The eviction of exactly this pod. `Api::evict` sends no preconditions.
-fn eviction(live: &Pod) -> Eviction {
+fn eviction(live: &Pod, dry_run: bool) -> Eviction {
     Eviction {
         metadata: ObjectMeta { name: live.metadata.name.clone(), ..ObjectMeta::default() },
         delete_options: Some(DeleteOptions {
             preconditions: Some(meta::Preconditions { uid: live.uid(), resource_version: None }),
+            dry_run: dry_run.then(|| vec!["All".to_owned()]),
             ..DeleteOptions::default()
         }),
     }

@@ -5,11 +5,13 @@
 use odradek_crds::Cluster;
 use odradek_plan::cluster::build::{BrokerObjects, Workload};
 use odradek_plan::cluster::lease::LeaseAction;
+use odradek_plan::cluster::pod::PodState;
 use odradek_plan::cluster::rollout::{self, BrokerState, Conditions, Plan, WorkloadState};
 use odradek_plan::cluster::status::{self, PhaseFailure, ReconcileReport};
 use odradek_plan::cluster::validate::{Broker, Pause, ValidatedCluster};
 use odradek_plan::kafka::ClusterView;
 
+use super::admission::{self, try_pod};
 use super::key;
 use super::objects::{Writer, broker_states, build_brokers};
 use super::restart::{Attempt, Restarter};
@@ -51,6 +53,7 @@ impl Rollout<'_> {
             plan.write = valid.brokers.iter().map(|broker| broker.id).collect();
         }
         let workloads = workloads_to_write(&valid, &objects, &plan, valid.may_create && lease.is_ok(), report);
+        let workloads = Box::pin(self.admitted(workloads, report)).await;
         let writer = Writer { cluster: self.cluster, valid: &valid, context: self.context };
         writer.write_workloads(report, workloads).await;
 
@@ -62,10 +65,40 @@ impl Rollout<'_> {
         if let Some(Attempt { broker, result }) = restarter.take_step(&plan, &report.observed).await {
             report.current = Some(broker);
             report.restart = result.err();
+            report.fail(report.restart.clone().filter(|failure| failure.reason == admission::REFUSED));
+        } else if let Some(broker) = plan.current.filter(|id| lacks_pod(*id, report)) {
+            // Only an event of the StatefulSet would say why.
+            report.restart = try_pod(self.cluster, broker, None, &report.observed, self.context).await.err();
         }
         if let Some(failure) = self.restore_leaders(&report.brokers).await {
             report.restart = Some(failure);
         }
+    }
+
+    /// Leaves out the changes of running brokers whose next pod Kubernetes would refuse. So their StatefulSets can still replace a
+    /// pod that fails or is drained.
+    async fn admitted<'w>(
+        &self,
+        workloads: Vec<(i32, &'w Workload)>,
+        report: &mut ReconcileReport,
+    ) -> Vec<(i32, &'w Workload)> {
+        let mut admitted = Vec::new();
+        for (id, workload) in workloads {
+            let is_changed = |broker: &BrokerState| {
+                broker.id == id && broker.workload != WorkloadState::Current && broker.pod >= PodState::Started
+            };
+            let has_pod = workload.stateful_set.spec.as_ref().is_some_and(|spec| spec.replicas != Some(0));
+            if has_pod
+                && report.brokers.iter().any(is_changed)
+                && let Err(refusal) =
+                    try_pod(self.cluster, id, Some(&workload.stateful_set), &report.observed, self.context).await
+            {
+                report.fail(Some(refusal));
+            } else {
+                admitted.push((id, workload));
+            }
+        }
+        admitted
     }
 
     /// Writes the objects that do not depend on the plan. Returns what is left to do about the controller Lease.
@@ -102,6 +135,13 @@ impl Rollout<'_> {
         let message = format!("cannot elect the preferred leaders: {error}");
         Some(PhaseFailure { reason: "RestoringLeaders", message, stalled: false })
     }
+}
+
+/// Whether the StatefulSet of a broker should have a pod, and has none.
+fn lacks_pod(broker: i32, report: &ReconcileReport) -> bool {
+    let observed = &report.observed;
+    let spec = observed.stateful_sets.get(&broker).and_then(|live| live.spec.as_ref());
+    spec.is_some_and(|spec| spec.replicas != Some(0)) && !observed.pods.contains_key(&broker)
 }
 
 /// The workloads of the brokers in the plan, without those that must not be created or changed yet.

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::Service;
 use kube::api::{Api, Patch, PatchParams};
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
@@ -40,7 +41,9 @@ pub(super) struct Scaler<'a> {
 impl Scaler<'_> {
     /// Takes the next steps. Returns their results, and a volume that is nearly full.
     pub(super) async fn scale(&self, view: &ClusterView) -> (ScalingReport, Option<PhaseFailure>) {
-        let mut report = ScalingReport::default();
+        // Before the layout is read, since the plan avoids cordoned brokers.
+        let mut report =
+            ScalingReport { failure: self.admit_staying_brokers(view).await.err(), ..ScalingReport::default() };
         let reasons = Reasons::of(self.cluster, self.valid);
         let mut layout = None;
         if reasons.any() {
@@ -55,9 +58,6 @@ impl Scaler<'_> {
         match &layout {
             Some(layout) => self.move_replicas(&reasons, layout, view, &mut report).await,
             None => report.rebalance = Some(rebalance::idle_status(self.cluster, self.valid)),
-        }
-        if let Err(error) = self.admit_staying_brokers(view).await {
-            report.failure = Some(kafka_failure("cannot allow new replicas on a broker", &error));
         }
         for broker in &self.valid.leaving {
             self.remove(*broker, layout.as_ref(), &mut report).await;
@@ -86,19 +86,21 @@ impl Scaler<'_> {
         let has_begun = !reasons.leaving.is_empty() && reasons.leaving.iter().all(is_cordoned);
         let now = Context::now();
         let decision = rebalance::decide(self.cluster, self.valid, reasons, layout, has_begun, &now);
-        if let Err(error) = self.execute(&decision, view).await {
-            report.failure = Some(kafka_failure("cannot move replicas", &error));
+        if let Err(failure) = self.execute(&decision, view).await {
+            report.failure = Some(failure);
         }
         report.blocked = decision.blocked;
         report.rebalance = Some(decision.status);
     }
 
     /// Cordons the leaving brokers first, so that they get no replicas while theirs move away.
-    async fn execute(&self, decision: &Decision, view: &ClusterView) -> Result<(), KafkaError> {
+    async fn execute(&self, decision: &Decision, view: &ClusterView) -> Result<(), PhaseFailure> {
+        let failed = |error| kafka_failure("cannot move replicas", &error);
         let (kafka, key) = (&self.context.kafka, key(self.cluster));
         for broker in view.brokers.iter().filter(|broker| self.valid.leaving.contains(&broker.id)) {
             if decision.cordon && !broker.cordoned {
-                kafka.cordon(&key, broker.id, true).await?;
+                self.mark(&names::broker(&key.name, broker.id), names::CORDONED_ANNOTATION, true).await?;
+                kafka.cordon(&key, broker.id, true).await.map_err(failed)?;
                 let note = format!("cordoned broker {}: its replicas move to other brokers", broker.id);
                 self.publish("CordonedBroker", note).await;
             }
@@ -107,8 +109,15 @@ impl Scaler<'_> {
             return Ok(());
         }
         let rate = self.cluster.spec.rebalance.and_then(|rebalance| rebalance.throttle_bytes_per_sec);
-        kafka.limit_copying(&key, rate).await?;
-        let refused = kafka.reassign(&key, &decision.moves, false).await?;
+        let service = names::bootstrap_service(&key.name);
+        if rate.is_some() {
+            self.mark(&service, names::THROTTLED_ANNOTATION, true).await?;
+            kafka.limit_copying(&key, rate).await.map_err(failed)?;
+        } else if self.is_marked(&service, names::THROTTLED_ANNOTATION) {
+            kafka.limit_copying(&key, None).await.map_err(failed)?;
+            self.mark(&service, names::THROTTLED_ANNOTATION, false).await?;
+        }
+        let refused = kafka.reassign(&key, &decision.moves, false).await.map_err(failed)?;
         let (cluster, namespace) = (&key.name, &key.namespace);
         info!(cluster, namespace, partitions = decision.moves.len(), "started reassignments");
         if let Some(first) = refused.first() {
@@ -119,13 +128,39 @@ impl Scaler<'_> {
         Ok(())
     }
 
-    /// Ends the cordon of brokers that stay, after a change of the spec.
-    async fn admit_staying_brokers(&self, view: &ClusterView) -> Result<(), KafkaError> {
-        let staying = self.valid.staying();
-        for broker in view.brokers.iter().filter(|broker| broker.cordoned && staying.contains(&broker.id)) {
-            self.context.kafka.cordon(&key(self.cluster), broker.id, false).await?;
-            self.publish("AdmittedBroker", format!("broker {} gets new replicas again", broker.id)).await;
+    /// Ends the operator's cordon of brokers that stay, after a change of the spec.
+    async fn admit_staying_brokers(&self, view: &ClusterView) -> Result<(), PhaseFailure> {
+        let (staying, established) = (self.valid.staying(), rebalance::idle_status(self.cluster, self.valid).brokers);
+        for broker in view.brokers.iter().filter(|broker| staying.contains(&broker.id)) {
+            let service = names::broker(&self.valid.name, broker.id);
+            // The cordon of a removed broker outlives its Service, and meets the next broker with that id.
+            let is_inherited = broker.cordoned && !established.contains(&broker.id);
+            if is_inherited || self.is_marked(&service, names::CORDONED_ANNOTATION) {
+                let admitted = self.context.kafka.cordon(&key(self.cluster), broker.id, false).await;
+                admitted.map_err(|error| kafka_failure("cannot allow new replicas on a broker", &error))?;
+                self.mark(&service, names::CORDONED_ANNOTATION, false).await?;
+                self.publish("AdmittedBroker", format!("broker {} gets new replicas again", broker.id)).await;
+            }
         }
+        Ok(())
+    }
+
+    fn is_marked(&self, service: &str, annotation: &str) -> bool {
+        self.observed.services.get(service).is_some_and(|live| live.annotations().contains_key(annotation))
+    }
+
+    /// Records that a config in Kafka is the operator's: before it is set, and until it is removed. The status is written too late
+    /// for that.
+    async fn mark(&self, service: &str, annotation: &str, is_ours: bool) -> Result<(), PhaseFailure> {
+        if !self.observed.services.contains_key(service) || self.is_marked(service, annotation) == is_ours {
+            return Ok(());
+        }
+        let services: Api<Service> = Api::namespaced(self.context.client.clone(), &self.valid.namespace);
+        let patch = Patch::Merge(json!({"metadata": {"annotations": {annotation: is_ours.then_some("true")}}}));
+        let params = PatchParams::default();
+        with_timeout(format!("patch Service {service}"), services.patch(service, &params, &patch))
+            .await
+            .map_err(call_failure)?;
         Ok(())
     }
 
@@ -233,7 +268,7 @@ fn kafka_failure(what: &str, error: &KafkaError) -> PhaseFailure {
     PhaseFailure { reason: "BrokersUnreachable", message: format!("{what}: {error}"), stalled: false }
 }
 
-pub(super) fn reconcile_failure(error: ReconcileError) -> PhaseFailure {
+fn reconcile_failure(error: ReconcileError) -> PhaseFailure {
     match error {
         ReconcileError::Call(call) => call_failure(call),
         other @ ReconcileError::TimedOut { .. } => {

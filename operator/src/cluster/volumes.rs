@@ -8,6 +8,7 @@ use kube::api::{Api, PostParams};
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, names};
+use odradek_plan::cluster::deletion::{Deletion, of_released_volume};
 use odradek_plan::cluster::pod::{self, PodState};
 use odradek_plan::cluster::status::{PhaseFailure, ReconcileReport};
 use odradek_plan::cluster::validate::ValidatedCluster;
@@ -19,7 +20,6 @@ use super::key;
 use super::objects::{Writer, call_failure};
 use crate::calls::with_timeout;
 use crate::context::Context;
-use crate::reconcile_error::ReconcileError;
 
 /// Starts a pod that reads to which Kafka cluster the volumes belong, if only they know. Deletes it once that is known.
 /// Returns what the adoption of the volumes waits for.
@@ -85,37 +85,37 @@ fn released(cluster: &Cluster) -> Option<(i32, &String)> {
     Some((value.split_whitespace().next()?.parse().ok()?, value))
 }
 
-/// Deletes a volume that the user has given up. Never one of a pod that is scheduled: that may still write to it. If
-/// the broker has returned with its volume, the request ends without effect, so that it deletes nothing later.
+/// Deletes a volume that the user has given up, or ends the request without effect, so that it deletes nothing later. An error
+/// says what the request waits for.
 pub(super) async fn release(
     cluster: &Cluster,
     valid: &mut ValidatedCluster,
     observed: &ObservedCluster,
     context: &Context,
-) -> Result<(), ReconcileError> {
+) -> Result<(), PhaseFailure> {
     let Some((id, request)) = released(cluster) else { return Ok(()) };
     let Some(broker) = valid.brokers.iter_mut().find(|broker| broker.id == id) else { return Ok(()) };
-    let Some(claim) = observed.volume_claims.get(&id) else { return Ok(()) };
-    if claim.metadata.deletion_timestamp.is_some()
-        || claim.annotations().get(names::CLUSTER_ID_ANNOTATION) != Some(&valid.cluster_id)
-        || broker.released.as_ref() == Some(request)
-    {
-        return Ok(());
-    }
-    let pod = observed.pods.get(&id);
     let about = cluster.object_ref(&());
-    if pod.is_some_and(pod::is_ready) {
-        broker.released = Some(request.clone());
-        let annotation = names::RELEASE_VOLUME_ANNOTATION;
-        let note = format!("broker {id} is ready and keeps its volume; {annotation} has no effect");
-        context.publish_event(&about, None, EventType::Warning, "KeptVolume", "Release", note).await;
-        return Ok(());
+    match of_released_volume(id, request, &valid.cluster_id, observed) {
+        // The first claim of a new broker, or of a Cluster that was created with the annotation.
+        None if !observed.volume_claims.contains_key(&id) && broker.volume_fault.is_none() => {
+            broker.released = Some(request.clone());
+            return Ok(());
+        }
+        None => return Ok(()),
+        Some(Deletion::Wait(wait)) => return Err(wait),
+        Some(Deletion::Keep(reason)) => {
+            broker.released = Some(request.clone());
+            let annotation = names::RELEASE_VOLUME_ANNOTATION;
+            let note = format!("broker {id} keeps its volume, since {reason}; {annotation} has no effect");
+            context.publish_event(&about, None, EventType::Warning, "KeptVolume", "Release", note).await;
+            return Ok(());
+        }
+        Some(Deletion::Delete) => {}
     }
-    if pod.is_some_and(pod::is_scheduled) {
-        return Ok(());
-    }
+    let claim = &observed.volume_claims[&id];
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(context.client.clone(), &valid.namespace);
-    delete(&claims, &claim.metadata).await?;
+    delete(&claims, &claim.metadata).await.map_err(call_failure)?;
     let note = format!("deleted PersistentVolumeClaim {}, which the user has given up", claim.name_any());
     info!(cluster = valid.name, namespace = valid.namespace, broker = id, "{note}");
     let related = Some(claim.object_ref(&()));

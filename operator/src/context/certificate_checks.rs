@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Remembers what was found out about the certificates of each Cluster, and when their Secrets have to be read again.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -59,6 +59,8 @@ struct Checked {
 pub struct CertificateChecks {
     /// One entry per Cluster, until [`Self::forget`] removes it.
     last: Mutex<HashMap<ClusterKey, Checked>>,
+    /// The Clusters of which a Secret has changed since their last check began.
+    expired: Mutex<HashSet<ClusterKey>>,
 }
 
 impl CertificateChecks {
@@ -66,14 +68,24 @@ impl CertificateChecks {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The last result, if it still holds.
+    fn expired(&self) -> MutexGuard<'_, HashSet<ClusterKey>> {
+        self.expired.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Lets the next reconciliation read the Secrets again, also if a check is in progress.
+    pub fn expire(&self, cluster: ClusterKey) {
+        self.expired().insert(cluster);
+    }
+
+    /// The last result, if it still holds. Otherwise the caller has to check.
     pub fn current(
         &self,
         cluster: &ClusterKey,
         valid: &ValidatedCluster,
         all_pods_run: bool,
     ) -> Option<CertificateState> {
-        let last = self.lock().get(cluster).cloned()?;
+        let is_expired = self.expired().remove(cluster);
+        let last = self.lock().get(cluster).filter(|_| !is_expired).cloned()?;
         let is_quiet = last.state.is_settled && all_pods_run;
         let interval = if is_quiet { CHECK_INTERVAL } else { SHORT_CHECK_INTERVAL };
         let holds = last.state.failure.is_none() && last.inputs == Inputs::of(valid) && last.at.elapsed() < interval;
@@ -100,5 +112,6 @@ impl CertificateChecks {
     /// Forgets the result, so that the next reconciliation reads the Secrets again.
     pub fn forget(&self, cluster: &ClusterKey) {
         self.lock().remove(cluster);
+        self.expired().remove(cluster);
     }
 }

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use odradek_plan::kafka::ClusterKey;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, OwnedMutexGuard};
 
 /// The known users of all Clusters.
 #[derive(Debug, Default)]
 pub struct KnownUsers {
     /// One entry per Cluster, until [`Self::forget`] removes it.
     clusters: Mutex<HashMap<ClusterKey, Arc<ClusterUsers>>>,
-    /// Notified when a User is deleted.
+    /// Notified when a User is deleted, or may no longer need its name.
     pub deletion: Notify,
 }
 
@@ -25,6 +25,8 @@ pub struct ClusterUsers {
     waiting: Mutex<BTreeMap<String, String>>,
     /// Held by the writer.
     pub writing: tokio::sync::Mutex<()>,
+    /// One entry for each name whose lock is held or awaited.
+    names: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -44,6 +46,16 @@ impl KnownUsers {
 }
 
 impl ClusterUsers {
+    /// Excludes other reconciliations of Users with this name, and the revocation of their access.
+    pub async fn lock_name(&self, name: &str) -> OwnedMutexGuard<()> {
+        let mutex = {
+            let mut names = lock(&self.names);
+            names.retain(|_, mutex| Arc::strong_count(mutex) > 1);
+            Arc::clone(names.entry(name.to_owned()).or_default())
+        };
+        mutex.lock_owned().await
+    }
+
     /// The list, if it was read.
     pub fn listed(&self) -> Option<BTreeMap<String, String>> {
         lock(&self.listed).clone()

@@ -32,7 +32,7 @@ impl RolloutSlots {
         is_free
     }
 
-    /// Frees the slot, once the rollout is complete or the Cluster is deleted.
+    /// Frees the slot, once the rollout is complete, a restart has failed, or the Cluster is deleted.
     pub fn free(&self, cluster: &ClusterKey) {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner).remove(cluster);
     }

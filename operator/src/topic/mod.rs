@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reconciles a `Topic`: validate -> compare with Kafka -> change -> status.
 
+mod deletion;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,19 +11,18 @@ use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{DeletionPolicy, Topic, TopicStatus, names};
-use odradek_plan::cluster::reference::{self, ClusterState, ReferencedCluster};
+use odradek_plan::cluster::reference::{self, Claim, ClusterState, ReferencedCluster};
 use odradek_plan::conditions;
-use odradek_plan::kafka::KafkaError;
 use odradek_plan::topic::reconcile::TopicChange;
 use odradek_plan::topic::status::TopicOutcome;
 use odradek_plan::topic::validate::ValidatedTopic;
-use odradek_plan::topic::{reconcile, status, validate};
+use odradek_plan::topic::{limits, reconcile, status, validate};
 use tracing::info;
 
 use crate::calls::with_timeout;
 use crate::context::Context;
 use crate::reconcile_error::ReconcileError;
-use crate::{live_cluster, resource_writes};
+use crate::resource_writes;
 
 /// Name of the kind in logs and metrics.
 pub const KIND: &str = "Topic";
@@ -57,26 +58,35 @@ pub async fn reconcile(
         return Ok(Action::requeue(CACHE_RETRY));
     }
     if topic.meta().deletion_timestamp.is_some() {
-        return finalize(topic, siblings, context).await;
+        return finalize(topic, context).await;
     }
     let pause = reference::pause(topic.spec.paused, &validate::cluster_key(topic), cluster);
-    let outcome = match validate::validate(topic, siblings, cluster) {
-        Err(errors) => {
-            // An invalid Topic must not delete its topic, which may belong to another one.
-            resource_writes::sync_finalizer(topic, false, &context.client).await?;
-            TopicOutcome::Invalid(errors)
-        }
-        Ok(valid) => {
-            let is_deleted_too = topic.deletion_policy() == DeletionPolicy::Delete;
-            resource_writes::sync_finalizer(topic, is_deleted_too, &context.client).await?;
-            match (pause, cluster.reachable(&valid.cluster)) {
-                (Some(reason), _) => TopicOutcome::Paused(reason),
-                (None, Ok(cluster)) => reconcile_topic(topic, &valid, cluster, context).await,
-                (None, Err((reason, message))) => TopicOutcome::WaitingForCluster { reason, message },
-            }
-        }
+    let valid = validate::validate(topic, siblings, cluster);
+    // A mistake in the spec does not cancel the policy for an existing topic.
+    let may_have_topic = valid.is_ok() || validate::claim(topic) == Claim::Owner;
+    let needs_finalizer = may_have_topic && topic.deletion_policy() == DeletionPolicy::Delete;
+    resource_writes::sync_finalizer(topic, needs_finalizer, &context.client).await?;
+    let outcome = match valid {
+        Err(errors) => TopicOutcome::Invalid(errors),
+        Ok(valid) => match (pause, cluster.reachable(&valid.cluster)) {
+            (Some(reason), _) => TopicOutcome::Paused(reason),
+            (None, Ok(reachable)) => match limits::check(topic, || neighbours(topic, &valid, context), cluster) {
+                Ok(()) => reconcile_topic(topic, &valid, reachable, context).await,
+                Err(error) => TopicOutcome::Rejected { reason: error.reason, message: error.message },
+            },
+            (None, Err((reason, message))) => TopicOutcome::WaitingForCluster { reason, message },
+        },
     };
     update_status(topic, &outcome, context).await
+}
+
+/// The other Topics with the same namespace and Cluster.
+fn neighbours(topic: &Topic, valid: &ValidatedTopic, context: &Context) -> Vec<Arc<Topic>> {
+    context.topics.select(|other| {
+        other.metadata.namespace == topic.metadata.namespace
+            && other.metadata.name != topic.metadata.name
+            && validate::cluster_key(other) == valid.cluster
+    })
 }
 
 /// Writes the status and returns when to reconcile again.
@@ -113,80 +123,25 @@ async fn reconcile_topic(
     outcome.unwrap_or_else(Into::into)
 }
 
-/// Counts and logs a change in Kafka, and publishes an event for it.
+/// Counts and logs a change in Kafka, and publishes an event for it. A creation has none, since the status shows it.
 async fn record_change(topic: &Topic, valid: &ValidatedTopic, reason: &str, note: String, context: &Context) {
     context.metrics.count_write(KIND);
     info!(topic = valid.new.name, cluster = valid.cluster.name, namespace = valid.cluster.namespace, "{note}");
-    context.publish_event(&topic.object_ref(&()), None, EventType::Normal, reason, "Reconcile", note).await;
+    if reason != reconcile::CREATED {
+        context.publish_event(&topic.object_ref(&()), None, EventType::Normal, reason, "Reconcile", note).await;
+    }
 }
 
-/// Deletes the topic if the policy is `Delete`, then removes the finalizer. Does not wait if the Cluster is gone.
-async fn finalize(topic: &Topic, siblings: &[Arc<Topic>], context: &Context) -> Result<Action, ReconcileError> {
+/// Deletes the topic or keeps it, then removes the finalizer.
+async fn finalize(topic: &Topic, context: &Context) -> Result<Action, ReconcileError> {
     if !topic.finalizers().iter().any(|finalizer| finalizer == names::FINALIZER) {
         return Ok(Action::await_change());
     }
-    if topic.deletion_policy() == DeletionPolicy::Delete {
-        let cluster = live_cluster::find(&validate::cluster_key(topic), context).await?;
-        let cluster = cluster.as_ref().map_or(ClusterState::NotFound, ClusterState::of);
-        if let Ok(valid) = validate::validate(topic, siblings, &cluster)
-            && let Some(outcome) = delete_topic(topic, &valid, &cluster, context).await?
-        {
-            return update_status(topic, &outcome, context).await;
-        }
+    if let Err(waiting) = deletion::carry_out(topic, context).await {
+        return update_status(topic, &waiting, context).await;
     }
     resource_writes::sync_finalizer(topic, false, &context.client).await?;
     Ok(Action::await_change())
-}
-
-/// Deletes the topic by the id in the status, since a later topic with the same name belongs to others. Returns
-/// the outcome if the deletion is not complete; `None` also if the Cluster is gone.
-async fn delete_topic(
-    topic: &Topic,
-    valid: &ValidatedTopic,
-    state: &ClusterState,
-    context: &Context,
-) -> Result<Option<TopicOutcome>, ReconcileError> {
-    let name = &valid.new.name;
-    let Some(id) = topic.status.as_ref().and_then(|status| status.topic_id.as_deref()) else {
-        // This Topic has never managed an existing topic.
-        return Ok(None);
-    };
-    let cluster = &valid.cluster.name;
-    // The topic is kept if the Cluster does not exist.
-    if let ClusterState::NotFound | ClusterState::Deleting = state {
-        return Ok(None);
-    }
-    let hint = "; to keep the topic, set spec.deletionPolicy to Retain";
-    if let Err((reason, message)) = state.reachable(&valid.cluster) {
-        return Ok(Some(TopicOutcome::WaitingForCluster { reason, message: message + hint }));
-    }
-    let (type_, reason, note) = match context.kafka.delete_topic(&valid.cluster, id).await {
-        Ok(true) => {
-            context.metrics.count_write(KIND);
-            (EventType::Normal, "Deleted", format!("deleted topic {name} with id {id} from Cluster {cluster}"))
-        }
-        Ok(false) => (
-            EventType::Normal,
-            "NothingToDelete",
-            format!("topic {name} with id {id} does not exist any more; a newer topic with this name is kept"),
-        ),
-        // A refusal that lasts must not block the deletion of the resource, nor of its namespace.
-        Err(error @ KafkaError::Refused { retriable: false, .. }) => {
-            (EventType::Warning, "TopicKept", format!("the brokers refuse to delete topic {name}: {error}"))
-        }
-        Err(error) => {
-            return Ok(Some(TopicOutcome::Retrying { reason: "DeletionFailed", message: error.to_string() + hint }));
-        }
-    };
-    info!(topic = name, id, cluster, namespace = valid.cluster.namespace, "{note}");
-    context.publish_event(&topic.object_ref(&()), None, type_, reason, "Delete", note).await;
-    Ok(None)
-}
-
-/// Whether an older Topic manages the same topic.
-pub fn has_topic_conflict(topic: &Topic) -> bool {
-    let conditions = topic.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    conditions::find(conditions, "Stalled").is_some_and(|stalled| stalled.reason == validate::TOPIC_CONFLICT)
 }
 
 /// Writes the status and publishes events if it has changed; true if so.
@@ -210,7 +165,7 @@ async fn write_status(topic: &Topic, status: TopicStatus, context: &Context) -> 
     for condition in conditions::changed(previous, &status.conditions) {
         let type_ = match (condition.type_.as_str(), condition.status.as_str()) {
             ("Stalled", "True") => EventType::Warning,
-            ("Reconciling", "True") if condition.reason == "DeletionFailed" => EventType::Warning,
+            ("Reconciling", "True") if condition.reason == deletion::FAILED => EventType::Warning,
             _ => continue,
         };
         let note = format!("{}={}: {}", condition.type_, condition.status, condition.message);

@@ -3,7 +3,8 @@
 
 use k8s_openapi::api::core::v1::Secret;
 use odradek_crds::User;
-use odradek_plan::cluster::certificates::{authority_identity, is_trusted_by_brokers};
+use odradek_plan::certificates::has_other_issuer;
+use odradek_plan::cluster::certificates::{authority_identity, has_new_key, is_trusted_by_brokers};
 use odradek_plan::cluster::reference::ReferencedCluster;
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::user::certificate::{self, Signer, UserCertificate};
@@ -12,14 +13,14 @@ use odradek_plan::user::status::UserOutcome;
 use super::own_secret;
 use crate::context::Context;
 
-/// Determines the certificate that a User should have now. `present` is the User's own Secret.
+/// Determines the certificate that a User should have now, and whether brokers may still refuse it. `present` is the User's own Secret.
 pub(super) async fn determine(
     user: &User,
     key: &ClusterKey,
     cluster: &ReferencedCluster,
     present: Option<&Secret>,
     context: &Context,
-) -> Result<UserCertificate, UserOutcome> {
+) -> Result<(UserCertificate, bool), UserOutcome> {
     let (authority, now) = (&cluster.clients_authority, Context::now().0);
     let signing = own_secret::get(&key.namespace, &authority.secret, context).await?;
     let published = own_secret::get(&key.namespace, &authority.published, context).await?;
@@ -35,5 +36,9 @@ pub(super) async fn determine(
     let identity = authority_identity(&signing).ok_or_else(|| refuse(no_key))?;
     let has_reached_brokers = is_trusted_by_brokers(&identity, &published, now);
     let signer = Signer { identity, has_reached_brokers };
-    certificate::determine(user, authority, &signer, present, now).map_err(|error| refuse(&error.to_string()))
+    let signed =
+        certificate::determine(user, authority, &signer, present, now).map_err(|error| refuse(&error.to_string()))?;
+    let awaits_trust =
+        !has_reached_brokers && has_new_key(&signing) && !has_other_issuer(&signed.identity, &signer.identity);
+    Ok((signed, awaits_trust))
 }

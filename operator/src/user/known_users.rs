@@ -2,7 +2,6 @@
 //! The operator lists in a Secret which users the brokers of a cluster may know, and revokes the access of a user whose `User`
 //! resource was deleted. `odradek_plan` decides which users are in the list.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,12 +13,12 @@ use odradek_crds::{Cluster, User};
 use odradek_plan::OPERATOR;
 use odradek_plan::cluster::reference::{CLUSTER_NOT_AVAILABLE, ClusterState};
 use odradek_plan::cluster::status::PhaseFailure;
-use odradek_plan::kafka::{ClusterKey, KafkaError};
+use odradek_plan::kafka::ClusterKey;
 use odradek_plan::ownership::{Ownership, check_owner};
-use odradek_plan::user::known_users;
+use odradek_plan::user::known_users::{self, has_access, is_needed};
 use odradek_plan::user::reconcile::revoke;
 use odradek_plan::user::status::UserOutcome;
-use odradek_plan::user::validate::{cluster_key, has_other_owner};
+use odradek_plan::user::validate::cluster_key;
 use serde_json::{Value, json};
 use tracing::{info, warn};
 
@@ -32,21 +31,34 @@ use crate::live_cluster;
 /// Time in which further deletions are handled together, as after the deletion of a namespace.
 const DELETIONS_PAUSE: Duration = Duration::from_millis(200);
 
-/// Removes password, access control lists and quotas of a user, unless a User owns this name and replaces all that the
-/// brokers have for it.
-pub(super) async fn revoke_unless_owned(
+/// The Users of a Cluster with this name, apart from that in the namespace `except`, as the API server has them now. The caller
+/// holds the lock of the name, so their status is final. One that the cache lacks has not been reconciled.
+pub(super) async fn live_users(
     cluster: &ClusterKey,
-    username: &str,
-    state: &ClusterState,
+    name: &str,
+    except: Option<&str>,
     context: &Context,
-) -> Result<(), KafkaError> {
-    let users = context.users.select(|user| cluster_key(user) == *cluster);
-    if has_other_owner(username, &users, state) { Ok(()) } else { revoke(cluster, username, &*context.kafka).await }
+) -> Result<Vec<Arc<User>>, CallError> {
+    let mut live = Vec::new();
+    for cached in context.users.select(|user| {
+        user.metadata.name.as_deref() == Some(name)
+            && user.metadata.namespace.as_deref() != except
+            && cluster_key(user) == *cluster
+    }) {
+        let users: Api<User> = Api::namespaced(context.client.clone(), &cached.namespace().unwrap_or_default());
+        match with_timeout(format!("get User {name}"), users.get_opt(name)).await {
+            Ok(found) => live.extend(found.filter(|user| cluster_key(user) == *cluster).map(Arc::new)),
+            // The operator has lost its permissions in that namespace.
+            Err(error) if error.code() == Some(403) => live.push(cached),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(live)
 }
 
 /// Lists the name of a User, before the brokers get to know it.
-pub(super) async fn record(user: &User, context: &Context) -> Result<(), UserOutcome> {
-    let (key, username) = (cluster_key(user), user.username());
+pub(super) async fn record(user: &User, username: String, context: &Context) -> Result<(), UserOutcome> {
+    let key = cluster_key(user);
     let users = context.known_users.of(&key);
     if users.has(&username) {
         return Ok(());
@@ -111,9 +123,10 @@ pub async fn revoke_deleted(cluster: &Cluster, context: &Context) {
 
 async fn try_revoke_deleted(cluster: &Cluster, key: &ClusterKey, context: &Context) -> anyhow::Result<()> {
     let users = context.known_users.of(key);
-    let listed = if let Some(listed) = users.listed() {
+    let mut listed = if let Some(listed) = users.listed() {
         listed
     } else {
+        let _writing = users.writing.lock().await;
         let Some(secret) = read(cluster, key, context).await? else { return Ok(()) };
         let listed = known_users::listed(&secret);
         users.set_listed(listed.clone());
@@ -124,28 +137,34 @@ async fn try_revoke_deleted(cluster: &Cluster, key: &ClusterKey, context: &Conte
     }
     context.users.wait_until_ready().await;
     let state = ClusterState::of(cluster);
-    let mut needed = BTreeSet::new();
-    context.users.visit(|user| match user {
-        Ok(user) => needed.extend(known_users::needed(user, key, &state)),
-        // After a change of the operator's version. It exists, so it keeps its access.
-        Err(metadata) => {
-            let name = metadata.name.clone().unwrap_or_default();
-            needed.extend([format!("CN={name}"), name]);
+    // Users in namespaces that this operator does not watch may exist.
+    listed.retain(|_, namespace| context.users.covers(namespace));
+    context.users.visit(|user| {
+        let name = user.map_or_else(|metadata| metadata, |user| &user.metadata).name.clone().unwrap_or_default();
+        for username in [format!("CN={name}"), name] {
+            // A User may be unreadable after a change of the operator's version. It exists, so it keeps its access.
+            if listed.contains_key(&username) && user.ok().is_none_or(|user| has_access(user, &username, key)) {
+                listed.remove(&username);
+            }
         }
     });
-    // Users in namespaces that this operator does not watch may exist.
-    let is_deleted =
-        |(username, namespace): &(&String, &String)| !needed.contains(*username) && context.users.covers(namespace);
-    for (username, _) in listed.iter().filter(is_deleted) {
-        revoke_unless_owned(key, username, &state, context).await?;
+    for username in listed.keys() {
+        let name = known_users::resource_name(username);
+        let _name = users.lock_name(name).await;
+        let live = live_users(key, name, None, context).await?;
+        if !users.has(username) || is_needed(&live, username, key, &state) {
+            continue;
+        }
+        revoke(key, username, &*context.kafka).await?;
         let note = format!("revoked the access of the deleted User {username}");
         info!(user = username, cluster = key.name, namespace = key.namespace, "revoked access of deleted User");
         context.publish_event(&cluster.object_ref(&()), None, EventType::Normal, "Revoked", "Revoke", note).await;
         let _writing = users.writing.lock().await;
+        // First: a write may fail and still have its effect, and the next User with this name has to list it again.
+        users.remove(username);
         if let Some(live) = read(cluster, key, context).await? {
             patch(&live, known_users::removal(username), context).await?;
         }
-        users.remove(username);
     }
     Ok(())
 }

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reconciles a `User`: validate -> password or certificate -> compare with Kafka -> change -> Secret -> status.
 //!
-//! The Secret is written after the brokers know the user. So a pod that waits for the Secret can work at once.
+//! The Secret is created after the brokers know the user, so a pod that waits for it can work at once. A later password goes to
+//! the Secret first: if that is refused, the brokers must not have one that no client knows.
 
 mod certificate;
 pub mod known_users;
@@ -18,7 +19,7 @@ use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::user::AuthenticationType;
-use odradek_crds::{User, UserStatus};
+use odradek_crds::{User, UserStatus, names};
 use odradek_plan::cluster::certificates::text_of;
 use odradek_plan::cluster::reference::{self, CLUSTER_NOT_AVAILABLE, ClusterState, ReferencedCluster};
 use odradek_plan::cluster::validate::ValidationError;
@@ -27,12 +28,14 @@ use odradek_plan::kafka::KafkaError;
 use odradek_plan::kafka::users::{UserChanges, UserView};
 use odradek_plan::user::client_files::{self, Login, Proof};
 use odradek_plan::user::credential::Credential;
+use odradek_plan::user::known_users::is_needed;
 use odradek_plan::user::status::UserOutcome;
 use odradek_plan::user::validate::ValidatedUser;
 use odradek_plan::user::{plan, reconcile, secret, status, validate};
 use tracing::info;
 
 use crate::apply::{ApplyOutcome, apply, phase_failure};
+use crate::backoff::MIN_INTERVAL;
 use crate::calls::with_timeout;
 use crate::context::Context;
 use crate::reconcile_error::ReconcileError;
@@ -41,32 +44,34 @@ use crate::{live_cluster, random, resource_writes};
 /// Name of the kind in logs and metrics.
 pub const KIND: &str = "User";
 
-/// Requeue interval if there is nothing to do, to detect changes made in Kafka and in Secrets, which are not watched.
+/// Requeue interval if there is nothing to do, to detect changes made in Kafka.
 const RESYNC: Duration = Duration::from_mins(5);
 /// Requeue interval of a User that waits for its Cluster or conflicts with another User. A change of those triggers a
-/// reconciliation earlier, unless they are in another namespace of an operator for named namespaces.
+/// reconciliation earlier.
 const BLOCKED_RESYNC: Duration = Duration::from_mins(2);
+
+/// Reason while brokers of an earlier build refuse access control lists, although the spec has authorization.
+const WAITING_FOR_AUTHORIZER: &str = "WaitingForAuthorizer";
 
 /// Requeue interval if the cached resource is too old.
 const CACHE_RETRY: Duration = Duration::from_secs(1);
 
-/// Reconciles a User. `siblings` are the other Users with this name in this Cluster. `cluster` may be outdated.
-pub async fn reconcile(
-    user: &User,
-    siblings: &[Arc<User>],
-    cluster: &ClusterState,
-    context: &Context,
-) -> Result<Action, ReconcileError> {
-    let name = user.name_any();
+/// Reconciles a User. `cluster` may be outdated.
+pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -> Result<Action, ReconcileError> {
+    let (name, key) = (user.name_any(), validate::cluster_key(user));
+    // Held until the status is written, which tells the next holder who owns the name.
+    let _name = match cluster {
+        ClusterState::Exists(_) => Some(context.known_users.of(&key).lock_name(&name).await),
+        ClusterState::NotFound | ClusterState::Deleting => None,
+    };
     // Reads the User again, since the cached one may lack the status that the previous reconciliation has written.
     let users: Api<User> = Api::namespaced(context.client.clone(), &user.namespace().unwrap_or_default());
     let cached = user;
     let Some(mut user) = with_timeout(format!("get User {name}"), users.get_opt(&name)).await? else {
         return Ok(Action::await_change());
     };
-    let is_renamed = !validate::is_same_user(&user, cached) || user.username() != cached.username();
-    if user.uid() != cached.uid() || is_renamed {
-        // `siblings` and `cluster` belong to the cached one, which may count as the owner of its former name.
+    if user.uid() != cached.uid() || !validate::is_same_user(&user, cached) {
+        // The lock and `cluster` belong to the cached one.
         return Ok(Action::requeue(CACHE_RETRY));
     }
     if user.meta().deletion_timestamp.is_some() {
@@ -74,18 +79,26 @@ pub async fn reconcile(
         context.known_users.deletion.notify_one();
         return Ok(Action::await_change());
     }
+    // A restored Cluster has the old users on its volumes and an empty list, which paused and invalid Users have to join too.
+    if let (ClusterState::Exists(_), Some(known)) =
+        (cluster, user.status.as_ref().and_then(|status| status.username.clone()))
+        && let Err(outcome) = known_users::record(&user, known, context).await
+    {
+        return update_status(&user, &outcome, context).await;
+    }
+    let siblings = &known_users::live_users(&key, &name, user.metadata.namespace.as_deref(), context).await?;
     let outcome = match validate::validate(&user, siblings, cluster) {
         Err(errors) => refuse(&user, siblings, errors, context).await?,
         Ok(valid) => {
             let pause = reference::pause(user.spec.paused, &valid.cluster, cluster);
             match (pause, cluster.reachable(&valid.cluster)) {
                 (Some(reason), _) => {
-                    let renewed = renew_certificate(&user, &valid, cluster, context).await;
+                    let renewed = renew_certificates(&user, &valid, cluster, context).await;
                     renewed.err().unwrap_or(UserOutcome::Paused(reason))
                 }
                 // Before the first change in Kafka, so that no deletion leaves access behind.
-                (None, Ok(reachable)) => match known_users::record(&user, context).await {
-                    Ok(()) => change_access(&mut user, &valid, cluster, reachable, context).await?,
+                (None, Ok(reachable)) => match known_users::record(&user, user.username(), context).await {
+                    Ok(()) => manage(&mut user, &valid, reachable, context).await.unwrap_or_else(|outcome| outcome),
                     Err(outcome) => outcome,
                 },
                 (None, Err((reason, message))) => UserOutcome::WaitingForCluster { reason, message },
@@ -93,21 +106,6 @@ pub async fn reconcile(
         }
     };
     update_status(&user, &outcome, context).await
-}
-
-/// Ends what the User had under a former name, and brings the current one in line with the spec.
-async fn change_access(
-    user: &mut User,
-    valid: &ValidatedUser,
-    cluster: &ClusterState,
-    reachable: &ReferencedCluster,
-    context: &Context,
-) -> Result<UserOutcome, ReconcileError> {
-    if let Err(error) = revoke_former_name(user, cluster, context).await {
-        return Ok(error.into());
-    }
-    record_name(user, context).await?;
-    Ok(manage(user, valid, reachable, context).await.unwrap_or_else(|outcome| outcome))
 }
 
 /// Ends the access of a User that its Cluster does not admit any more. Any other invalid User keeps what the brokers
@@ -131,12 +129,12 @@ async fn refuse(
     };
     let ClusterState::Exists(cluster) = &state else { return Ok(UserOutcome::Invalid(errors)) };
     let is_excluded = validate::is_excluded(user, &errors, cluster);
-    let has_other_owner = validate::has_other_owner(&user.username(), siblings, &state);
+    let has_other_owner = |username: &str| is_needed(siblings, username, &key, &state);
     let ended = async {
-        if is_excluded {
-            revoke_former_name(user, &state, context).await?;
+        if let Some(former) = validate::former_name(user).filter(|former| is_excluded && !has_other_owner(former)) {
+            reconcile::revoke(&key, former, &*context.kafka).await?;
         }
-        if has_other_owner {
+        if has_other_owner(&user.username()) {
             return Ok(());
         }
         if is_excluded {
@@ -157,76 +155,119 @@ async fn refuse(
     })
 }
 
-/// Revokes what the User had under the name of another kind of authentication.
-async fn revoke_former_name(user: &User, cluster: &ClusterState, context: &Context) -> Result<(), KafkaError> {
-    match validate::former_name(user) {
-        Some(former) => known_users::revoke_unless_owned(&validate::cluster_key(user), former, cluster, context).await,
-        None => Ok(()),
-    }
-}
-
-/// Writes the name into the status before the brokers know it. Otherwise a failure afterwards could leave access that
-/// no deletion revokes.
-async fn record_name(user: &mut User, context: &Context) -> Result<(), ReconcileError> {
+/// Writes the name into the status, if the brokers know the user and the reconciliation fails nevertheless. Otherwise its
+/// access would count as that of a deleted User.
+async fn record_name(user: &mut User, context: &Context) -> Result<(), UserOutcome> {
     let username = Some(user.username());
     let present = user.status.clone().unwrap_or_default();
     if present.username != username {
         let status = UserStatus { username, ..present };
-        resource_writes::write_status(user, &status, &context.client).await?;
+        resource_writes::write_status(user, &status, &context.client).await.map_err(own_secret::failed_call)?;
         user.status = Some(status);
     }
     Ok(())
 }
 
-/// Brings brokers and Secret in line with the spec. An error is an outcome too.
+/// Ends what the User had under a former name, and brings brokers and Secret in line with the spec. An error is an outcome too.
 async fn manage(
-    user: &User,
+    user: &mut User,
     valid: &ValidatedUser,
     cluster: &ReferencedCluster,
     context: &Context,
 ) -> Result<UserOutcome, UserOutcome> {
-    let desired = &valid.desired;
-    if user.spec.authentication.type_ == AuthenticationType::OAuth {
-        let view = alter(user, valid, None, context).await?;
-        own_secret::delete(user, context).await?;
-        let obstacles = plan::no_authorization(desired, &view).into_iter().collect();
-        return Ok(UserOutcome::Managed { secret: None, certificate_expires_at: None, obstacles });
+    if let Some(former) = validate::former_name(user) {
+        reconcile::revoke(&valid.cluster, former, &*context.kafka).await?;
     }
-    let live = own_secret::read(user, context).await?;
-    let (view, written, certificate_expires_at);
+    let desired = &valid.desired;
+    let (view, written);
+    let mut awaits_trust = false;
+    let (mut secret, mut certificate_expires_at) = (Some(user.name_any()), None);
     if let Some(mechanism) = desired.mechanism {
+        let live = own_secret::read(user, context).await?;
         let credential = password::determine(user, live.as_ref(), context).await?;
-        view = alter(user, valid, Some(&credential), context).await?;
         let proof = Proof::Password(&credential.password, mechanism);
-        written = write_secret(user, proof, credential.annotations(), cluster, live.as_ref(), context).await?;
-        certificate_expires_at = None;
-    } else {
-        let signed = certificate::determine(user, &valid.cluster, cluster, live.as_ref(), context).await?;
+        let write = write_secret(user, proof, credential.annotations(), cluster, live.as_ref(), context);
+        let present = live.as_ref().and_then(|live| text_of(live, client_files::PASSWORD));
+        if validate::is_managed_as(user, &desired.name) && present.is_some_and(|present| present != credential.password)
+        {
+            // During an outage the Secret keeps the password that works.
+            alter(user, valid, None, context).await?;
+            written = Ok(write.await?);
+            // Unlike other outages, this one ends `Ready`.
+            view = alter(user, valid, Some(&credential), context).await.map_err(|error| UserOutcome::Retrying {
+                reason: "PasswordPending",
+                message: format!("the Secret has a new password, which the brokers lack: {error}"),
+            })?;
+        } else {
+            view = alter(user, valid, Some(&credential), context).await?;
+            written = write.await;
+        }
+    } else if user.spec.authentication.type_ == AuthenticationType::Tls {
+        let live = own_secret::read(user, context).await?;
+        let signed;
+        (signed, awaits_trust) = certificate::determine(user, &valid.cluster, cluster, live.as_ref(), context).await?;
         view = alter(user, valid, None, context).await?;
         let proof = Proof::Certificate(&signed.identity);
-        written = write_secret(user, proof, signed.annotations(), cluster, live.as_ref(), context).await?;
+        written = write_secret(user, proof, signed.annotations(), cluster, live.as_ref(), context).await;
         certificate_expires_at = Some(signed.expires_at);
+    } else {
+        view = alter(user, valid, None, context).await?;
+        (written, secret) = (own_secret::delete(user, context).await.map(|()| None), None);
     }
-    let obstacles = written.into_iter().chain(plan::no_authorization(desired, &view)).collect();
-    Ok(UserOutcome::Managed { secret: Some(user.name_any()), certificate_expires_at, obstacles })
+    let awaits_authorizer = cluster.has_authorization && view.acls.is_none() && !desired.acls.is_empty();
+    if written.is_err() || awaits_authorizer || awaits_trust {
+        record_name(user, context).await?;
+    }
+    let obstacles =
+        [written?, plan::no_authorization(desired, cluster.has_authorization), validate::exceeded_quota(user, cluster)];
+    if awaits_authorizer {
+        let message =
+            "brokers of this version store access control lists only once the rollout has restarted one of them";
+        return Err(UserOutcome::Retrying { reason: WAITING_FOR_AUTHORIZER, message: message.into() });
+    }
+    if awaits_trust {
+        let message =
+            "its certificate is of a new clients CA, which all brokers trust five minutes after it was published";
+        return Err(UserOutcome::Retrying { reason: "WaitingForTrust", message: message.into() });
+    }
+    Ok(UserOutcome::Managed { secret, certificate_expires_at, obstacles: obstacles.into_iter().flatten().collect() })
 }
 
-/// Renews the certificate of a paused User if it expires soon. Changes nothing else.
-async fn renew_certificate(
+/// Renews the certificates in the Secret of a paused User, its own and those that it trusts, and reports a missing Secret.
+async fn renew_certificates(
     user: &User,
     valid: &ValidatedUser,
     cluster: &ClusterState,
     context: &Context,
 ) -> Result<(), UserOutcome> {
     let ClusterState::Exists(cluster) = cluster else { return Ok(()) };
-    if user.spec.authentication.type_ != AuthenticationType::Tls {
+    if user.spec.authentication.type_ == AuthenticationType::OAuth {
         return Ok(());
     }
-    let Some(live) = own_secret::read(user, context).await? else { return Ok(()) };
-    let signed = certificate::determine(user, &valid.cluster, cluster, Some(&live), context).await?;
-    if text_of(&live, client_files::CERTIFICATE).as_ref() != Some(&signed.identity.certificate) {
+    let Some(live) = own_secret::read(user, context).await? else {
+        let Some(name) = user.status.as_ref().and_then(|status| status.secret.as_ref()) else { return Ok(()) };
+        let message = format!("Secret {name} was deleted; restore it, or end the pause to get a new one");
+        return Err(UserOutcome::Rejected { reason: "SecretMissing", message });
+    };
+    let lacks_authority = |proof: &Proof<'_>| {
+        let listener = client_files::listener(proof, client_files::candidates(user, &cluster.listeners));
+        listener.is_some_and(|listener| client_files::has_other_authority(&live, listener))
+    };
+    // The type may have changed during the pause.
+    let (password, present) = (text_of(&live, client_files::PASSWORD), text_of(&live, client_files::CERTIFICATE));
+    if let (Some(mechanism), Some(password)) = (valid.desired.mechanism, &password) {
+        let proof = Proof::Password(password, mechanism);
+        if lacks_authority(&proof) {
+            let mut kept = live.annotations().clone();
+            kept.retain(|key, _| [names::SALT_ANNOTATION, names::ROTATE_ANNOTATION].contains(&key.as_str()));
+            write_secret(user, proof, kept, cluster, Some(&live), context).await?;
+        }
+    } else if let (AuthenticationType::Tls, Some(present)) = (user.spec.authentication.type_, present) {
+        let (signed, _) = certificate::determine(user, &valid.cluster, cluster, Some(&live), context).await?;
         let proof = Proof::Certificate(&signed.identity);
-        write_secret(user, proof, signed.annotations(), cluster, Some(&live), context).await?;
+        if present != signed.identity.certificate || lacks_authority(&proof) {
+            write_secret(user, proof, signed.annotations(), cluster, Some(&live), context).await?;
+        }
     }
     Ok(())
 }
@@ -243,7 +284,14 @@ async fn alter(
         let ValidatedUser { cluster, desired } = valid;
         context.metrics.count_write(KIND);
         info!(user = desired.name, cluster = cluster.name, namespace = cluster.namespace, "{note}");
-        context.publish_event(&user.object_ref(&()), None, EventType::Normal, "ChangedAccess", "Reconcile", note).await;
+        // The status shows the creation of a user that the brokers did not know.
+        let is_known =
+            !view.mechanisms.is_empty() || !view.quotas.is_empty() || view.acls.iter().any(|acls| !acls.is_empty());
+        if is_known || validate::is_managed(user) {
+            context
+                .publish_event(&user.object_ref(&()), None, EventType::Normal, "ChangedAccess", "Reconcile", note)
+                .await;
+        }
     }
     Ok(view)
 }
@@ -265,29 +313,22 @@ async fn write_secret(
         UserOutcome::Rejected { reason: "InvalidAuthority", message: format!("cannot build the key store: {error}") }
     })?;
     let written = Box::pin(apply(&context.client, new, &secret::ownership(user), live)).await;
-    let reason = match written.map_err(|error| own_secret::outcome_of(&phase_failure(&error)))?.0 {
-        ApplyOutcome::Created => "Created",
-        ApplyOutcome::Updated => "Updated",
-        ApplyOutcome::Unchanged => return Ok(obstacle),
-    };
+    let (outcome, _) = written.map_err(|error| own_secret::outcome_of(&phase_failure(&error)))?;
+    if outcome == ApplyOutcome::Unchanged {
+        return Ok(obstacle);
+    }
     context.metrics.count_write(KIND);
     let name = new.name_any();
-    info!(
-        user = name,
-        namespace = user.namespace().unwrap_or_default(),
-        "{} Secret of the user",
-        reason.to_lowercase()
-    );
-    let note = format!("{} Secret {name}", reason.to_lowercase());
-    let related = Some(new.object_ref(&()));
-    context.publish_event(&user.object_ref(&()), related, EventType::Normal, reason, "Apply", note).await;
+    info!(user = name, namespace = user.namespace().unwrap_or_default(), "wrote Secret of the user");
+    let (type_, reason, note) = match user.status.as_ref().and_then(|status| status.secret.as_ref()) {
+        None => return Ok(obstacle),
+        Some(_) if outcome == ApplyOutcome::Created => {
+            (EventType::Warning, "SecretRecreated", format!("Secret {name} was deleted; clients need the new one"))
+        }
+        Some(_) => (EventType::Normal, "Updated", format!("updated Secret {name}")),
+    };
+    context.publish_event(&user.object_ref(&()), Some(new.object_ref(&())), type_, reason, "Apply", note).await;
     Ok(obstacle)
-}
-
-/// Whether an older User has the same name.
-pub fn has_conflict(user: &User) -> bool {
-    let conditions = user.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    conditions::find(conditions, "Stalled").is_some_and(|stalled| stalled.reason == validate::USER_CONFLICT)
 }
 
 /// Writes the status and returns when to reconcile again.
@@ -301,6 +342,8 @@ async fn update_status(user: &User, outcome: &UserOutcome, context: &Context) ->
     Ok(Action::requeue(match outcome {
         UserOutcome::Managed { .. } | UserOutcome::Paused(_) => RESYNC,
         UserOutcome::Invalid(_) | UserOutcome::Revoked(_) | UserOutcome::WaitingForCluster { .. } => BLOCKED_RESYNC,
+        // The first broker with an authorizer denies everything until then.
+        UserOutcome::Retrying { reason: WAITING_FOR_AUTHORIZER, .. } => MIN_INTERVAL,
         UserOutcome::Retrying { .. } | UserOutcome::Rejected { .. } => context.backoff.next(KIND, &namespace, &name),
     }))
 }

@@ -58,7 +58,7 @@ pub(super) async fn get(namespace: &str, name: &str, context: &Context) -> Resul
     with_timeout(format!("get Secret {name}"), secrets.get_opt(name)).await.map_err(failed_call)
 }
 
-fn failed_call(error: CallError) -> UserOutcome {
+pub(super) fn failed_call(error: CallError) -> UserOutcome {
     outcome_of(&phase_failure(&ApplyError::Call(error)))
 }
 

@@ -163,7 +163,7 @@ fn all_values_are_used() {
 }
 
 #[test]
-fn secrets_are_read_by_name_only_and_there_are_no_wildcards() {
+fn the_permissions_for_secrets_are_the_documented_ones_and_there_are_no_wildcards() {
     let objects = rendered(&[]).unwrap();
     for rule in objects
         .iter()
@@ -173,7 +173,11 @@ fn secrets_are_read_by_name_only_and_there_are_no_wildcards() {
         let text = rule.to_string();
         assert!(!text.contains('*') && !text.contains("deletecollection"), "{text}");
         if text.contains("secrets") {
-            assert_eq!(rule["verbs"], serde_json::json!(["get", "create", "update", "patch", "delete"]), "{text}");
+            assert_eq!(
+                rule["verbs"],
+                serde_json::json!(["get", "list", "watch", "create", "update", "patch", "delete"]),
+                "{text}"
+            );
         }
     }
 }

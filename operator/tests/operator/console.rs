@@ -85,7 +85,7 @@ async fn edit(test: &TestEnvironment, spec: Value) -> Option<String> {
 
 async fn reconcile_user(test: &TestEnvironment) {
     let (live, cluster) = (test.api::<User>().get(NAME).await.unwrap(), ClusterState::of(&test.cluster("c").await));
-    Box::pin(user::reconcile(&live, &[], &cluster, &test.context)).await.unwrap();
+    Box::pin(user::reconcile(&live, &cluster, &test.context)).await.unwrap();
 }
 
 /// The kinds of which an object has the console's name.

@@ -124,7 +124,8 @@ where
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let path = request.uri().path().to_owned();
         // Events are only for people.
-        if request.method() == Method::GET || path.ends_with("/events") {
+        let is_dry_run = request.uri().query().is_some_and(|query| query.contains("dryRun"));
+        if request.method() == Method::GET || is_dry_run || path.ends_with("/events") {
             return Box::pin(self.inner.call(request));
         }
         let writes = Arc::clone(&self.writes);
@@ -156,8 +157,24 @@ async fn an_operator_that_is_stopped_at_any_write_of_a_rollout_is_replaced_witho
     let client = Client::try_from(config.clone()).unwrap();
     install_definitions(&client).await;
 
+    scenario::scenario!(a_rebalance_keeps_what_an_administrator_has_set(&client, &config));
     stop_at_each_write(&client, &config, Change::Setting).await;
     stop_at_each_write(&client, &config, Change::ScaleIn).await;
+}
+
+async fn a_rebalance_keeps_what_an_administrator_has_set(client: &Client, config: &Config) {
+    let test = TestEnvironment::new(client, "by-hand").await;
+    test.create::<Cluster>(&small_cluster("c").replace("replicas: 1", "replicas: 3")).await;
+    let (operator, writes) = start_operator(&test, config, None);
+    converge(&test, Arc::clone(&operator), &writes, 1).await;
+    test.kafka.put_partitions("by-hand", "c", "t", &[&[0][..]; 6]);
+    test.kafka.with_layout("by-hand", "c", |layout| layout.brokers[2].is_cordoned = true);
+    let request = json!({"metadata": {"annotations": {names::REBALANCE_ANNOTATION: "1"}}, "spec": {"rebalance": {}}});
+    test.api::<Cluster>().patch("c", &PatchParams::default(), &Patch::Merge(request)).await.unwrap();
+    converge(&test, operator, &writes, 2).await;
+    let layout = test.kafka.layout_of("by-hand", "c");
+    assert!(layout.replicas_on(1) > 0 && layout.replicas_on(2) == 0 && layout.brokers[2].is_cordoned, "{layout:?}");
+    assert!(!writes.requests.lock().unwrap().contains(&"limit copying".to_owned()), "it would remove a throttle");
 }
 
 /// What changes in the spec of a Cluster with three brokers.

@@ -111,6 +111,10 @@ impl FakeKafka {
         self.state.lock().unwrap().layouts.get(&key(namespace, name)).cloned().unwrap_or_default()
     }
 
+    pub(crate) fn with_layout(&self, namespace: &str, name: &str, f: impl FnOnce(&mut Layout)) {
+        f(self.state.lock().unwrap().layouts.get_mut(&key(namespace, name)).unwrap());
+    }
+
     /// As [`Self::serve`], with these brokers, and whether each is in sync. Others stay registered.
     pub(crate) fn serve_brokers(&self, namespace: &str, name: &str, brokers: &[(i32, bool)]) {
         let mut state = self.state.lock().unwrap();
@@ -354,6 +358,18 @@ impl Kafka for FakeKafka {
     fn forget(&self, _: &ClusterKey) {}
 }
 
+pub(crate) fn operator_settings() -> OperatorSettings {
+    OperatorSettings {
+        version: env!("CARGO_PKG_VERSION").into(),
+        repository: "localhost/odradek-broker".into(),
+        console_repository: "localhost/odradek".into(),
+        pull_policy: None,
+        namespace: "odradek-system".into(),
+        assigns_users: false,
+        omitted: OmittedKinds::default(),
+    }
+}
+
 /// A namespace for a test, with the operator's context.
 pub(crate) struct TestEnvironment {
     pub(crate) client: Client,
@@ -371,17 +387,8 @@ impl TestEnvironment {
     /// For a namespace that others create.
     pub(crate) fn of_existing(client: &Client, namespace: &str) -> Self {
         let kafka = Arc::new(FakeKafka::default());
-        let settings = OperatorSettings {
-            version: env!("CARGO_PKG_VERSION").into(),
-            repository: "localhost/odradek-broker".into(),
-            console_repository: "localhost/odradek".into(),
-            pull_policy: None,
-            namespace: "odradek-system".into(),
-            assigns_users: false,
-            omitted: OmittedKinds::default(),
-        };
         let port: Arc<dyn Kafka> = Arc::<FakeKafka>::clone(&kafka);
-        let context = Arc::new(Context::new(client.clone(), port, settings, Metrics::default(), "test"));
+        let context = Arc::new(Context::new(client.clone(), port, operator_settings(), Metrics::default(), "test"));
         Self { client: client.clone(), namespace: namespace.into(), kafka, context }
     }
 
@@ -497,7 +504,7 @@ impl TestEnvironment {
     }
 }
 
-async fn create_namespace(client: &Client, namespace: &str) {
+pub(crate) async fn create_namespace(client: &Client, namespace: &str) {
     let namespaces: Api<Namespace> = Api::all(client.clone());
     // Also checks that the restricted pod security standard admits the operator's pods.
     let labels = [("pod-security.kubernetes.io/enforce".to_owned(), "restricted".to_owned())].into();

@@ -40,6 +40,7 @@ async fn topics() {
     scenario!(an_invalid_spec_is_reported(&test));
     scenario!(the_older_of_two_conflicting_topics_wins(&test));
     scenario!(a_partition_without_a_leader_blocks_no_topic(&test));
+    scenario!(a_topic_stays_ready_while_a_replica_moves(&test));
     scenario!(deletion_follows_the_policy(&test));
     scenario!(a_newer_topic_with_the_same_name_is_not_deleted(&test));
     scenario!(a_deletion_waits_for_unavailable_brokers(&test));
@@ -69,6 +70,29 @@ async fn a_paused_topic_is_not_changed(test: &TestEnvironment) {
     assert_eq!(partitions(), 1);
     clusters.patch("c", &PatchParams::default(), &Patch::Merge(&json!({"spec": {"paused": null}}))).await.unwrap();
     until("the topic follows the spec again", async || (partitions() == 2).then_some(())).await;
+}
+
+async fn a_topic_stays_ready_while_a_replica_moves(test: &TestEnvironment) {
+    test.create::<Topic>(&topic("moving", "  partitions: 1\n  replicas: 1")).await;
+    wait(test, "moving", "Ready", "True/Reconciled").await;
+    let (kafka, namespace) = (&test.kafka, &test.namespace);
+    kafka.put_partitions(namespace, "c", "moving", &[&[0]]);
+    kafka.with_layout(namespace, "c", |layout| {
+        let partition = layout.partitions.last_mut().unwrap();
+        (partition.adding, partition.removing) = (vec![0], vec![1]);
+    });
+    kafka.put_topic(
+        namespace,
+        "c",
+        "moving",
+        TopicView { replicas: 2, ..kafka.topic_of(namespace, "c", "moving").unwrap() },
+    );
+    let edit = json!({"spec": {"config": {"retention.ms": "1000"}}});
+    test.api::<Topic>().patch("moving", &PatchParams::default(), &Patch::Merge(&edit)).await.unwrap();
+    let reconciled = async || Some(test.api::<Topic>().get("moving").await.unwrap()).filter(is_reconciled);
+    assert_eq!(until("the new spec is reconciled", reconciled).await.status.unwrap().replicas, Some(1));
+    test.api::<Topic>().delete("moving", &DeleteParams::default()).await.unwrap();
+    kafka.with_layout(namespace, "c", |layout| drop(layout.partitions.pop()));
 }
 
 async fn a_typing_error_can_be_corrected_until_the_topic_exists(test: &TestEnvironment) {
@@ -241,7 +265,7 @@ async fn the_older_of_two_conflicting_topics_wins(test: &TestEnvironment) {
     test.create::<Topic>(&topic("second", "  topicName: shared\n  deletionPolicy: Delete\n")).await;
     let second = wait(test, "second", "Stalled", "True/TopicConflict").await;
     let message = &condition(&second.status.as_ref().unwrap().conditions, "Stalled").message;
-    assert!(message.contains("older Topic first"), "{message}");
+    assert!(message.contains("managed by Topic first"), "{message}");
     // The younger one must not delete the topic.
     test.api::<Topic>().delete("second", &DeleteParams::default()).await.unwrap();
     until_deleted(test, "second").await;

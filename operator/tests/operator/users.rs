@@ -31,6 +31,7 @@ use crate::support::{
     until, until_all, until_cached, user_condition,
 };
 
+const AUTHORIZATION: &str = "  authorization: {type: simple}\n";
 /// The condition of a User once the operator has done everything.
 const DONE: (&str, &str) = ("Ready", "True/Reconciled");
 
@@ -50,6 +51,9 @@ async fn users() {
     scenario!(the_secret_of_another_owner_is_neither_used_nor_changed(&test));
     scenario!(a_user_without_a_password_needs_no_secret(&test));
     scenario!(a_certificate_is_signed_and_replaced_on_request(&test));
+    scenario!(the_brokers_get_no_password_that_the_secret_lacks(&test));
+    scenario!(a_paused_user_trusts_a_new_cluster_ca(&test));
+    scenario!(a_new_user_waits_until_the_brokers_trust_a_new_clients_ca(&test));
     scenario!(deletion_revokes_the_access(&test));
     scenario!(a_list_of_users_with_another_owner_is_not_used(&test));
     scenario!(a_deletion_does_not_wait_for_the_brokers(&test));
@@ -118,7 +122,7 @@ async fn a_user_waits_for_its_cluster_and_is_then_created(test: &TestEnvironment
     let plain = "{name: plain, port: 9092, type: internal}";
     let secured = "{name: people, port: 9093, type: internal, tls: true, authentication: {type: scram-sha-512}}, \
                    {name: machines, port: 9094, type: internal, tls: true, authentication: {type: tls}}";
-    test.create::<Cluster>(&small_cluster("c").replace(plain, secured)).await;
+    test.create::<Cluster>(&(small_cluster("c").replace(plain, secured) + AUTHORIZATION)).await;
     wait(test, "shop", ("Ready", "False/ClusterNotAvailable")).await;
     test.kafka.serve(&test.namespace, "c");
     until("the StatefulSet is created", async || test.api::<StatefulSet>().get_opt("c-0").await.unwrap()).await;
@@ -168,6 +172,63 @@ async fn changes_in_kafka_are_reverted(test: &TestEnvironment) {
     until("the user is created again", is_restored).await;
 }
 
+async fn edit(test: &TestEnvironment, name: &str, patch: serde_json::Value) {
+    test.api::<User>().patch(name, &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
+}
+
+async fn annotate_cluster(test: &TestEnvironment, annotation: &str, value: &str) {
+    let patch = json!({"metadata": {"annotations": {annotation: value}}});
+    test.api::<Cluster>().patch("c", &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();
+}
+
+async fn delete(test: &TestEnvironment, name: &str, username: &str) {
+    test.api::<User>().delete(name, &DeleteParams::default()).await.unwrap();
+    until(&format!("{username} is revoked"), async || in_kafka(test, username).is_none().then_some(())).await;
+}
+
+async fn the_brokers_get_no_password_that_the_secret_lacks(test: &TestEnvironment) {
+    test.create::<User>(&scram("refused", "")).await;
+    wait(test, "refused", DONE).await;
+    let spec = json!({"template": {"secret": {"metadata": {"labels": {"team": "not a label"}}}}});
+    edit(test, "refused", json!({"metadata": {"annotations": {names::ROTATE_ANNOTATION: "1"}}, "spec": spec})).await;
+    wait(test, "refused", ("Stalled", "True/Rejected")).await;
+    assert_eq!(in_kafka(test, "refused").unwrap().password(), password(test, "refused").await);
+    delete(test, "refused", "refused").await;
+}
+
+async fn a_paused_user_trusts_a_new_cluster_ca(test: &TestEnvironment) {
+    test.create::<User>(&scram("resting", "")).await;
+    wait(test, "resting", DONE).await;
+    edit(
+        test,
+        "resting",
+        json!({"metadata": {"annotations": {names::ROTATE_ANNOTATION: "1"}}, "spec": {"paused": true}}),
+    )
+    .await;
+    wait(test, "resting", ("Paused", "True/SpecPaused")).await;
+    annotate_cluster(test, names::REPLACE_CLUSTER_CA_ANNOTATION, "publish").await;
+    until("the Secret has both CAs", async || {
+        let trusted = text_of(&test.api::<Secret>().get("resting").await.unwrap(), "ca.crt").unwrap();
+        (Certificate::parse_all(&trusted).unwrap().len() == 2).then_some(())
+    })
+    .await;
+    assert_eq!(in_kafka(test, "resting").unwrap().password(), password(test, "resting").await);
+    delete(test, "resting", "resting").await;
+}
+
+async fn a_new_user_waits_until_the_brokers_trust_a_new_clients_ca(test: &TestEnvironment) {
+    let (secrets, published) = (test.api::<Secret>(), names::clients_ca_certificate("c"));
+    let before = secrets.get(&published).await.unwrap();
+    annotate_cluster(test, names::REPLACE_CLIENTS_CA_ANNOTATION, "use").await;
+    until("the CA is published", async || (secrets.get(&published).await.unwrap() != before).then_some(())).await;
+    test.create::<User>(&user("early", &format!("  authentication: {{type: tls}}\n{RIGHTS}"))).await;
+    wait(test, "early", ("Ready", "False/WaitingForTrust")).await;
+    let long_ago = json!({"metadata": {"annotations": {"odradek.dev/published": "2020-01-01T00:00:00Z"}}});
+    secrets.patch(&published, &PatchParams::default(), &Patch::Merge(long_ago)).await.unwrap();
+    wait(test, "early", DONE).await;
+    delete(test, "early", "CN=early").await;
+}
+
 async fn a_password_is_rotated_on_request(test: &TestEnvironment) {
     let before = password(test, "shop").await;
     annotate(test, "shop", names::ROTATE_ANNOTATION, "1").await;
@@ -175,7 +236,7 @@ async fn a_password_is_rotated_on_request(test: &TestEnvironment) {
         Some(password(test, "shop").await).filter(|password| *password != before)
     })
     .await;
-    assert_eq!(in_kafka(test, "shop").unwrap().password(), after);
+    until("the brokers have it", async || in_kafka(test, "shop").filter(|known| known.password() == after)).await;
     annotate(test, "shop", "example.com/look", "after the rotation").await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(password(test, "shop").await, after, "rotated once");
@@ -341,7 +402,7 @@ async fn other_namespaces_use_a_cluster_within_their_prefixes() {
   - namespaces: {from: Names, names: [team-a, team-b]}
     prefixes: {topics: [team-], groups: [team-], users: [team-]}
 ";
-    kafka.create::<Cluster>(&(small_cluster("c") + access)).await;
+    kafka.create::<Cluster>(&(small_cluster("c") + AUTHORIZATION + access)).await;
     kafka.kafka.serve("kafka", "c");
     until("the StatefulSet is created", async || kafka.api::<StatefulSet>().get_opt("c-0").await.unwrap()).await;
     kafka.start_fake_pod("c").await;
@@ -419,7 +480,7 @@ async fn attacks_are_refused(kafka: &TestEnvironment, [team, rival]: &[TestEnvir
     rival.create::<User>(&abroad(&scram("team-shop", ""))).await;
     let refused = wait(rival, "team-shop", ("Stalled", "True/UserConflict")).await;
     let message = &condition(&refused.status.as_ref().unwrap().conditions, "Stalled").message;
-    assert!(message.contains("older User team-shop in namespace team-a"), "{message}");
+    assert!(message.contains("managed by User team-shop in namespace team-a"), "{message}");
     rival.api::<User>().delete("team-shop", &DeleteParams::default()).await.unwrap();
     until_deleted(rival, "team-shop").await;
     let known = kafka.kafka.user_of("kafka", "c", "team-shop").unwrap();
@@ -441,10 +502,7 @@ async fn access_ends_with_its_entry(kafka: &TestEnvironment, team: &TestEnvironm
     }
     let patch = json!({"spec": {"access": null}});
     kafka.api::<Cluster>().patch("c", &PatchParams::default(), &Patch::Merge(&patch)).await.unwrap();
-    // The change reaches other namespaces with their next reconciliation.
-    until_cached(kafka, &kafka.context.clusters, "c").await;
     for name in ["team-shop", "team-stuck"] {
-        annotate(team, name, "example.com/look", "again").await;
         wait(team, name, ("Stalled", "True/NamespaceNotAllowed")).await;
         assert_eq!(kafka.kafka.user_of("kafka", "c", name), None);
     }

@@ -30,6 +30,7 @@ const FOR_TESTS: [&str; 2] = ["tests", "e2e"];
 /// Further dev-dependencies: the folder of the crate, the folder of the dependency, and the reason.
 const TEST_EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("operator", "cli/convert", "the API server of these tests must accept converted resources"),
+    ("operator", "broker/runtime", "the histories of the operator run real brokers"),
     ("operator/plan", "broker/metadata", "the operator's table of feature levels must match the broker"),
     ("operator/plan", "broker/runtime", "a real broker must accept the operator's configurations and requests"),
 ];

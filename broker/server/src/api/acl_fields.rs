@@ -2,15 +2,24 @@
 //! What the requests about ACLs share: their fields, and the errors. Kafka's enums have two numbers that stand for no
 //! single value: 0 for an unknown one, 1 for any.
 use odradek_metadata::AclError;
+use odradek_model::Principal;
+use odradek_net::ConnectionContext;
 use odradek_security::acl::{PatternFilter, PatternType};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{ACL_FILTER_ANY, ACL_FILTER_MATCH};
 
 use super::ApiError;
+use crate::broker::Broker;
 use crate::error_table::acl_code;
 
-/// The error message without an authorizer.
-pub(crate) const NO_AUTHORIZER: &str = "no authorizer is configured (authorizer.class.name)";
+/// Refuses requests about ACLs without an authorizer, as Kafka does. Only the operator may store them before: otherwise the first
+/// broker with an authorizer would deny everything.
+pub(crate) fn check_enabled(broker: &Broker, connection: &ConnectionContext) -> Result<(), ApiError> {
+    if broker.settings.authorizer().is_none() && connection.principal().kind != Principal::OPERATOR {
+        return Err((ErrorCode::SecurityDisabled, "no authorizer is configured (authorizer.class.name)".to_owned()));
+    }
+    Ok(())
+}
 
 /// The error of an ACL or filter that the controller refused.
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]

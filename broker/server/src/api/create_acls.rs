@@ -5,10 +5,9 @@ use std::sync::Arc;
 use odradek_metadata::CreateAcls;
 use odradek_net::Flow;
 use odradek_security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
-use odradek_wire::ErrorCode;
 use odradek_wire::messages::{AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse};
 
-use super::acl_fields::{NO_AUTHORIZER, acl_error, value};
+use super::acl_fields::{acl_error, check_enabled, value};
 use super::{ApiError, cluster_authorization_failed, execute_valid};
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
@@ -29,9 +28,14 @@ pub(crate) fn handle(
     context: &RequestContext<'_>,
     request: CreateAclsRequest,
 ) -> HandlerOutcome<CreateAclsResponse> {
+    let enabled = check_enabled(broker, context.connection);
     let (broker, client) = (Arc::clone(broker), context.client());
     HandlerOutcome::pending(async move {
-        let results = create(&broker, client, &request).await.into_iter().map(|outcome| match outcome {
+        let outcomes = match enabled {
+            Ok(()) => create(&broker, client, &request).await,
+            Err(error) => vec![Err(error); request.creations.len()],
+        };
+        let results = outcomes.into_iter().map(|outcome| match outcome {
             Ok(()) => AclCreationResult { error_code: 0, error_message: None },
             Err((code, message)) => AclCreationResult { error_code: code.code(), error_message: Some(message.into()) },
         });
@@ -41,9 +45,6 @@ pub(crate) fn handle(
 
 /// The outcomes in the order of the request.
 async fn create(broker: &Broker, client: Flow, request: &CreateAclsRequest) -> Vec<Result<(), ApiError>> {
-    if broker.settings.authorizer().is_none() {
-        return vec![Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned())); request.creations.len()];
-    }
     let creations = request.creations.iter().map(parse).collect();
     let command = |acls| CreateAcls { acls };
     execute_valid(broker, client, creations, command, |outcomes| {

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use odradek_metadata::DeleteAcls;
 use odradek_net::Flow;
 use odradek_security::acl::{Acl, AclFilter, Operation, Permission, ResourceType};
-use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,
 };
 
-use super::acl_fields::{NO_AUTHORIZER, acl_error, filter_pattern, filter_value};
+use super::acl_fields::{acl_error, check_enabled, filter_pattern, filter_value};
 use super::{ApiError, cluster_authorization_failed, execute_valid};
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
@@ -36,9 +35,14 @@ pub(crate) fn handle(
     context: &RequestContext<'_>,
     request: DeleteAclsRequest,
 ) -> HandlerOutcome<DeleteAclsResponse> {
+    let enabled = check_enabled(broker, context.connection);
     let (broker, client) = (Arc::clone(broker), context.client());
     HandlerOutcome::pending(async move {
-        let results = delete(&broker, client, &request).await.into_iter().map(|outcome| match outcome {
+        let outcomes = match enabled {
+            Ok(()) => delete(&broker, client, &request).await,
+            Err(error) => vec![Err(error); request.filters.len()],
+        };
+        let results = outcomes.into_iter().map(|outcome| match outcome {
             Ok(deleted) => DeleteAclsFilterResult {
                 error_code: 0,
                 error_message: None,
@@ -56,9 +60,6 @@ pub(crate) fn handle(
 
 /// The deleted ACLs of each filter, in the order of the request.
 async fn delete(broker: &Broker, client: Flow, request: &DeleteAclsRequest) -> Vec<Result<Vec<Acl>, ApiError>> {
-    if broker.settings.authorizer().is_none() {
-        return vec![Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned())); request.filters.len()];
-    }
     let filters = request.filters.iter().map(parse).collect();
     let command = |filters| DeleteAcls { filters };
     execute_valid(broker, client, filters, command, |outcomes| {

@@ -7,7 +7,7 @@ use odradek_wire::ErrorCode;
 use odradek_wire::messages::{AclDescription, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse};
 
 use super::ApiError;
-use super::acl_fields::{NO_AUTHORIZER, filter_pattern, filter_value};
+use super::acl_fields::{check_enabled, filter_pattern, filter_value};
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
@@ -23,10 +23,10 @@ impl Authorize for DescribeAclsRequest {
 
 pub(crate) fn handle(
     broker: &Arc<Broker>,
-    _context: &RequestContext<'_>,
+    context: &RequestContext<'_>,
     request: DescribeAclsRequest,
 ) -> HandlerOutcome<DescribeAclsResponse> {
-    HandlerOutcome::ready(match describe(broker, &request) {
+    HandlerOutcome::ready(match check_enabled(broker, context.connection).and_then(|()| describe(broker, &request)) {
         Ok(resources) => DescribeAclsResponse { resources, error_message: None, ..DescribeAclsResponse::default() },
         Err((code, message)) => DescribeAclsResponse {
             error_code: code.code(),
@@ -37,9 +37,6 @@ pub(crate) fn handle(
 }
 
 fn describe(broker: &Broker, request: &DescribeAclsRequest) -> Result<Vec<DescribeAclsResource>, ApiError> {
-    if broker.settings.authorizer().is_none() {
-        return Err((ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned()));
-    }
     let filter = AclFilter {
         resource: filter_value("resource type", request.resource_type_filter, ResourceType::from_id)?,
         pattern: filter_pattern(request.pattern_type_filter)?,

@@ -54,7 +54,8 @@ pub(super) async fn reconcile(
     }
     let (view, note) = user::reconcile::apply(valid, credential.as_ref(), context.kafka).await?;
     changes.extend(note);
-    let mut obstacles: Vec<_> = plan::no_authorization(desired, &view).into_iter().collect();
+    let mut obstacles: Vec<_> =
+        plan::no_authorization(desired, cluster.has_authorization && view.acls.is_some()).into_iter().collect();
     let (proof, annotations) = match (&credential, &signed) {
         (Some(credential), _) => {
             let mechanism = desired.mechanism.expect("a user with a password has a mechanism");

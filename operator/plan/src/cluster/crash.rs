@@ -42,9 +42,15 @@ pub(super) fn describe_kill(pod: &Pod) -> Option<String> {
 }
 
 /// The next broker whose pod is replaced, and why. One after the other: not while another pod is missing.
-pub fn pod_to_replace(pods: &BTreeMap<i32, Pod>, brokers: usize, now: &Time) -> Option<(i32, String)> {
+pub fn pod_to_replace(
+    pods: &BTreeMap<i32, Pod>,
+    brokers: usize,
+    is_ephemeral: bool,
+    now: &Time,
+) -> Option<(i32, String)> {
     let exist = pods.values().filter(|pod| pod.metadata.deletion_timestamp.is_none()).count();
-    if exist < brokers {
+    // The records in an emptyDir outlive the container, but not the pod.
+    if exist < brokers || is_ephemeral {
         return None;
     }
     let waits = |pod: &Pod| {
@@ -79,7 +85,7 @@ mod tests {
 
     fn replaced(pods: &[Pod]) -> Option<(i32, String)> {
         let now = serde_json::from_value(json!(NOW)).unwrap();
-        pod_to_replace(&(0..).zip(pods.iter().cloned()).collect(), pods.len(), &now)
+        pod_to_replace(&(0..).zip(pods.iter().cloned()).collect(), pods.len(), false, &now)
     }
 
     #[test]
@@ -93,6 +99,8 @@ mod tests {
         assert_eq!(reason, "out of memory (OOMKilled)");
         assert_eq!(replaced(&[pod("2026-12-22T10:04:01Z", "CrashLoopBackOff", &killed)]), None, "too young");
         assert_eq!(replaced(&[pod(old, "ContainerCreating", &killed)]), None, "restarted at once");
+        let (pods, now) = ([(0, pod(old, "CrashLoopBackOff", &killed))].into(), Time(NOW.parse().unwrap()));
+        assert_eq!(pod_to_replace(&pods, 1, true, &now), None, "an ephemeral pod has the records");
     }
 
     #[test]

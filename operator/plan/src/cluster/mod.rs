@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Decisions about a `Cluster`: validate -> build -> plan -> status. Does no I/O.
 
+pub mod admission;
 pub mod broker_settings;
 pub mod brokers;
 pub mod build;
@@ -9,6 +10,7 @@ pub mod client_access;
 pub(crate) mod client_properties;
 pub mod console;
 pub mod crash;
+pub mod deletion;
 pub mod external;
 pub mod lease;
 pub mod nodes;

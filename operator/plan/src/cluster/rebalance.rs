@@ -14,7 +14,11 @@ use odradek_crds::{Cluster, names};
 
 use super::status::{PhaseFailure, count};
 use super::validate::ValidatedCluster;
+use crate::fingerprint;
 use crate::placement::{self, Layout, Move, Obstacle, Plan, SPACE_RULE, Wish};
+
+/// Maximum length of `status.rebalance.request`.
+const MAX_REQUEST_LENGTH: usize = 256;
 
 /// The states of a rebalance in the status.
 pub mod state {
@@ -58,7 +62,10 @@ impl Reasons {
         let joined = status
             .filter(|_| on_scale)
             .map(|status| staying.into_iter().filter(|id| !status.brokers.contains(id)).collect::<BTreeSet<_>>());
-        let request = cluster.annotations().get(names::REBALANCE_ANNOTATION).cloned();
+        let request = cluster
+            .annotations()
+            .get(names::REBALANCE_ANNOTATION)
+            .map(|request| fingerprint::shortened(request, MAX_REQUEST_LENGTH));
         let completed = status.and_then(|status| status.request.as_ref());
         Self {
             leaving: valid.leaving.clone(),
@@ -77,8 +84,10 @@ impl Reasons {
         self.request.as_ref().is_some_and(|request| request.starts_with("dry-run"))
     }
 
-    fn wish(&self) -> Wish {
+    fn wish(&self, layout: &Layout) -> Wish {
+        let cordoned = layout.brokers.iter().filter(|broker| broker.is_cordoned && !self.leaving.contains(&broker.id));
         Wish {
+            avoid: cordoned.map(|broker| broker.id).collect(),
             leaving: self.leaving.clone(),
             balance: !self.joined.is_empty() || (self.request.is_some() && !self.is_dry_run()),
             ..Wish::default()
@@ -145,7 +154,7 @@ pub fn decide(
     status.request.clone_from(&previous.request);
     status.preview.clone_from(&previous.preview);
     if let Some(request) = reasons.request.as_ref().filter(|_| reasons.is_dry_run()) {
-        let wish = Wish { balance: true, leaving: reasons.leaving.clone(), ..Wish::default() };
+        let wish = Wish { balance: true, ..reasons.wish(layout) };
         status.preview = Some(preview(&placement::plan(layout, &wish)));
         status.request = Some(request.clone());
     }
@@ -158,7 +167,7 @@ pub fn decide(
         .collect();
     let must_wait = !absent.is_empty() && (!reasons.joined.is_empty() || !has_begun);
     let has_reason = reasons != &Reasons { in_progress: reasons.in_progress, ..Reasons::default() };
-    let plan = if has_reason && !must_wait { placement::plan(layout, &reasons.wish()) } else { Plan::default() };
+    let plan = if has_reason && !must_wait { placement::plan(layout, &reasons.wish(layout)) } else { Plan::default() };
     let blocked = blocked(&reasons.leaving, &plan.obstacles);
     let is_refused = blocked.is_some() && !has_begun;
     let moves: Vec<Move> = if is_paused || is_refused {

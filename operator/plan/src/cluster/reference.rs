@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kube_core::{Resource, ResourceExt};
 use odradek_crds::Cluster;
-use odradek_crds::access::{AccessRule, NamespacesFrom};
+use odradek_crds::access::{AccessLimits, AccessRule, NamespacesFrom};
 use odradek_crds::topic::ClusterRef;
 
 use super::client_access::{self, ClientListener, ClientsAuthority};
@@ -14,6 +14,11 @@ use crate::kafka::ClusterKey;
 
 /// Reason while no broker of the Cluster is ready.
 pub const CLUSTER_NOT_AVAILABLE: &str = "ClusterNotAvailable";
+
+/// Reason if a resource asks for more than the limits of its namespace.
+pub(crate) const LIMIT_EXCEEDED: &str = "LimitExceeded";
+/// Reason while a deletion waits for the end of a pause.
+pub const DELETION_PAUSED: &str = "DeletionPaused";
 
 /// Reason if the Cluster does not admit the namespace of a resource.
 const NAMESPACE_NOT_ALLOWED: &str = "NamespaceNotAllowed";
@@ -36,11 +41,16 @@ pub enum ClusterState {
 /// The condition `Available` does not matter: a partition without a leader must not block other topics, nor its own
 /// deletion.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct ReferencedCluster {
     /// Whether a broker is ready, so that the brokers can be reached.
     pub has_ready_broker: bool,
     /// Whether the Cluster is paused, and so are its Topics and Users.
     pub is_paused: bool,
+    /// Whether all brokers have been ready once.
+    pub has_started: bool,
+    /// Whether the spec lets the brokers check access control lists.
+    pub has_authorization: bool,
     /// Number of brokers.
     pub brokers: i32,
     /// Whether `default.replication.factor` is configured.
@@ -64,6 +74,8 @@ impl ClusterState {
         Self::Exists(ReferencedCluster {
             has_ready_broker: status.and_then(|status| status.ready_replicas) > Some(0),
             is_paused: cluster.spec.paused.unwrap_or_default(),
+            has_started: status.is_some_and(|status| status.version.is_some()),
+            has_authorization: cluster.spec.authorization.is_some(),
             // A reduced spec.replicas does not remove brokers immediately.
             brokers: cluster.spec.replicas.max(status.and_then(|status| status.replicas).unwrap_or(0)),
             has_default_replicas: cluster.spec.config.contains_key("default.replication.factor"),
@@ -105,11 +117,28 @@ pub fn key(reference: &ClusterRef, namespace: &str) -> ClusterKey {
     ClusterKey { namespace, name: reference.name.clone() }
 }
 
-/// The oldest of the other resources for the same topic or user, if it is older than this one. Namespace and name break
-/// ties.
-pub fn older<'a, K: Resource + 'a>(resource: &K, others: impl Iterator<Item = &'a Arc<K>>) -> Option<&'a Arc<K>> {
-    let age = |of: &K| (of.creation_timestamp().map(|time| time.0), of.namespace(), of.name_any());
-    others.filter(|other| other.uid() != resource.uid() && age(other) < age(resource)).min_by_key(|other| age(other))
+/// The claim of a resource to its topic or user, the strongest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Claim {
+    /// Its status has the topic id or the user name.
+    Owner,
+    /// It was the owner, until it lost a conflict or the access to the Cluster.
+    FormerOwner,
+    /// It has never been the owner.
+    Candidate,
+    /// It is deleted, and only waits for finalizers of others.
+    Released,
+}
+
+/// The one of the other resources for the same topic or user that manages it; `None` if that is `resource`. Age, namespace and
+/// name decide between equal claims.
+pub fn other_owner<'a, K: Resource + 'a>(
+    resource: &K,
+    others: impl Iterator<Item = &'a Arc<K>>,
+    claim: fn(&K) -> Claim,
+) -> Option<&'a Arc<K>> {
+    let rank = |of: &K| (claim(of), of.creation_timestamp().map(|time| time.0), of.namespace(), of.name_any());
+    others.filter(|other| other.uid() != resource.uid() && rank(other) < rank(resource)).min_by_key(|other| rank(other))
 }
 
 /// The name of a resource in a message about another one: with the namespace, if that differs.
@@ -154,15 +183,15 @@ impl NameKind {
 
 /// Checks whether a resource in `namespace` may use these names of the Cluster. In the namespace of the Cluster it may
 /// use all. In others one entry of `spec.access` has to admit the namespace and all names: the union of two entries
-/// could allow more than each of them was meant to.
+/// could allow more than each of them was meant to. Returns the limits of the first such entry.
 pub fn check_access(
     cluster: &ReferencedCluster,
     key: &ClusterKey,
     namespace: &str,
     names: &[(NameKind, &str)],
-) -> Result<(), ValidationError> {
+) -> Result<AccessLimits, ValidationError> {
     if namespace == key.namespace {
-        return Ok(());
+        return Ok(AccessLimits::default());
     }
     let described = format!("Cluster {} in namespace {}", key.name, key.namespace);
     let admitting: Vec<&AccessRule> = cluster.access.iter().filter(|rule| admits(rule, namespace)).collect();
@@ -178,10 +207,12 @@ pub fn check_access(
     let mut refused = None;
     for rule in admitting {
         let is_covered = |kind: NameKind, name: &str| kind.prefixes(rule).iter().any(|prefix| name.starts_with(prefix));
-        let Some(found) = names.iter().find(|(kind, name)| !is_covered(*kind, name)) else { return Ok(()) };
+        let Some(found) = names.iter().find(|(kind, name)| !is_covered(*kind, name)) else {
+            return Ok(rule.limits.unwrap_or_default());
+        };
         refused.get_or_insert((rule, *found));
     }
-    let Some((rule, (kind, name))) = refused else { return Ok(()) };
+    let (rule, (kind, name)) = refused.expect("an entry admits the namespace");
     let prefixes = match kind.prefixes(rule) {
         [] => "no prefix is allowed".to_owned(),
         prefixes => format!("allowed prefixes: {}", prefixes.join(", ")),
@@ -196,9 +227,9 @@ pub fn check_access(
     })
 }
 
-/// Whether [`check_access`] returned the error.
-pub fn is_access_error(error: &ValidationError) -> bool {
-    [NAMESPACE_NOT_ALLOWED, NAME_NOT_ALLOWED].contains(&error.reason)
+/// Whether an error of [`check_access`] has this reason.
+pub fn is_access_error(reason: &str) -> bool {
+    [NAMESPACE_NOT_ALLOWED, NAME_NOT_ALLOWED].contains(&reason)
 }
 
 fn admits(rule: &AccessRule, namespace: &str) -> bool {
@@ -224,7 +255,9 @@ mod tests {
 
     fn check(namespace: &str, names: &[(NameKind, &str)]) -> Result<(), String> {
         let key = ClusterKey { namespace: "kafka".into(), name: "events".into() };
-        check_access(&cluster(), &key, namespace, names).map_err(|error| format!("{}: {}", error.reason, error.message))
+        check_access(&cluster(), &key, namespace, names)
+            .map(drop)
+            .map_err(|error| format!("{}: {}", error.reason, error.message))
     }
 
     #[test]

@@ -233,9 +233,15 @@ fn partitions(blockers: &[StopBlocker], count: u32) -> String {
 ///
 /// All but one have to be available. While all pods are ready and a partition cannot lose another in-sync replica, no
 /// pod may be evicted. With an unready pod, that would also protect the unready one.
+///
+/// A new broker counts once it runs: until it has registered it has no replicas, and it may never start.
 pub fn min_available(brokers: &[BrokerState], view: Option<&ClusterView>) -> i32 {
-    let count = i32::try_from(brokers.len()).unwrap_or(i32::MAX);
-    let all_ready = brokers.iter().all(|broker| broker.pod == PodState::Ready);
+    // A broker that has just started may not know all others yet.
+    let registered = view.filter(|view| view.controller.is_some()).map(|view| &view.brokers);
+    let is_registered = |id| registered.is_none_or(|all| all.iter().any(|broker| broker.id == id));
+    let counted = || brokers.iter().filter(|broker| broker.pod >= PodState::Started || is_registered(broker.id));
+    let count = i32::try_from(counted().count().max(1)).unwrap_or(i32::MAX);
+    let all_ready = counted().all(|broker| broker.pod == PodState::Ready);
     let at_risk = view.is_some_and(|view| view.partitions.at_min_in_sync > 0);
     if count > 1 && all_ready && at_risk { count } else { count - 1 }
 }

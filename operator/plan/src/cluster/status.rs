@@ -179,14 +179,21 @@ pub fn status(cluster: &Cluster, valid: &ValidatedCluster, report: &ReconcileRep
 }
 
 /// Computes the status of a Cluster that is being deleted, with the reason why its deletion is not complete.
-pub fn deleting_status(cluster: &Cluster, reason: &str, message: String, now: &Time) -> ClusterStatus {
+pub fn deleting_status(cluster: &Cluster, wait: PhaseFailure, now: &Time) -> ClusterStatus {
     let previous = cluster.status.clone().unwrap_or_default();
-    let new_conditions = vec![
+    let PhaseFailure { reason, message, stalled } = wait;
+    let mut new_conditions = vec![
         new_condition("Ready", false, "Deleting", message.clone()),
         new_condition("Available", false, "Deleting", "the Cluster is being deleted"),
-        new_condition("Reconciling", true, reason, message),
-        new_condition("Stalled", false, "Progressing", ""),
     ];
+    new_conditions.extend(if stalled {
+        [
+            new_condition("Reconciling", false, "Stalled", WAITING_FOR_USER),
+            new_condition("Stalled", true, reason, message),
+        ]
+    } else {
+        [new_condition("Reconciling", true, reason, message), new_condition("Stalled", false, "Progressing", "")]
+    });
     ClusterStatus {
         observed_generation: cluster.metadata.generation,
         conditions: conditions::merge(&previous.conditions, new_conditions, cluster.metadata.generation, now),

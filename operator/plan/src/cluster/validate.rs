@@ -26,10 +26,14 @@ use super::pod_additions::Additions;
 use super::status::PhaseFailure;
 use super::version::{self, TargetVersion};
 use super::{ObservedCluster, brokers, build, pod, volume};
+use crate::fingerprint;
 use crate::kafka::wire::kafka_id;
 
 /// Label of the nodes with their zone, unless the spec names another one.
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+
+/// Maximum length of `status.rollout.restart`.
+const MAX_RESTART_LENGTH: usize = 1024;
 
 /// What the operator itself is configured with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,6 +145,8 @@ pub struct ValidatedCluster {
     pub newer_version: Option<String>,
     /// Listeners for clients.
     pub listeners: Vec<Listener>,
+    /// Ports that pods still have and the spec has not, each with the name of its listener.
+    pub former_ports: BTreeMap<i32, String>,
     /// The sources that may connect to the HTTP port; empty for all.
     pub metrics_peers: Vec<NetworkPolicyPeer>,
     /// Names and IP addresses outside of Kubernetes that the certificates of all brokers need.
@@ -279,6 +285,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         version: target.version,
         newer_version: target.newer,
         listeners: spec.listeners.clone(),
+        former_ports: former_ports(&spec.listeners, observed),
         metrics_peers: spec.metrics_network_policy_peers.clone(),
         external_hosts,
         changed_settings: changed_settings(&settings, observed),
@@ -312,7 +319,21 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
 fn restart_request(cluster: &Cluster, observed: &ObservedCluster) -> Option<String> {
     let recorded = || cluster.status.as_ref().and_then(|status| status.rollout.as_ref()?.restart.clone());
     let of_brokers = || observed.stateful_sets.values().find_map(build::restart_of);
-    cluster.annotations().get(names::RESTART_ANNOTATION).cloned().or_else(recorded).or_else(of_brokers)
+    let requested = cluster
+        .annotations()
+        .get(names::RESTART_ANNOTATION)
+        .map(|request| fingerprint::shortened(request, MAX_RESTART_LENGTH));
+    requested.or_else(recorded).or_else(of_brokers)
+}
+
+fn former_ports(listeners: &[Listener], observed: &ObservedCluster) -> BTreeMap<i32, String> {
+    let containers = observed.pods.values().filter_map(|pod| pod.spec.as_ref()).flat_map(|spec| &spec.containers);
+    let ports = containers
+        .filter(|container| container.name == pod::CONTAINER)
+        .flat_map(|broker| broker.ports.iter().flatten());
+    let current = || listeners.iter().map(|listener| listener.port).chain([names::PRIVATE_PORT, names::HTTP_PORT]);
+    let former = ports.filter(|port| current().all(|number| number != port.container_port));
+    former.filter_map(|port| Some((port.container_port, port.name.clone()?))).collect()
 }
 
 fn pause(cluster: &Cluster) -> Pause {

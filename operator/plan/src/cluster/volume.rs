@@ -15,6 +15,9 @@ use super::{ObservedCluster, pod, volume_reader};
 use crate::kafka::{KafkaError, StopBlocker, StopCheck};
 use crate::ownership::{Ownership, OwnershipError, check_owner};
 
+/// Maximum length of `status.clusterId`. Kafka's ids have 22 characters.
+const MAX_CLUSTER_ID_LENGTH: usize = 64;
+
 /// The cluster id of volumes whose claims do not have one, as the user requests it by an annotation of the Cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Adoption {
@@ -31,6 +34,7 @@ pub fn adoption(cluster: &Cluster) -> Adoption {
     match cluster.annotations().get(names::ADOPT_VOLUMES_ANNOTATION).map(|id| id.trim()) {
         None | Some("" | "false") => Adoption::None,
         Some("true") => Adoption::Read,
+        Some(id) if id.len() > MAX_CLUSTER_ID_LENGTH => Adoption::None,
         Some(id) => Adoption::Given(id.to_owned()),
     }
 }

@@ -28,8 +28,9 @@ use crate::placement::{Layout, Move, Space};
 
 /// How long calls fail at once after one without a response. Shorter than the minimum requeue interval.
 const FAIL_FAST_TIME: Duration = Duration::from_millis(1500);
-/// Maximum number of idle connections per Cluster. Bounds the sockets of an operator with many Clusters.
-const MAX_IDLE_CONNECTIONS: usize = 4;
+/// Maximum number of idle connections per Cluster: one for each worker for Topics and Users. Only a Cluster that has
+/// needed them at once has this number.
+const MAX_IDLE_CONNECTIONS: usize = 32;
 /// `timeout.ms` of requests that change topics. A broker that creates a topic waits at most this long until the leaders
 /// respond.
 const TOPIC_TIMEOUT_MS: i32 = 1000;

@@ -30,8 +30,8 @@ pub struct TopicUpdate {
 /// Returns the topic to create, or the outcome if it cannot be created now. `registered` is the number of registered
 /// brokers.
 ///
-/// Without `spec.replicas` all brokers have to be registered: the first ones would otherwise get all replicas, or the
-/// topic too few of them.
+/// Without `spec.replicas` all brokers of a new Cluster have to be registered: the first ones would otherwise get all replicas.
+/// A broker that is added later delays no topic, since it may never start.
 pub fn new_topic(
     valid: &ValidatedTopic,
     cluster: &ReferencedCluster,
@@ -47,7 +47,7 @@ pub fn new_topic(
             ),
         }),
         Some(_) => Ok(new),
-        None if registered < brokers as usize => Err(TopicOutcome::Retrying {
+        None if !cluster.has_started && registered < brokers as usize => Err(TopicOutcome::Retrying {
             reason: WAITING_FOR_BROKERS,
             message: format!(
                 "{registered} of {brokers} brokers have registered; to create the topic now, set spec.replicas"

@@ -10,6 +10,9 @@ use super::validate::ValidatedTopic;
 use crate::cluster::reference::ReferencedCluster;
 use crate::kafka::{Kafka, KafkaError, TopicView};
 
+/// Reason of the change that creates a topic.
+pub const CREATED: &str = "Created";
+
 /// A change that was made in Kafka.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicChange {
@@ -52,8 +55,8 @@ async fn create(
     changes: &mut Vec<TopicChange>,
 ) -> Result<TopicOutcome, KafkaError> {
     let registered = match valid.new.replicas {
-        Some(_) => 0,
-        None => kafka.bootstrap(&valid.cluster).await?.len(),
+        None if !cluster.has_started => kafka.bootstrap(&valid.cluster).await?.len(),
+        _ => 0,
     };
     let new = match plan::new_topic(valid, cluster, registered) {
         Ok(new) => new,
@@ -64,7 +67,7 @@ async fn create(
         "created topic {} with {} partitions and {} replicas in Cluster {}",
         new.name, view.partitions, view.replicas, valid.cluster.name
     );
-    changes.push(TopicChange { reason: "Created", note });
+    changes.push(TopicChange { reason: CREATED, note });
     Ok(TopicOutcome::Managed { view, remaining: Vec::new() })
 }
 
@@ -123,6 +126,12 @@ async fn change_replication(
             let note = format!("changing the replication factor of topic {name} from {} to {replicas}", view.replicas);
             changes.push(TopicChange { reason: "ChangingReplicas", note });
         }
+    }
+    // A partition has additional replicas while a rebalance moves it.
+    let is_unchanged =
+        topic.status.as_ref().is_some_and(|status| status.replicas == Some(replicas) && status.reassignment.is_none());
+    if is_unchanged && change.moves.is_empty() && change.obstacle.is_none() {
+        return Ok(TopicOutcome::Managed { view: TopicView { replicas, ..view }, remaining: Vec::new() });
     }
     if change.partitions_left > 0 {
         let (partitions_left, bytes_left) = (change.partitions_left, change.bytes_left);

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kube_core::ResourceExt;
-use odradek_crds::Topic;
+use odradek_crds::access::AccessLimits;
+use odradek_crds::{Topic, names};
 use odradek_model::TopicName;
 
-use crate::cluster::reference::{self, ClusterState, NameKind};
+use crate::cluster::reference::{self, Claim, ClusterState, NameKind};
 use crate::cluster::settings;
 use crate::cluster::validate::ValidationError;
+use crate::conditions;
 use crate::kafka::{ClusterKey, NewTopic};
 
 /// A valid Topic.
@@ -22,7 +24,7 @@ pub struct ValidatedTopic {
     pub new: NewTopic,
 }
 
-/// Reason if an older Topic manages the same topic.
+/// Reason if another Topic manages the same topic.
 pub const TOPIC_CONFLICT: &str = "TopicConflict";
 
 /// Validates all fields, so that the user sees all errors at once. `siblings` are the other Topics for the same topic.
@@ -34,7 +36,8 @@ pub fn validate(
     let name = topic.topic_name().to_owned();
     let key = cluster_key(topic);
     let mut errors = Vec::new();
-    errors.extend(check_access(topic, cluster).err());
+    // First, since `claim` reads the reason of the first error from the status.
+    errors.extend(check_owner(topic, siblings, cluster).err());
     match TopicName::new(&name) {
         Ok(valid) if valid.is_internal() => errors.push(ValidationError {
             reason: "InternalTopic",
@@ -49,18 +52,6 @@ pub fn validate(
         errors.push(ValidationError { reason: "InvalidConfig", message: faults.join("; ") });
         BTreeMap::default()
     });
-    // A Topic that the Cluster does not admit must not keep the topic from others.
-    let admitted = siblings.iter().filter(|other| check_access(other, cluster).is_ok());
-    if let Some(older) = reference::older(topic, admitted) {
-        errors.push(ValidationError {
-            reason: TOPIC_CONFLICT,
-            message: format!(
-                "topic {name} of Cluster {} is managed by the older Topic {}; delete one of the two",
-                key.name,
-                reference::name_from(older.as_ref(), topic)
-            ),
-        });
-    }
     if !errors.is_empty() {
         return Err(errors);
     }
@@ -68,6 +59,41 @@ pub fn validate(
         cluster: key,
         new: NewTopic { name, partitions: topic.spec.partitions, replicas: topic.spec.replicas, config },
     })
+}
+
+/// Checks whether this Topic may manage the topic of its name.
+pub(super) fn check_owner(
+    topic: &Topic,
+    siblings: &[Arc<Topic>],
+    cluster: &ClusterState,
+) -> Result<(), ValidationError> {
+    check_access(topic, cluster)?;
+    // A Topic that the Cluster does not admit must not keep the topic from others.
+    let admitted = siblings.iter().filter(|other| check_access(other, cluster).is_ok());
+    let Some(owner) = reference::other_owner(topic, admitted, claim) else { return Ok(()) };
+    Err(ValidationError {
+        reason: TOPIC_CONFLICT,
+        message: format!(
+            "topic {} of Cluster {} is managed by Topic {}; delete one of the two, which keeps the topic for the other",
+            topic.topic_name(),
+            topic.spec.cluster_ref.name,
+            reference::name_from(owner.as_ref(), topic)
+        ),
+    })
+}
+
+/// The claim of a Topic, from its status.
+pub fn claim(topic: &Topic) -> Claim {
+    if topic.metadata.deletion_timestamp.is_some() && !topic.finalizers().iter().any(|name| name == names::FINALIZER) {
+        return Claim::Released;
+    }
+    let Some(status) = topic.status.as_ref().filter(|status| status.topic_id.is_some()) else {
+        return Claim::Candidate;
+    };
+    match conditions::find(&status.conditions, "Stalled").map(|stalled| stalled.reason.as_str()) {
+        Some(reason) if reason == TOPIC_CONFLICT || reference::is_access_error(reason) => Claim::FormerOwner,
+        _ => Claim::Owner,
+    }
 }
 
 /// The Cluster of a Topic.
@@ -80,8 +106,9 @@ pub fn is_same_topic(one: &Topic, other: &Topic) -> bool {
     one.topic_name() == other.topic_name() && cluster_key(one) == cluster_key(other)
 }
 
-fn check_access(topic: &Topic, cluster: &ClusterState) -> Result<(), ValidationError> {
-    let ClusterState::Exists(cluster) = cluster else { return Ok(()) };
+/// Checks whether the Cluster admits the Topic, and returns the limits of its namespace.
+pub(super) fn check_access(topic: &Topic, cluster: &ClusterState) -> Result<AccessLimits, ValidationError> {
+    let ClusterState::Exists(cluster) = cluster else { return Ok(AccessLimits::default()) };
     let namespace = topic.namespace().unwrap_or_default();
     reference::check_access(cluster, &cluster_key(topic), &namespace, &[(NameKind::Topic, topic.topic_name())])
 }
@@ -116,6 +143,15 @@ spec: {{clusterRef: {{name: events, namespace: kafka}}, topicName: a-orders}}"
         let newer = topic("team-a", "a", "2026-01-01T00:00:01Z");
         assert_eq!(reasons(&newer, std::slice::from_ref(&older)), [TOPIC_CONFLICT]);
         assert_eq!(reasons(&older, &[newer]), [""; 0]);
+    }
+
+    #[test]
+    fn an_older_topic_does_not_displace_the_owner() {
+        let parked = topic("team-b", "z", "2026-01-01T00:00:00Z");
+        let mut owner = topic("team-a", "a", "2026-01-01T00:00:01Z");
+        owner.status = serde_yaml::from_str("{topicId: id}").unwrap();
+        assert_eq!(reasons(&parked, std::slice::from_ref(&owner)), [TOPIC_CONFLICT]);
+        assert_eq!(reasons(&owner, &[parked]), [""; 0]);
     }
 
     #[test]

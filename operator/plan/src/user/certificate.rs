@@ -74,6 +74,17 @@ pub fn determine(
     Ok(UserCertificate { expires_at: end(&identity)?, identity, rotation: requested.cloned().or(rotated) })
 }
 
+/// The certificates in the Secret of a User, if its clients may still depend on one of these CAs: it has signed them, or they have
+/// replaced others so recently that not all pods have them.
+pub fn dependent_on(authorities: &[Certificate], secret: &Secret, now: Timestamp) -> Option<Vec<Certificate>> {
+    let chain = Certificate::parse_all(&text_of(secret, CERTIFICATE)?).ok()?;
+    let own = chain.first().filter(|own| own.not_after > now)?;
+    let is_signed = chain.iter().any(|link| authorities.iter().any(|authority| link.is_signed_by(authority)));
+    let had_another =
+        secret.creation_timestamp().is_some_and(|created| created.0 < own.created_at() && own.created_at() <= now);
+    (is_signed || (had_another && !own.has_replaced_former(now))).then_some(chain)
+}
+
 impl UserCertificate {
     /// The annotations of the User's Secret.
     pub fn annotations(&self) -> BTreeMap<String, String> {

@@ -4,11 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::core::v1::Secret;
 use kube_core::ResourceExt;
 use odradek_crds::{User, names};
 use odradek_security::sasl::ScramMechanism;
 
 use crate::certificates::Identity;
+use crate::cluster::certificates::text_of;
 use crate::cluster::client_access::{ClientListener, ListenerAuthentication};
 use crate::cluster::client_properties::{PROPERTIES, line, lines, trust_store};
 
@@ -22,6 +24,7 @@ pub const CA: &str = "ca.crt";
 pub const CERTIFICATE: &str = "user.crt";
 /// Name of the file with the key of the certificate.
 pub const KEY: &str = "user.key";
+const BOOTSTRAP_SERVERS: &str = "bootstrap-servers";
 
 /// A user, and how it proves its identity.
 #[derive(Clone, Copy, Debug)]
@@ -85,6 +88,12 @@ pub fn listener<'a>(proof: &Proof<'_>, listeners: &'a [ClientListener]) -> Optio
     others.next().or_else(|| usable().next())
 }
 
+/// Whether the Secret of a User is for this listener, but has other certificates to trust.
+pub fn has_other_authority(secret: &Secret, listener: &ClientListener) -> bool {
+    let is_same = text_of(secret, BOOTSTRAP_SERVERS).as_ref() == Some(&listener.bootstrap_servers);
+    is_same && text_of(secret, CA).zip(listener.ca.as_ref()).is_some_and(|(present, current)| present != *current)
+}
+
 /// The files by name. Without a listener, they have only the name of the user and its proof. `type` and `provider` are
 /// those of the Service Binding Specification for Kubernetes.
 pub fn files(login: &Login<'_>, listener: Option<&ClientListener>) -> BTreeMap<&'static str, String> {
@@ -108,7 +117,7 @@ pub fn files(login: &Login<'_>, listener: Option<&ClientListener>) -> BTreeMap<&
             files.insert(CA, ca.clone());
         }
         files.extend([
-            ("bootstrap-servers", listener.bootstrap_servers.clone()),
+            (BOOTSTRAP_SERVERS, listener.bootstrap_servers.clone()),
             (PROPERTIES, lines(&settings.java)),
             ("librdkafka.conf", lines(&settings.librdkafka)),
         ]);

@@ -7,16 +7,18 @@
 //!
 //! A Secret has space for 10,000 users with names of 60 characters.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use odradek_crds::{User, names};
 use serde_json::{Value, json};
 
+use super::status;
 use super::validate::{self, cluster_key};
 use crate::OPERATOR;
-use crate::cluster::reference::ClusterState;
+use crate::cluster::reference::{self, ClusterState};
 use crate::kafka::ClusterKey;
 
 /// The Secret without any user. It is deleted with the Cluster.
@@ -58,18 +60,33 @@ pub fn listed(secret: &Secret) -> BTreeMap<String, String> {
     entries.map(|(key, value)| (key.replace('_', "="), namespace(value))).collect()
 }
 
-/// The names under which a User has access to a Cluster, or will have it once nothing hinders that. They are not revoked. A
-/// User that the Cluster does not admit must not keep the access of a deleted one with its name.
-pub fn needed(user: &User, cluster: &ClusterKey, state: &ClusterState) -> BTreeSet<String> {
-    if cluster_key(user) != *cluster || user.metadata.deletion_timestamp.is_some() {
-        return BTreeSet::new();
-    }
-    let mut names: BTreeSet<String> = user.status.iter().filter_map(|status| status.username.clone()).collect();
-    let username = user.username();
-    if !names.contains(&username) && validate::validate(user, &[], state).is_ok() {
-        names.insert(username);
-    }
-    names
+/// The name of the User resources for a user.
+pub fn resource_name(username: &str) -> &str {
+    username.strip_prefix("CN=").unwrap_or(username)
+}
+
+/// Whether the User has access to the Cluster under this name.
+pub fn has_access(user: &User, username: &str, cluster: &ClusterKey) -> bool {
+    validate::is_managed_as(user, username) && remains_in(user, cluster)
+}
+
+fn remains_in(user: &User, cluster: &ClusterKey) -> bool {
+    user.metadata.deletion_timestamp.is_none() && cluster_key(user) == *cluster
+}
+
+/// Whether one of these Users, which have the same name, has access under `username`, or is about to replace all that the brokers
+/// have for it. Then it is not revoked. A successor that is paused, invalid, blocked or in a conflict must not keep the password of
+/// a deleted User valid.
+pub fn is_needed(users: &[Arc<User>], username: &str, cluster: &ClusterKey, state: &ClusterState) -> bool {
+    let takes_over = |user: &Arc<User>| {
+        let siblings: Vec<_> = users.iter().filter(|other| !Arc::ptr_eq(other, user)).cloned().collect();
+        remains_in(user, cluster)
+            && user.username() == username
+            && reference::pause(user.spec.paused, cluster, state).is_none()
+            && !status::is_blocked(user)
+            && validate::validate(user, &siblings, state).is_ok()
+    };
+    users.iter().any(|user| has_access(user, username, cluster) || takes_over(user))
 }
 
 #[cfg(test)]
@@ -107,11 +124,19 @@ mod tests {
             serde_yaml::from_str(&yaml).unwrap()
         };
         let state = ClusterState::Exists(ReferencedCluster::default());
-        let needed = |user: &User| needed(user, &cluster(), &state).into_iter().collect::<Vec<_>>();
+        let needed = |user: &User| {
+            ["CN=shop", "shop"]
+                .into_iter()
+                .filter(|name| is_needed(&[Arc::new(user.clone())], name, &cluster(), &state))
+                .collect::<Vec<_>>()
+        };
         assert_eq!(needed(&user("kafka", "null")), ["shop"], "it will have access");
         assert_eq!(needed(&user("kafka", "{username: CN=shop}")), ["CN=shop", "shop"], "its name changes");
         assert_eq!(needed(&user("elsewhere", "null")), [""; 0], "the Cluster does not admit it");
         assert_eq!(needed(&user("elsewhere", "{username: shop}")), ["shop"], "its own reconciliation ends the access");
+        let mut paused = user("kafka", "null");
+        paused.spec.paused = Some(true);
+        assert_eq!(needed(&paused), [""; 0], "it would keep the password of its predecessor");
         let mut deleted = user("kafka", "{username: shop}");
         deleted.metadata.deletion_timestamp = serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
         assert_eq!(needed(&deleted), [""; 0]);

@@ -14,7 +14,7 @@ use crate::kafka::users::{ScramPassword, UserChanges, UserView};
 /// reveal it. A [`DesiredUser`] with only a name revokes all access.
 pub fn changes(desired: &DesiredUser, view: &UserView, credential: Option<&Credential>) -> UserChanges {
     let present = view.acls.clone().unwrap_or_default();
-    // Without an authorizer, brokers refuse to create access control lists.
+    // Without an authorizer, brokers of earlier builds refuse to store access control lists.
     let wanted = view.acls.as_ref().map_or_else(BTreeSet::new, |_| desired.acls.clone());
     let mut quotas: BTreeMap<_, _> = desired
         .quotas
@@ -72,8 +72,8 @@ pub fn no_listener(proof: &Proof<'_>) -> ValidationError {
 }
 
 /// The error if the spec has access control lists that the brokers do not check.
-pub fn no_authorization(desired: &DesiredUser, view: &UserView) -> Option<ValidationError> {
-    (!desired.acls.is_empty() && view.acls.is_none()).then(|| ValidationError {
+pub fn no_authorization(desired: &DesiredUser, has_authorization: bool) -> Option<ValidationError> {
+    (!desired.acls.is_empty() && !has_authorization).then(|| ValidationError {
         reason: "NoAuthorization",
         message:
             "the brokers check no access control lists, so every client may do everything; set spec.authorization \
@@ -182,8 +182,8 @@ mod tests {
     fn without_an_authorizer_no_acl_is_created_and_the_user_learns_it() {
         let open = UserView::default();
         assert!(changes(&desired(), &open, Some(&credential())).created_acls.is_empty());
-        assert_eq!(no_authorization(&desired(), &open).unwrap().reason, "NoAuthorization");
+        assert_eq!(no_authorization(&desired(), false).unwrap().reason, "NoAuthorization");
         let without_acls = DesiredUser { acls: BTreeSet::new(), ..desired() };
-        assert_eq!(no_authorization(&without_acls, &open), None);
+        assert_eq!(no_authorization(&without_acls, false), None);
     }
 }

@@ -11,6 +11,9 @@ use crate::conditions;
 use crate::kafka::KafkaError;
 use crate::summary::{self, BROKERS_REJECTED, BROKERS_UNREACHABLE};
 
+/// Reason if another User has the same name in the same Cluster.
+pub const USER_CONFLICT: &str = "UserConflict";
+
 /// The outcome of a reconciliation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UserOutcome {
@@ -72,6 +75,15 @@ pub fn is_reconciled(user: &User) -> bool {
     })
 }
 
+/// Whether the last reconciliation of this generation has failed for a reason that may last. A conflict ends with the other User,
+/// and an outage of the brokers delays revocations too.
+pub fn is_blocked(user: &User) -> bool {
+    let status = user.status.as_ref().filter(|status| status.observed_generation == user.metadata.generation);
+    let passing = [USER_CONFLICT, CLUSTER_NOT_AVAILABLE, BROKERS_UNREACHABLE];
+    let ready = status.and_then(|status| conditions::find(&status.conditions, "Ready"));
+    ready.is_some_and(|ready| ready.status == "False" && !passing.contains(&ready.reason.as_str()))
+}
+
 /// Computes the status.
 pub fn status(user: &User, outcome: &UserOutcome, now: &Time) -> UserStatus {
     let generation = user.metadata.generation;
@@ -98,6 +110,9 @@ pub fn status(user: &User, outcome: &UserOutcome, now: &Time) -> UserStatus {
             (Some(user.username()), secret.clone(), certificate_expires_at.map(Time))
         }
         UserOutcome::Revoked(_) => (None, previous.secret, previous.certificate_expires_at),
+        UserOutcome::Invalid(errors) if errors.iter().any(|error| error.reason == USER_CONFLICT) => {
+            (None, previous.secret, previous.certificate_expires_at)
+        }
         _ => (previous.username, previous.secret, previous.certificate_expires_at),
     };
     UserStatus {

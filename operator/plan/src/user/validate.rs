@@ -6,13 +6,15 @@ use std::sync::Arc;
 
 use kube_core::ResourceExt;
 use odradek_crds::User;
+use odradek_crds::access::AccessLimits;
 use odradek_crds::user::{AclResourceType, AuthenticationType, Quotas};
 use odradek_security::acl::{Acl, ResourceType};
 use odradek_security::quota::{QuotaKey, QuotaValue};
 use odradek_security::sasl::ScramMechanism;
 
-use super::{acls, status};
-use crate::cluster::reference::{self, ClusterState, NameKind, ReferencedCluster};
+use super::acls;
+use super::status::{self, USER_CONFLICT};
+use crate::cluster::reference::{self, Claim, ClusterState, LIMIT_EXCEEDED, NameKind, ReferencedCluster};
 use crate::cluster::validate::ValidationError;
 use crate::kafka::ClusterKey;
 
@@ -38,9 +40,6 @@ pub struct DesiredUser {
     pub quotas: BTreeMap<QuotaKey, QuotaValue>,
 }
 
-/// Reason if an older User has the same name in the same Cluster.
-pub const USER_CONFLICT: &str = "UserConflict";
-
 /// Validates all fields, so that the user sees all errors at once. `siblings` are the other Users with this name in
 /// this Cluster.
 pub fn validate(
@@ -55,20 +54,20 @@ pub fn validate(
         errors.push(ValidationError { reason: "InvalidAcl", message: faults.join("; ") });
         BTreeSet::new()
     });
+    let mut quotas = user.spec.quotas.as_ref().map(quotas).unwrap_or_default();
     if let ClusterState::Exists(cluster) = cluster {
         errors.extend(check_acl_access(user, cluster).err());
+        for (key, highest) in highest_quotas(user, cluster) {
+            let own = quotas.get(&key).copied().filter(|own| own.get() <= highest.get());
+            quotas.insert(key, own.unwrap_or(highest));
+        }
     }
     if !errors.is_empty() {
         return Err(errors);
     }
     Ok(ValidatedUser {
         cluster: cluster_key(user),
-        desired: DesiredUser {
-            name: user.username(),
-            mechanism: mechanism(user),
-            acls,
-            quotas: user.spec.quotas.as_ref().map(quotas).unwrap_or_default(),
-        },
+        desired: DesiredUser { name: user.username(), mechanism: mechanism(user), acls, quotas },
     })
 }
 
@@ -93,27 +92,26 @@ pub fn check_name(user: &User, siblings: &[Arc<User>], cluster: &ClusterState) -
         ClusterState::Exists(cluster) => check_access(other, cluster).is_ok(),
         ClusterState::NotFound | ClusterState::Deleting => true,
     });
-    match reference::older(user, admitted) {
+    match reference::other_owner(user, admitted, claim) {
         None => Ok(()),
-        Some(older) => Err(ValidationError {
+        Some(owner) => Err(ValidationError {
             reason: USER_CONFLICT,
             message: format!(
-                "user {name} of Cluster {} is managed by the older User {}; delete one of the two",
+                "user {name} of Cluster {} is managed by User {}; delete one of the two",
                 key.name,
-                reference::name_from(older.as_ref(), user)
+                reference::name_from(owner.as_ref(), user)
             ),
         }),
     }
 }
 
-/// Whether one of the Users replaces all that the brokers have for this name of Kafka, now or once nothing hinders it.
-pub fn has_other_owner(username: &str, others: &[Arc<User>], cluster: &ClusterState) -> bool {
-    let is_owner = |other: &User| {
-        other.username() == username
-            && other.metadata.deletion_timestamp.is_none()
-            && validate(other, &[], cluster).is_ok()
-    };
-    others.iter().any(|other| is_owner(other))
+/// The claim of a User, from its status. One that has lost a conflict or its access has no name there.
+pub fn claim(user: &User) -> Claim {
+    match (&user.metadata.deletion_timestamp, is_managed(user)) {
+        (Some(_), _) => Claim::Released,
+        (None, true) => Claim::Owner,
+        (None, false) => Claim::Candidate,
+    }
 }
 
 /// Whether the brokers may have access for this User.
@@ -130,7 +128,8 @@ pub fn is_managed_as(user: &User, username: &str) -> bool {
 /// its rules are refused, and it was changed since it was reconciled, the mistake may be in the change: then it keeps
 /// its access, without [`refused_acls`].
 pub fn is_excluded(user: &User, errors: &[ValidationError], cluster: &ReferencedCluster) -> bool {
-    check_access(user, cluster).is_err() || status::is_reconciled(user) && errors.iter().any(reference::is_access_error)
+    check_access(user, cluster).is_err()
+        || status::is_reconciled(user) && errors.iter().any(|error| reference::is_access_error(error.reason))
 }
 
 /// The access control lists that the Cluster does not admit for a User of another namespace.
@@ -163,11 +162,11 @@ pub fn former_name(user: &User) -> Option<&str> {
 /// Whether two Users have the same name in the same Cluster. Their kinds of authentication do not matter: otherwise a
 /// User could reserve a name with one kind, and take over the access of its owner by a change to the other.
 pub fn is_same_user(one: &User, other: &User) -> bool {
-    one.name_any() == other.name_any() && cluster_key(one) == cluster_key(other)
+    one.metadata.name == other.metadata.name && cluster_key(one) == cluster_key(other)
 }
 
-/// Checks the namespace and the name.
-fn check_access(user: &User, cluster: &ReferencedCluster) -> Result<(), ValidationError> {
+/// Checks the namespace and the name, and returns the limits of the namespace.
+fn check_access(user: &User, cluster: &ReferencedCluster) -> Result<AccessLimits, ValidationError> {
     let namespace = user.namespace().unwrap_or_default();
     reference::check_access(cluster, &cluster_key(user), &namespace, &[(NameKind::User, &user.name_any())])
 }
@@ -199,7 +198,7 @@ fn check_acl_access(user: &User, cluster: &ReferencedCluster) -> Result<(), Vali
         };
         used.push((kind, rule.resource.name.as_deref().unwrap_or_default()));
     }
-    reference::check_access(cluster, &key, &namespace, &used)
+    reference::check_access(cluster, &key, &namespace, &used).map(drop)
 }
 
 /// The mechanism of the password; `None` if the user has none.
@@ -209,6 +208,32 @@ fn mechanism(user: &User) -> Option<ScramMechanism> {
         AuthenticationType::ScramSha512 => Some(ScramMechanism::Sha512),
         AuthenticationType::Tls | AuthenticationType::OAuth => None,
     }
+}
+
+/// The error if the spec has a quota above the limit of its namespace. The user gets the limit: a refusal of the whole User would
+/// leave it its former quota.
+pub fn exceeded_quota(user: &User, cluster: &ReferencedCluster) -> Option<ValidationError> {
+    let wanted = quotas(user.spec.quotas.as_ref()?);
+    let mut limits = highest_quotas(user, cluster).into_iter();
+    let (key, highest) = limits.find(|(key, highest)| wanted.get(key).is_some_and(|own| own.get() > highest.get()))?;
+    Some(ValidationError {
+        reason: LIMIT_EXCEEDED,
+        message: format!(
+            "spec.quotas: the user has {}={}, the limit of this namespace in spec.access of Cluster {}; ask for no more",
+            key.name(),
+            highest.get(),
+            user.spec.cluster_ref.name
+        ),
+    })
+}
+
+fn highest_quotas(user: &User, cluster: &ReferencedCluster) -> BTreeMap<QuotaKey, QuotaValue> {
+    let limits = check_access(user, cluster).unwrap_or_default();
+    quotas(&Quotas {
+        producer_byte_rate: limits.producer_byte_rate,
+        consumer_byte_rate: limits.consumer_byte_rate,
+        controller_mutation_rate: limits.controller_mutation_rate.map(|rate| rate as f64),
+    })
 }
 
 fn quotas(quotas: &Quotas) -> BTreeMap<QuotaKey, QuotaValue> {

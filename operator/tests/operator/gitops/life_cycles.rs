@@ -48,7 +48,7 @@ fn table() -> Table {
 }
 
 #[tokio::test]
-#[ignore = "make check-gitops"]
+#[ignore = "needs the libraries of Argo CD and Flux; make check-gitops runs it"]
 async fn argo_cd_and_kstatus_report_the_expected_results_in_ten_life_cycles() {
     let table = table();
     assert_eq!(table.cycles.len(), 10);

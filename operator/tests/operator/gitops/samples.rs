@@ -126,7 +126,7 @@ async fn each_kustomization_of_flux_waits_for_the_previous_one() {
 }
 
 #[tokio::test]
-#[ignore = "make check-gitops"]
+#[ignore = "needs the definitions of Argo CD and Flux; make check-gitops runs it"]
 async fn the_published_definitions_of_the_tools_accept_the_samples() {
     let published = tools::built("gitops-definitions").unwrap();
     let plane = ControlPlane::start().await.unwrap();

@@ -62,7 +62,7 @@ fn write_health_testdata(folder: &Path, settings: &ArgoSettings, recorded: &BTre
 }
 
 #[test]
-#[ignore = "make check-gitops"]
+#[ignore = "needs the libraries of Argo CD and Flux; make check-gitops runs it"]
 fn the_actions_of_a_cluster_pass_their_test_cases() {
     let (folder, settings) = (scripts("Cluster/actions"), ArgoSettings::read("argocd-cm.yaml"));
     let cases = read(&folder.join("action_test.yaml")).remove(0);
@@ -86,7 +86,7 @@ fn the_actions_of_a_cluster_pass_their_test_cases() {
 }
 
 #[test]
-#[ignore = "make check-gitops"]
+#[ignore = "needs the libraries of Argo CD and Flux; make check-gitops runs it"]
 fn a_wave_of_applications_waits_until_they_are_synced_and_healthy() {
     let settings = ArgoSettings::read("application-health.yaml");
     let mut application = read(&gitops("argocd/applications/cluster.yaml")).remove(0);

@@ -28,6 +28,7 @@ pub use access::secret;
 pub use broker_config::{advertised_of, file_of, settings_of};
 pub use console::{ConsoleObjects, console};
 pub use disruption_budget::disruption_budget;
+pub use network_policy::keep_former_ports;
 pub use services::external_services;
 pub(super) use stateful_set::{DATA_VOLUME, RESERVED_PATHS, RESERVED_VARIABLES, RESERVED_VOLUMES};
 pub use stateful_set::{VERSION_SOURCE, image_of, restart_of, secret_of, spec_hash, version_of};

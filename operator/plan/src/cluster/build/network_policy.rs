@@ -62,6 +62,17 @@ pub(super) fn network_policy(valid: &ValidatedCluster) -> NetworkPolicy {
     }
 }
 
+/// Adds the rules of the `live` policy for the ports that only pods still have.
+pub fn keep_former_ports(policy: &mut NetworkPolicy, live: &NetworkPolicy, valid: &ValidatedCluster) {
+    let rules = live.spec.iter().flat_map(|spec| spec.ingress.iter().flatten());
+    let kept = rules.filter_map(|rule| {
+        let former = valid.former_ports.keys().copied().map(port);
+        let ports: Vec<_> = former.filter(|former| rule.ports.iter().flatten().any(|port| port == former)).collect();
+        (!ports.is_empty()).then(|| NetworkPolicyIngressRule { ports: Some(ports), from: rule.from.clone() })
+    });
+    policy.spec.get_or_insert_default().ingress.get_or_insert_default().extend(kept);
+}
+
 fn port(number: i32) -> NetworkPolicyPort {
     NetworkPolicyPort {
         port: Some(IntOrString::Int(number)),

@@ -68,7 +68,7 @@ pub fn external_services(valid: &ValidatedCluster, observed: &ObservedCluster) -
         let bootstrap = given.bootstrap.unwrap_or_default();
         let spec = ServiceSpec {
             selector: Some(cluster_selector(valid)),
-            ports: Some(vec![ServicePort { node_port: bootstrap.node_port, ..port(&listener.name, listener.port) }]),
+            ports: Some(vec![ServicePort { node_port: bootstrap.node_port, ..listener_port(valid, listener) }]),
             ..ServiceSpec::default()
         };
         let name = names::external_bootstrap_service(&valid.name, &listener.name);
@@ -76,7 +76,7 @@ pub fn external_services(valid: &ValidatedCluster, observed: &ObservedCluster) -
         for id in valid.brokers.iter().map(|broker| broker.id) {
             let name = names::external_service(&valid.name, &listener.name, id);
             let own = given.brokers.iter().find(|own| own.broker == id).cloned().unwrap_or_default();
-            let current = ServicePort { node_port: own.node_port, ..port(&listener.name, listener.port) };
+            let current = ServicePort { node_port: own.node_port, ..listener_port(valid, listener) };
             let former = former_port(observed, listener, id, &name, own.node_port);
             let spec = ServiceSpec {
                 publish_not_ready_addresses: Some(true),
@@ -136,6 +136,8 @@ fn external_service(
         let given = listener.configuration.clone().unwrap_or_default();
         let present = observed.services.get(&name).and_then(|live| live.spec.as_ref()?.load_balancer_class.clone());
         spec.type_ = Some("LoadBalancer".into());
+        let former = valid.former_ports.iter().filter(|(_, name)| **name == listener.name);
+        spec.ports.get_or_insert_default().extend(former.map(kept_port));
         // The API server refuses to remove a class. It may also come from a webhook of the cloud.
         spec.load_balancer_class = given.class.or(present);
         let ranges = given.load_balancer_source_ranges;
@@ -161,7 +163,25 @@ fn service(valid: &ValidatedCluster, name: String, spec: ServiceSpec) -> Service
 }
 
 fn client_ports(valid: &ValidatedCluster) -> impl Iterator<Item = ServicePort> {
-    valid.listeners.iter().map(|listener| port(&listener.name, listener.port))
+    let current = valid.listeners.iter().map(|listener| listener_port(valid, listener));
+    current.chain(valid.former_ports.iter().map(kept_port))
+}
+
+/// While the port of a listener changes, the target is its name, which each pod resolves to the number that it has.
+fn listener_port(valid: &ValidatedCluster, listener: &Listener) -> ServicePort {
+    let mut current = port(&listener.name, listener.port);
+    if valid.former_ports.values().any(|name| *name == listener.name) {
+        current.target_port = Some(IntOrString::String(listener.name.clone()));
+    }
+    current
+}
+
+/// A port that brokers advertise until they are restarted.
+fn kept_port((number, listener): (&i32, &String)) -> ServicePort {
+    ServicePort {
+        target_port: Some(IntOrString::String(listener.clone())),
+        ..port(&format!("former-{number}"), *number)
+    }
 }
 
 fn private_port() -> ServicePort {

@@ -76,7 +76,7 @@ impl Planner<'_> {
         let (valid, mut all) = (self.valid, BTreeMap::new());
         for listener in &valid.listeners {
             let Some(source) = listener.own_certificate() else { continue };
-            // Secrets are not watched, and the user may renew this one at any time.
+            // It may expire without a change of its Secret.
             self.state.is_settled = false;
             let own = match self.given_certificate(source) {
                 Ok(own) => Some(own),

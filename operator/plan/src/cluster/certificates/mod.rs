@@ -23,8 +23,8 @@ use odradek_crds::security::CertificateAuthority;
 use self::listeners::OwnCertificate;
 pub use self::listeners::listener_files;
 pub use self::private_trust::OPERATOR_KEYS_FILE;
-pub use self::secrets::text_of;
 use self::secrets::{AUTHORITY_FILE, KEY_FILE, SecretWriter, annotation, read_identity};
+pub use self::secrets::{VOLUMES_NOT_RESTORED, text_of};
 pub use self::state::{CertificateState, ListenerCertificate};
 use super::ObservedCluster;
 use super::external::is_external_with_tls;
@@ -38,6 +38,10 @@ use crate::certificates::{
 /// Annotation of a Secret with certificates to trust: when one of another CA, or another key of the operator, was last
 /// added.
 const PUBLISHED_ANNOTATION: &str = "odradek.dev/published";
+
+/// Annotation of a Secret with the keys of a CA: a replacement has ended, so the next one has to begin with `publish`. Otherwise a
+/// request `use` that returns from Git or from a backup would replace the key again, without notice to the clients.
+const REPLACED_ANNOTATION: &str = "odradek.dev/replaced";
 
 /// The certificates whose expiry [`CertificateState`] has.
 pub const CERTIFICATES: [&str; 3] = [CLUSTER_CA, CLIENTS_CA, BROKERS];
@@ -140,6 +144,9 @@ pub struct CertificatePlan {
     pub existing: BTreeSet<i32>,
     /// The state once everything is written.
     pub state: CertificateState,
+    /// Certificates of the clients CA that the brokers no longer trust after these writes. If clients still need one, the caller
+    /// uses [`plan_with_clients`] instead.
+    pub dropped_for_clients: Vec<Certificate>,
 }
 
 /// Decides what has to be written. `secrets` are the existing ones of [`secret_names`], by name.
@@ -147,6 +154,18 @@ pub fn plan(
     valid: &ValidatedCluster,
     observed: &ObservedCluster,
     secrets: &BTreeMap<String, Secret>,
+    now: Timestamp,
+) -> CertificatePlan {
+    plan_with_clients(valid, observed, secrets, &[], now)
+}
+
+/// As [`plan`], but former certificates of the clients CA stay trusted for the sake of `clients`: certificates of Users that the
+/// current CA has not signed, or only recently.
+pub fn plan_with_clients(
+    valid: &ValidatedCluster,
+    observed: &ObservedCluster,
+    secrets: &BTreeMap<String, Secret>,
+    clients: &[Vec<Certificate>],
     now: Timestamp,
 ) -> CertificatePlan {
     let mut planner = Planner {
@@ -167,14 +186,22 @@ pub fn plan(
         .filter_map(|identity| Certificate::parse_all(&identity.certificate).ok())
         .collect();
 
-    // Certificates of clients are in Secrets of Users, which are unknown here. The user ends a replacement.
-    let clients = planner.publish(&clients_ca(&valid.name), &valid.clients_ca, &[]);
+    let of_clients = clients_ca(&valid.name);
+    let clients = planner.publish(&of_clients, &valid.clients_ca, clients);
+    let present =
+        planner.writer.check_kept(secrets.get(&of_clients.certificates)).ok().flatten().and_then(TrustBundle::read);
+    let mut dropped_for_clients = present.map(|bundle| bundle.certificates).unwrap_or_default();
+    dropped_for_clients.retain(|former| {
+        let is_kept =
+            |ca: &PublishedAuthority| ca.bundle.certificates.iter().any(|kept| kept.is_same_authority(former));
+        clients.as_ref().is_ok_and(|ca| !is_kept(ca))
+    });
     planner.record(clients.map(drop));
     match planner.publish(&cluster_ca(&valid.name), &valid.cluster_ca, &issued) {
         Ok(authority) => planner.issue_all(&authority, &issued, &of_brokers),
         Err(failure) => planner.record(Err(failure)),
     }
-    CertificatePlan { writes: planner.writer.writes, existing, state: planner.state }
+    CertificatePlan { writes: planner.writer.writes, existing, state: planner.state, dropped_for_clients }
 }
 
 /// A CA as it has to be now.
@@ -295,11 +322,20 @@ impl Planner<'_> {
             Ok::<_, PhaseFailure>(GeneratedAuthority { current, next, previous })
         });
         let present = present.transpose()?;
+        let was_replaced = usable.is_some_and(|secret| annotation(secret, REPLACED_ANNOTATION).is_some());
+        let is_idle = present.as_ref().is_some_and(|present| present.next.is_none() && present.previous.is_none());
+        let is_repeated = source.replacement == KeyReplacement::Use && was_replaced && is_idle;
+        if is_repeated {
+            self.state.replacement = Some(format!(
+                "{}=use has no effect, since that replacement has ended; remove it, or begin another one with publish",
+                of.replacement_annotation
+            ));
+        }
         let settings = AuthoritySettings {
             name: format!("{} {}", self.valid.name, of.title),
             validity: source.validity,
             renewal: source.renewal,
-            replacement: source.replacement,
+            replacement: if is_repeated { KeyReplacement::Hold } else { source.replacement },
         };
         let authority = GeneratedAuthority::update(present.clone(), &settings, self.now);
         let authority = authority.map_err(|error| refuse(error.to_string()))?;
@@ -312,7 +348,8 @@ impl Planner<'_> {
                 files.extend([("next.crt", next.certificate.clone()), ("next.key", next.key.clone())]);
             }
             files.extend(authority.previous.iter().map(|previous| ("previous.crt", previous.clone())));
-            self.writer.write_kept(&of.keys, live, files, &[]);
+            let is_replaced = was_replaced || present.is_some_and(|present| present.previous.is_some());
+            self.writer.write_kept(&of.keys, live, files, &[(REPLACED_ANNOTATION, is_replaced.then(|| "true".into()))]);
         }
         Ok(Authority { signer: Some(authority.current), issuers: trusted.clone(), trusted })
     }
@@ -419,6 +456,13 @@ impl Planner<'_> {
 /// The CA that signs certificates of clients: in a Secret of [`names::clients_ca`], or in the user's own.
 pub fn authority_identity(secret: &Secret) -> Option<Identity> {
     read_identity(secret, "ca").or_else(|| read_identity(secret, "tls"))
+}
+
+/// Whether the key that signs in this Secret of a generated CA has replaced another one, and no further one is published. Only then
+/// may it be the one that brokers do not trust yet.
+pub fn has_new_key(secret: &Secret) -> bool {
+    let has_replaced = text_of(secret, "previous.crt").is_some() || annotation(secret, REPLACED_ANNOTATION).is_some();
+    has_replaced && read_identity(secret, "next").is_none()
 }
 
 /// Whether all brokers already trust the CA. `published` is the Secret of [`names::clients_ca_certificate`],

@@ -6,14 +6,19 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
+use kube_core::ResourceExt;
 use odradek_crds::names;
 
-use crate::certificates::Identity;
+use crate::OPERATOR;
+use crate::certificates::{Certificate, Identity};
 use crate::cluster::ObservedCluster;
 use crate::cluster::build::owned_metadata;
 use crate::cluster::status::PhaseFailure;
-use crate::cluster::validate::ValidatedCluster;
+use crate::cluster::validate::{Storage, ValidatedCluster};
 use crate::ownership::{Ownership, check_owner, is_controlled_by};
+
+/// Reason while restored keys wait for the claims. No empty volumes may take their names meanwhile.
+pub const VOLUMES_NOT_RESTORED: &str = "VolumesNotRestored";
 
 /// File with the certificates to trust.
 pub(super) const AUTHORITY_FILE: &str = "ca.crt";
@@ -38,6 +43,15 @@ pub(super) fn annotation<'a>(secret: &'a Secret, key: &str) -> Option<&'a str> {
     secret.metadata.annotations.as_ref()?.get(key).map(String::as_str)
 }
 
+/// Whether a Secret has the key of a CA, and is a copy: the operator has never written it, or it is more than an hour younger than
+/// its certificate, which no clock skew explains. Some backup programs also restore the managers.
+fn has_restored_key(secret: &Secret) -> bool {
+    let chain = read_identity(secret, "ca").and_then(|identity| Certificate::parse_all(&identity.certificate).ok());
+    let (Some(chain), Some(created)) = (chain, secret.creation_timestamp()) else { return false };
+    secret.managed_fields().iter().all(|entry| entry.manager.as_deref() != Some(OPERATOR))
+        || created.0.duration_since(chain[0].created_at()).as_hours() > 0
+}
+
 /// An annotation and its value; `None` removes it.
 pub(super) type Annotation = (&'static str, Option<String>);
 
@@ -50,8 +64,17 @@ pub(super) struct SecretWriter<'a> {
 
 impl SecretWriter<'_> {
     /// Checks a Secret that belongs to the data. Returns `None` if there is none, or it is left over from a Cluster
-    /// whose data is gone: then it may be replaced.
+    /// whose data is gone: then it may be replaced. Restored keys wait for their volumes.
     pub(super) fn check_kept<'s>(&self, live: Option<&'s Secret>) -> Result<Option<&'s Secret>, PhaseFailure> {
+        let has_volumes = matches!(self.valid.storage, Storage::PersistentClaim { .. });
+        if let Some(live) = live.filter(|live| has_volumes && self.is_left_over(live) && has_restored_key(live)) {
+            let message = format!(
+                "Secret {} was restored, but not the volumes of its Kafka cluster; restore their claims, or delete the Secret to \
+                 start with empty volumes and a new CA",
+                live.name_any()
+            );
+            return Err(PhaseFailure { reason: VOLUMES_NOT_RESTORED, message, stalled: true });
+        }
         let Some(live) = live.filter(|live| !self.is_left_over(live)) else { return Ok(None) };
         let owner = Ownership::ClusterId(self.valid.cluster_id.clone());
         check_owner(live, &owner).map_err(|error| PhaseFailure::from(&error))?;

@@ -435,3 +435,20 @@ fn the_certificates_have_the_addresses_of_all_nodes_and_a_restart_of_a_pod_chang
     store.reconcile();
     assert!(!hosts(&store, 1).contains("10.0.0.3"));
 }
+
+#[test]
+fn a_request_to_use_a_new_key_has_no_effect_when_it_returns_after_the_end() {
+    let mut store = Store::new(&json!({}));
+    store.reconcile();
+    let mut key_after = |steps: &[&str]| {
+        for step in steps {
+            store.annotate(names::REPLACE_CLUSTER_CA_ANNOTATION, Some(step));
+            store.reconcile();
+            store.pass(days(1));
+        }
+        text_of(&store.secrets["events-cluster-ca"], "ca.key").unwrap()
+    };
+    let second = key_after(&["publish", "use", "finish"]);
+    assert_eq!(key_after(&["use"]), second);
+    assert_ne!(key_after(&["publish", "use"]), second);
+}

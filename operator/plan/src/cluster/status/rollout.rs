@@ -103,7 +103,13 @@ fn mismatch<'a>(valid: &ValidatedCluster, report: &'a ReconcileReport) -> Option
 
 /// The condition `RolloutComplete`.
 pub(super) fn condition(valid: &ValidatedCluster, report: &ReconcileReport, rollout: &RolloutStatus) -> NewCondition {
-    let mut message = format!("{} of {} brokers are ready and run the current spec", rollout.updated, rollout.total);
+    let RolloutStatus { updated, total, .. } = rollout;
+    let ready = count(report.brokers.iter().filter(|broker| broker.pod == PodState::Ready).count());
+    let mut message = if ready == *updated {
+        format!("{ready} of {total} brokers are ready and run the current spec")
+    } else {
+        format!("{ready} of {total} brokers are ready, and {updated} of them run the current spec")
+    };
     if rollout.reason != COMPLETE
         && let Some(id) = rollout.current
     {

@@ -32,7 +32,7 @@ impl WireKafka {
         Ok(user.credential_infos.iter().filter_map(|info| ScramMechanism::from_id(info.mechanism)).collect())
     }
 
-    /// The access control lists of a principal; `None` if the brokers check none.
+    /// The access control lists of a principal; `None` if the brokers store none.
     async fn acls(&self, cluster: &ClusterKey, principal: &str) -> Result<Option<BTreeSet<Acl>>, KafkaError> {
         let response = self.call(cluster, requests::describe_acls(Some(principal))).await?;
         if response.error_code == ErrorCode::SecurityDisabled as i16 {

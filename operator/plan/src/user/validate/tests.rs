@@ -4,6 +4,7 @@
 use odradek_crds::UserStatus;
 
 use super::*;
+use crate::user::known_users::is_needed;
 
 /// A User of Cluster `events` in namespace `kafka`. `rest` are further fields of its spec.
 fn user(namespace: &str, name: &str, created: &str, rest: &str) -> User {
@@ -103,8 +104,7 @@ fn the_older_of_two_users_with_the_same_name_wins() {
     assert_eq!(reasons(&newer, &[other_kind.clone()]), [USER_CONFLICT]);
 
     let has_other_owner = |others: &[User]| {
-        let others: Vec<_> = others.iter().cloned().map(Arc::new).collect();
-        has_other_owner("a-shop", &others, &cluster())
+        others.iter().any(|other| is_needed(&[Arc::new(User::clone(other))], "a-shop", &cluster_key(other), &cluster()))
     };
     let stranger = user("team-c", "a-shop", EARLY, "");
     let invalid = user("team-a", "a-shop", LATE, &acl("{type: topic, name: orders}", "Read"));
@@ -152,4 +152,29 @@ fn another_kind_of_authentication_changes_the_name() {
     assert_eq!(former_name(&user), None);
     user.spec.authentication.type_ = AuthenticationType::Tls;
     assert_eq!(former_name(&user), Some("shop"));
+}
+
+#[test]
+fn a_tenant_gets_at_most_the_quotas_of_its_namespace() {
+    let access = "[{namespaces: {from: All}, prefixes: {users: [a-]}, limits: {producerByteRate: 100}}]";
+    let cluster = ReferencedCluster { access: serde_yaml::from_str(access).unwrap(), ..ReferencedCluster::default() };
+    let granted = |namespace: &str, quotas: &str| {
+        let user = user(namespace, "a-shop", EARLY, &format!("  quotas: {{{quotas}}}"));
+        let valid = validate(&user, &[], &ClusterState::Exists(cluster.clone())).unwrap();
+        (valid.desired.quotas[&QuotaKey::ProducerByteRate].get(), exceeded_quota(&user, &cluster).is_some())
+    };
+    assert_eq!(granted("team-a", ""), (100.0, false));
+    assert_eq!(granted("team-a", "producerByteRate: 99"), (99.0, false));
+    assert_eq!(granted("team-a", "producerByteRate: 101"), (100.0, true));
+    assert_eq!(granted("kafka", "producerByteRate: 101"), (101.0, false));
+}
+
+#[test]
+fn a_successor_that_loses_to_a_user_with_a_certificate_keeps_no_password_valid() {
+    let mut winner = user("team-a", "a-shop", EARLY, "");
+    winner.spec.authentication.type_ = AuthenticationType::Tls;
+    let users = [user("team-b", "a-shop", LATE, ""), winner].map(Arc::new);
+    let key = cluster_key(&users[0]);
+    assert!(is_needed(&users[..1], "a-shop", &key, &cluster()));
+    assert!(!is_needed(&users, "a-shop", &key, &cluster()));
 }

@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Decides whether the deletion of a Cluster, or a request to give up a volume, deletes volumes. Does no I/O.
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use kube_core::{PartialObjectMeta, ResourceExt};
+use odradek_crds::{Cluster, DeletionPolicy, names};
+
+use super::reference::DELETION_PAUSED;
+use super::status::PhaseFailure;
+use super::{ObservedCluster, pod};
+use crate::ownership::is_orphan;
+
+/// Finalizer of `kubectl delete --cascade=orphan`, until the garbage collector has removed the owner references.
+const ORPHAN_FINALIZER: &str = "orphan";
+
+/// What happens to volumes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Deletion {
+    /// Delete them once no pod mounts them.
+    Delete,
+    /// Keep them for this reason, and end the request.
+    Keep(&'static str),
+    /// Decide later.
+    Wait(PhaseFailure),
+}
+
+/// Decides about a Cluster that is being deleted. `stateful_sets` are those with its label, read after the Cluster.
+/// `has_volumes` is false if all its claims are deleted already, as with their namespace.
+pub fn of_cluster(cluster: &Cluster, stateful_sets: &[PartialObjectMeta<StatefulSet>], has_volumes: bool) -> Deletion {
+    if cluster.deletion_policy() == DeletionPolicy::Retain {
+        return Deletion::Keep("spec.deletionPolicy is Retain");
+    }
+    if cluster.finalizers().iter().any(|finalizer| finalizer == ORPHAN_FINALIZER) {
+        let message = "waiting until Kubernetes has removed the owner references of the brokers".to_owned();
+        return Deletion::Wait(PhaseFailure { reason: "OrphaningBrokers", message, stalled: false });
+    }
+    let remaining = || stateful_sets.iter().filter(|live| live.metadata.deletion_timestamp.is_none());
+    if remaining().any(is_orphan) {
+        return Deletion::Keep("the brokers go on without an owner, as after --cascade=orphan");
+    }
+    if cluster.spec.paused == Some(true) && (has_volumes || remaining().next().is_some()) {
+        let message = "the deletion waits, since spec.paused is true; to delete the volumes, end the pause; to keep them, set \
+                       spec.deletionPolicy to Retain";
+        return Deletion::Wait(PhaseFailure { reason: DELETION_PAUSED, message: message.into(), stalled: true });
+    }
+    Deletion::Delete
+}
+
+/// Decides about the request to give up the volume of a broker; `None` if there is nothing to do. The annotation stays on the
+/// Cluster, and so it returns with a backup. Therefore it counts only for a claim that the broker has used under this Cluster.
+pub fn of_released_volume(
+    broker: i32,
+    request: &str,
+    cluster_id: &str,
+    observed: &ObservedCluster,
+) -> Option<Deletion> {
+    let claim = observed.volume_claims.get(&broker).filter(|claim| claim.metadata.deletion_timestamp.is_none())?;
+    let of_claim = |name| claim.annotations().get(name).map(String::as_str);
+    if of_claim(names::CLUSTER_ID_ANNOTATION) != Some(cluster_id)
+        || of_claim(names::RELEASED_ANNOTATION) == Some(request)
+    {
+        return None;
+    }
+    let is_new_request = |live: &StatefulSet| {
+        !is_orphan(live) && live.annotations().get(names::RELEASED_ANNOTATION).is_none_or(|done| done != request)
+    };
+    if !observed.stateful_sets.get(&broker).is_some_and(is_new_request) || of_claim(names::APPLIED_ANNOTATION).is_none()
+    {
+        return Some(Deletion::Keep("the volume was restored or adopted after the request"));
+    }
+    Some(match observed.pods.get(&broker) {
+        Some(live) if pod::is_ready(live) => Deletion::Keep("the broker is ready"),
+        Some(live) if pod::is_scheduled(live) => Deletion::Wait(PhaseFailure {
+            reason: "ReleasingVolume",
+            message: format!(
+                "pod {} may still write to the volume that is given up; waiting until it has ended",
+                live.name_any()
+            ),
+            stalled: false,
+        }),
+        _ => Deletion::Delete,
+    })
+}

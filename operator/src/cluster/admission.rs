@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Creates the next pod of a broker in a dry run (`odradek_plan::cluster::admission`).
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use kube::api::{Api, PostParams};
+use odradek_crds::{Cluster, names};
+use odradek_plan::cluster::status::PhaseFailure;
+use odradek_plan::cluster::{ObservedCluster, admission};
+
+use super::objects::call_failure;
+use crate::calls::with_timeout;
+use crate::context::Context;
+use crate::planted::PlantedBug;
+
+/// Reason if Kubernetes refuses the pod.
+pub(super) const REFUSED: &str = "PodRefused";
+
+/// Asks whether Kubernetes admits the pod of `desired`, or else of the present StatefulSet, in place of the present pod. The error
+/// quotes its refusal.
+pub(super) async fn try_pod(
+    cluster: &Cluster,
+    broker: i32,
+    desired: Option<&StatefulSet>,
+    observed: &ObservedCluster,
+    context: &Context,
+) -> Result<(), PhaseFailure> {
+    let is_skipped = cluster.annotations().get(names::SKIP_DRY_RUN_ANNOTATION).is_some_and(|value| value == "true")
+        || context.planted.has(PlantedBug::NoDryRun);
+    let Some(live) = observed.stateful_sets.get(&broker).filter(|_| !is_skipped) else { return Ok(()) };
+    let pods: Api<Pod> = Api::namespaced(context.client.clone(), &live.namespace().unwrap_or_default());
+    let (params, next) =
+        (PostParams { dry_run: true, ..PostParams::default() }, admission::next_pod(live, desired.unwrap_or(live)));
+    let what = format!("dry run of the next pod of broker {broker}");
+    let Err(error) = with_timeout(what, pods.create(&params, &next)).await else { return Ok(()) };
+    let message = error.to_string();
+    match (error.code(), observed.pods.get(&broker)) {
+        // Only an admitted pod gets as far as the conflict with the present one.
+        (Some(409), _) => Ok(()),
+        (Some(403), Some(present)) if admission::fits_quota_without(present, &message) => Ok(()),
+        (Some(400 | 403 | 422), Some(_)) => Err(PhaseFailure {
+            reason: REFUSED,
+            message: format!("{message}; the present pod stays until the spec or the policy is corrected"),
+            stalled: true,
+        }),
+        // A quota may still count the former pod.
+        (Some(400 | 403 | 422), None) => Err(PhaseFailure { reason: REFUSED, message, stalled: false }),
+        _ => Err(call_failure(error)),
+    }
+}

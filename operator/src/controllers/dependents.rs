@@ -1,0 +1,185 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Which other resources a change concerns, in all watched namespaces. Each function handles the events of one watch.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::Secret;
+use kube::core::{DeserializeGuard, PartialObjectMeta};
+use kube::runtime::watcher::Event;
+use kube::{Resource, ResourceExt};
+use odradek_crds::user::AuthenticationType;
+use odradek_crds::{Cluster, Topic, User, names};
+use odradek_plan::cluster::client_access::clients_authority;
+use odradek_plan::cluster::reference::{Claim, ClusterState};
+use odradek_plan::kafka::ClusterKey;
+use odradek_plan::{topic, user};
+
+use crate::cluster;
+use crate::context::Context;
+use crate::planted::PlantedBug;
+use crate::triggers::{Change, ChangeTracker, NamespacedName, hash};
+
+/// Hashes of what depends on a Cluster.
+#[derive(Clone, Copy, Default, PartialEq)]
+struct ClusterHashes {
+    uid: u64,
+    /// All Users follow each change: new listeners change their Secrets, and brokers that were all gone may have lost them.
+    for_users: u64,
+    for_all_topics: u64,
+    for_waiting_topics: u64,
+}
+
+fn cluster_hashes(cluster: &DeserializeGuard<Cluster>) -> ClusterHashes {
+    let uid = hash(&cluster.meta().uid);
+    let (Ok(cluster), Ok(ClusterState::Exists(state))) = (&cluster.0, cluster.0.as_ref().map(ClusterState::of)) else {
+        return ClusterHashes { uid, ..ClusterHashes::default() };
+    };
+    let ready = cluster.status.as_ref().and_then(|status| status.ready_replicas).unwrap_or(0);
+    ClusterHashes {
+        uid,
+        for_users: hash(&(uid, &state)),
+        for_all_topics: hash(&(uid, state.is_paused, &state.access)),
+        for_waiting_topics: hash(&(&state, ready >= state.brokers)),
+    }
+}
+
+pub(super) fn of_clusters(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGuard<Cluster>>) + Send {
+    let mut tracker = ChangeTracker::default();
+    move |event| {
+        for Change { key, before, after } in tracker.changes(event, cluster_hashes) {
+            let key = ClusterKey { namespace: key.namespace, name: key.name };
+            let differs = |part: fn(ClusterHashes) -> u64| before.map(part) != after.map(part);
+            if before.is_some() && differs(|hashes| hashes.uid) {
+                context.kafka.forget(&key);
+                context.known_users.forget(&key);
+                context.stalled_clusters.remove(&key);
+                context.rollout_slots.free(&key);
+                cluster::certificates::forget(&key, &context);
+            }
+            if differs(|hashes| hashes.for_users) {
+                context.users.trigger(|user| belongs_to(user, &key));
+            }
+            let concerns_all = differs(|hashes| hashes.for_all_topics);
+            context.topics.trigger(|topic| {
+                topic.spec.cluster_ref.name == key.name
+                    && topic::validate::cluster_key(topic) == key
+                    && (concerns_all || !topic::status::is_reconciled(topic))
+            });
+        }
+    }
+}
+
+fn belongs_to(user: &User, cluster: &ClusterKey) -> bool {
+    user.spec.cluster_ref.name == cluster.name && user::validate::cluster_key(user) == *cluster
+}
+
+/// What decides between the resources for one topic or user.
+#[derive(Clone, PartialEq)]
+struct Rank {
+    cluster: ClusterKey,
+    /// The name in Kafka.
+    name: String,
+    claim: Claim,
+    uid: Option<String>,
+}
+
+/// Triggers the other Topics for the same topic, also for the one that a Topic has named before.
+pub(super) fn of_topics(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGuard<Topic>>) + Send {
+    use topic::validate::{claim, cluster_key};
+    let rank =
+        |of: &Topic| Rank { cluster: cluster_key(of), name: of.topic_name().into(), claim: claim(of), uid: of.uid() };
+    let mut tracker = ChangeTracker::default();
+    move |event| {
+        let changed = by_name(tracker.changes(event, |topic| topic.0.as_ref().ok().map(rank)));
+        if !changed.is_empty() {
+            context
+                .topics
+                .trigger(|other| changed.get(other.topic_name()).is_some_and(|ranks| has_rival(ranks, &rank(other))));
+        }
+    }
+}
+
+/// Triggers the other Users with the same name, and the revocations once a User no longer needs its name.
+pub(super) fn of_users(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGuard<User>>) + Send {
+    use user::validate::{claim, cluster_key};
+    let rank = |of: &User| Rank { cluster: cluster_key(of), name: of.name_any(), claim: claim(of), uid: of.uid() };
+    let needs = |of: &User| hash(&(&of.metadata.uid, of.metadata.generation, user::status::is_blocked(of)));
+    let (mut by_rank, mut by_needs) = (ChangeTracker::default(), ChangeTracker::default());
+    move |event| {
+        let changed = by_name(by_rank.changes(event, |user| user.0.as_ref().ok().map(rank)));
+        if !changed.is_empty() {
+            let ranks = |other: &User| changed.get(other.metadata.name.as_ref()?);
+            context.users.trigger(|other| ranks(other).is_some_and(|ranks| has_rival(ranks, &rank(other))));
+        }
+        if by_needs.changes(event, |user| user.0.as_ref().ok().map(needs)).iter().any(|change| change.before.is_some())
+        {
+            context.known_users.deletion.notify_one();
+        }
+    }
+}
+
+/// The ranks before and after these changes, so that one pass over the cache serves a whole list.
+fn by_name(changes: Vec<Change<Option<Rank>>>) -> BTreeMap<String, Vec<Rank>> {
+    let mut ranks: BTreeMap<String, Vec<Rank>> = BTreeMap::new();
+    for rank in changes.into_iter().flat_map(|change| [change.before, change.after]).flatten().flatten() {
+        ranks.entry(rank.name.clone()).or_default().push(rank);
+    }
+    ranks
+}
+
+fn has_rival(ranks: &[Rank], own: &Rank) -> bool {
+    ranks.iter().any(|rank| rank.cluster == own.cluster && rank.uid != own.uid)
+}
+
+/// Triggers the Clusters and Users that read a Secret. After a list all of them, since changes may have been missed.
+pub(super) fn of_secrets(event: &Event<PartialObjectMeta<Secret>>, context: &Context) {
+    let secret = match event {
+        _ if context.planted.has(PlantedBug::SecretsNotWatched) => return,
+        Event::Init | Event::InitApply(_) => return,
+        Event::InitDone => {
+            check_certificates(context, |_| true);
+            return context.users.trigger(|_| true);
+        }
+        Event::Apply(secret) | Event::Delete(secret) => secret,
+    };
+    let (namespace, name) = (&secret.metadata.namespace, &secret.name_any());
+    let is_reader = |cluster: &Cluster| cluster.metadata.namespace == *namespace && reads(cluster, secret);
+    check_certificates(context, is_reader);
+    let signers = context.clusters.select(is_reader).into_iter().filter(|cluster| {
+        let authority = clients_authority(cluster);
+        [authority.secret, authority.published].contains(name)
+    });
+    let signers: Vec<ClusterKey> = signers.map(|cluster| key(&cluster)).collect();
+    context.users.trigger(|user| {
+        let authentication = &user.spec.authentication;
+        let password = authentication.password.as_ref().map(|source| &source.secret_key_ref.name);
+        let is_named =
+            [user.metadata.name.as_ref(), password].contains(&Some(name)) && user.metadata.namespace == *namespace;
+        if is_named {
+            context.users.mark_changed(NamespacedName::of(user));
+        }
+        is_named || authentication.type_ == AuthenticationType::Tls && signers.iter().any(|key| belongs_to(user, key))
+    });
+}
+
+/// Whether a Secret in its namespace has certificates of the Cluster.
+fn reads(cluster: &Cluster, secret: &PartialObjectMeta<Secret>) -> bool {
+    let spec = &cluster.spec;
+    let authorities = spec.cluster_ca.iter().chain(&spec.clients_ca).filter_map(|ca| ca.secret_name.as_ref());
+    let listeners = spec.listeners.iter().filter_map(|listener| Some(&listener.own_certificate()?.secret_name));
+    secret.labels().get(names::CLUSTER_LABEL) == cluster.metadata.name.as_ref()
+        || authorities.chain(listeners).any(|name| Some(name) == secret.metadata.name.as_ref())
+}
+
+fn check_certificates(context: &Context, matches: impl Fn(&Cluster) -> bool) {
+    for cluster in context.clusters.select(&matches) {
+        context.certificate_checks.expire(key(&cluster));
+    }
+    context.clusters.trigger(matches);
+}
+
+fn key(cluster: &Cluster) -> ClusterKey {
+    let NamespacedName { namespace, name } = NamespacedName::of(cluster);
+    ClusterKey { namespace, name }
+}

@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Clusters whose objects return in the wrong order, or with any annotations, on a real API server.
+
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
+use kube::api::{ListParams, ObjectMeta, Patch, PatchParams};
+use odradek_crds::{Cluster, names};
+use odradek_e2e::control_plane::ControlPlane;
+use odradek_plan::cluster::certificates::authority_secret_names;
+use serde_json::json;
+
+use crate::scenario::scenario;
+use crate::support::{TestEnvironment, cluster_condition, install_definitions, small_cluster};
+
+#[tokio::test]
+async fn restores() {
+    let plane = ControlPlane::start().await.unwrap();
+    let client = plane.client().await.unwrap();
+    install_definitions(&client).await;
+    let original = TestEnvironment::new(&client, "original").await;
+    original.create::<Cluster>(&small_cluster("c")).await;
+    original.reconcile("c").await;
+    scenario!(restored_keys_wait_for_their_volumes(&original));
+    scenario!(no_annotation_prevents_the_status(&original));
+}
+
+/// What a backup keeps of the metadata.
+fn saved(metadata: ObjectMeta) -> ObjectMeta {
+    ObjectMeta {
+        name: metadata.name,
+        labels: metadata.labels,
+        annotations: metadata.annotations,
+        ..ObjectMeta::default()
+    }
+}
+
+async fn restored_keys_wait_for_their_volumes(original: &TestEnvironment) {
+    let test = original.beside("restored").await;
+    for name in authority_secret_names("c") {
+        let secret = original.api::<Secret>().get(&name).await.unwrap();
+        test.create::<Secret>(&json!(Secret { metadata: saved(secret.metadata), ..secret }).to_string()).await;
+    }
+    test.create::<Cluster>(&small_cluster("c")).await;
+    for _ in 0..2 {
+        test.reconcile("c").await;
+        assert_eq!(cluster_condition(&test.cluster("c").await, "Stalled"), "True/VolumesNotRestored");
+    }
+    assert_eq!(test.api::<PersistentVolumeClaim>().list(&ListParams::default()).await.unwrap().items, []);
+
+    let claim = original.api::<PersistentVolumeClaim>().get("data-c-0").await.unwrap();
+    let claim = PersistentVolumeClaim { metadata: saved(claim.metadata), ..claim };
+    test.create::<PersistentVolumeClaim>(&json!(claim).to_string()).await;
+    test.reconcile("c").await;
+    test.start_fake_pod("c").await;
+    let id = async |of: &TestEnvironment| of.cluster("c").await.status.unwrap().cluster_id;
+    assert_eq!(id(&test).await, id(original).await);
+    for name in authority_secret_names("c") {
+        let data = async |of: &TestEnvironment| of.api::<Secret>().get(&name).await.unwrap().data;
+        assert!(data(&test).await == data(original).await, "{name} has changed");
+    }
+}
+
+/// A reconciliation fails if the API server refuses its status.
+async fn no_annotation_prevents_the_status(test: &TestEnvironment) {
+    test.start_fake_pod("c").await;
+    test.kafka.serve(&test.namespace, "c");
+    let mut unidentified = test.api::<PersistentVolumeClaim>().get("data-c-0").await.unwrap();
+    unidentified.metadata = ObjectMeta { name: Some("data-found-0".into()), ..ObjectMeta::default() };
+    test.create::<PersistentVolumeClaim>(&json!(unidentified).to_string()).await;
+    test.create::<Cluster>(&small_cluster("found")).await;
+    for annotation in [
+        names::ADOPT_VOLUMES_ANNOTATION,
+        names::REBALANCE_ANNOTATION,
+        names::RELEASE_VOLUME_ANNOTATION,
+        names::REPLACE_CLIENTS_CA_ANNOTATION,
+        names::REPLACE_CLUSTER_CA_ANNOTATION,
+        names::RESTART_ANNOTATION,
+    ] {
+        for value in [json!("ä".repeat(40_000)), json!(""), json!(null)] {
+            let patch = Patch::Merge(json!({"metadata": {"annotations": {annotation: value}}}));
+            for name in ["c", "found"] {
+                test.api::<Cluster>().patch(name, &PatchParams::default(), &patch).await.unwrap();
+                test.reconcile(name).await;
+            }
+        }
+    }
+    assert_eq!(cluster_condition(&test.cluster("found").await, "Stalled"), "True/VolumesFound");
+}
