@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Which other resources a change concerns, in all watched namespaces. Each function handles the events of one watch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Secret;
@@ -84,14 +84,22 @@ struct Rank {
     uid: Option<String>,
 }
 
-/// Triggers the other Topics for the same topic, also for the one that a Topic has named before.
+/// Triggers the other Topics for the same topic, also for the one that a Topic has named before. After a deletion also those
+/// that wait for room in the limits of its namespace.
 pub(super) fn of_topics(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGuard<Topic>>) + Send {
     use topic::validate::{claim, cluster_key};
     let rank =
         |of: &Topic| Rank { cluster: cluster_key(of), name: of.topic_name().into(), claim: claim(of), uid: of.uid() };
     let mut tracker = ChangeTracker::default();
     move |event| {
-        let changed = by_name(tracker.changes(event, |topic| topic.0.as_ref().ok().map(rank)));
+        let changes = tracker.changes(event, |topic| topic.0.as_ref().ok().map(rank));
+        let deleted = changes.iter().filter(|change| change.after.is_none());
+        for namespace in deleted.map(|change| &change.key.namespace).collect::<BTreeSet<_>>() {
+            context.topics.trigger(|other| {
+                other.metadata.namespace.as_ref() == Some(namespace) && topic::limits::is_exceeded(other)
+            });
+        }
+        let changed = by_name(changes);
         if !changed.is_empty() {
             context
                 .topics

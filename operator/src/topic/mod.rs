@@ -72,7 +72,13 @@ pub async fn reconcile(
             (Some(reason), _) => TopicOutcome::Paused(reason),
             (None, Ok(reachable)) => match limits::check(topic, || neighbours(topic, &valid, context), cluster) {
                 Ok(()) => reconcile_topic(topic, &valid, reachable, context).await,
-                Err(error) => TopicOutcome::Rejected { reason: error.reason, message: error.message },
+                Err(error) => {
+                    // The status reports the limit, and its retries repeat what fails here.
+                    if let Some(rest) = limits::without_growth(topic, valid) {
+                        reconcile_topic(topic, &rest, reachable, context).await;
+                    }
+                    TopicOutcome::Rejected { reason: error.reason, message: error.message }
+                }
             },
             (None, Err((reason, message))) => TopicOutcome::WaitingForCluster { reason, message },
         },

@@ -32,7 +32,7 @@ use odradek_plan::user::known_users::is_needed;
 use odradek_plan::user::status::UserOutcome;
 use odradek_plan::user::validate::ValidatedUser;
 use odradek_plan::user::{plan, reconcile, secret, status, validate};
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::apply::{ApplyOutcome, apply, phase_failure};
 use crate::backoff::MIN_INTERVAL;
@@ -105,6 +105,11 @@ pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -
             }
         }
     };
+    if !matches!(outcome, UserOutcome::Managed { .. } | UserOutcome::Revoked(_))
+        && let Err(error) = reconcile::enforce_quota_limits(&user, siblings, cluster, &*context.kafka).await
+    {
+        warn!(user = name, namespace = user.namespace(), %error, "cannot enforce the quota limits of the namespace");
+    }
     update_status(&user, &outcome, context).await
 }
 
@@ -188,8 +193,7 @@ async fn manage(
         let proof = Proof::Password(&credential.password, mechanism);
         let write = write_secret(user, proof, credential.annotations(), cluster, live.as_ref(), context);
         let present = live.as_ref().and_then(|live| text_of(live, client_files::PASSWORD));
-        if validate::is_managed_as(user, &desired.name) && present.is_some_and(|present| present != credential.password)
-        {
+        if validate::is_managed_as(user, &desired.name) && present.as_ref() != Some(&credential.password) {
             // During an outage the Secret keeps the password that works.
             alter(user, valid, None, context).await?;
             written = Ok(write.await?);
@@ -313,7 +317,8 @@ async fn write_secret(
         UserOutcome::Rejected { reason: "InvalidAuthority", message: format!("cannot build the key store: {error}") }
     })?;
     let written = Box::pin(apply(&context.client, new, &secret::ownership(user), live)).await;
-    let (outcome, _) = written.map_err(|error| own_secret::outcome_of(&phase_failure(&error)))?;
+    let (outcome, written) = written.map_err(|error| own_secret::outcome_of(&phase_failure(&error)))?;
+    own_secret::remove_obsolete_files(&written, new, context).await?;
     if outcome == ApplyOutcome::Unchanged {
         return Ok(obstacle);
     }

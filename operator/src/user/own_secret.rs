@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads and deletes the Secret of a User. Secrets are read only by name.
+//! Reads, adopts and deletes the Secret of a User. Secrets are read only by name.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
@@ -9,7 +9,7 @@ use odradek_plan::cluster::status::PhaseFailure;
 use odradek_plan::ownership::check_owner;
 use odradek_plan::user::secret;
 use odradek_plan::user::status::UserOutcome;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
 use crate::apply::{ApplyError, phase_failure};
 use crate::calls::{CallError, with_timeout};
@@ -20,19 +20,36 @@ pub(super) async fn read(user: &User, context: &Context) -> Result<Option<Secret
     let namespace = user.namespace().unwrap_or_default();
     let mut present = get(&namespace, &user.name_any(), context).await?;
     if let Some(restored) = present.as_ref().filter(|present| secret::is_restored(present)) {
-        let name = restored.name_any();
         let owner: Vec<_> = user.controller_owner_ref(&()).into_iter().collect();
-        let patch = json!({"metadata": {"resourceVersion": restored.resource_version(), "ownerReferences": owner}});
-        let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &namespace);
-        let (params, patch) = (PatchParams::default(), Patch::Merge(&patch));
-        let patched = with_timeout(format!("patch Secret {name}"), secrets.patch(&name, &params, &patch)).await;
-        present = Some(patched.map_err(failed_call)?);
+        present = Some(patch(restored, json!({"metadata": {"ownerReferences": owner}}), context).await?);
     }
     if let Some(present) = &present {
         check_owner(present, &secret::ownership(user))
             .map_err(|error| outcome_of(&phase_failure(&ApplyError::Ownership(error))))?;
     }
     Ok(present)
+}
+
+/// Removes the files of a former type of authentication or listener, which a client could prefer to the current ones.
+pub(super) async fn remove_obsolete_files(
+    live: &Secret,
+    desired: &Secret,
+    context: &Context,
+) -> Result<(), UserOutcome> {
+    let removed: Map<_, _> =
+        secret::obsolete_files(live, desired).into_iter().map(|name| (name.into(), Value::Null)).collect();
+    if !removed.is_empty() {
+        patch(live, json!({"data": removed}), context).await?;
+    }
+    Ok(())
+}
+
+/// Applies a merge patch, unless the Secret has changed.
+async fn patch(live: &Secret, mut patch: Value, context: &Context) -> Result<Secret, UserOutcome> {
+    patch["metadata"]["resourceVersion"] = json!(live.resource_version());
+    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &live.namespace().unwrap_or_default());
+    let (name, params, patch) = (live.name_any(), PatchParams::default(), Patch::Merge(&patch));
+    with_timeout(format!("patch Secret {name}"), secrets.patch(&name, &params, &patch)).await.map_err(failed_call)
 }
 
 /// Deletes the Secret of a User that has none any more.

@@ -52,6 +52,7 @@ async fn users() {
     scenario!(a_user_without_a_password_needs_no_secret(&test));
     scenario!(a_certificate_is_signed_and_replaced_on_request(&test));
     scenario!(the_brokers_get_no_password_that_the_secret_lacks(&test));
+    scenario!(a_restored_secret_loses_the_files_of_another_type(&test));
     scenario!(a_paused_user_trusts_a_new_cluster_ca(&test));
     scenario!(a_new_user_waits_until_the_brokers_trust_a_new_clients_ca(&test));
     scenario!(deletion_revokes_the_access(&test));
@@ -194,6 +195,18 @@ async fn the_brokers_get_no_password_that_the_secret_lacks(test: &TestEnvironmen
     wait(test, "refused", ("Stalled", "True/Rejected")).await;
     assert_eq!(in_kafka(test, "refused").unwrap().password(), password(test, "refused").await);
     delete(test, "refused", "refused").await;
+}
+
+async fn a_restored_secret_loses_the_files_of_another_type(test: &TestEnvironment) {
+    let metadata = json!({"name": "restored", "labels": {"app.kubernetes.io/managed-by": odradek_plan::OPERATOR}});
+    let files = json!({"user.crt": "old", "user.key": "old", "note": "kept"});
+    let backup = json!({"metadata": metadata, "type": "servicebinding.io/kafka", "stringData": files});
+    test.create::<Secret>(&backup.to_string()).await;
+    test.create::<User>(&scram("restored", "")).await;
+    wait(test, "restored", DONE).await;
+    let secret = test.api::<Secret>().get("restored").await.unwrap();
+    assert_eq!(["user.crt", "user.key", "note"].map(|name| text_of(&secret, name).is_some()), [false, false, true]);
+    delete(test, "restored", "restored").await;
 }
 
 async fn a_paused_user_trusts_a_new_cluster_ca(test: &TestEnvironment) {
@@ -412,6 +425,7 @@ async fn other_namespaces_use_a_cluster_within_their_prefixes() {
     .await;
 
     scenario!(admitted_names_are_created(&kafka, &teams[0]));
+    scenario!(a_new_limit_reaches_paused_users_and_refuses_only_growth(&kafka, &teams[0]));
     scenario!(attacks_are_refused(&kafka, &teams));
     scenario!(access_ends_with_its_entry(&kafka, &teams[0]));
     controllers.abort();
@@ -450,6 +464,30 @@ async fn admitted_names_are_created(kafka: &TestEnvironment, team: &TestEnvironm
     team.create::<User>(&abroad(&user("team-shop", &format!("  authentication: {{type: oauth}}\n{rights}")))).await;
     wait(team, "team-shop", ("Ready", "True/Reconciled")).await;
     assert_eq!(kafka.kafka.user_of("kafka", "c", "team-shop").unwrap().acls.len(), 1);
+}
+
+async fn a_new_limit_reaches_paused_users_and_refuses_only_growth(kafka: &TestEnvironment, team: &TestEnvironment) {
+    let params = PatchParams::default();
+    let set_limits = async |limits| {
+        let mut access = json!(kafka.cluster("c").await.spec.access);
+        access[0]["limits"] = limits;
+        kafka.api::<Cluster>().patch("c", &params, &Patch::Merge(json!({"spec": {"access": access}}))).await.unwrap();
+    };
+    edit(team, "team-shop", json!({"spec": {"paused": true}})).await;
+    set_limits(json!({"partitions": 5, "producerByteRate": 10})).await;
+    until("the paused User has the quota", async || kafka.kafka.user_of("kafka", "c", "team-shop")?.quotas.pop_first())
+        .await;
+
+    let spec = json!({"spec": {"partitions": 6, "config": {"retention.ms": "-1"}}});
+    team.api::<Topic>().patch("team-orders", &params, &Patch::Merge(spec)).await.unwrap();
+    topic_is(team, "team-orders", "True/LimitExceeded").await;
+    let limited = kafka.kafka.topic_of("kafka", "c", "team-orders").unwrap();
+    assert!(limited.partitions < 6 && limited.config.contains_key("retention.ms"), "{limited:?}");
+
+    set_limits(json!(null)).await;
+    topic_is(team, "team-orders", "True/Reconciled").await;
+    edit(team, "team-shop", json!({"spec": {"paused": null}})).await;
+    wait(team, "team-shop", DONE).await;
 }
 
 async fn attacks_are_refused(kafka: &TestEnvironment, [team, rival]: &[TestEnvironment; 2]) {

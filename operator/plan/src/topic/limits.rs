@@ -8,7 +8,8 @@ use kube_core::ResourceExt;
 use odradek_crds::Topic;
 use odradek_crds::access::AccessLimits;
 
-use super::validate::{check_access, claim};
+use super::plan::default_replicas;
+use super::validate::{ValidatedTopic, check_access, claim};
 use crate::cluster::reference::{Claim, ClusterState, LIMIT_EXCEEDED};
 use crate::cluster::validate::ValidationError;
 use crate::conditions;
@@ -28,6 +29,8 @@ pub fn check(
     cluster: &ClusterState,
 ) -> Result<(), ValidationError> {
     let limits = check_access(topic, cluster)?;
+    let ClusterState::Exists(cluster) = cluster else { return Ok(()) };
+    let grant = |topic: &Topic, usage| grant(topic, usage, &limits, default_replicas(cluster));
     let is_counted = limits.topics.or(limits.partitions).is_some() && grows(topic);
     let mut others = if is_counted { neighbours() } else { Vec::new() };
     let existing = || others.iter().map(Arc::as_ref).chain([topic]).filter_map(partitions);
@@ -36,18 +39,32 @@ pub fn check(
     others.retain(|other| grows(other) && !has_other_obstacle(other) && age(other) < age(topic));
     others.sort_by_cached_key(|other| age(other));
     for older in &others {
-        usage = grant(older, usage, &limits).unwrap_or(usage);
+        usage = grant(older, usage).unwrap_or(usage);
     }
-    grant(topic, usage, &limits).map(drop).map_err(|problem| ValidationError {
+    grant(topic, usage).map(drop).map_err(|problem| ValidationError {
         reason: LIMIT_EXCEEDED,
         message: format!("{problem}; the limits are in spec.access of Cluster {}", topic.spec.cluster_ref.name),
     })
 }
 
+/// What is applied to the topic of a Topic that [`check`] refuses; `None` if it has no topic. A longer retention must not wait
+/// for more partitions.
+pub fn without_growth(topic: &Topic, mut valid: ValidatedTopic) -> Option<ValidatedTopic> {
+    valid.new.partitions = Some(partitions(topic)?);
+    valid.new.replicas = valid.new.replicas.max(topic.status.as_ref()?.replicas);
+    Some(valid)
+}
+
+/// Whether the status says that [`check`] refuses the Topic.
+pub fn is_exceeded(topic: &Topic) -> bool {
+    stalled_reason(topic) == Some(LIMIT_EXCEEDED)
+}
+
 /// The usage once the topic matches the spec, or the limit that this exceeds.
-fn grant(topic: &Topic, usage: Usage, limits: &AccessLimits) -> Result<Usage, String> {
+fn grant(topic: &Topic, usage: Usage, limits: &AccessLimits, default_replicas: Option<i32>) -> Result<Usage, String> {
     let present = partitions(topic);
-    if let (Some(replicas), Some(lowest)) = (topic.spec.replicas, limits.min_replicas)
+    let replicas = topic.spec.replicas.or(present.is_none().then(|| default_replicas.unwrap_or(1)));
+    if let (Some(replicas), Some(lowest)) = (replicas, limits.min_replicas)
         && replicas < lowest
         && topic.status.as_ref().and_then(|status| status.replicas).is_none_or(|present| replicas < present)
     {
@@ -78,9 +95,13 @@ fn grows(topic: &Topic) -> bool {
 }
 
 fn has_other_obstacle(topic: &Topic) -> bool {
+    topic.spec.paused == Some(true) || stalled_reason(topic).is_some_and(|reason| reason != LIMIT_EXCEEDED)
+}
+
+fn stalled_reason(topic: &Topic) -> Option<&str> {
     let status = topic.status.as_ref().filter(|status| status.observed_generation == topic.metadata.generation);
     let stalled = status.and_then(|status| conditions::find(&status.conditions, "Stalled"));
-    stalled.is_some_and(|stalled| stalled.status == "True" && stalled.reason != LIMIT_EXCEEDED)
+    stalled.filter(|stalled| stalled.status == "True").map(|stalled| stalled.reason.as_str())
 }
 
 #[cfg(test)]
@@ -92,7 +113,7 @@ mod tests {
     fn accepted(limits: &str, topics: &[(&str, Option<i32>)]) -> Vec<bool> {
         let access = format!("[{{namespaces: {{from: All}}, prefixes: {{topics: [t]}}, limits: {{{limits}}}}}]");
         let access = serde_yaml::from_str(&access).unwrap();
-        let cluster = ClusterState::Exists(ReferencedCluster { access, ..ReferencedCluster::default() });
+        let cluster = ClusterState::Exists(ReferencedCluster { access, brokers: 2, ..ReferencedCluster::default() });
         let topics = topics.iter().enumerate().map(|(number, (spec, partitions))| {
             let status =
                 partitions.map(|count| format!("topicId: id, partitions: {count}, replicas: 2")).unwrap_or_default();
@@ -114,6 +135,13 @@ mod tests {
             [("partitions: 9", None), ("partitions: 6", Some(2)), ("partitions: 5", None), ("partitions: 4", None)];
         assert_eq!(accepted("partitions: 10", &topics), [false, true, false, true]);
         assert_eq!(accepted("partitions: 10", &[("", None)]), [false]);
+        assert!(accepted("topics: 1", &[("paused: true", None), ("", None)])[1]);
+    }
+
+    #[test]
+    fn the_default_replication_factor_has_to_be_high_enough_too() {
+        assert_eq!(accepted("minReplicas: 2", &[("", None)]), [true]);
+        assert_eq!(accepted("minReplicas: 3", &[("", None), ("", Some(1))]), [false, true]);
     }
 
     #[test]

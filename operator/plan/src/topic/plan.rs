@@ -54,11 +54,16 @@ pub fn new_topic(
             ),
         }),
         None => {
-            // The brokers' own default counts only unfenced brokers, so it is lower during a restart.
-            new.replicas = (!cluster.has_default_replicas).then(|| brokers.min(DEFAULT_REPLICAS));
+            new.replicas = default_replicas(cluster);
             Ok(new)
         }
     }
+}
+
+/// The replication factor of a new topic without `spec.replicas`; `None` if the Cluster configures one. The brokers' own default
+/// counts only unfenced brokers, so it is lower during a restart.
+pub(super) fn default_replicas(cluster: &ReferencedCluster) -> Option<i32> {
+    (!cluster.has_default_replicas).then(|| cluster.brokers.min(DEFAULT_REPLICAS))
 }
 
 /// Lists the settings of an existing topic that the spec does not have. Before this Topic manages the topic, they must

@@ -25,6 +25,11 @@ pub const CERTIFICATE: &str = "user.crt";
 /// Name of the file with the key of the certificate.
 pub const KEY: &str = "user.key";
 const BOOTSTRAP_SERVERS: &str = "bootstrap-servers";
+const LIBRDKAFKA: &str = "librdkafka.conf";
+const JAAS_CONFIG: &str = "sasl.jaas.config";
+/// The files that depend on the type of authentication or on the listener.
+pub(super) const OPTIONAL: [&str; 8] =
+    [PASSWORD, CA, CERTIFICATE, KEY, BOOTSTRAP_SERVERS, PROPERTIES, LIBRDKAFKA, JAAS_CONFIG];
 
 /// A user, and how it proves its identity.
 #[derive(Clone, Copy, Debug)]
@@ -119,7 +124,7 @@ pub fn files(login: &Login<'_>, listener: Option<&ClientListener>) -> BTreeMap<&
         files.extend([
             (BOOTSTRAP_SERVERS, listener.bootstrap_servers.clone()),
             (PROPERTIES, lines(&settings.java)),
-            ("librdkafka.conf", lines(&settings.librdkafka)),
+            (LIBRDKAFKA, lines(&settings.librdkafka)),
         ]);
     }
     files
@@ -175,7 +180,7 @@ fn authenticate(
             settings
                 .librdkafka
                 .extend([("sasl.username", login.username.to_owned()), ("sasl.password", (*password).to_owned())]);
-            files.insert("sasl.jaas.config", jaas_config);
+            files.insert(JAAS_CONFIG, jaas_config);
         }
     }
 }

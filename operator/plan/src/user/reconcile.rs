@@ -1,9 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Changes a user in Kafka, and revokes its access. Calls the brokers only through [`Kafka`].
 
+use std::sync::Arc;
+
+use odradek_crds::User;
+
 use super::credential::Credential;
 use super::plan;
-use super::validate::{DesiredUser, ValidatedUser};
+use super::validate::{self, DesiredUser, ValidatedUser};
+use crate::cluster::reference::ClusterState;
 use crate::kafka::users::{UserChanges, UserView};
 use crate::kafka::{ClusterKey, Kafka, KafkaError};
 
@@ -24,6 +29,30 @@ pub async fn apply(
 pub async fn revoke(cluster: &ClusterKey, username: &str, kafka: &dyn Kafka) -> Result<(), KafkaError> {
     let nothing = DesiredUser { name: username.to_owned(), ..DesiredUser::default() };
     alter(cluster, &nothing, None, kafka).await.map(drop)
+}
+
+/// Lowers the quotas of a User whose spec is not applied to the limits of its namespace. Otherwise a tenant could escape a
+/// new limit with a pause or an invalid spec.
+pub async fn enforce_quota_limits(
+    user: &User,
+    siblings: &[Arc<User>],
+    state: &ClusterState,
+    kafka: &dyn Kafka,
+) -> Result<(), KafkaError> {
+    let key = validate::cluster_key(user);
+    let username = user.status.as_ref().and_then(|status| status.username.as_ref());
+    let (Some(username), Ok(cluster)) = (username, state.reachable(&key)) else { return Ok(()) };
+    let mut limits = validate::highest_quotas(user, cluster);
+    if limits.is_empty() || cluster.is_paused || validate::check_name(user, siblings, state).is_err() {
+        return Ok(());
+    }
+    let present = kafka.user(&key, username).await?.quotas;
+    limits.retain(|quota, limit| present.get(quota).is_none_or(|present| present.get() > limit.get()));
+    if limits.is_empty() {
+        return Ok(());
+    }
+    let quotas = limits.into_iter().map(|(quota, limit)| (quota, Some(limit))).collect();
+    kafka.alter_user(&key, username, &UserChanges { quotas, ..UserChanges::default() }).await
 }
 
 /// Changes what differs. Returns what the brokers had before, and the changes.

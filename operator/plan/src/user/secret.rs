@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube_core::{Resource, ResourceExt};
 use odradek_crds::User;
 
-use super::client_files::{CA, CERTIFICATE, KEY};
+use super::client_files::{CA, CERTIFICATE, KEY, OPTIONAL};
 use super::{credential, key_store};
 use crate::OPERATOR;
 use crate::certificates::{CertificateError, Identity};
@@ -85,6 +85,13 @@ fn key_store(
         (KEY_STORE.to_owned(), ByteString(store)),
         (KEY_STORE_PASSWORD.to_owned(), ByteString(password.into_bytes())),
     ])
+}
+
+/// The operator's files that `live` has and `desired` lacks. Server-side apply leaves them if another program has written
+/// them, as in a restore.
+pub fn obsolete_files(live: &Secret, desired: &Secret) -> Vec<&'static str> {
+    let names = OPTIONAL.into_iter().chain([KEY_STORE, KEY_STORE_PASSWORD]);
+    names.filter(|name| file(live, name).is_some() && file(desired, name).is_none()).collect()
 }
 
 /// Recognizes the Secret of a User.

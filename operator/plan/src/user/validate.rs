@@ -227,7 +227,7 @@ pub fn exceeded_quota(user: &User, cluster: &ReferencedCluster) -> Option<Valida
     })
 }
 
-fn highest_quotas(user: &User, cluster: &ReferencedCluster) -> BTreeMap<QuotaKey, QuotaValue> {
+pub(super) fn highest_quotas(user: &User, cluster: &ReferencedCluster) -> BTreeMap<QuotaKey, QuotaValue> {
     let limits = check_access(user, cluster).unwrap_or_default();
     quotas(&Quotas {
         producer_byte_rate: limits.producer_byte_rate,

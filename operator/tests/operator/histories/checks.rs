@@ -174,8 +174,8 @@ impl Snapshot {
         let secret = self.secret(user, subject(user).1).context("it has no Secret")?;
         let authentication = &user["spec"]["authentication"];
         ensure!(
-            file(secret, "password").is_empty() == (authentication["type"] == "tls"),
-            "its Secret is of another type"
+            file(secret, if authentication["type"] == "tls" { "password" } else { "user.crt" }).is_empty(),
+            "its Secret has files of another type"
         );
         if authentication["password"].is_object() {
             let chosen = self.secret(user, CHOSEN).map(|chosen| file(chosen, "password"));
