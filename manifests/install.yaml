@@ -1471,7 +1471,7 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     blockedBy:
-                      description: Why clients outside of Kubernetes cannot reach all brokers yet.
+                      description: Why clients cannot use this listener on all brokers yet.
                       maxLength: 1024
                       type: string
                     bootstrapServers:
@@ -2302,6 +2302,9 @@ rules:
 - apiGroups: [""]
   resources: [pods/eviction]
   verbs: [create]
+- apiGroups: [""]
+  resources: [resourcequotas]
+  verbs: [list]
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [get, create, patch, delete]

@@ -1469,7 +1469,7 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     blockedBy:
-                      description: Why clients outside of Kubernetes cannot reach all brokers yet.
+                      description: Why clients cannot use this listener on all brokers yet.
                       maxLength: 1024
                       type: string
                     bootstrapServers:

@@ -396,7 +396,7 @@ pub struct ListenerStatus {
     /// Value for the client setting `bootstrap.servers`; empty until an address is known.
     #[schemars(length(max = 1024))]
     pub bootstrap_servers: String,
-    /// Why clients outside of Kubernetes cannot reach all brokers yet.
+    /// Why clients cannot use this listener on all brokers yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub blocked_by: Option<String>,

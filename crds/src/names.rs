@@ -36,7 +36,7 @@ pub const ROTATE_ANNOTATION: &str = "odradek.dev/rotate";
 pub const LISTENER_ANNOTATION: &str = "odradek.dev/listener";
 /// Annotation of a User's Secret with the salt of the password.
 pub const SALT_ANNOTATION: &str = "odradek.dev/salt";
-/// Annotation of a Cluster that replaces the key of its CA in steps: `publish`, then `use`, then `finish`.
+/// Annotation of a Cluster that replaces the key of its CA in steps: `publish`, then `use`, then `finish`; or `cancel`.
 pub const REPLACE_CLUSTER_CA_ANNOTATION: &str = "odradek.dev/replace-cluster-ca";
 /// As [`REPLACE_CLUSTER_CA_ANNOTATION`], for the CA that signs the certificates of clients.
 pub const REPLACE_CLIENTS_CA_ANNOTATION: &str = "odradek.dev/replace-clients-ca";
@@ -48,8 +48,10 @@ pub const RELEASE_VOLUME_ANNOTATION: &str = "odradek.dev/release-volume";
 /// Annotation of a Cluster that adopts volumes whose claims have no cluster id, as in a new Kubernetes cluster. Its value is
 /// that id, or `true`: then the operator reads it from the first volume.
 pub const ADOPT_VOLUMES_ANNOTATION: &str = "odradek.dev/adopt-volumes";
-/// Annotation of a broker's PersistentVolumeClaim and StatefulSet: the last value of [`RELEASE_VOLUME_ANNOTATION`] that has
-/// had its effect. It applies to no later volume.
+/// Annotation of a PersistentVolumeClaim that is younger than its StatefulSet: its own uid. A restored copy has another one.
+pub const CLAIM_UID_ANNOTATION: &str = "odradek.dev/claim-uid";
+/// Annotation of a broker's PersistentVolumeClaim and StatefulSet: the last values of [`RELEASE_VOLUME_ANNOTATION`] that have
+/// had their effect, one on each line.
 pub const RELEASED_ANNOTATION: &str = "odradek.dev/released";
 /// Annotation of a broker's Service: the operator has cordoned the broker. It leaves the cordon of an administrator alone.
 pub const CORDONED_ANNOTATION: &str = "odradek.dev/cordoned";

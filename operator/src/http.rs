@@ -14,6 +14,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpListener;
+use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tracing::{debug, info};
 
@@ -56,6 +57,7 @@ pub async fn bind(address: SocketAddr) -> anyhow::Result<TcpListener> {
 /// Serves requests. Never returns. If there are too many connections, the address with the most loses its oldest one, so that no
 /// client can keep the probes out.
 pub async fn serve(listener: TcpListener, health: Health, metrics: Metrics) {
+    let metrics = Arc::new(Mutex::new(metrics));
     // The oldest first.
     let mut connections: Vec<(IpAddr, JoinHandle<()>)> = Vec::new();
     loop {
@@ -73,11 +75,11 @@ pub async fn serve(listener: TcpListener, health: Health, metrics: Metrics) {
             let displaced = (0..MAX_CONNECTIONS).rev().max_by_key(held).unwrap_or_default();
             connections.remove(displaced).1.abort();
         }
-        let (health, metrics) = (health.clone(), metrics.clone());
+        let (health, metrics) = (health.clone(), Arc::clone(&metrics));
         let task = tokio::spawn(async move {
             let service = service_fn(move |request: Request<Incoming>| {
-                let response = respond(&request, &health, &metrics);
-                async move { Ok::<_, Infallible>(response) }
+                let (health, metrics) = (health.clone(), Arc::clone(&metrics));
+                async move { Ok::<_, Infallible>(respond(&request, &health, metrics).await) }
             });
             let connection = http1::Builder::new()
                 .timer(TokioTimer::new())
@@ -92,12 +94,21 @@ pub async fn serve(listener: TcpListener, health: Health, metrics: Metrics) {
     }
 }
 
-fn respond(request: &Request<Incoming>, health: &Health, metrics: &Metrics) -> Response<Full<Bytes>> {
+/// Renders for one request at a time, and not on the threads that serve probes and reconcile.
+async fn render(metrics: Arc<Mutex<Metrics>>) -> (StatusCode, String) {
+    let metrics = metrics.lock_owned().await;
+    match tokio::task::spawn_blocking(move || metrics.render()).await {
+        Ok(text) => (StatusCode::OK, text),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
+    }
+}
+
+async fn respond(request: &Request<Incoming>, health: &Health, metrics: Arc<Mutex<Metrics>>) -> Response<Full<Bytes>> {
     let (status, body) = match (request.method(), request.uri().path()) {
         (&Method::GET, "/livez") => (StatusCode::OK, "ok\n".to_owned()),
         (&Method::GET, "/readyz") if health.ready.load(Ordering::Relaxed) => (StatusCode::OK, "ok\n".to_owned()),
         (&Method::GET, "/readyz") => (StatusCode::SERVICE_UNAVAILABLE, "starting\n".to_owned()),
-        (&Method::GET, "/metrics") => (StatusCode::OK, metrics.render()),
+        (&Method::GET, "/metrics") => render(metrics).await,
         _ => (StatusCode::NOT_FOUND, "GET /livez /readyz /metrics\n".to_owned()),
     };
     let mut response = Response::new(Full::new(Bytes::from(body)));

@@ -56,6 +56,9 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 - apiGroups: [""]
   resources: [pods/eviction]
   verbs: [create]
+- apiGroups: [""]
+  resources: [resourcequotas]
+  verbs: [list]
 {{- if .Values.podDisruptionBudgets.enabled }}
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]

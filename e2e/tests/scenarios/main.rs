@@ -144,6 +144,8 @@ const RIGHTS_WITHOUT_REQUESTS: &[&str] = &[
     "delete odradek.dev/users",
     // For a User that changes to OAuth, and so has no Secret any more.
     "delete /secrets",
+    // For a restart while a quota is full.
+    "list /resourcequotas",
     // For a broker from before `spec.rack`.
     "get /nodes",
     // The operator can give to brokers only what it has itself.

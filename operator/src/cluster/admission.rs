@@ -2,9 +2,9 @@
 //! Creates the next pod of a broker in a dry run (`odradek_plan::cluster::admission`).
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
 use kube::ResourceExt;
-use kube::api::{Api, PostParams};
+use kube::api::{Api, ListParams, PostParams};
 use odradek_crds::{Cluster, names};
 use odradek_plan::cluster::status::PhaseFailure;
 use odradek_plan::cluster::{ObservedCluster, admission};
@@ -38,14 +38,22 @@ pub(super) async fn try_pod(
     match (error.code(), observed.pods.get(&broker)) {
         // Only an admitted pod gets as far as the conflict with the present one.
         (Some(409), _) => Ok(()),
-        (Some(403), Some(present)) if admission::fits_quota_without(present, &message) => Ok(()),
-        (Some(400 | 403 | 422), Some(_)) => Err(PhaseFailure {
-            reason: REFUSED,
-            message: format!("{message}; the present pod stays until the spec or the policy is corrected"),
-            stalled: true,
-        }),
+        (Some(403), Some(present)) if admission::fits_quota_without(present, &message) => {
+            let quotas: Api<ResourceQuota> =
+                Api::namespaced(context.client.clone(), &live.namespace().unwrap_or_default());
+            let quotas =
+                with_timeout("list ResourceQuotas", quotas.list(&ListParams::default())).await.map_err(call_failure)?;
+            let Some(exceeded) = admission::exceeded_quota(&quotas.items, present, &next) else { return Ok(()) };
+            Err(refused(&format!("the next pod of broker {broker}: {exceeded}")))
+        }
+        (Some(400 | 403 | 422), Some(_)) => Err(refused(&message)),
         // A quota may still count the former pod.
         (Some(400 | 403 | 422), None) => Err(PhaseFailure { reason: REFUSED, message, stalled: false }),
         _ => Err(call_failure(error)),
     }
+}
+
+fn refused(cause: &str) -> PhaseFailure {
+    let message = format!("{cause}; the present pod stays until the spec or the policy is corrected");
+    PhaseFailure { reason: REFUSED, message, stalled: true }
 }

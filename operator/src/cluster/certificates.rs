@@ -18,11 +18,12 @@ use odradek_plan::certificates::Certificate;
 use odradek_plan::cluster::ObservedCluster;
 use odradek_plan::cluster::certificates::{self, CertificateState};
 use odradek_plan::cluster::pod::{self, PodState};
+use odradek_plan::cluster::reference::ClusterState;
 use odradek_plan::cluster::status::PhaseFailure;
 use odradek_plan::cluster::validate::Broker;
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::user::certificate::dependent_on;
-use odradek_plan::user::validate::cluster_key;
+use odradek_plan::user::validate::{check_name, cluster_key};
 
 use super::objects::{Writer, call_failure};
 use super::{CONCURRENT_CALLS, key};
@@ -119,6 +120,9 @@ impl Writer<'_> {
             let is_signed = user.spec.authentication.type_ == AuthenticationType::Tls;
             (is_signed || username.is_some_and(|name| name.starts_with("CN="))) && cluster_key(user) == cluster
         });
+        // Otherwise any namespace could keep a stolen key trusted.
+        let state = ClusterState::of(self.cluster);
+        users.retain(|user| check_name(user, &[], &state).is_ok());
         users.sort_by_cached_key(|user| (user.namespace(), user.name_any()));
         let (mut names, mut chains) = (Vec::new(), Vec::new());
         for user in users {

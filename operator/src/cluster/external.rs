@@ -30,7 +30,7 @@ pub(super) async fn write_services(
     context: &Context,
 ) -> (ValidatedCluster, Vec<PhaseFailure>) {
     let desired = build::external_services(&valid, observed);
-    let outdated: Vec<Service> = outdated_services(observed, &desired).into_iter().cloned().collect();
+    let outdated: Vec<Service> = outdated_services(observed, &desired, &valid.listeners).into_iter().cloned().collect();
     let has_none = outdated.is_empty() && !valid.listeners.iter().any(is_external);
     if has_none || !may_write(&valid) {
         return (valid, Vec::new());

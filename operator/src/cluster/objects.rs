@@ -138,6 +138,10 @@ impl Writer<'_> {
         may_create_volumes: bool,
     ) {
         let (observed, faults) = (&report.observed, &report.storage);
+        // Restored claims may still bring another cluster id, and a broker refuses a Lease with the wrong one.
+        if !self.valid.may_create && observed.volume_claims.is_empty() && observed.stateful_sets.is_empty() {
+            return;
+        }
         // The futures are created first: a closure in the stream would make the whole reconciliation not `Send`.
         let writes: Vec<_> = objects
             .iter()

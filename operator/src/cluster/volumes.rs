@@ -99,13 +99,13 @@ pub(super) async fn release(
     match of_released_volume(id, request, &valid.cluster_id, observed) {
         // The first claim of a new broker, or of a Cluster that was created with the annotation.
         None if !observed.volume_claims.contains_key(&id) && broker.volume_fault.is_none() => {
-            broker.released = Some(request.clone());
+            broker.released = Some(volume::with_request(broker.released.as_deref(), request));
             return Ok(());
         }
         None => return Ok(()),
         Some(Deletion::Wait(wait)) => return Err(wait),
         Some(Deletion::Keep(reason)) => {
-            broker.released = Some(request.clone());
+            broker.released = Some(volume::with_request(broker.released.as_deref(), request));
             let annotation = names::RELEASE_VOLUME_ANNOTATION;
             let note = format!("broker {id} keeps its volume, since {reason}; {annotation} has no effect");
             context.publish_event(&about, None, EventType::Warning, "KeptVolume", "Release", note).await;
@@ -138,8 +138,8 @@ pub(super) async fn refill(
     let unready: Vec<i32> = valid.brokers.iter().map(|broker| broker.id).filter(|id| !is_ready(*id)).collect();
     let mut refilled = None;
     for broker in valid.brokers.iter_mut().filter(|broker| broker.held_back && is_missing(&broker.volume_fault)) {
-        let request =
-            released(cluster).filter(|(id, request)| *id == broker.id && broker.released.as_ref() != Some(*request));
+        let request = released(cluster)
+            .filter(|(id, request)| *id == broker.id && !volume::has_request(broker.released.as_deref(), request));
         let check = context.kafka.may_stop(&key(cluster), ask, broker.id).await;
         let other = refilled.or_else(|| unready.iter().copied().find(|id| *id != broker.id));
         let next_request = volume::next_request(broker.id, broker.released.as_deref());
@@ -150,7 +150,7 @@ pub(super) async fn refill(
         } else {
             report.storage.remove(&broker.id);
             broker.held_back = false;
-            broker.releasing = request.map(|(_, request)| request.clone());
+            broker.releasing = request.map(|(_, request)| volume::with_request(broker.released.as_deref(), request));
             refilled = Some(broker.id);
             let note = format!("broker {} gets an empty volume and copies its replicas from others", broker.id);
             info!(cluster = valid.name, namespace = valid.namespace, "{note}");

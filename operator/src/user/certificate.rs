@@ -35,7 +35,9 @@ pub(super) async fn determine(
     let no_key = "it has no key, so another system has to sign the certificates of clients";
     let identity = authority_identity(&signing).ok_or_else(|| refuse(no_key))?;
     let has_reached_brokers = is_trusted_by_brokers(&identity, &published, now);
-    let signer = Signer { identity, has_reached_brokers };
+    // A certificate that is no longer trusted is not worth keeping.
+    let is_locked_out = present.is_some_and(|present| certificate::is_distrusted(present, &published));
+    let signer = Signer { identity, has_reached_brokers: has_reached_brokers || is_locked_out };
     let signed =
         certificate::determine(user, authority, &signer, present, now).map_err(|error| refuse(&error.to_string()))?;
     let awaits_trust =

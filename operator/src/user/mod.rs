@@ -21,6 +21,7 @@ use kube::{Resource, ResourceExt};
 use odradek_crds::user::AuthenticationType;
 use odradek_crds::{User, UserStatus, names};
 use odradek_plan::cluster::certificates::text_of;
+use odradek_plan::cluster::client_access::ClientListener;
 use odradek_plan::cluster::reference::{self, CLUSTER_NOT_AVAILABLE, ClusterState, ReferencedCluster};
 use odradek_plan::cluster::validate::ValidationError;
 use odradek_plan::conditions;
@@ -88,12 +89,26 @@ pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -
     }
     let siblings = &known_users::live_users(&key, &name, user.metadata.namespace.as_deref(), context).await?;
     let outcome = match validate::validate(&user, siblings, cluster) {
-        Err(errors) => refuse(&user, siblings, errors, context).await?,
+        Err(errors) => {
+            let outcome = refuse(&user, siblings, errors, context).await?;
+            let keeps_access = matches!(outcome, UserOutcome::Invalid(_))
+                && validate::is_managed(&user)
+                && validate::check_name(&user, siblings, cluster).is_ok();
+            if keeps_access && let Err(error) = renew_certificates(&user, cluster, context).await {
+                warn!(
+                    user = name,
+                    namespace = user.namespace(),
+                    ?error,
+                    "cannot renew the certificates of an invalid User"
+                );
+            }
+            outcome
+        }
         Ok(valid) => {
             let pause = reference::pause(user.spec.paused, &valid.cluster, cluster);
             match (pause, cluster.reachable(&valid.cluster)) {
                 (Some(reason), _) => {
-                    let renewed = renew_certificates(&user, &valid, cluster, context).await;
+                    let renewed = renew_certificates(&user, cluster, context).await;
                     renewed.err().unwrap_or(UserOutcome::Paused(reason))
                 }
                 // Before the first change in Kafka, so that no deletion leaves access behind.
@@ -185,12 +200,14 @@ async fn manage(
     }
     let desired = &valid.desired;
     let (view, written);
-    let mut awaits_trust = false;
+    let (mut awaits_trust, mut listener) = (false, None);
+    let candidates = client_files::candidates(user, &cluster.listeners);
     let (mut secret, mut certificate_expires_at) = (Some(user.name_any()), None);
     if let Some(mechanism) = desired.mechanism {
         let live = own_secret::read(user, context).await?;
         let credential = password::determine(user, live.as_ref(), context).await?;
         let proof = Proof::Password(&credential.password, mechanism);
+        listener = client_files::listener(&proof, candidates);
         let write = write_secret(user, proof, credential.annotations(), cluster, live.as_ref(), context);
         let present = live.as_ref().and_then(|live| text_of(live, client_files::PASSWORD));
         if validate::is_managed_as(user, &desired.name) && present.as_ref() != Some(&credential.password) {
@@ -212,6 +229,7 @@ async fn manage(
         (signed, awaits_trust) = certificate::determine(user, &valid.cluster, cluster, live.as_ref(), context).await?;
         view = alter(user, valid, None, context).await?;
         let proof = Proof::Certificate(&signed.identity);
+        listener = client_files::listener(&proof, candidates);
         written = write_secret(user, proof, signed.annotations(), cluster, live.as_ref(), context).await;
         certificate_expires_at = Some(signed.expires_at);
     } else {
@@ -219,7 +237,8 @@ async fn manage(
         (written, secret) = (own_secret::delete(user, context).await.map(|()| None), None);
     }
     let awaits_authorizer = cluster.has_authorization && view.acls.is_none() && !desired.acls.is_empty();
-    if written.is_err() || awaits_authorizer || awaits_trust {
+    let pending = listener.filter(|listener| cluster.pending_listeners.contains(&listener.name));
+    if written.is_err() || awaits_authorizer || awaits_trust || pending.is_some() {
         record_name(user, context).await?;
     }
     let obstacles =
@@ -234,16 +253,17 @@ async fn manage(
             "its certificate is of a new clients CA, which all brokers trust five minutes after it was published";
         return Err(UserOutcome::Retrying { reason: "WaitingForTrust", message: message.into() });
     }
+    if let Some(ClientListener { name, .. }) = pending {
+        let message = format!(
+            "its Secret is for listener {name}, which not all brokers serve yet; see the rollout of the Cluster"
+        );
+        return Err(UserOutcome::WaitingForCluster { reason: "WaitingForListener", message });
+    }
     Ok(UserOutcome::Managed { secret, certificate_expires_at, obstacles: obstacles.into_iter().flatten().collect() })
 }
 
-/// Renews the certificates in the Secret of a paused User, its own and those that it trusts, and reports a missing Secret.
-async fn renew_certificates(
-    user: &User,
-    valid: &ValidatedUser,
-    cluster: &ClusterState,
-    context: &Context,
-) -> Result<(), UserOutcome> {
+/// Renews the certificates in the Secret of a paused or invalid User, its own and those that it trusts, and reports a missing Secret.
+async fn renew_certificates(user: &User, cluster: &ClusterState, context: &Context) -> Result<(), UserOutcome> {
     let ClusterState::Exists(cluster) = cluster else { return Ok(()) };
     if user.spec.authentication.type_ == AuthenticationType::OAuth {
         return Ok(());
@@ -259,7 +279,7 @@ async fn renew_certificates(
     };
     // The type may have changed during the pause.
     let (password, present) = (text_of(&live, client_files::PASSWORD), text_of(&live, client_files::CERTIFICATE));
-    if let (Some(mechanism), Some(password)) = (valid.desired.mechanism, &password) {
+    if let (Some(mechanism), Some(password)) = (validate::mechanism(user), &password) {
         let proof = Proof::Password(password, mechanism);
         if lacks_authority(&proof) {
             let mut kept = live.annotations().clone();
@@ -267,7 +287,8 @@ async fn renew_certificates(
             write_secret(user, proof, kept, cluster, Some(&live), context).await?;
         }
     } else if let (AuthenticationType::Tls, Some(present)) = (user.spec.authentication.type_, present) {
-        let (signed, _) = certificate::determine(user, &valid.cluster, cluster, Some(&live), context).await?;
+        let (signed, _) =
+            certificate::determine(user, &validate::cluster_key(user), cluster, Some(&live), context).await?;
         let proof = Proof::Certificate(&signed.identity);
         if present != signed.identity.certificate || lacks_authority(&proof) {
             write_secret(user, proof, signed.annotations(), cluster, Some(&live), context).await?;

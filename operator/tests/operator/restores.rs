@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Clusters whose objects return in the wrong order, or with any annotations, on a real API server.
 
+use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
-use kube::api::{ListParams, ObjectMeta, Patch, PatchParams};
+use kube::ResourceExt;
+use kube::api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams};
 use odradek_crds::{Cluster, names};
 use odradek_e2e::control_plane::ControlPlane;
 use odradek_plan::cluster::certificates::authority_secret_names;
@@ -20,6 +22,7 @@ async fn restores() {
     original.create::<Cluster>(&small_cluster("c")).await;
     original.reconcile("c").await;
     scenario!(restored_keys_wait_for_their_volumes(&original));
+    scenario!(an_earlier_request_does_not_delete_a_restored_claim(&original.beside("released").await));
     scenario!(no_annotation_prevents_the_status(&original));
 }
 
@@ -53,10 +56,44 @@ async fn restored_keys_wait_for_their_volumes(original: &TestEnvironment) {
     test.start_fake_pod("c").await;
     let id = async |of: &TestEnvironment| of.cluster("c").await.status.unwrap().cluster_id;
     assert_eq!(id(&test).await, id(original).await);
+    for lease in test.api::<Lease>().list(&ListParams::default()).await.unwrap() {
+        assert_eq!(
+            lease.annotations().get(names::CLUSTER_ID_ANNOTATION),
+            id(original).await.as_ref(),
+            "{}",
+            lease.name_any()
+        );
+    }
     for name in authority_secret_names("c") {
         let data = async |of: &TestEnvironment| of.api::<Secret>().get(&name).await.unwrap().data;
         assert!(data(&test).await == data(original).await, "{name} has changed");
     }
+}
+
+async fn an_earlier_request_does_not_delete_a_restored_claim(test: &TestEnvironment) {
+    let (claims, params) = (test.api::<PersistentVolumeClaim>(), PatchParams::default());
+    let is_deleted_after = async |request: &str| {
+        let patch = json!({"metadata": {"annotations": {names::RELEASE_VOLUME_ANNOTATION: request}}});
+        test.api::<Cluster>().patch("c", &params, &Patch::Merge(patch)).await.unwrap();
+        test.reconcile("c").await;
+        claims.get_opt("data-c-0").await.unwrap().is_none_or(|claim| claim.metadata.deletion_timestamp.is_some())
+    };
+    test.create::<Cluster>(&small_cluster("c")).await;
+    test.reconcile("c").await;
+    // Creation times are in seconds.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    for request in ["0", "0 again"] {
+        let unprotected = Patch::Merge(json!({"metadata": {"finalizers": null}}));
+        let backup = claims.patch("data-c-0", &params, &unprotected).await.unwrap();
+        claims.delete("data-c-0", &DeleteParams::default()).await.unwrap();
+        assert!(is_deleted_after(request).await);
+        let restored = PersistentVolumeClaim { metadata: saved(backup.metadata), ..backup };
+        test.create::<PersistentVolumeClaim>(&json!(restored).to_string()).await;
+        for returning in [request, request, "0"] {
+            assert!(!is_deleted_after(returning).await, "{returning} after {request}");
+        }
+    }
+    assert!(is_deleted_after("0 now").await);
 }
 
 /// A reconciliation fails if the API server refuses its status.

@@ -53,6 +53,7 @@ async fn users() {
     scenario!(a_certificate_is_signed_and_replaced_on_request(&test));
     scenario!(the_brokers_get_no_password_that_the_secret_lacks(&test));
     scenario!(a_restored_secret_loses_the_files_of_another_type(&test));
+    scenario!(a_user_waits_until_the_brokers_serve_its_listener(&test));
     scenario!(a_paused_user_trusts_a_new_cluster_ca(&test));
     scenario!(a_new_user_waits_until_the_brokers_trust_a_new_clients_ca(&test));
     scenario!(deletion_revokes_the_access(&test));
@@ -207,6 +208,24 @@ async fn a_restored_secret_loses_the_files_of_another_type(test: &TestEnvironmen
     let secret = test.api::<Secret>().get("restored").await.unwrap();
     assert_eq!(["user.crt", "user.key", "note"].map(|name| text_of(&secret, name).is_some()), [false, false, true]);
     delete(test, "restored", "restored").await;
+}
+
+async fn a_user_waits_until_the_brokers_serve_its_listener(test: &TestEnvironment) {
+    let change = async |spec| {
+        let patch = Patch::Merge(json!({"spec": spec}));
+        test.api::<Cluster>().patch("c", &PatchParams::default(), &patch).await.unwrap();
+    };
+    let served = json!(test.cluster("c").await.spec.listeners);
+    for (field, value) in
+        [("name", json!("renamed")), ("tls", json!(false)), ("authentication", json!({"type": "plain"}))]
+    {
+        let mut listeners = served.clone();
+        listeners[0][field] = value;
+        change(json!({"listeners": listeners, "rollout": {"paused": true}})).await;
+        wait(test, "shop", ("Ready", "False/WaitingForListener")).await;
+        change(json!({"listeners": served, "rollout": null})).await;
+        wait(test, "shop", DONE).await;
+    }
 }
 
 async fn a_paused_user_trusts_a_new_cluster_ca(test: &TestEnvironment) {

@@ -13,9 +13,11 @@ use super::{Certificate, CertificateError, Identity, later};
 /// Which step of a replacement of the key the user has requested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum KeyReplacement {
-    /// End the replacement: only the key that signs stays trusted.
+    /// End the replacement: only the key that signs stays trusted. It has no effect before `Use`, which may have been missed.
     Finish,
-    /// Publish a new key beside the current one, so that clients can learn to trust it.
+    /// Remove a published key that does not sign yet.
+    Cancel,
+    /// Publish a new key beside the current one, so that clients can learn to trust it. It waits for the end of an earlier replacement.
     Publish,
     /// Sign with the new key. The former one stays trusted.
     Use,
@@ -64,9 +66,10 @@ impl GeneratedAuthority {
             return Ok(Self { current, next: None, previous });
         };
         match settings.replacement {
-            KeyReplacement::Finish => (authority.next, authority.previous) = (None, None),
-            KeyReplacement::Publish if authority.next.is_none() => {
-                (authority.next, authority.previous) = (Some(create()?), None);
+            KeyReplacement::Finish => authority.previous = None,
+            KeyReplacement::Cancel => authority.next = None,
+            KeyReplacement::Publish if authority.next.is_none() && authority.previous.is_none() => {
+                authority.next = Some(create()?);
             }
             KeyReplacement::Use if authority.previous.is_none() => {
                 let next = authority.next.take().map_or_else(create, Ok)?;

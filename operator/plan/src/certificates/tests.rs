@@ -69,10 +69,12 @@ fn another_key_is_published_before_it_signs_and_the_former_one_stays_trusted_unt
     let done = updated(Some(&used), KeyReplacement::Finish, 5);
     assert_eq!(done.current, next);
     assert_eq!(done.trusted().unwrap(), [first(&next)]);
-    // Without the second step, nothing has changed.
-    assert_eq!(updated(Some(&published), KeyReplacement::Finish, 3), old);
+    // A step out of order changes nothing.
+    assert_eq!(updated(Some(&published), KeyReplacement::Finish, 3), published);
+    assert_eq!(updated(Some(&used), KeyReplacement::Publish, 5), used);
+    assert_eq!(updated(Some(&published), KeyReplacement::Cancel, 3), old);
     // The next replacement works like the first one.
-    let again = updated(Some(&used), KeyReplacement::Publish, 5);
+    let again = updated(Some(&done), KeyReplacement::Publish, 5);
     assert_ne!(updated(Some(&again), KeyReplacement::Use, 6).current, next);
 }
 

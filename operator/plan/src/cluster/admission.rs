@@ -3,7 +3,7 @@
 //! their StatefulSet, so the running pod would be gone by then. Does no I/O.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube_core::{Resource, ResourceExt};
 
@@ -33,9 +33,34 @@ pub fn fits_quota_without(present: &Pod, refusal: &str) -> bool {
     refusal.contains("exceeded quota: ")
         && amounts("requested: ").all(|(resource, requested)| {
             let needed = amount("used: ", resource) - usage(present, resource) + requested;
-            // Tolerates rounding errors.
-            needed <= amount("limited: ", resource) * (1.0 + 1e-9)
+            fits(needed, amount("limited: ", resource))
         })
+}
+
+/// Describes a quota that has no room for `next` in place of `present`. A refusal names only one of several quotas. Those with
+/// scopes may not apply, and are skipped.
+pub fn exceeded_quota(quotas: &[ResourceQuota], present: &Pod, next: &Pod) -> Option<String> {
+    quotas.iter().find_map(|quota| {
+        quota.spec.as_ref().filter(|spec| spec.scopes.is_none() && spec.scope_selector.is_none())?;
+        let status = quota.status.as_ref()?;
+        status.hard.iter().flatten().find_map(|(resource, limit)| {
+            let (used, requested) = (status.used.as_ref()?.get(resource)?, usage(next, resource));
+            let needed = bytes(&used.0) - usage(present, resource) + requested;
+            (requested > 0.0 && !fits(needed, bytes(&limit.0))).then(|| {
+                format!(
+                    "exceeded quota: {}, used: {resource}={}, limited: {resource}={}",
+                    quota.name_any(),
+                    used.0,
+                    limit.0
+                )
+            })
+        })
+    })
+}
+
+/// Tolerates rounding errors.
+fn fits(needed: f64, limit: f64) -> bool {
+    needed <= limit * (1.0 + 1e-9)
 }
 
 /// At least what a pod counts for a resource of a quota: init containers are added up, as if all were sidecars.
@@ -56,6 +81,19 @@ fn usage(pod: &Pod, resource: &str) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_quota_needs_room() {
+        let pod = |cpu: &str| -> Pod {
+            let yaml = "{metadata: {}, spec: {containers: [{name: kafka, resources: {requests: {cpu: CPU}}}]}}";
+            serde_yaml::from_str(&yaml.replace("CPU", cpu)).unwrap()
+        };
+        let yaml = "[{metadata: {name: a}, spec: {}, status: {hard: {pods: '1'}, used: {pods: '1'}}}, \
+                    {metadata: {name: b}, spec: {}, status: {hard: {cpu: 150m}, used: {cpu: 100m}}}]";
+        let quotas: Vec<ResourceQuota> = serde_yaml::from_str(yaml).unwrap();
+        assert_eq!(exceeded_quota(&quotas, &pod("100m"), &pod("150m")), None);
+        assert!(exceeded_quota(&quotas, &pod("100m"), &pod("151m")).unwrap().starts_with("exceeded quota: b,"));
+    }
 
     #[test]
     fn a_full_quota_has_room_for_a_replacement_of_the_same_size() {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use kube_core::ResourceExt;
-use odradek_crds::cluster::{Cluster, Listener};
+use odradek_crds::cluster::{Cluster, Listener, ListenerStatus};
 use odradek_crds::names;
 use odradek_crds::security::AuthenticationType;
 use odradek_security::sasl::ScramMechanism;
@@ -74,6 +74,13 @@ pub struct ClientsAuthority {
     pub validity: Duration,
     /// How long before their end they are renewed, unless the User says otherwise.
     pub renewal: Duration,
+}
+
+/// The value of `blockedBy` while brokers lack a listener, or have it with another protocol.
+pub(super) const AWAITS_ROLLOUT: &str = "not all brokers have restarted with this listener; see status.rollout";
+
+pub(super) fn awaits_rollout(listener: &ListenerStatus) -> bool {
+    listener.blocked_by.as_deref() == Some(AWAITS_ROLLOUT)
 }
 
 /// The listeners whose addresses are known, in the order of the spec.

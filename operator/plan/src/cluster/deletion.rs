@@ -7,7 +7,7 @@ use odradek_crds::{Cluster, DeletionPolicy, names};
 
 use super::reference::DELETION_PAUSED;
 use super::status::PhaseFailure;
-use super::{ObservedCluster, pod};
+use super::{ObservedCluster, pod, volume};
 use crate::ownership::is_orphan;
 
 /// Finalizer of `kubectl delete --cascade=orphan`, until the garbage collector has removed the owner references.
@@ -46,6 +46,12 @@ pub fn of_cluster(cluster: &Cluster, stateful_sets: &[PartialObjectMeta<Stateful
     Deletion::Delete
 }
 
+/// The uid of a broker's claim, if that has replaced the one with which its StatefulSet began.
+pub(super) fn replacement_claim(broker: i32, observed: &ObservedCluster) -> Option<String> {
+    let (claim, stateful_set) = (observed.volume_claims.get(&broker)?, observed.stateful_sets.get(&broker)?);
+    claim.uid().filter(|_| claim.creation_timestamp() > stateful_set.creation_timestamp())
+}
+
 /// Decides about the request to give up the volume of a broker; `None` if there is nothing to do. The annotation stays on the
 /// Cluster, and so it returns with a backup. Therefore it counts only for a claim that the broker has used under this Cluster.
 pub fn of_released_volume(
@@ -57,15 +63,17 @@ pub fn of_released_volume(
     let claim = observed.volume_claims.get(&broker).filter(|claim| claim.metadata.deletion_timestamp.is_none())?;
     let of_claim = |name| claim.annotations().get(name).map(String::as_str);
     if of_claim(names::CLUSTER_ID_ANNOTATION) != Some(cluster_id)
-        || of_claim(names::RELEASED_ANNOTATION) == Some(request)
+        || volume::has_request(of_claim(names::RELEASED_ANNOTATION), request)
     {
         return None;
     }
     let is_new_request = |live: &StatefulSet| {
-        !is_orphan(live) && live.annotations().get(names::RELEASED_ANNOTATION).is_none_or(|done| done != request)
+        !is_orphan(live)
+            && !volume::has_request(live.annotations().get(names::RELEASED_ANNOTATION).map(String::as_str), request)
     };
-    if !observed.stateful_sets.get(&broker).is_some_and(is_new_request) || of_claim(names::APPLIED_ANNOTATION).is_none()
-    {
+    let is_unseen = of_claim(names::APPLIED_ANNOTATION).is_none()
+        || replacement_claim(broker, observed).is_some_and(|uid| of_claim(names::CLAIM_UID_ANNOTATION) != Some(&uid));
+    if is_unseen || !observed.stateful_sets.get(&broker).is_some_and(is_new_request) {
         return Some(Deletion::Keep("the volume was restored or adopted after the request"));
     }
     Some(match observed.pods.get(&broker) {

@@ -52,14 +52,29 @@ pub fn parse_address(text: &str) -> Option<ListenerAddress> {
 }
 
 /// The Services that have to be deleted: those of removed listeners and brokers, and those with another class, which is
-/// immutable. `desired` are the Services that the Cluster needs.
-pub fn outdated_services<'a>(observed: &'a ObservedCluster, desired: &[Service]) -> Vec<&'a Service> {
+/// immutable. `desired` are the Services that the Cluster needs. Those of a removed listener stay while a broker has it, unless
+/// others need their node ports.
+pub fn outdated_services<'a>(
+    observed: &'a ObservedCluster,
+    desired: &[Service],
+    listeners: &[Listener],
+) -> Vec<&'a Service> {
+    let ports = |service: &Service| service.spec.as_ref().and_then(|spec| spec.ports.clone()).unwrap_or_default();
+    let node_ports: Vec<i32> = desired.iter().flat_map(ports).filter_map(|port| port.node_port).collect();
+    let served = observed.pods.values().flat_map(super::pod::ports).map(|(_, name)| name);
+    let removed: Vec<&str> = served.filter(|name| listeners.iter().all(|listener| listener.name != *name)).collect();
+    let is_in_use = |live: &Service| {
+        ports(live).iter().any(|port| {
+            port.name.as_deref().is_some_and(|name| removed.contains(&name))
+                && port.node_port.is_none_or(|number| !node_ports.contains(&number))
+        })
+    };
     let desired: BTreeMap<String, &Service> = desired.iter().map(|service| (service.name_any(), service)).collect();
     let class = |service: &Service| service.spec.as_ref().and_then(|spec| spec.load_balancer_class.clone());
     let type_ = |service: &Service| service.spec.as_ref().and_then(|spec| spec.type_.clone());
     let is_outdated = |live: &Service| match desired.get(&live.name_any()) {
         Some(desired) => type_(live) == type_(desired) && class(live) != class(desired),
-        None => true,
+        None => !is_in_use(live),
     };
     let external = observed.services.values().filter(|live| names::is_external_service(&live.name_any()));
     external.filter(|live| live.metadata.deletion_timestamp.is_none() && is_outdated(live)).collect()

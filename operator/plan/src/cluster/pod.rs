@@ -161,6 +161,14 @@ pub fn describe_startup(body: &str) -> Option<String> {
     progress.waits_for.map(|what| format!("it waits for {what}")).or(recovery)
 }
 
+/// The named ports of the broker in a pod. Those of listeners have their names.
+pub(super) fn ports(pod: &Pod) -> impl Iterator<Item = (i32, &str)> {
+    let broker = pod.spec.iter().flat_map(|spec| &spec.containers).filter(|container| container.name == CONTAINER);
+    broker
+        .flat_map(|broker| broker.ports.iter().flatten())
+        .filter_map(|port| Some((port.container_port, port.name.as_deref()?)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -21,7 +21,7 @@ use super::external::{ExternalAddresses, is_external};
 use super::rebalance;
 use super::rollout::BrokerState;
 use super::validate::{Broker, Pause, Storage, ValidatedCluster, bytes};
-use super::{ObservedCluster, build, volume};
+use super::{ObservedCluster, build, client_access, pod, volume};
 use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
 use crate::kafka::{ClusterView, KafkaError};
 use crate::ownership::OwnershipError;
@@ -411,6 +411,17 @@ fn listeners(valid: &ValidatedCluster, report: &ReconcileReport, previous: &[Lis
         }
         format!("{}:{}", names::bootstrap_host(&valid.name, &valid.namespace), listener.port)
     };
+    let awaits_rollout = |listener: &Listener| {
+        let has_waited =
+            previous.iter().any(|status| status.name == listener.name && client_access::awaits_rollout(status));
+        report.observed.pods.iter().any(|(id, live)| {
+            let Some(config_map) = report.observed.config_maps.get(id) else { return false };
+            // The rollout writes the ConfigMap before the broker may stop.
+            let is_outdated = (has_waited || pod::ports(live).all(|(_, name)| name != listener.name))
+                && !build::has_config(live, config_map);
+            is_outdated || !build::serves(config_map, listener, &valid.listeners)
+        })
+    };
     let trusted = |listener: &Listener| {
         let state = &report.certificates;
         let read = state.listeners.get(&listener.name).map_or(&state.authority, |own| &own.authority);
@@ -425,7 +436,9 @@ fn listeners(valid: &ValidatedCluster, report: &ReconcileReport, previous: &[Lis
         .map(|listener| ListenerStatus {
             name: listener.name.clone(),
             bootstrap_servers: bootstrap_servers(listener),
-            blocked_by: external.missing(listener, brokers().map(|broker| broker.id)),
+            blocked_by: external
+                .missing(listener, brokers().map(|broker| broker.id))
+                .or_else(|| awaits_rollout(listener).then(|| client_access::AWAITS_ROLLOUT.into())),
             addresses: brokers().filter_map(|broker| address(broker, listener)).collect(),
             certificates: if listener.tls == Some(true) { trusted(listener) } else { Vec::new() },
         })

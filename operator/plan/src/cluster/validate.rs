@@ -101,9 +101,11 @@ pub struct Broker {
     pub volume_kind: Option<(Option<String>, Option<Vec<String>>)>,
     /// A problem with the volume. Until it is fixed, the broker is neither started nor restarted.
     pub volume_fault: Option<PhaseFailure>,
-    /// The last request to give up its volume that has had its effect.
+    /// The value of [`names::CLAIM_UID_ANNOTATION`].
+    pub replacement_claim: Option<String>,
+    /// The last requests to give up its volume that have had their effect ([`volume::with_request`]).
     pub released: Option<String>,
-    /// The request with which its missing volume is given up now. It has had its effect once the new claim exists.
+    /// The same, and the request with which its missing volume is given up now. It has had its effect once the new claim exists.
     pub releasing: Option<String>,
     /// Whether to scale the StatefulSet to zero: the volume has a problem, and no scheduled pod uses it.
     pub held_back: bool,
@@ -257,8 +259,9 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     let mut authority = |spec: &Option<CertificateAuthority>, annotation: &str| {
         let requested = cluster.annotations().get(annotation).map(String::as_str);
         let (source, unknown) = AuthoritySource::new(spec.as_ref(), requested);
-        let message =
-            |value| format!("metadata.annotations[{annotation:?}]: {value:?} is unknown; use publish, use or finish");
+        let message = |value| {
+            format!("metadata.annotations[{annotation:?}]: {value:?} is unknown; use publish, use, finish or cancel")
+        };
         errors.extend(unknown.map(|value| invalid("InvalidAnnotation", message(value))));
         source
     };
@@ -327,13 +330,12 @@ fn restart_request(cluster: &Cluster, observed: &ObservedCluster) -> Option<Stri
 }
 
 fn former_ports(listeners: &[Listener], observed: &ObservedCluster) -> BTreeMap<i32, String> {
-    let containers = observed.pods.values().filter_map(|pod| pod.spec.as_ref()).flat_map(|spec| &spec.containers);
-    let ports = containers
-        .filter(|container| container.name == pod::CONTAINER)
-        .flat_map(|broker| broker.ports.iter().flatten());
+    let ports = observed.pods.values().flat_map(pod::ports);
     let current = || listeners.iter().map(|listener| listener.port).chain([names::PRIVATE_PORT, names::HTTP_PORT]);
-    let former = ports.filter(|port| current().all(|number| number != port.container_port));
-    former.filter_map(|port| Some((port.container_port, port.name.clone()?))).collect()
+    ports
+        .filter(|(port, _)| current().all(|number| number != *port))
+        .map(|(port, name)| (port, name.to_owned()))
+        .collect()
 }
 
 fn pause(cluster: &Cluster) -> Pause {
@@ -396,6 +398,7 @@ fn resolve_brokers(
                     .chain(observed.stateful_sets.get(id).map(ResourceExt::annotations))
                     .find_map(|annotations| annotations.get(names::RELEASED_ANNOTATION).cloned()),
                 releasing: None,
+                replacement_claim: super::deletion::replacement_claim(*id, observed),
                 held_back: volume_fault.is_some() && !is_scheduled,
                 volume_fault,
                 advertised: external.advertised(*id),

@@ -197,7 +197,24 @@ pub const MISSING: &str = "VolumeMissing";
 /// The value of the annotation that gives up the volume of a broker. `released` is the last one that has had its
 /// effect.
 pub fn next_request(broker: i32, released: Option<&str>) -> String {
-    released.map_or_else(|| broker.to_string(), |released| format!("{released} again"))
+    let mut request = broker.to_string();
+    while has_request(released, &request) {
+        request.push_str(" again");
+    }
+    request
+}
+
+/// Adds a request to those that have had their effect. Earlier ones stay, since a revert in Git brings them back.
+pub fn with_request(released: Option<&str>, request: &str) -> String {
+    /// More volumes than a broker loses, and little of the 256 KiB for annotations.
+    const MAX_EARLIER: usize = 16;
+    let earlier = released.unwrap_or_default().lines().filter(|line| request.lines().all(|own| own != *line));
+    std::iter::once(request).chain(earlier.take(MAX_EARLIER)).collect::<Vec<_>>().join("\n")
+}
+
+/// Whether [`with_request`] has added this request.
+pub fn has_request(released: Option<&str>, request: &str) -> bool {
+    released.is_some_and(|released| format!("\n{released}\n").contains(&format!("\n{request}\n")))
 }
 
 /// Returns why a broker whose claim is missing cannot start with an empty volume; `None` if it can. `check` is the
@@ -321,6 +338,8 @@ mod tests {
     fn a_request_to_give_up_a_volume_counts_once() {
         let first = next_request(1, None);
         assert_eq!((&*first, &*next_request(1, Some(&first))), ("1", "1 again"));
+        let both = with_request(Some(&first), "1 again");
+        assert_eq!(["1", "1 again", "1 a"].map(|request| has_request(Some(&both), request)), [true, true, false]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube_core::ResourceExt;
 use odradek_crds::{User, names};
 
-use super::client_files::{CERTIFICATE, KEY};
+use super::client_files::{CA, CERTIFICATE, KEY};
 use crate::certificates::{
     Certificate, CertificateError, CertificateRequest, Identity, has_other_issuer, sign, why_due,
 };
@@ -83,6 +83,13 @@ pub fn dependent_on(authorities: &[Certificate], secret: &Secret, now: Timestamp
     let had_another =
         secret.creation_timestamp().is_some_and(|created| created.0 < own.created_at() && own.created_at() <= now);
     (is_signed || (had_another && !own.has_replaced_former(now))).then_some(chain)
+}
+
+/// Whether the Secret of a User has a certificate that none of the `published` CAs has signed.
+pub fn is_distrusted(secret: &Secret, published: &Secret) -> bool {
+    let read = |secret, file| Certificate::parse_all(&text_of(secret, file)?).ok();
+    let (Some(chain), Some(trusted)) = (read(secret, CERTIFICATE), read(published, CA)) else { return false };
+    !chain.iter().any(|link| trusted.iter().any(|authority| link.is_signed_by(authority)))
 }
 
 impl UserCertificate {

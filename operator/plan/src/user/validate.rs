@@ -202,7 +202,7 @@ fn check_acl_access(user: &User, cluster: &ReferencedCluster) -> Result<(), Vali
 }
 
 /// The mechanism of the password; `None` if the user has none.
-fn mechanism(user: &User) -> Option<ScramMechanism> {
+pub fn mechanism(user: &User) -> Option<ScramMechanism> {
     match user.spec.authentication.type_ {
         AuthenticationType::ScramSha256 => Some(ScramMechanism::Sha256),
         AuthenticationType::ScramSha512 => Some(ScramMechanism::Sha512),

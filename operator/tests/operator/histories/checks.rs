@@ -147,7 +147,7 @@ impl Snapshot {
         let mut expected = self.true_states(member);
         // A history is shorter than the five minutes in which a new CA reaches the brokers.
         let step = text(&resources.cluster["metadata"]["annotations"]["odradek.dev/replace-clients-ca"]);
-        let has_new_signer = ["use", "finish"].contains(&step) && member["spec"]["authentication"]["type"] == "tls";
+        let has_new_signer = !step.is_empty() && member["spec"]["authentication"]["type"] == "tls";
         if has_new_signer && expected.iter().any(|state| WORKING.contains(state)) {
             expected.push("WaitingForTrust");
         }

@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use odradek_crds::cluster::{Listener, ListenerAddress, ListenerType};
 use odradek_crds::names;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::access::SECRET_FILE;
 use super::listener_security::{self, Sasl, Tls};
@@ -167,4 +168,18 @@ pub fn advertised_of(config_map: &ConfigMap, listener: &str) -> Option<ListenerA
     }
     let file: Listeners = serde_yaml::from_str(file_of(config_map)?).ok()?;
     parse_address(&file.listeners.iter().find(|present| present.name == listener)?.advertised)
+}
+
+/// Whether a client with the settings for this listener can log in to a broker with an existing ConfigMap. Another port is no
+/// obstacle, since the Services forward both, unless a second one of `all` listeners has either of them.
+pub fn serves(config_map: &ConfigMap, listener: &Listener, all: &[Listener]) -> bool {
+    let file: Value = file_of(config_map).and_then(|file| serde_yaml::from_str(file).ok()).unwrap_or_default();
+    let configured = || file["listeners"].as_array().into_iter().flatten();
+    let Some(present) = configured().find(|present| present["name"] == listener.name) else { return false };
+    let has_port = |present: &Value, of: &Listener| present["bind"] == format!("0.0.0.0:{}", of.port);
+    let has_port_conflict = !has_port(present, listener)
+        && (all.iter().any(|other| has_port(present, other)) || configured().any(|other| has_port(other, listener)));
+    let (tls, sasl) = listener_security::of(listener);
+    let protocol = |of: &Value| json!([of["tls"].is_null(), of["tls"]["clientAuth"], of["sasl"]["mechanisms"]]);
+    !has_port_conflict && protocol(present) == protocol(&json!({"tls": tls, "sasl": sasl}))
 }

@@ -25,12 +25,12 @@ use odradek_crds::names;
 use odradek_crds::template::TemplateMetadata;
 
 pub use access::secret;
-pub use broker_config::{advertised_of, file_of, settings_of};
+pub use broker_config::{advertised_of, file_of, serves, settings_of};
 pub use console::{ConsoleObjects, console};
 pub use disruption_budget::disruption_budget;
 pub use network_policy::keep_former_ports;
 pub use services::external_services;
-pub(super) use stateful_set::{DATA_VOLUME, RESERVED_PATHS, RESERVED_VARIABLES, RESERVED_VOLUMES};
+pub(super) use stateful_set::{DATA_VOLUME, RESERVED_PATHS, RESERVED_VARIABLES, RESERVED_VOLUMES, has_config};
 pub use stateful_set::{VERSION_SOURCE, image_of, restart_of, secret_of, spec_hash, version_of};
 pub use volume_reader::volume_reader;
 

@@ -160,7 +160,7 @@ pub fn secret_of(stateful_set: &StatefulSet) -> Option<&str> {
 }
 
 /// Whether the pod was created for the configuration file in this ConfigMap.
-pub(super) fn has_config(pod: &Pod, config_map: &ConfigMap) -> bool {
+pub(in crate::cluster) fn has_config(pod: &Pod, config_map: &ConfigMap) -> bool {
     pod.annotations().get(CONFIG_ANNOTATION) == Some(&config_hash(config_map))
 }
 

@@ -31,6 +31,7 @@ pub(super) fn volume_claim(valid: &ValidatedCluster, broker: &Broker) -> Option<
         (names::CLASS_ANNOTATION.to_owned(), broker.requested_class.clone()),
     ]);
     annotations.extend(broker.version.clone().map(|version| (names::VERSION_ANNOTATION.to_owned(), version)));
+    annotations.extend(broker.replacement_claim.clone().map(|uid| (names::CLAIM_UID_ANNOTATION.to_owned(), uid)));
     let released = broker.releasing.as_ref().or(broker.released.as_ref());
     annotations.extend(released.cloned().map(|request| (names::RELEASED_ANNOTATION.to_owned(), request)));
     annotations.extend(broker.zone.clone().map(|zone| (names::ZONE_ANNOTATION.to_owned(), zone)));

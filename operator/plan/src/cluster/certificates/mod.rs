@@ -43,6 +43,10 @@ const PUBLISHED_ANNOTATION: &str = "odradek.dev/published";
 /// request `use` that returns from Git or from a backup would replace the key again, without notice to the clients.
 const REPLACED_ANNOTATION: &str = "odradek.dev/replaced";
 
+/// Annotation of a Secret with certificates to trust: the request `use` was there while the key existed, so it is no decision to
+/// replace a key that is lost later.
+const USED_ANNOTATION: &str = "odradek.dev/use-seen";
+
 /// The certificates whose expiry [`CertificateState`] has.
 pub const CERTIFICATES: [&str; 3] = [CLUSTER_CA, CLIENTS_CA, BROKERS];
 const CLUSTER_CA: &str = "cluster-ca";
@@ -78,6 +82,7 @@ impl AuthoritySource {
         let (step, invalid) = match replacement {
             None => (KeyReplacement::Hold, None),
             Some("finish") => (KeyReplacement::Finish, None),
+            Some("cancel") => (KeyReplacement::Cancel, None),
             Some("publish") => (KeyReplacement::Publish, None),
             Some("use") => (KeyReplacement::Use, None),
             Some(other) => (KeyReplacement::Hold, Some(other.to_owned())),
@@ -254,6 +259,16 @@ impl Planner<'_> {
         let live = self.secrets.get(&of.certificates);
         let usable = self.writer.check_kept(live)?;
         let present = usable.and_then(TrustBundle::read);
+        let is_use = source.replacement == KeyReplacement::Use && source.secret.is_none();
+        let was_use = usable.is_some_and(|secret| annotation(secret, USED_ANNOTATION).is_some());
+        if is_use && was_use && self.secrets.get(&of.keys).and_then(|keys| read_identity(keys, "ca")).is_none() {
+            let message = format!(
+                "Secret {}: its key is missing; restore it from a backup. If there is none, remove the annotation \
+                 {USED_ANNOTATION} from Secret {}: that replaces the CA, and clients have to trust the new one",
+                of.keys, of.certificates
+            );
+            return Err(PhaseFailure { reason: "InvalidAuthority", message, stalled: true });
+        }
         let Authority { signer, trusted, issuers } = match &source.secret {
             Some(name) => self.given(name)?,
             None => self.generated(of, source, present.is_some())?,
@@ -264,8 +279,11 @@ impl Planner<'_> {
         let bundle = TrustBundle::update(present.as_ref(), trusted, issued, self.now);
         // Former certificates are removed as soon as no broker presents one that they signed.
         self.state.is_settled &= bundle.certificates.len() == wanted;
-        if present.as_ref() != Some(&bundle) {
-            let annotations = [(PUBLISHED_ANNOTATION, Some(bundle.since.to_string()))];
+        if present.as_ref() != Some(&bundle) || is_use != was_use {
+            let annotations = [
+                (PUBLISHED_ANNOTATION, Some(bundle.since.to_string())),
+                (USED_ANNOTATION, is_use.then(|| "true".into())),
+            ];
             self.writer.write_kept(&of.certificates, live, [(AUTHORITY_FILE, bundle.pem())].into(), &annotations);
         }
         Ok(PublishedAuthority { signer, issuers, bundle })

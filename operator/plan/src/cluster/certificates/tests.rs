@@ -308,6 +308,8 @@ fn a_lost_key_needs_a_decision_of_the_user() {
     store.reconcile();
     assert_eq!(store.secrets["events-cluster-ca"], key, "replaced only once");
     assert!(store.is_connected());
+    store.secrets.remove("events-cluster-ca");
+    assert_eq!(store.reconcile().0, Vec::<String>::new(), "the next loss needs another decision");
 }
 
 #[test]
@@ -404,7 +406,7 @@ fn an_unknown_step_is_refused_and_changes_nothing() {
     store.reconcile();
     store.annotate(names::REPLACE_CLUSTER_CA_ANNOTATION, Some("used"));
     let message = &store.valid().errors[0].message;
-    assert!(message.contains("\"used\" is unknown; use publish, use or finish"), "{message}");
+    assert!(message.contains("\"used\" is unknown; use publish, use, finish or cancel"), "{message}");
     assert_eq!(store.reconcile().0, Vec::<String>::new());
 }
 

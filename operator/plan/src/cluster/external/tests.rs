@@ -192,9 +192,20 @@ fn services_are_deleted_with_their_listener_or_broker_and_for_another_class() {
     create_services(&cluster, &mut observed);
     let outdated = |cluster: &Cluster, observed: &ObservedCluster| -> Vec<String> {
         let desired = build::external_services(&validated(cluster, observed), observed);
-        outdated_services(observed, &desired).into_iter().map(ResourceExt::name_any).collect()
+        outdated_services(observed, &desired, &cluster.spec.listeners).into_iter().map(ResourceExt::name_any).collect()
     };
     assert_eq!(outdated(&cluster, &observed), Vec::<String>::new());
+    // A removed listener keeps its Services until its last broker has restarted.
+    let mut without = cluster.clone();
+    without.spec.listeners.pop();
+    let container =
+        json!({"name": crate::cluster::pod::CONTAINER, "ports": [{"name": "nodes", "containerPort": 9095}]});
+    observed
+        .pods
+        .insert(0, serde_json::from_value(json!({"metadata": {}, "spec": {"containers": [container]}})).unwrap());
+    assert_eq!(outdated(&without, &observed), Vec::<String>::new());
+    observed.pods.clear();
+    assert_eq!(outdated(&without, &observed).len(), 3);
     // A webhook of the cloud has chosen a class.
     observed.services.get_mut("c-web-0-external").unwrap().spec.as_mut().unwrap().load_balancer_class =
         Some("cloud".into());
