@@ -200,7 +200,7 @@ impl<'a> Placement<'a> {
             match (self.replacement(requirement), requirement.expression) {
                 (Some((key, value)), None) => labels[key] = json!(value),
                 (Some((key, value)), Some(_)) => {
-                    expressions.push(json!({"key": key, "operator": "In", "values": [value]}))
+                    expressions.push(json!({"key": key, "operator": "In", "values": [value]}));
                 }
                 (None, None) => labels[requirement.key] = json!(requirement.values[0]),
                 (None, Some(expression)) => expressions.push(expression.clone()),

@@ -117,7 +117,7 @@ impl World {
             }
             Action::RestoreUser(slot) => Box::pin(self.restore_user(slot)).await?,
             Action::DeleteSecret(slot) => {
-                self.secrets(slot.namespace).delete(slot.name(), &DeleteParams::default()).await?
+                self.secrets(slot.namespace).delete(slot.name(), &DeleteParams::default()).await?;
             }
             Action::EditSecret(slot) => {
                 let secrets = self.secrets(slot.namespace);
