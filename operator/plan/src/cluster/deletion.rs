@@ -46,12 +46,6 @@ pub fn of_cluster(cluster: &Cluster, stateful_sets: &[PartialObjectMeta<Stateful
     Deletion::Delete
 }
 
-/// The uid of a broker's claim, if that has replaced the one with which its StatefulSet began.
-pub(super) fn replacement_claim(broker: i32, observed: &ObservedCluster) -> Option<String> {
-    let (claim, stateful_set) = (observed.volume_claims.get(&broker)?, observed.stateful_sets.get(&broker)?);
-    claim.uid().filter(|_| claim.creation_timestamp() > stateful_set.creation_timestamp())
-}
-
 /// Decides about the request to give up the volume of a broker; `None` if there is nothing to do. The annotation stays on the
 /// Cluster, and so it returns with a backup. Therefore it counts only for a claim that the broker has used under this Cluster.
 pub fn of_released_volume(
@@ -72,7 +66,8 @@ pub fn of_released_volume(
             && !volume::has_request(live.annotations().get(names::RELEASED_ANNOTATION).map(String::as_str), request)
     };
     let is_unseen = of_claim(names::APPLIED_ANNOTATION).is_none()
-        || replacement_claim(broker, observed).is_some_and(|uid| of_claim(names::CLAIM_UID_ANNOTATION) != Some(&uid));
+        || volume::replacement_claim(broker, observed)
+            .is_some_and(|uid| of_claim(names::CLAIM_UID_ANNOTATION) != Some(&uid));
     if is_unseen || !observed.stateful_sets.get(&broker).is_some_and(is_new_request) {
         return Some(Deletion::Keep("the volume was restored or adopted after the request"));
     }

@@ -398,7 +398,7 @@ fn resolve_brokers(
                     .chain(observed.stateful_sets.get(id).map(ResourceExt::annotations))
                     .find_map(|annotations| annotations.get(names::RELEASED_ANNOTATION).cloned()),
                 releasing: None,
-                replacement_claim: super::deletion::replacement_claim(*id, observed),
+                replacement_claim: volume::replacement_claim(*id, observed),
                 held_back: volume_fault.is_some() && !is_scheduled,
                 volume_fault,
                 advertised: external.advertised(*id),

@@ -204,6 +204,12 @@ pub fn next_request(broker: i32, released: Option<&str>) -> String {
     request
 }
 
+/// The uid of a broker's claim, if that has replaced the one with which its StatefulSet began.
+pub(super) fn replacement_claim(broker: i32, observed: &ObservedCluster) -> Option<String> {
+    let (claim, stateful_set) = (observed.volume_claims.get(&broker)?, observed.stateful_sets.get(&broker)?);
+    claim.uid().filter(|_| claim.creation_timestamp() > stateful_set.creation_timestamp())
+}
+
 /// Adds a request to those that have had their effect. Earlier ones stay, since a revert in Git brings them back.
 pub fn with_request(released: Option<&str>, request: &str) -> String {
     /// More volumes than a broker loses, and little of the 256 KiB for annotations.

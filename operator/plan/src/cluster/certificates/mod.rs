@@ -279,10 +279,10 @@ impl Planner<'_> {
         let bundle = TrustBundle::update(present.as_ref(), trusted, issued, self.now);
         // Former certificates are removed as soon as no broker presents one that they signed.
         self.state.is_settled &= bundle.certificates.len() == wanted;
-        if present.as_ref() != Some(&bundle) || is_use != was_use {
+        if present.as_ref() != Some(&bundle) || is_use && !was_use {
             let annotations = [
                 (PUBLISHED_ANNOTATION, Some(bundle.since.to_string())),
-                (USED_ANNOTATION, is_use.then(|| "true".into())),
+                (USED_ANNOTATION, (is_use || was_use).then(|| "true".into())),
             ];
             self.writer.write_kept(&of.certificates, live, [(AUTHORITY_FILE, bundle.pem())].into(), &annotations);
         }
