@@ -132,8 +132,11 @@ const RIGHTS_WITHOUT_REQUESTS: &[&str] = &[
     // Needed only if another client creates the same object concurrently.
     "get apps/statefulsets",
     "get /configmaps",
-    // For the pod that reads the cluster id of old volumes, which a long scenario covers.
-    "create /pods",
+    // For objects that change rarely, or get another owner after a restore, which long scenarios cover.
+    "patch /serviceaccounts",
+    "patch coordination.k8s.io/leases",
+    "patch networking.k8s.io/networkpolicies",
+    "patch rbac.authorization.k8s.io/rolebindings",
     // For `spec.console`, which a long scenario and the operator's own tests cover.
     "get apps/deployments",
     "create apps/deployments",

@@ -122,7 +122,7 @@ async fn each_planted_bug_is_found() {
         (PlantedBug::SuccessorIgnored, "although nobody asked"),
         (PlantedBug::DeletedDuringPause, "although nobody asked"),
         (PlantedBug::SecretsNotWatched, "Secret"),
-        (PlantedBug::ClientsCaDroppedAtOnce, "refuses the client certificate"),
+        (PlantedBug::ClientsCaDroppedAtOnce, "has locked out"),
         (PlantedBug::NoDryRun, "no broker runs"),
     ];
     futures::future::join_all(searches.map(async |(bug, symptom)| {

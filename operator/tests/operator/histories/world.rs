@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The Cluster, the operator and the kubelet of one history. Performs its actions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,9 @@ use super::actions::{self, Action, Cascade, ClusterEdit, Edit, Login, Spec};
 use super::checks::{Expectations, Snapshot};
 use super::kubelet::{Kubelet, POD};
 use super::operator::{self, Connection, WriteFault};
-use super::resources::{CHOSEN, CLAIM, CLUSTER, Kind, Namespace, Namespaces, Objects, Slot, file, state, uid};
+use super::resources::{
+    CHOSEN, CLAIM, CLUSTER, Kind, Namespace, Namespaces, Objects, Slot, describe, file, state, uid,
+};
 use crate::support::{TestEnvironment, create_namespace, nodes};
 
 /// Shorter than the periodic checks of Topics and Users, so that a missing trigger fails. The garbage collector needs up to 30 s
@@ -129,8 +132,11 @@ impl World {
             Action::EditCluster(edit) => self.edit_cluster(edit).await?,
             Action::ReplaceCa { name, steps } => {
                 for step in &["publish", "use", "finish"][..steps] {
+                    let before = self.ready_members();
                     self.annotate_cluster(&format!("odradek.dev/replace-{name}-ca"), step).await?;
                     self.settle().await?;
+                    let lost = &before - &self.ready_members();
+                    ensure!(*step != "finish" || lost.is_empty(), "the replacement has locked out {lost:?}");
                 }
             }
             Action::RestoreCluster(cascade) => Box::pin(self.restore_cluster(cascade)).await?,
@@ -152,6 +158,10 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    fn ready_members(&self) -> BTreeSet<String> {
+        self.expected.resources.members.iter().filter(|member| state(member) == "Ready").map(describe).collect()
     }
 
     fn objects(&self, slot: Slot) -> Objects {
