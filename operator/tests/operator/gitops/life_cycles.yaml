@@ -129,10 +129,11 @@ cycles:
     do: [formCluster, change: {Cluster: {paused: true, config: {num.partitions: 6}}}]
     expect:
       Cluster: &paused [Suspended, Current, Paused=True]
+      Topic: *paused
       User: *paused
     reason: >-
       Clients can work. kstatus has no result for a pause, and any other one than Current would block all dependent
-      Kustomizations. The Topic matches its spec, and stays healthy until the operator reconciles it again.
+      Kustomizations.
     testdata: {Cluster: cluster_paused}
   - step: Topic and User change during the pause
     do: [change: {Topic: {partitions: 6}, User: {quotas: {producerByteRate: 1000000}}}]
