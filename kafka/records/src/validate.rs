@@ -210,10 +210,10 @@ pub enum ProduceError {
 }
 
 fn records_text(timestamps: bool, errors: &[RecordError], total: u32) -> String {
-    let cause = if timestamps { "invalid timestamps" } else { "invalid records" };
-    let mut text = format!("{total} records with {cause}:");
+    let cause = if timestamps { "timestamp" } else { "record" };
+    let mut text = format!("{total} invalid {cause}{} in the batch:", if total == 1 { "" } else { "s" });
     for error in errors.iter().take(3) {
-        let _ = write!(text, " {}: {};", error.batch_index, error.message);
+        let _ = write!(text, " {} (index {});", error.message, error.batch_index);
     }
     text.pop();
     text

@@ -260,7 +260,7 @@ fn create_times_must_be_in_range() {
         }
     }
     let text = refused(&builder(BatchOptions::default(), &[NOW - 1_001]).build(), &bounded).to_string();
-    assert!(text.contains("1 records with invalid timestamps: 0: timestamp"), "{text}");
+    assert!(text.contains("1 invalid timestamp in the batch: timestamp"), "{text}");
 }
 
 #[test]
