@@ -26,7 +26,6 @@ mod damage;
 mod epochs;
 mod error;
 mod file_names;
-mod first_timestamp;
 mod flush;
 mod index;
 mod locate;
@@ -47,6 +46,7 @@ mod segment_check;
 mod segment_replacement;
 mod settings;
 mod truncation_marker;
+mod unread;
 mod volume_reserve;
 
 pub use aborted::AbortedTransaction;

@@ -8,7 +8,7 @@
 //! Reading: [`Batches`] iterates over batches, [`Batch::verify`] verifies the checksum, [`Batch::records`] returns
 //! the records. Producing: [`validate_produced`] validates a client's batch and returns a [`ValidatedBatch`]; the
 //! log assigns offsets ([`ValidatedBatch::assign`]) and writes it. [`BatchBuilder`] creates batches of the broker
-//! itself. Compaction: [`Batch::retain`] removes records from a stored batch.
+//! itself. Compaction: [`Batch::retain`] removes records from a stored batch. Consumer lag: [`UnreadCounter`].
 //!
 //! Must not depend on logs, the wire protocol, files or clocks.
 
@@ -19,6 +19,7 @@ mod control;
 mod header;
 mod record;
 mod retain;
+mod unread;
 mod validate;
 mod varint;
 
@@ -29,4 +30,5 @@ pub use control::{ControlRecord, ControlRecordError, TransactionMarker};
 pub use header::{BatchError, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, assign, increment_sequence};
 pub use record::{MalformedRecord, Record, RecordHeader, RecordHeaders};
 pub use retain::RetainedBatch;
+pub use unread::{COUNTED_OFFSETS, UnreadCounter, UnreadRecords};
 pub use validate::{BatchOrigin, ProduceError, ProduceRules, RecordError, ValidatedBatch, validate_produced};

@@ -105,14 +105,15 @@ fn the_first_timestamp_is_found_in_any_segment_and_is_never_that_of_a_marker() {
     log.append(BatchBuilder::marker(marker, NOW_MS + 500), 0, NOW_MS).expect("appended");
     log.append(batch(NOW_MS + 700, &[b'x'; 1200]), 0, NOW_MS).expect("appended");
     let reader = log.reader();
-    let first =
-        |from, up_to| reader.first_timestamp_from(from, up_to).expect("read").map(|timestamp| timestamp - NOW_MS);
+    let count = |range| reader.count_unread(&odradek_records::UnreadCounter::new(range, 100)).expect("read");
+    let first = |from, up_to| count(from..up_to).first.map(|(_, timestamp)| timestamp - NOW_MS);
+    assert_eq!((count(0..11).skipped, count(0..11).is_exact), (1, true));
     for offset in 0..9 {
         assert_eq!(first(offset, 11), Some(offset * 10));
     }
     assert_eq!([first(9, 11), first(9, 10), first(11, 11), first(4, 4)], [Some(700), None, None, None]);
     log.advance_log_start(5).expect("advanced");
-    assert_eq!(first(0, 11), Some(50));
+    assert_eq!(first(5, 11), Some(50));
 }
 
 /// The rest of a region; shorter if it is revoked.

@@ -8,6 +8,7 @@ use std::sync::{Condvar, MutexGuard, PoisonError};
 use odradek_log::ReadError;
 use odradek_model::{BrokerId, Offset, Timestamp};
 use odradek_partition::Partition;
+use odradek_records::{UnreadCounter, UnreadRecords};
 
 use super::Replica;
 
@@ -127,9 +128,9 @@ impl Replica {
         }
     }
 
-    /// See [`odradek_log::LogReader::first_timestamp_from`]. Blocks, but does not take the partition's lock.
-    pub fn first_timestamp_from(&self, from: Offset, up_to: Offset) -> Result<Option<Timestamp>, ReadError> {
-        self.reader.first_timestamp_from(from, up_to)
+    /// See [`odradek_log::LogReader::count_unread`]. Blocks, but does not take the partition's lock.
+    pub fn count_unread(&self, counter: &UnreadCounter) -> Result<UnreadRecords, ReadError> {
+        self.reader.count_unread(counter)
     }
 
     /// The bytes of this leader's log that a follower lacks, if all offsets have the same size. A follower that has not

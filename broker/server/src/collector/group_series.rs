@@ -36,13 +36,19 @@ pub(super) fn write(text: &mut Exposition, snapshot: &Snapshot, is_by_partition:
     });
     let seconds = text.gauge("odradek_consumergroup_lag_seconds", "Age of the oldest record that a group has not read");
     for_topics(seconds, &groups, |topic| {
-        topic.partitions.iter().filter_map(|partition| partition.millis).max().map(|millis| millis as f64 / 1e3)
+        combine(topic, |partition| partition.millis, i64::max).map(|millis| millis / 1e3)
     });
 }
 
-/// Of the partitions whose lag is known.
 fn lag_sum(topic: &TopicLag) -> Option<f64> {
-    topic.partitions.iter().filter_map(|partition| partition.records).reduce(i64::saturating_add).map(|sum| sum as f64)
+    combine(topic, |partition| partition.records, i64::saturating_add)
+}
+
+/// Of the partitions whose value is known, so that alerts go on. The result is 0 only if all values are known.
+fn combine(topic: &TopicLag, value: fn(&PartitionLag) -> Option<i64>, reduce: fn(i64, i64) -> i64) -> Option<f64> {
+    let values = || topic.partitions.iter().map(value);
+    let known = values().flatten().reduce(reduce)?;
+    (known > 0 || values().all(|value| value.is_some())).then_some(known as f64)
 }
 
 fn write_counts(text: &mut Exposition, snapshot: &Snapshot) {

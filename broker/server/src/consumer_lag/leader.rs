@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use odradek_model::{TopicId, TopicIdPartition};
 use odradek_partition::{Isolation, OffsetSpec};
 use odradek_process::threads::finished;
+use odradek_records::{COUNTED_OFFSETS, UnreadCounter};
 use odradek_replicas::{Replica, Replicas};
 use odradek_wire::private::{ConsumerLagRequest, ConsumerLagResponse, LedPartition, ReadableRange, UnreadOffset};
 
@@ -24,17 +25,26 @@ pub(crate) async fn answer(broker: &Broker, request: Arc<ConsumerLagRequest>) ->
 
 fn look_up(replicas: &Replicas, request: &ConsumerLagRequest, deadline: Instant) -> ConsumerLagResponse {
     let led: Vec<_> = request.partitions.iter().map(|partition| readable_range(replicas, partition)).collect();
-    let timestamp = |unread: &UnreadOffset| {
+    let count = |unread: &UnreadOffset| {
         let (replica, range) = led.get(usize::try_from(unread.position).ok()?)?.as_ref()?;
+        // The second half of the time is only for timestamps, which alerts depend on.
+        let counted_offsets = if Instant::now() + LOOKUP_TIME / 2 < deadline { COUNTED_OFFSETS } else { 0 };
+        let offsets = unread.offset.max(range.log_start_offset)..range.high_watermark;
         // Reads of consumers report a damaged log.
-        let found = replica.first_timestamp_from(unread.offset, range.high_watermark).ok()?;
-        Some(found.filter(|timestamp| *timestamp >= 0).unwrap_or(ConsumerLagResponse::NO_RECORD))
+        let found = replica.count_unread(&UnreadCounter::new(offsets, counted_offsets)).ok()?;
+        let timestamp = match found.first {
+            Some((_, timestamp @ 0..)) => timestamp,
+            None if found.is_exact => ConsumerLagResponse::NO_RECORD,
+            _ => ConsumerLagResponse::NO_TIMESTAMP,
+        };
+        Some((timestamp, found.skipped))
     };
     // The first one in any case, so that each request makes progress on a busy broker.
     let in_time = request.offsets.iter().enumerate().take_while(|(at, _)| *at == 0 || Instant::now() < deadline);
-    let timestamps = in_time.map(|(_, unread)| timestamp(unread).unwrap_or(ConsumerLagResponse::UNREADABLE)).collect();
+    let (timestamps, skipped) =
+        in_time.map(|(_, unread)| count(unread).unwrap_or((ConsumerLagResponse::UNREADABLE, 0))).unzip();
     let partitions = led.into_iter().map(|led| led.map(|(_, range)| range).unwrap_or_default()).collect();
-    ConsumerLagResponse { partitions, timestamps }
+    ConsumerLagResponse { partitions, timestamps, skipped }
 }
 
 /// The offsets that ListOffsets would return; `None` if it would fail.

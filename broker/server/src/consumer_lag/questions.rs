@@ -6,7 +6,7 @@ use std::sync::Arc;
 use odradek_model::{BrokerId, MonotonicTime, Offset, Timestamp, TopicId, TopicIdPartition};
 use odradek_wire::private::{ConsumerLagRequest, ConsumerLagResponse, LedPartition, ReadableRange, UnreadOffset};
 
-use super::report::{LagReport, PartitionLag, UnreadRecord};
+use super::report::{LagReport, Lookup, PartitionLag};
 
 /// Maximum timestamps that one request asks for: what a leader finds in its page cache within its time.
 pub(super) const MAX_LOOKUPS: usize = 20_000;
@@ -43,7 +43,8 @@ pub(super) fn requests(
                     partitions.push(LedPartition { topic_id: key.topic.0, partition: key.partition });
                     Some((leader, partitions.len() as i32 - 1))
                 });
-                if let Some(position) = position.filter(|_| partition.first_unread.is_none()) {
+                let is_known = partition.lookup.is_some_and(|lookup| lookup.timestamp >= 0 && !lookup.is_outdated);
+                if let Some(position) = position.filter(|_| !is_known) {
                     // Of equal ones the oldest measurement first, so that each gets its turn.
                     let urgency = (rank, partition.millis.is_some(), partition.measured_at);
                     lookups.push((urgency, position, partition.committed));
@@ -66,40 +67,53 @@ pub(super) fn requests(
 pub(super) fn apply_answers(report: &mut LagReport, answers: &[Answer]) {
     let key_of = |led: &LedPartition| TopicIdPartition { topic: TopicId(led.topic_id), partition: led.partition };
     let mut ranges = HashMap::new();
-    let mut timestamps: HashMap<(TopicIdPartition, Offset), Timestamp> = HashMap::new();
+    let mut found: HashMap<(TopicIdPartition, Offset), (Timestamp, i64)> = HashMap::new();
     for answer in answers {
         let (request, response) = (&answer.request, &answer.response);
         let led = request.partitions.iter().zip(&response.partitions).filter(|(_, range)| range.high_watermark >= 0);
         ranges.extend(led.map(|(partition, range)| (key_of(partition), (range, answer))));
-        for (unread, timestamp) in request.offsets.iter().zip(&response.timestamps) {
-            timestamps.insert((key_of(&request.partitions[unread.position as usize]), unread.offset), *timestamp);
+        let skipped = response.skipped.iter().copied().chain(std::iter::repeat(0));
+        for (unread, result) in request.offsets.iter().zip(response.timestamps.iter().copied().zip(skipped)) {
+            found.insert((key_of(&request.partitions[unread.position as usize]), unread.offset), result);
         }
     }
     for topic in report.groups.iter_mut().flat_map(|group| &mut group.topics) {
         for partition in &mut topic.partitions {
             let key = TopicIdPartition { topic: topic.id, partition: partition.index };
             if let Some((range, answer)) = ranges.get(&key) {
-                update(partition, range, timestamps.get(&(key, partition.committed)).copied(), answer);
+                update(partition, range, found.get(&(key, partition.committed)).copied(), answer);
             }
         }
     }
 }
 
-/// `timestamp` is the leader's answer for the committed offset, if it has given one.
-fn update(partition: &mut PartitionLag, range: &ReadableRange, timestamp: Option<Timestamp>, answer: &Answer) {
-    // A client may commit any offset, and an unclean election lowers the end.
-    partition.records = Some((range.high_watermark - partition.committed).max(0));
-    let from = partition.committed.max(range.log_start_offset);
-    let has_read_all = from >= range.high_watermark || timestamp == Some(ConsumerLagResponse::NO_RECORD);
+/// `found` has the timestamp and the skipped offsets, if the leader has looked up the committed offset.
+fn update(partition: &mut PartitionLag, range: &ReadableRange, found: Option<(Timestamp, i64)>, answer: &Answer) {
+    let (from, end) = (partition.committed.max(range.log_start_offset), range.high_watermark);
     // Retention may have deleted the known record.
-    let known = partition.first_unread.filter(|record| record.from == from);
-    let found = timestamp.filter(|timestamp| *timestamp >= 0).map(|timestamp| UnreadRecord { from, timestamp });
-    partition.first_unread = found.or(known).filter(|_| !has_read_all);
-    partition.millis = match partition.first_unread {
+    let known = partition.lookup.filter(|lookup| lookup.from == from && lookup.end <= end);
+    partition.lookup = match found {
+        None | Some((ConsumerLagResponse::UNREADABLE, _)) => {
+            known.map(|known| Lookup { is_outdated: known.end < end, ..known })
+        }
+        Some((timestamp, skipped)) => Some(Lookup { from, end, timestamp, skipped, is_outdated: false }),
+    };
+    // A client may commit any offset, and an unclean election lowers the end. Beyond the end, the lag depends on the
+    // consumer's `auto.offset.reset`.
+    let skipped = partition.lookup.map_or(0, |lookup| lookup.skipped);
+    partition.records = (partition.committed <= end).then(|| (end - from - skipped).max(0));
+    partition.millis = match (partition.records, partition.lookup) {
+        (Some(0), _) => Some(0),
         // Producers may set timestamps in the future.
-        Some(record) => Some(answer.received_ms.saturating_sub(record.timestamp).max(0)),
-        None if has_read_all => Some(0),
-        None => return,
+        (Some(_), Some(Lookup { timestamp: timestamp @ 0.., .. })) => {
+            Some(answer.received_ms.saturating_sub(timestamp).max(0))
+        }
+        (None, _) | (_, Some(Lookup { is_outdated: false, .. })) => None,
+        _ => {
+            // The last age stays until the next lookup, unless it says that the group has read all records.
+            partition.millis = partition.millis.filter(|millis| *millis > 0);
+            return;
+        }
     };
     partition.measured_at = answer.received;
 }

@@ -8,7 +8,7 @@ use odradek_coordinators::JournalGroups;
 use odradek_groups::{CommittedTopic, GroupSize, GroupState};
 use odradek_model::{MonotonicTime, Offset, Timestamp, TopicId, TopicName};
 
-/// Maximum committed offsets in a report: two groups that each read 100,000 partitions. Each needs 80 bytes, and two reports
+/// Maximum committed offsets in a report: two groups that each read 100,000 partitions. Each needs 96 bytes, and two reports
 /// exist during a measurement.
 pub(super) const MAX_OFFSETS: usize = 200_000;
 /// Maximum pairs of a group and a topic; a group without offsets counts as one. Each has up to six series.
@@ -68,21 +68,27 @@ pub(crate) struct PartitionLag {
     pub(crate) millis: Option<i64>,
     /// When both were last measured; before that, when the offset was first read.
     pub(crate) measured_at: MonotonicTime,
-    /// The first record at or after `committed`, if it is known.
-    pub(crate) first_unread: Option<UnreadRecord>,
+    /// The leader's last lookup for `committed`.
+    pub(crate) lookup: Option<Lookup>,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct UnreadRecord {
-    /// The offset from which it was searched: the committed one, or the log start offset if that is higher.
+pub(crate) struct Lookup {
+    /// The offset at which it began: the committed one, or the log start offset if that is higher.
     pub(super) from: Offset,
+    /// The high watermark at that time.
+    pub(super) end: Offset,
+    /// Both as in [`odradek_wire::private::ConsumerLagResponse`].
     pub(super) timestamp: Timestamp,
+    pub(super) skipped: i64,
+    /// Whether the log has grown since, possibly by markers.
+    pub(super) is_outdated: bool,
 }
 
 impl PartitionLag {
     /// A partition that was not measured yet.
     pub(crate) fn new(index: i32, committed: Offset, now: MonotonicTime) -> Self {
-        Self { index, committed, records: None, millis: None, measured_at: now, first_unread: None }
+        Self { index, committed, records: None, millis: None, measured_at: now, lookup: None }
     }
 }
 
@@ -168,8 +174,8 @@ fn with_known_lag(offsets: &[(i32, Offset)], before: &[PartitionLag], now: Monot
         let Ok(at) = before.binary_search_by_key(&index, |before| before.index) else {
             return PartitionLag::new(index, committed, now);
         };
-        let first_unread = before[at].first_unread.filter(|_| before[at].committed == committed);
-        PartitionLag { committed, first_unread, ..before[at] }
+        let lookup = before[at].lookup.filter(|_| before[at].committed == committed);
+        PartitionLag { committed, lookup, ..before[at] }
     };
     offsets.iter().filter(|(_, committed)| *committed >= 0).map(partition).collect()
 }

@@ -77,6 +77,7 @@ impl TestCluster {
         ConsumerLagResponse {
             partitions: vec![self.range.clone(); request.partitions.len()],
             timestamps: request.offsets.iter().take(self.lookups_max).map(timestamp).collect(),
+            skipped: Vec::new(),
         }
     }
 
@@ -88,10 +89,10 @@ impl TestCluster {
 }
 
 #[test]
-fn lag_is_never_negative_and_a_group_that_has_read_all_has_none() {
+fn lag_is_zero_at_the_end_and_unknown_beyond_it() {
     let mut cluster = TestCluster::new([("g".to_owned(), 1, vec![40, 100, 500, -1])]);
     cluster.measure(200);
-    assert_eq!(cluster.lag("g"), [(Some(60), Some(160), 200), (Some(0), Some(0), 200), (Some(0), Some(0), 200)]);
+    assert_eq!(cluster.lag("g"), [(Some(60), Some(160), 200), (Some(0), Some(0), 200), (None, None, 200)]);
     // The producer's clock is ahead.
     cluster.measure(10);
     assert_eq!(cluster.lag("g")[0], (Some(60), Some(0), 10));
@@ -129,7 +130,7 @@ fn a_timestamp_is_read_again_only_after_a_commit_or_after_retention() {
     assert_eq!(cluster.lag("b"), [(Some(10), Some(140), 230)]);
     cluster.range.log_start_offset = 70;
     assert_eq!([cluster.measure(245), cluster.measure(260), cluster.measure(275)], [0, 1, 0]);
-    assert_eq!(cluster.lag("a"), [(Some(60), Some(205), 275)]);
+    assert_eq!(cluster.lag("a"), [(Some(30), Some(205), 275)]);
 }
 
 #[test]

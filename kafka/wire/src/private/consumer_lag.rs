@@ -31,15 +31,21 @@ pub struct ConsumerLagResponse {
     /// One for each partition of the request, in its order.
     pub partitions: Vec<ReadableRange>,
     /// For the offsets of the request, in their order, the timestamp of the first record at or after it: milliseconds since
-    /// 1970, [`Self::NO_RECORD`] or [`Self::UNREADABLE`]. Shorter than the request's list if the leader ran out of time.
+    /// 1970, or a constant of this type. Shorter than the request's list if the leader ran out of time.
     pub timestamps: Vec<i64>,
+    /// For each of `timestamps`, how many offsets up to the high watermark are known to have no record for a
+    /// `read_committed` consumer. Empty in the response of an older broker.
+    #[wire(tag = 0, tagged = "0+")]
+    pub skipped: Vec<i64>,
 }
 
 impl ConsumerLagResponse {
-    /// There is no such record below the high watermark, or it has no timestamp.
+    /// There is no such record below the high watermark.
     pub const NO_RECORD: i64 = -1;
     /// The leader could not read the log.
     pub const UNREADABLE: i64 = -2;
+    /// The record has no timestamp, or the leader has ended its search before the record.
+    pub const NO_TIMESTAMP: i64 = -3;
 }
 
 /// The offsets that consumers can read.

@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Counts the records that a consumer has not read.
+
+use odradek_records::{UnreadCounter, UnreadRecords};
+
+use crate::error::ReadError;
+use crate::reader::LogReader;
+use crate::scan::{BatchScanner, ScanError};
+
+impl LogReader {
+    /// Gives the counter the batches that it needs. Reads only indexes, batch headers and markers, and may block on the
+    /// disk.
+    ///
+    /// # Errors
+    /// A file cannot be read, or the log is truncated or closed meanwhile.
+    pub fn count_unread(&self, counter: &UnreadCounter) -> Result<UnreadRecords, ReadError> {
+        let Some(from) = counter.next_offset() else { return Ok(counter.result()) };
+        let counted = self.search(self.log_end_offset(), |segments, _| {
+            let mut counter = counter.clone();
+            let first = segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
+            for segment in &segments[first..] {
+                let Some(from) = counter.next_offset() else { break };
+                let mut order = self.shared.order(segments, segment);
+                let (file, position) =
+                    segment.look_up(&*self.shared.disk, &self.shared.cache, |indexes| indexes.position_before(from))?;
+                let mut scanner = BatchScanner::headers(&*file, position, order.size);
+                let mut scan = || {
+                    while counter.next_offset().is_some()
+                        && let Some(header) = scanner.peek_in_order(&order)?
+                    {
+                        counter.add(&header, scanner.control(&header)?);
+                        order.skip(&header);
+                        scanner.skip(&header);
+                    }
+                    Ok::<_, ScanError>(())
+                };
+                scan().map_err(|error| segment.damaged(scanner.position(), error))?;
+            }
+            Ok(Some(counter.result()))
+        })?;
+        Ok(counted.unwrap_or_else(|| counter.result()))
+    }
+}
