@@ -3,6 +3,8 @@
 
 use odradek_client::{Error as ClientError, Subject};
 use odradek_model::TopicName;
+use odradek_wire::client::ClientError as ConnectionError;
+use odradek_wire::frame::FrameError;
 use odradek_wire::{ApiKey, ErrorCode};
 use thiserror::Error;
 
@@ -94,6 +96,14 @@ pub fn topic_name(text: &str) -> Result<TopicName, Error> {
 
 /// Explains errors that users can do something about. Others have the text of the broker.
 pub fn explain(error: &ClientError) -> String {
+    if let ClientError::Unreachable { address, cause: ConnectionError::Frame(FrameError::TooLarge { size, .. }) } =
+        error
+        && size.to_be_bytes().ends_with(b"HTTP")
+    {
+        return format!(
+            "{address} is an HTTP server; --bootstrap-server needs the Kafka port of a broker, usually 9092"
+        );
+    }
     if let ClientError::Unreachable { .. } = error {
         return format!("{error}; choose another broker with --bootstrap-server, or start one with `odradek dev`");
     }

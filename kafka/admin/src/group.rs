@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_client::{Client, Position, Subject, assigned_partitions};
+use odradek_client::{Client, Subject, assigned_partitions};
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::DescribedGroupMember;
@@ -12,6 +12,8 @@ use serde::Serialize;
 
 use crate::command::Command;
 use crate::error::Error;
+use crate::overview::{Group, LagAccuracy, PartitionLag, Survey, Verdict};
+use crate::position::now_ms;
 
 /// A group in the list.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -51,10 +53,14 @@ pub struct DescribedGroup {
     pub members: Vec<Member>,
     /// Name of the group.
     pub name: String,
-    /// The partitions with a committed offset or a member, as far as the account may describe their topics.
+    /// The partitions with a committed offset, a member or records, as far as the account may describe their topics.
     pub partitions: Vec<GroupPartition>,
     /// Kafka's name of the state, such as `Stable` or `Empty`.
     pub state: String,
+    /// How the group is doing and why, the worst first.
+    pub verdicts: Vec<Verdict>,
+    /// What this result lacks, and why.
+    pub missing: Vec<String>,
 }
 
 /// A running member of a group.
@@ -80,24 +86,27 @@ impl From<&DescribedGroupMember> for Member {
 
 /// The position of a group in a partition.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 pub struct GroupPartition {
     /// Client id of the member that reads the partition, or null.
     pub client: Option<String>,
     /// Null without a committed offset.
     pub committed: Option<Offset>,
-    /// Offset behind the last record.
-    pub end: Offset,
+    /// Offset behind the last record; null if no leader has reported it.
+    pub end: Option<Offset>,
     /// Address of the member that reads the partition, or null.
     pub host: Option<String>,
-    /// Records that the group has not read yet; null without a committed offset.
+    /// See [`PartitionLag::lag`].
     pub lag: Option<i64>,
     /// Index of the partition.
     pub partition: i32,
     /// Name of the topic.
     pub topic: String,
+    /// How `lag` relates to the true number.
+    pub lag_accuracy: LagAccuracy,
 }
 
-/// Describes a group. Waits for partitions without a leader.
+/// Describes a group. Waits for its coordinator, but not for leaders.
 pub async fn describe(client: &mut Client, group: &str) -> Result<DescribedGroup, Error> {
     let described = client.describe_group(group).await?;
     let committed = client.committed_offsets(group).await?;
@@ -118,20 +127,25 @@ pub async fn describe(client: &mut Client, group: &str) -> Result<DescribedGroup
         owners.extend(assigned_partitions(member).into_iter().map(|partition| (partition, member)));
     }
     let partitions: BTreeSet<TopicPartition> = committed.keys().chain(owners.keys()).cloned().collect();
-    let partitions = existing_partitions(client, partitions).await?;
-    let ends = client.offsets(&partitions, Position::End).await?;
     let coordinator = client.coordinator(group).await?;
-    let partitions = ends.into_iter().map(|(partition, end)| {
-        let (owner, committed) = (owners.get(&partition), committed.get(&partition).copied());
-        GroupPartition {
-            topic: partition.topic.to_string(),
-            partition: partition.partition,
-            committed,
-            end,
-            lag: committed.map(|committed| (end - committed).max(0)),
-            client: owner.map(|member| member.client_id.to_string()),
-            host: owner.map(|member| member.client_host.to_string()),
-        }
+    let partitions = partitions.iter().map(|one| PartitionLag {
+        topic: one.topic.to_string(),
+        partition: one.partition,
+        committed: committed.get(one).copied(),
+        ..PartitionLag::default()
+    });
+    let mut groups = [Group { state, partitions: partitions.collect(), are_offsets_known: true, ..Group::default() }];
+    let (mut survey, now) = (Survey::new(client), now_ms());
+    survey.read_lag(&mut groups).await?;
+    survey.count_unread(&mut groups, now, |_, _| true).await;
+    survey.add_verdicts(&mut groups, now).await;
+    let [Group { state, partitions, verdicts, .. }] = groups;
+    let partitions = partitions.into_iter().map(|one| {
+        let lag_accuracy = one.accuracy();
+        let PartitionLag { topic, partition, committed, end, lag, .. } = one;
+        let owner = TopicName::new(&topic).ok().and_then(|topic| owners.get(&TopicPartition { topic, partition }));
+        let (client, host) = owner.map(|member| (member.client_id.to_string(), member.client_host.to_string())).unzip();
+        GroupPartition { client, committed, end, host, lag, partition, topic, lag_accuracy }
     });
     Ok(DescribedGroup {
         coordinator,
@@ -139,6 +153,8 @@ pub async fn describe(client: &mut Client, group: &str) -> Result<DescribedGroup
         name: group.to_owned(),
         partitions: partitions.collect(),
         state,
+        verdicts,
+        missing: survey.missing().to_vec(),
     })
 }
 

@@ -9,10 +9,13 @@
 mod brokers;
 mod groups;
 mod health;
+mod lag;
 mod layout;
 mod moves;
-mod record_times;
 mod topics;
+mod transactions;
+mod unread;
+mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,13 +23,18 @@ use std::time::Duration;
 use odradek_client::{Client, Subject};
 use odradek_wire::{ErrorCode, Request};
 
+pub use odradek_records::UnreadRecords;
+
 pub use self::brokers::{Broker, BrokerDetails, BrokerState, BrokerTopic, Volume};
-pub use self::groups::{Group, GroupList, GroupMember, LagSource, LagTime, PartitionLag};
+pub use self::groups::{Group, GroupList, GroupMember};
 pub use self::health::{Health, PartitionName, Problem, ProblemKind, Since};
+pub use self::lag::{LAGGING_MS, LagAccuracy, LagSource, LagTime, PartitionLag, TotalLag};
 pub use self::layout::PartitionEnd;
 pub use self::moves::{MovingPartition, NewReplica};
-pub use self::record_times::{RecordTimes, Unread};
 pub use self::topics::{PartitionReplicas, Replica, ReplicaState, TopicList, TopicPartitions, TopicSummary};
+pub use self::transactions::BlockingTransaction;
+pub use self::unread::{Unread, UnreadCounts};
+pub use self::verdict::{Severity, Verdict, VerdictKind};
 use crate::Error;
 
 /// Time for a broker's response, with a new connection. Metadata for 100,000 partitions takes about 0.1 s, and a
@@ -63,6 +71,8 @@ pub struct Sample {
     pub health: Health,
     /// For each topic, its partitions by index.
     pub ends: BTreeMap<String, Vec<PartitionEnd>>,
+    /// For each topic, the bytes of its partitions on their leaders.
+    pub sizes: BTreeMap<String, Vec<Option<i64>>>,
     /// Groups with their offsets, without members.
     pub groups: Vec<Group>,
 }
@@ -86,8 +96,9 @@ impl<'a> Survey<'a> {
         let mut groups = self.list_groups("").await.groups;
         self.read_offsets(&mut groups).await;
         let ends = self.ends(&layout.topics).await;
-        groups::set_ends(&mut groups, &ends);
-        Ok(Sample { health, ends, groups })
+        let sizes = self.leader_sizes(&layout.topics).await;
+        self.read_ranges(&mut groups, layout.topics, &ends).await;
+        Ok(Sample { health, ends, sizes, groups })
     }
 
     /// Sends a request to any broker, and to the next one if that does not respond.

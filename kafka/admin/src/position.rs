@@ -1,11 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Positions in partitions as text, for `consume --from` and `group reset --to`.
+//! Positions in partitions as text, for `consume`, `group reset` and `topic trim`.
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use odradek_client::Position;
+use odradek_model::Offset;
+
+/// An offset this far beyond the end is a mistake. A time in seconds is a thousand times as large.
+const FAR_BEYOND_END: Offset = 1_000_000;
 
 /// The forms of a position, for the help texts.
 pub const FORMS: &str = "\
@@ -14,7 +18,8 @@ Positions:
   end                   behind the last record (also: latest)
   1234                  an offset
   -100                  100 records before the end of each partition
-  2026-08-01T12:00:00Z  the first record since then; without a time zone in UTC, without a time at midnight
+  2026-08-01T12:00:00Z  the first record since then; by default in UTC, and at midnight
+  @1785585600000        the same in milliseconds since 1970, as `consume -o json` prints them
   90s, 15m, 2h, 7d      the first record of the last 90 seconds, 15 minutes, 2 hours or 7 days";
 
 /// Milliseconds since the Unix epoch.
@@ -28,11 +33,28 @@ pub fn parse(text: &str) -> Result<Position, String> {
     parse_at(text, now_ms())
 }
 
+/// Refuses an offset far beyond all of the offsets that the client has found for it.
+pub fn check_offset<'a>(position: Position, found: impl IntoIterator<Item = &'a Offset>) -> Result<(), String> {
+    match (position, found.into_iter().max()) {
+        (Position::Offset(offset), Some(end)) if offset.saturating_sub(*end) > FAR_BEYOND_END => Err(format!(
+            "offset {offset} is far beyond the end, which is {end}; write `@{offset}` for a time in milliseconds, or `end`"
+        )),
+        _ => Ok(()),
+    }
+}
+
 fn parse_at(text: &str, now_ms: i64) -> Result<Position, String> {
     match text {
         "beginning" | "earliest" => return Ok(Position::Beginning),
         "end" | "latest" => return Ok(Position::End),
         _ => {}
+    }
+    if let Some(number) = text.strip_prefix('@') {
+        // From 1973 to 5138. Other numbers are seconds or microseconds.
+        let time = number.parse().ok().filter(|time| (100_000_000_000..100_000_000_000_000).contains(time));
+        return time
+            .map(Position::Time)
+            .ok_or_else(|| "expected milliseconds since 1970, as in @1785585600000".to_owned());
     }
     if let Some(count) = text.strip_prefix('-').and_then(|count| count.parse::<u32>().ok()) {
         return Ok(Position::BeforeEnd(i64::from(count)));
@@ -77,6 +99,7 @@ mod tests {
             ("0", Position::Offset(0)),
             ("-0", Position::BeforeEnd(0)),
             ("-25", Position::BeforeEnd(25)),
+            ("@1700000000000", Position::Time(1_700_000_000_000)),
             ("90s", Position::Time(now - 90_000)),
             ("7d", Position::Time(now - 7 * 86_400_000)),
             ("2023-11-14T22:13:20Z", Position::Time(1_700_000_000_000)),
@@ -86,7 +109,8 @@ mod tests {
         ] {
             assert_eq!(parse_at(text, now), Ok(position), "{text}");
         }
-        for wrong in ["", "-", "soon", "5x", "m", "é", "99999999999999999999", "2023-13-01", "-1.5"] {
+        for wrong in ["", "@", "@1700000000", "-", "soon", "5x", "m", "é", "99999999999999999999", "2023-13-01", "-1.5"]
+        {
             assert!(parse_at(wrong, now).is_err(), "{wrong}");
         }
     }

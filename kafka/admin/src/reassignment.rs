@@ -43,6 +43,16 @@ pub struct MovePlan {
     pub after: Vec<i32>,
 }
 
+impl MovePlan {
+    /// A sentence about the copies that the partition loses, if it has fewer afterwards.
+    pub fn warning(&self) -> Option<String> {
+        let (Self { topic, partition, .. }, before, after) = (self, self.before.len(), self.after.len());
+        (after < before).then(|| {
+            format!("The replicas of partition {topic}-{partition} fall from {before} to {after}: the other copies are deleted.")
+        })
+    }
+}
+
 /// Checks partition and brokers of a move. Changes nothing.
 pub async fn plan(client: &mut Client, request: &Move) -> Result<MovePlan, Error> {
     let topic = topic_name(&request.topic)?;

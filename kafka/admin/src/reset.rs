@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::command::Command;
 use crate::error::{Error, topic_name};
 use crate::group::{self, Member};
+use crate::overview::grouped_digits;
 use crate::position;
 
 /// A topic, or some of its partitions. As text `orders` or `orders:1,3`.
@@ -148,9 +149,20 @@ pub struct ResetPlan {
     pub partitions: Vec<OffsetChange>,
     /// The members that must stop first. Those of a group with another protocol than the classic one are not known.
     pub members: Vec<Member>,
+    /// A sentence about the requested offsets that are outside of their partitions; null if there are none.
+    pub adjustment: Option<String>,
 }
 
 impl ResetPlan {
+    /// A sentence about the records that the group will not read, if there are any.
+    pub fn warning(&self) -> Option<String> {
+        let ahead =
+            self.partitions.iter().filter_map(|change| Some(change.after.saturating_sub(change.before?).max(0)));
+        let skipped = ahead.fold(0, i64::saturating_add);
+        let noun = if skipped == 1 { "record" } else { "records" };
+        (skipped > 0).then(|| format!("The group skips up to {} unread {noun}.", grouped_digits(skipped)))
+    }
+
     /// The command that sets exactly the new offsets.
     pub fn command(&self) -> Command {
         self.command_for(self.offsets(|change| Some(change.after)))
@@ -181,28 +193,37 @@ type Offsets = BTreeMap<TopicPartition, Offset>;
 pub async fn plan(client: &mut Client, request: &ResetRequest) -> Result<ResetPlan, Error> {
     let group = &request.group;
     let committed = client.committed_offsets(group).await?;
+    let mut requested = Offsets::new();
     let offsets = match &request.target {
         Target::To(text) => {
             let position = position::parse(text).map_err(|message| Error::invalid("to", message))?;
             let partitions = select(client, request, &committed).await?;
-            client.offsets(&partitions, position).await?
+            let found = client.offsets(&partitions, position).await?;
+            position::check_offset(position, found.values()).map_err(|message| Error::invalid("to", message))?;
+            if let Position::Offset(offset) = position {
+                requested.extend(partitions.into_iter().map(|partition| (partition, offset)));
+            }
+            found
         }
         Target::Shift(records) => {
-            let mut shifted = Offsets::new();
             for partition in select(client, request, &committed).await? {
                 let Some(offset) = committed.get(&partition) else {
                     let message = format!("group {group} has no committed offset in partition {partition}; use --to");
                     return Err(Error::invalid("shift", message));
                 };
-                shifted.insert(partition, offset.saturating_add(*records));
+                requested.insert(partition, offset.saturating_add(*records));
             }
-            clamp(client, shifted).await?
+            clamp(client, requested.clone()).await?
         }
         Target::Offsets(_) if !request.topics.is_empty() => {
             return Err(Error::invalid("topics", "the offsets name their topics; leave out the list of topics"));
         }
-        Target::Offsets(offsets) => clamp(client, check_offsets(offsets)?).await?,
+        Target::Offsets(offsets) => {
+            requested = check_offsets(offsets)?;
+            clamp(client, requested.clone()).await?
+        }
     };
+    let adjustment = adjustment(&requested, &offsets);
     let members = group::members(client, group).await?;
     let partitions = offsets.into_iter().map(|(partition, after)| OffsetChange {
         after,
@@ -210,7 +231,18 @@ pub async fn plan(client: &mut Client, request: &ResetRequest) -> Result<ResetPl
         partition: partition.partition,
         topic: partition.topic.to_string(),
     });
-    Ok(ResetPlan { group: group.clone(), partitions: partitions.collect(), members })
+    Ok(ResetPlan { group: group.clone(), partitions: partitions.collect(), members, adjustment })
+}
+
+fn adjustment(requested: &Offsets, found: &Offsets) -> Option<String> {
+    let mut adjusted = requested.iter().zip(found.values()).filter(|((_, requested), found)| requested != found);
+    let ((partition, requested), found) = adjusted.next()?;
+    let place = if found < requested { "end" } else { "first offset" };
+    let others = match adjusted.count() {
+        0 => String::new(),
+        others => format!(" The offsets of {} partitions are adjusted.", others + 1),
+    };
+    Some(format!("Partition {partition} has no offset {requested}, so it gets its {place}, {found}.{others}"))
 }
 
 /// The partitions that a request is about; at least one.
@@ -306,7 +338,7 @@ mod tests {
     fn the_undo_command_has_the_offsets_that_existed() {
         let change = |partition, before| OffsetChange { after: 0, before, partition, topic: "orders".to_owned() };
         let partitions = vec![change(0, Some(7)), change(1, None), change(2, Some(9))];
-        let mut plan = ResetPlan { group: "a b".to_owned(), partitions, members: Vec::new() };
+        let mut plan = ResetPlan { group: "a b".to_owned(), partitions, members: Vec::new(), adjustment: None };
         assert_eq!(plan.command().to_string(), "odradek group reset 'a b' --offsets orders:0=0,orders:1=0,orders:2=0");
         assert_eq!(
             plan.undo_command().unwrap().to_string(),

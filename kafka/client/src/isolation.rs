@@ -18,7 +18,7 @@ pub enum Isolation {
 
 impl Isolation {
     /// The value in requests.
-    pub(crate) fn level(self) -> i8 {
+    pub fn level(self) -> i8 {
         match self {
             Self::ReadUncommitted => 0,
             Self::ReadCommitted => 1,

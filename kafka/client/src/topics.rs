@@ -1,12 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Administration of topics, their replicas and settings. Messages of the brokers are returned as they are.
 
-use odradek_model::{TopicName, TopicPartition};
+use std::collections::BTreeMap;
+
+use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::messages::{
     AlterPartitionReassignmentsRequest, ConfigResourceType, ConfigSource, CreatableTopicResult,
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicState, DeleteTopicsRequest, DescribeConfigsRequest,
-    DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
-    MetadataResponse, MetadataResponseTopic, ReassignablePartition, ReassignableTopic,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+    DeleteTopicState, DeleteTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,
+    DescribeConfigsResourceResult, DescribeConfigsResponse, IncrementalAlterConfigsRequest, MetadataResponse,
+    MetadataResponseTopic, ReassignablePartition, ReassignableTopic,
 };
 use odradek_wire::{ErrorCode, Text, requests};
 
@@ -159,6 +162,30 @@ impl Client {
         check(|| Subject::Cluster, response.error_code, response.error_message.as_deref())?;
         for result in response.responses.iter().flat_map(|topic| &topic.partitions) {
             check(|| Subject::Partition(partition.clone()), result.error_code, result.error_message.as_deref())?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the records before an offset in each of these partitions (KIP-107). After an error, other partitions may
+    /// have lost their records; the call can be repeated.
+    pub async fn delete_records(&mut self, topic: &TopicName, offsets: &BTreeMap<i32, Offset>) -> Result<(), Error> {
+        let leaders = self.leaders_of(std::slice::from_ref(topic), |one| offsets.contains_key(&one.partition)).await?;
+        let name = |partition| TopicPartition { topic: topic.clone(), partition };
+        let mut by_leader: BTreeMap<i32, Vec<DeleteRecordsPartition>> = BTreeMap::new();
+        for (&partition_index, &offset) in offsets {
+            let unknown =
+                || Error::refused(Subject::Partition(name(partition_index)), ErrorCode::UnknownTopicOrPartition);
+            let leader = *leaders.get(&name(partition_index)).ok_or_else(unknown)?;
+            by_leader.entry(leader).or_default().push(DeleteRecordsPartition { partition_index, offset });
+        }
+        let requests = by_leader.into_iter().map(|(leader, partitions)| {
+            let topics = vec![DeleteRecordsTopic { name: topic.as_str().into(), partitions }];
+            (leader, DeleteRecordsRequest { topics, timeout_ms: CHANGE_TIMEOUT_MS })
+        });
+        for response in self.call_brokers(requests.collect()).await.into_values() {
+            for result in response?.topics.iter().flat_map(|topic| &topic.partitions) {
+                check(|| Subject::Partition(name(result.partition_index)), result.error_code, None)?;
+            }
         }
         Ok(())
     }

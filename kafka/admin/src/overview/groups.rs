@@ -1,20 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Groups with their members and their lag. Each coordinator gets one request for all of its groups.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use odradek_client::{Subject, assigned_partitions};
-use odradek_model::Offset;
+use odradek_model::{Offset, Timestamp};
 use odradek_wire::messages::{
-    DescribeGroupsRequest, DescribedGroup, ListGroupsRequest, OffsetFetchRequest, OffsetFetchRequestGroup,
-    OffsetFetchResponseGroup,
+    DescribeGroupsRequest, DescribedGroup, EARLIEST_TIMESTAMP, ListGroupsRequest, MetadataResponseTopic,
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponseGroup,
 };
 use odradek_wire::{ErrorCode, Text};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::health::{PartitionName, Since};
-use super::layout::PartitionEnd;
+use super::lag::{LagAccuracy, LagSource, LagTime, PartitionLag, TotalLag};
+use super::layout::{PartitionEnd, name_of};
+use super::verdict::{Evidence, Severity, Verdict};
 use super::{Survey, grouped_digits, matches, refused, search_words};
 use crate::Error;
 use crate::rights::Rights;
@@ -23,9 +26,12 @@ use crate::rights::Rights;
 const MAX_GROUPS: usize = 2000;
 /// Memory for the assigned partitions of one result: about 50 for each of [`MAX_GROUPS`]. A member writes the assignment,
 /// and the brokers do not check it. With a long topic name, each MB of it would take 150 MB here.
-const MAX_ASSIGNED_BYTES: usize = 24 << 20;
+const MAX_ASSIGNED_BYTES: usize = 32 << 20;
+/// Partitions with neither an offset nor a member in one result, at most 8 MB. Beyond that, a group gets only the first of
+/// each topic, which keeps its lag from being shown as 0.
+const MAX_UNREAD_PARTITIONS: usize = 20_000;
 
-/// Groups, ordered by name.
+/// Groups, the worst first, and otherwise ordered by name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupList {
@@ -49,14 +55,21 @@ pub struct Group {
     pub denied: bool,
     /// Its members. Null if they are unknown, as for groups with the protocol of KIP-848.
     pub members: Option<Vec<GroupMember>>,
-    /// Partitions with a committed offset or a member, of topics that the account may describe.
+    /// Partitions with a committed offset, a member or records, of its topics that the account may describe.
     pub partitions: Vec<PartitionLag>,
-    /// The sum of their lags in records; null if none is known.
+    /// The sum of their lags in records. Null instead of 0 if one of them is unknown.
     pub lag: Option<i64>,
-    /// The largest of their lags in time; null if none is known.
+    /// The largest of their lags in time. Null instead of 0 if one of them is unknown.
     pub lag_time: Option<LagTime>,
     /// Since when the group has not caught up; null if it has.
     pub lags_since: Option<Since>,
+    /// How `lag` relates to the true number.
+    pub lag_accuracy: LagAccuracy,
+    /// How the group is doing and why, the worst first.
+    pub verdicts: Vec<Verdict>,
+    /// Whether the coordinator has reported the committed offsets.
+    #[serde(skip)]
+    pub are_offsets_known: bool,
     /// What the account may do with the group.
     #[serde(skip)]
     pub rights: Rights,
@@ -78,57 +91,11 @@ pub struct GroupMember {
     pub partitions: Vec<PartitionName>,
 }
 
-/// The position of a group in a partition.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct PartitionLag {
-    /// Name of the topic.
-    pub topic: String,
-    /// Index of the partition.
-    pub partition: i32,
-    /// The committed offset, if there is one.
-    pub committed: Option<Offset>,
-    /// The high watermark; null if no leader has reported it.
-    pub end: Option<Offset>,
-    /// The end minus the committed offset, never negative.
-    pub lag: Option<i64>,
-    /// The age of the first unread record; null if it is unknown.
-    pub lag_time: Option<LagTime>,
-}
-
-/// The age of the first record that a group has not read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct LagTime {
-    /// The age in milliseconds; 0 if the group has read all records.
-    pub ms: i64,
-    /// How it was found.
-    pub source: LagSource,
-}
-
-/// How the age of a record was found.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub enum LagSource {
-    /// From the timestamp of the record's batch, or there is no such record.
-    Record,
-    /// From the times at which the console saw the end of the partition before and behind the record.
-    Estimate,
-    /// The record existed already when the console first saw the partition, so it is at least this old.
-    LowerBound,
-}
-
 impl Group {
     /// Derives the figures of the group from those of its partitions, at the time `now`.
     pub fn add_up(&mut self, now: i64) {
-        self.lag = self.partitions.iter().filter_map(|partition| partition.lag).reduce(i64::saturating_add);
-        let has_unknown = self.partitions.iter().any(|one| one.committed.is_some() && one.lag_time.is_none());
-        self.lag_time = match self.partitions.iter().filter_map(|partition| partition.lag_time).max() {
-            Some(largest) if has_unknown => {
-                Some(LagTime { ms: largest.ms, source: LagSource::LowerBound }).filter(|_| largest.ms > 0)
-            }
-            largest => largest,
-        };
+        let total = TotalLag::of(&self.partitions);
+        (self.lag, self.lag_accuracy, self.lag_time) = (total.records(), total.accuracy(), total.time());
         self.lags_since = self
             .lag_time
             .filter(|time| time.ms > 0)
@@ -136,6 +103,7 @@ impl Group {
     }
 
     fn set_offsets(&mut self, fetched: &OffsetFetchResponseGroup) {
+        self.are_offsets_known = true;
         for topic in &fetched.topics {
             for found in topic.partitions.iter().filter(|found| found.error_code == 0 && found.committed_offset >= 0) {
                 self.partitions.push(PartitionLag {
@@ -192,7 +160,7 @@ impl Group {
 
 impl Survey<'_> {
     /// The groups whose names have all words of `search`, with their lag in records. With a topic, only the groups that
-    /// read it, and only their lag in it. [`Survey::read_lag_times`] adds the lag in time.
+    /// read it, and only their lag in it. [`Survey::count_unread`] and [`Survey::add_verdicts`] complete them.
     pub async fn groups(&mut self, search: &str, topic: Option<&str>) -> Result<GroupList, Error> {
         self.layout(Some(Vec::new())).await?;
         let mut groups = self.list_groups(search).await.groups;
@@ -282,11 +250,60 @@ impl Survey<'_> {
         for group in groups.iter_mut() {
             group.partitions.retain(|partition| topic.is_none_or(|topic| partition.topic == topic));
         }
+        self.read_lag(groups).await
+    }
+
+    /// Adds the offsets of the groups' partitions, and the lag as far as they tell it.
+    pub(crate) async fn read_lag(&mut self, groups: &mut [Group]) -> Result<(), Error> {
         let partitions = groups.iter().flat_map(|group| &group.partitions);
         let names: BTreeSet<&str> = partitions.map(|partition| partition.topic.as_str()).collect();
         let layout = self.layout(Some(names.into_iter().collect())).await?;
-        set_ends(groups, &self.ends(&layout.topics).await);
+        let ends = self.ends(&layout.topics).await;
+        self.read_ranges(groups, layout.topics, &ends).await;
         Ok(())
+    }
+
+    /// As [`Self::read_lag`], if the ends of `topics` are known.
+    pub(super) async fn read_ranges(
+        &mut self,
+        groups: &mut [Group],
+        mut topics: Vec<MetadataResponseTopic>,
+        ends: &BTreeMap<String, Vec<PartitionEnd>>,
+    ) {
+        let partitions = groups.iter().flat_map(|group| &group.partitions);
+        let names: BTreeSet<&str> = partitions.map(|partition| partition.topic.as_str()).collect();
+        topics.retain(|topic| names.contains(name_of(topic)));
+        let starts = self.offsets(&topics, EARLIEST_TIMESTAMP).await;
+        let stable = self.stable_offsets(&topics).await;
+        let mut ranges = HashMap::new();
+        for ((topic, starts), stable) in topics.iter().zip(starts).zip(stable) {
+            let offsets = ends.get(name_of(topic)).into_iter().flatten().zip(starts).zip(stable);
+            let offsets = offsets.map(|((end, start), stable)| LogRange { start, stable, end: end.offset });
+            ranges.insert(name_of(topic), offsets.collect());
+        }
+        set_ranges(groups, &ranges);
+    }
+
+    /// Gives each group its verdicts, and moves the worst groups to the front. The others keep their order.
+    pub async fn add_verdicts(&mut self, groups: &mut [Group], now: Timestamp) {
+        let blocked = groups.iter().flat_map(|group| &group.partitions).filter(|one| one.blocked_at().is_some());
+        let topics = blocked.map(|partition| partition.topic.as_str()).collect();
+        let transactions = self.blocking_transactions(topics).await;
+        for group in groups.iter_mut() {
+            let Group { state, partitions, .. } = &*group;
+            let evidence =
+                Evidence { state, partitions, lags_since: group.lags_since, transactions: &transactions, now };
+            group.verdicts = if group.are_offsets_known {
+                evidence.verdicts()
+            } else {
+                vec![Verdict::without_offsets(group.denied)]
+            };
+        }
+        groups.sort_by_key(|group| {
+            let severity = group.verdicts.first().map(|verdict| verdict.severity);
+            let lag = (group.lag_time.map(|time| time.ms), group.lag);
+            (severity, Reverse((severity <= Some(Severity::Warning)).then_some(lag)))
+        });
     }
 
     /// Adds the committed offsets to groups that are ordered by name.
@@ -303,7 +320,7 @@ impl Survey<'_> {
                 Some(ErrorCode::None) => group.set_offsets(fetched),
                 Some(ErrorCode::GroupAuthorizationFailed) => group.denied = true,
                 // Kafka answers this for share groups, which have no committed offsets.
-                Some(ErrorCode::GroupIdNotFound) => {}
+                Some(ErrorCode::GroupIdNotFound) => group.are_offsets_known = true,
                 _ => self.note_refusal("The offsets of some groups", fetched.error_code),
             }
         }
@@ -314,24 +331,50 @@ fn find_group<'a>(groups: &'a mut [Group], name: &str) -> Option<&'a mut Group> 
     groups.binary_search_by(|group| group.name.as_str().cmp(name)).ok().map(|index| &mut groups[index])
 }
 
-/// Orders the partitions of the groups and computes their lag. Removes the partitions that are not in `ends`: their
+/// What the leader of a partition has reported.
+#[derive(Clone, Copy)]
+struct LogRange {
+    start: Option<Offset>,
+    stable: Option<Offset>,
+    end: Option<Offset>,
+}
+
+/// Adds the partitions of the group's topics that have records, but neither an offset nor a member.
+fn add_unread_partitions(group: &mut Group, ranges: &HashMap<&str, Vec<LogRange>>, left: &mut usize) {
+    let mut known: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    for one in &group.partitions {
+        known.entry(&one.topic).or_default().insert(one.partition);
+    }
+    let mut added = Vec::new();
+    for (topic, indexes) in known {
+        let all = (0..).zip(ranges.get(topic).into_iter().flatten());
+        let unread = all.filter(|(index, range)| range.start < range.end && !indexes.contains(index));
+        for (partition, _) in unread.take((*left).max(1)) {
+            added.push(PartitionLag { topic: topic.to_owned(), partition, ..PartitionLag::default() });
+            *left = left.saturating_sub(1);
+        }
+    }
+    group.partitions.extend(added);
+}
+
+/// Orders the partitions of the groups and computes their lag. Removes the partitions that are not in `ranges`: their
 /// topic was deleted, or the account may not describe it.
-pub(super) fn set_ends(groups: &mut [Group], ends: &BTreeMap<String, Vec<PartitionEnd>>) {
-    let ends: HashMap<&str, &[PartitionEnd]> = ends.iter().map(|(name, ends)| (name.as_str(), &ends[..])).collect();
-    let end = |topic: &str, partition: i32| ends.get(topic)?.get(usize::try_from(partition).ok()?).copied();
+fn set_ranges(groups: &mut [Group], ranges: &HashMap<&str, Vec<LogRange>>) {
+    let range = |topic: &str, partition: i32| ranges.get(topic)?.get(usize::try_from(partition).ok()?).copied();
+    let mut unread_left = MAX_UNREAD_PARTITIONS;
     for group in groups {
+        add_unread_partitions(group, ranges, &mut unread_left);
         // The sort is stable, so the entry with the committed offset precedes that of the member, and stays.
         group.partitions.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
         group.partitions.dedup_by(|one, other| (&one.topic, one.partition) == (&other.topic, other.partition));
         group.partitions.retain_mut(|partition| {
-            let Some(found) = end(&partition.topic, partition.partition) else { return false };
-            partition.end = found.offset;
-            partition.lag = found.offset.zip(partition.committed).map(|(end, committed)| (end - committed).max(0));
-            partition.lag_time = (partition.lag == Some(0)).then_some(LagTime { ms: 0, source: LagSource::Record });
+            let Some(found) = range(&partition.topic, partition.partition) else { return false };
+            partition.stable = found.stable;
+            partition.set_range(found.start, found.end);
             true
         });
         for member in group.members.iter_mut().flatten() {
-            member.partitions.retain(|assigned| end(&assigned.topic, assigned.partition).is_some());
+            member.partitions.retain(|assigned| range(&assigned.topic, assigned.partition).is_some());
         }
         group.add_up(0);
     }
@@ -358,10 +401,10 @@ mod tests {
         let assigned = vec![PartitionName { topic: "secret".to_owned(), partition: 0 }];
         let members = Some(vec![GroupMember { partitions: assigned, ..GroupMember::default() }]);
         let mut groups = [Group { members, partitions, ..Group::default() }];
-        let ends = vec![PartitionEnd { leader: Some(0), offset: Some(10) }; 2];
-        set_ends(&mut groups, &BTreeMap::from([("orders".to_owned(), ends), ("secret".to_owned(), vec![])]));
+        let ranges = vec![LogRange { start: Some(0), stable: Some(10), end: Some(10) }; 2];
+        set_ranges(&mut groups, &HashMap::from([("orders", ranges), ("secret", vec![])]));
         let [group] = groups;
-        assert_eq!(group.partitions.iter().map(|one| one.lag).collect::<Vec<_>>(), [Some(6), Some(0)]);
+        assert_eq!(group.partitions.iter().map(|one| one.lag).collect::<Vec<_>>(), [Some(6), None]);
         assert_eq!((group.lag, group.lag_time), (Some(6), None));
         assert_eq!(group.members.unwrap()[0].partitions, []);
     }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use odradek_client::Subject;
+use odradek_client::{Isolation, Subject};
 use odradek_model::{Offset, Timestamp};
 use odradek_wire::Text;
 use odradek_wire::messages::{
@@ -85,10 +85,26 @@ impl Survey<'_> {
         topics: &[MetadataResponseTopic],
         timestamp: Timestamp,
     ) -> Vec<Vec<Option<Offset>>> {
+        self.list_offsets(topics, timestamp, Isolation::ReadUncommitted).await
+    }
+
+    /// The last stable offsets, in the order of [`Self::offsets`]. Read them after the ends: then a lower one means an
+    /// open transaction.
+    pub(super) async fn stable_offsets(&mut self, topics: &[MetadataResponseTopic]) -> Vec<Vec<Option<Offset>>> {
+        self.list_offsets(topics, LATEST_TIMESTAMP, Isolation::ReadCommitted).await
+    }
+
+    async fn list_offsets(
+        &mut self,
+        topics: &[MetadataResponseTopic],
+        timestamp: Timestamp,
+        isolation: Isolation,
+    ) -> Vec<Vec<Option<Offset>>> {
+        let isolation_level = isolation.level();
         let mut requests: BTreeMap<i32, ListOffsetsRequest> = BTreeMap::new();
         for topic in topics {
             for partition in &topic.partitions {
-                let new = || ListOffsetsRequest { replica_id: -1, ..ListOffsetsRequest::default() };
+                let new = || ListOffsetsRequest { replica_id: -1, isolation_level, ..ListOffsetsRequest::default() };
                 let asked = &mut requests.entry(partition.leader_id).or_insert_with(new).topics;
                 if asked.last().is_none_or(|last| last.name != name_of(topic)) {
                     asked.push(ListOffsetsTopic { name: topic.name.clone().unwrap_or_default(), partitions: vec![] });

@@ -8,8 +8,10 @@ use std::str::FromStr;
 
 use memchr::memmem::Finder;
 use regex::bytes::{Regex, RegexBuilder};
+use regex_syntax::ast::{self, Ast, RepetitionKind, RepetitionRange};
 use thiserror::Error;
 
+use super::columns::Columns;
 use super::decimal;
 use super::field::{Field, OPERATOR_CHARACTERS, split_quoted};
 use super::json::{self, Found};
@@ -22,6 +24,9 @@ const MAX_TERMS: usize = 16;
 /// Maximum size of a compiled regular expression, and of its cache. Its time for each byte is at most proportional to
 /// this size. `\w` for all of Unicode takes 50 KB.
 const MAX_REGEX_BYTES: usize = 512 << 10;
+/// Work on one record, which cannot be interrupted: its bytes times the states of the regular expressions. A step takes
+/// about 10 ns in the worst case, so this is 0.7 s. It allows 64 states for the brokers' default limit of 1 MiB.
+const MAX_REGEX_STEPS: usize = 64 << 20;
 
 /// Terms that all must match. The default has none, and matches each record.
 #[derive(Clone, Debug, Default)]
@@ -45,7 +50,8 @@ struct Term {
 #[derive(Clone, Debug)]
 enum Test {
     Contains(Box<Finder<'static>>),
-    Matches(Regex),
+    /// With the result of [`states`].
+    Matches(Regex, usize),
     Null,
     Equals(Operand),
     /// The field is in this order to the operand, or also equal if the flag is set.
@@ -89,9 +95,36 @@ impl Filter {
         self.terms.is_empty()
     }
 
+    /// Whether [`Self::matches`] could take too long for a process that others use.
+    pub fn exceeds_budget(&self, record: &Masked<'_>) -> bool {
+        let steps = self.terms.iter().map(|term| {
+            let (Test::Matches(_, states), Some(field)) = (&term.test, &term.field) else { return 0 };
+            let size = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+            states.saturating_mul(match field {
+                Field::Key(_) => size(record.key.as_deref()),
+                Field::Value(_) => size(record.value.as_deref()),
+                Field::Header(_) => record.headers().map(|header| size(header.value)).sum(),
+            })
+        });
+        steps.fold(0, usize::saturating_add) > MAX_REGEX_STEPS
+    }
+
     /// Whether all terms match.
     pub fn matches(&self, record: &Masked<'_>) -> bool {
         self.terms.iter().all(|term| term.matches(record) != term.negated)
+    }
+
+    pub fn columns(&self) -> Columns {
+        let mut columns = Columns::default();
+        for term in &self.terms {
+            let text = match &term.test {
+                Test::Contains(finder) => Some(finder.needle()),
+                Test::Equals(operand) => Some(&operand.text[..]),
+                _ => None,
+            };
+            columns.add_term(term.field.as_ref(), text.filter(|_| !term.negated));
+        }
+        columns
     }
 
     /// The key that all matching records have, if a term such as `key=alice` says so.
@@ -178,7 +211,10 @@ impl Test {
         let compared = || Operand { text: operand.clone().into_bytes(), is_number };
         let test = match operator {
             ":" => contains(&operand),
-            "~" => Self::Matches(compile(&operand)?),
+            "~" => {
+                let parsed = ast::parse::Parser::new().parse(&operand);
+                Self::Matches(compile(&operand)?, parsed.map_or(usize::MAX, |parsed| states(&parsed)))
+            }
             "<" | "<=" => Self::Ordered(Ordering::Less, operator == "<=", compared()),
             ">" | ">=" => Self::Ordered(Ordering::Greater, operator == ">=", compared()),
             _ if operand == "null" && !is_quoted => Self::Null,
@@ -191,7 +227,7 @@ impl Test {
         let Some(bytes) = bytes else { return matches!(self, Self::Null) };
         match self {
             Self::Contains(finder) => finder.find(bytes).is_some(),
-            Self::Matches(regex) => regex.is_match(bytes),
+            Self::Matches(regex, _) => regex.is_match(bytes),
             Self::Null => false,
             Self::Equals(operand) => bytes == operand.text,
             Self::Ordered(order, or_equal, Operand { text, is_number }) => {
@@ -223,6 +259,24 @@ impl Test {
             }
             _ => self.accepts(Some(&json::unquote(member))),
         }
+    }
+}
+
+/// The characters, classes and groups of an expression with its repetitions written out. A search can be in that many
+/// states at once. The parser limits the depth to 250.
+fn states(expression: &Ast) -> usize {
+    let sum = |parts: &[Ast]| parts.iter().map(states).fold(0, usize::saturating_add);
+    match expression {
+        Ast::Concat(parts) => sum(&parts.asts),
+        Ast::Alternation(parts) => sum(&parts.asts),
+        Ast::Group(group) => states(&group.ast).saturating_add(1),
+        Ast::Repetition(repetition) => match repetition.op.kind {
+            RepetitionKind::Range(
+                RepetitionRange::Exactly(times) | RepetitionRange::AtLeast(times) | RepetitionRange::Bounded(_, times),
+            ) => states(&repetition.ast).saturating_mul(times.max(1) as usize),
+            _ => states(&repetition.ast).saturating_add(1),
+        },
+        _ => 1,
     }
 }
 

@@ -154,7 +154,7 @@ pub struct Masked<'a> {
 impl Masked<'_> {
     pub fn headers(&self) -> impl Iterator<Item = RecordHeader<'_>> {
         self.headers.iter().map(|header| {
-            let is_hidden = self.hidden_headers.iter().any(|name| name.as_bytes() == header.key);
+            let is_hidden = self.hidden_headers.iter().any(|name| name.as_bytes().eq_ignore_ascii_case(header.key));
             RecordHeader { key: header.key, value: header.value.map(|value| if is_hidden { HIDDEN } else { value }) }
         })
     }

@@ -165,3 +165,34 @@ fn a_preview_is_bounded_and_says_what_it_lacks() {
     let record = preview(&[], None, Some(b""), usize::MAX);
     assert_eq!((record.key, record.value.as_deref(), record.header_count), (None, Some(""), None));
 }
+
+#[test]
+fn the_fields_of_a_filter_become_columns_with_masked_cells() {
+    let filter =
+        "gift key:a value.total>1 value.total<900 value.items.sku=a-1 -value.x=1 header.trace.id~. value.day>1";
+    let columns = filter.parse::<Filter>().unwrap().columns();
+    assert_eq!(columns.names(), ["value.total", "value.items.sku", "value.x", "header.trace.id"]);
+    let marks: Vec<_> = columns.marks().iter().map(|mark| (mark.field.as_deref(), &*mark.text)).collect();
+    assert_eq!(marks, [(None, "gift"), (Some("key"), "a"), (Some("value.items.sku"), "a-1")]);
+    let cells =
+        |masks: &[&str], value: &str| json!(with_record(masks, None, Some(value.as_bytes()), |it| columns.cells(it)));
+    assert_eq!(cells(&[], ORDER), json!(["100.50", "a-1, b-2", null, "abc"]));
+    assert_eq!(cells(&["*:value.total,header.trace.id"], ORDER), json!(["***", "a-1, b-2", null, "***"]));
+    assert_eq!(cells(&[], &json!({"total": "é".repeat(99)}).to_string())[0], "é".repeat(32) + "…");
+}
+
+#[test]
+fn a_mask_ignores_the_case_of_a_header_name() {
+    assert_eq!(preview(&["*:header.Trace.ID"], None, None, usize::MAX).headers[0].value.as_deref(), Some("***"));
+}
+
+#[test]
+fn the_budget_of_a_record_is_for_all_regular_expressions_together() {
+    let exceeds = |filter: &str, bytes: usize| {
+        let filter: Filter = filter.parse().unwrap();
+        with_record(&[], None, Some(&vec![b'a'; bytes]), |record| filter.exceeds_budget(record))
+    };
+    assert!(exceeds("value~[ab]*a[ab]{3000}[cd]", 90_000) && !exceeds("value~[ab]*a[ab]{3000}[cd]", 1000));
+    assert!(exceeds("value~(a{50}){60}", 90_000) && !exceeds("key~(a{50}){60}", 90_000));
+    assert!(exceeds("value~a{40} value~b{40}", 1 << 20) && !exceeds(r"value~\w+@\w+ word", 1 << 20));
+}

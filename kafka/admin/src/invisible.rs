@@ -1,0 +1,10 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Characters that must not reach a terminal or a page as they are.
+
+/// Whether a character controls a terminal, changes the direction of text, or has no width. The joiners U+200C and U+200D
+/// and the variation selectors do not count, since Persian and emoji need them. The console's `invisible.js` has the same list.
+pub fn is_invisible(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{ad}' | '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{3164}' | '\u{feff}')
+        || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{e0000}'..='\u{e007f}')
+}

@@ -1,0 +1,212 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The lag of a group in one partition, and in several together (docs/console.md, "Lag").
+
+use odradek_model::{Offset, Timestamp};
+use odradek_records::{COUNTED_OFFSETS, UnreadRecords};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// A running group with this lag in time does not keep up. Consumers commit every 5 s by default, and an estimate of the
+/// console can be wrong by the 30 s between its samples.
+pub const LAGGING_MS: i64 = 60_000;
+
+/// The position of a group in a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PartitionLag {
+    /// Name of the topic.
+    pub topic: String,
+    /// Index of the partition.
+    pub partition: i32,
+    /// The committed offset, if there is one.
+    pub committed: Option<Offset>,
+    /// The high watermark; null if no leader has reported it.
+    pub end: Option<Offset>,
+    /// The records that a `read_committed` consumer still gets, if all open transactions commit. Null without a
+    /// committed offset, with one beyond the end, or if the leader does not respond.
+    pub lag: Option<i64>,
+    /// The age of the first unread record; null if it is unknown.
+    pub lag_time: Option<LagTime>,
+    /// Whether `lag` was counted. Otherwise it is an upper bound, which can include offsets without a record.
+    pub lag_is_exact: bool,
+    /// The log start offset; null if no leader has reported it.
+    pub start: Option<Offset>,
+    /// The last stable offset; null if no leader has reported it.
+    pub stable: Option<Offset>,
+    /// The offset of the first unread record; null if it is unknown.
+    pub first_unread: Option<Offset>,
+    /// For at least this many milliseconds the group has not advanced, although it lags. Only the console observes it.
+    pub stalled_ms: Option<i64>,
+}
+
+/// The age of the first record that a group has not read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct LagTime {
+    /// The age in milliseconds; 0 if the group has read all records.
+    pub ms: i64,
+    /// How it was found.
+    pub source: LagSource,
+}
+
+/// How the age of a record was found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum LagSource {
+    /// From the timestamp of the record's batch, or there is no such record.
+    Record,
+    /// From the times at which the console saw the end of the partition before and behind the record.
+    Estimate,
+    /// The record existed already when the console first saw the partition, so it is at least this old.
+    LowerBound,
+}
+
+/// How a lag in records relates to the true number.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum LagAccuracy {
+    /// The records were counted.
+    #[default]
+    Exact,
+    /// The lag can include transaction markers, aborted records, and records that compaction has removed.
+    UpperBound,
+    /// The lag of a partition is unknown.
+    LowerBound,
+    /// The lag of a partition is unknown, and that of another is an upper bound.
+    Estimate,
+}
+
+impl LagAccuracy {
+    /// The words before the number, with a space.
+    pub fn prefix(self) -> &'static str {
+        match self {
+            Self::Exact => "",
+            Self::UpperBound => "up to ",
+            Self::LowerBound => "at least ",
+            Self::Estimate => "about ",
+        }
+    }
+}
+
+impl PartitionLag {
+    /// Sets the offsets of the partition, and the lag as far as they tell it.
+    pub fn set_range(&mut self, start: Option<Offset>, end: Option<Offset>) {
+        (self.start, self.end) = (start, end);
+        self.set_lag(0, false);
+    }
+
+    /// Corrects the lag by a count of the unread records.
+    pub fn set_count(&mut self, count: UnreadRecords, now: Timestamp) {
+        self.first_unread = count.first.map(|(offset, _)| offset);
+        // Records of old clients can lack a timestamp.
+        if let Some((_, timestamp @ 0..)) = count.first {
+            self.lag_time = Some(LagTime { ms: (now - timestamp).max(0), source: LagSource::Record });
+        }
+        self.set_lag(count.skipped, count.is_exact);
+    }
+
+    fn set_lag(&mut self, skipped: i64, is_exact: bool) {
+        let range = self.position().zip(self.end).filter(|_| !self.is_beyond_end());
+        self.lag = range.map(|(position, end)| (end - position - skipped).max(0));
+        self.lag_is_exact = is_exact || self.lag == Some(0);
+        if self.lag == Some(0) {
+            self.lag_time = Some(LagTime { ms: 0, source: LagSource::Record });
+        }
+    }
+
+    /// The committed offset, or the log start offset if that is higher.
+    pub fn position(&self) -> Option<Offset> {
+        Some(self.committed?.max(self.start.unwrap_or(0)))
+    }
+
+    /// How `lag` relates to the true number.
+    pub fn accuracy(&self) -> LagAccuracy {
+        if self.lag_is_exact { LagAccuracy::Exact } else { LagAccuracy::UpperBound }
+    }
+
+    /// Whether the lag is an upper bound that a count can make exact.
+    pub fn is_countable(&self) -> bool {
+        !self.lag_is_exact && self.lag.is_some_and(|lag| lag <= COUNTED_OFFSETS)
+    }
+
+    /// Whether the first unread record is at least [`LAGGING_MS`] old.
+    pub fn is_lagging(&self) -> bool {
+        self.lag_time.is_some_and(|time| time.ms >= LAGGING_MS)
+    }
+
+    pub(super) fn is_beyond_end(&self) -> bool {
+        self.committed.zip(self.end).is_some_and(|(committed, end)| committed > end)
+    }
+
+    /// Whether the partition is empty and has no committed offset. librdkafka commits only after the first record.
+    pub(super) fn is_unused(&self) -> bool {
+        self.committed.is_none() && self.end.is_some() && self.start == self.end
+    }
+
+    /// The first offset of an open transaction, if the group has read all records before it and none behind it.
+    pub(super) fn blocked_at(&self) -> Option<Offset> {
+        let (stable, position) = (self.stable?, self.position()?);
+        (self.lag? > 0 && (position..=self.first_unread.unwrap_or(position)).contains(&stable)).then_some(stable)
+    }
+}
+
+/// The lag of several partitions. It is 0 only if that of each partition is known.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TotalLag {
+    records: Option<i64>,
+    time: Option<LagTime>,
+    lacks_records: bool,
+    lacks_time: bool,
+    has_upper_bound: bool,
+}
+
+impl TotalLag {
+    /// Leaves out empty partitions without a committed offset.
+    pub fn of(partitions: &[PartitionLag]) -> Self {
+        let totals = partitions.iter().filter(|one| !one.is_unused()).map(|one| Self {
+            records: one.lag,
+            time: one.lag_time,
+            lacks_records: one.lag.is_none(),
+            lacks_time: one.lag_time.is_none(),
+            has_upper_bound: one.lag.is_some() && !one.lag_is_exact,
+        });
+        totals.fold(Self::default(), Self::plus)
+    }
+
+    /// The lag of the partitions of both.
+    #[must_use]
+    pub fn plus(self, other: Self) -> Self {
+        Self {
+            records: self.records.into_iter().chain(other.records).reduce(i64::saturating_add),
+            time: self.time.max(other.time),
+            lacks_records: self.lacks_records || other.lacks_records,
+            lacks_time: self.lacks_time || other.lacks_time,
+            has_upper_bound: self.has_upper_bound || other.has_upper_bound,
+        }
+    }
+
+    /// The sum of the known lags in records.
+    pub fn records(self) -> Option<i64> {
+        self.records.filter(|records| *records > 0 || !self.lacks_records)
+    }
+
+    /// How [`Self::records`] relates to the true number.
+    pub fn accuracy(self) -> LagAccuracy {
+        match (self.lacks_records, self.has_upper_bound) {
+            (false, false) => LagAccuracy::Exact,
+            (false, true) => LagAccuracy::UpperBound,
+            (true, false) => LagAccuracy::LowerBound,
+            (true, true) => LagAccuracy::Estimate,
+        }
+    }
+
+    /// The largest of the known lags in time.
+    pub fn time(self) -> Option<LagTime> {
+        let time = self.time?;
+        if self.lacks_time {
+            (time.ms > 0).then_some(LagTime { source: LagSource::LowerBound, ..time })
+        } else {
+            Some(time)
+        }
+    }
+}

@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Counts unread records and finds their age, from the headers of their batches and from transaction markers.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use odradek_model::{Offset, Timestamp};
+use odradek_records::{Batch, BatchHeader, COUNTED_OFFSETS, Compression, ControlRecord, UnreadCounter, UnreadRecords};
+use odradek_wire::Records;
+use odradek_wire::messages::{FetchPartition, FetchRequest, FetchTopic};
+
+use super::groups::Group;
+use super::lag::PartitionLag;
+use super::layout::find_topic;
+use super::{RESPONSE_TIMEOUT, Survey};
+use crate::acl::Operation;
+use crate::rights::Rights;
+
+/// Committed offsets that one call looks up.
+const MAX_LOOKUPS: usize = 128;
+/// Bytes of one partition in a response: twice the producers' default `batch.size`. A call keeps at most 4 MiB.
+const PARTITION_BYTES: i32 = 32 << 10;
+/// Requests to each leader. Further ones are for large batches, long counts, and other offsets in a partition.
+const ATTEMPTS: usize = 4;
+
+/// The first offset that a group has not read in a partition.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Unread {
+    /// Name of the topic.
+    pub topic: String,
+    /// Index of the partition.
+    pub partition: i32,
+    /// See [`PartitionLag::position`].
+    pub offset: Offset,
+}
+
+impl Unread {
+    /// `None` unless the group is before the end of the partition.
+    pub fn of(partition: &PartitionLag) -> Option<Self> {
+        let offset = partition.position().filter(|offset| Some(*offset) < partition.end)?;
+        Some(Self { topic: partition.topic.clone(), partition: partition.partition, offset })
+    }
+}
+
+/// The records from an offset to the end of its partition.
+pub type UnreadCounts = HashMap<Unread, UnreadRecords>;
+
+struct Lookup {
+    unread: Unread,
+    leader: i32,
+    counter: UnreadCounter,
+}
+
+impl Survey<'_> {
+    /// Corrects the lag of the partitions for which `is_wanted` is true, sets their lag in time, and adds up each group.
+    /// Needs the Read permission on the topics. Looks up at most 128 offsets, the largest lag of each group first.
+    pub async fn count_unread(
+        &mut self,
+        groups: &mut [Group],
+        now: Timestamp,
+        is_wanted: impl Fn(&Group, &PartitionLag) -> bool,
+    ) -> UnreadCounts {
+        let mut ranked = Vec::new();
+        for group in groups.iter() {
+            let mut lagging: Vec<_> = group.partitions.iter().filter(|one| is_wanted(group, one)).collect();
+            lagging.sort_by_key(|partition| Reverse(partition.lag));
+            ranked.extend(
+                lagging.into_iter().filter_map(|one| Unread::of(one).zip(one.end)).take(MAX_LOOKUPS).enumerate(),
+            );
+        }
+        ranked.sort_by_key(|(rank, _)| *rank);
+        let mut seen = HashSet::new();
+        ranked.retain(|(_, (unread, _))| seen.len() < MAX_LOOKUPS && seen.insert(unread.clone()));
+        let counts = self.count(ranked.into_iter().map(|(_, wanted)| wanted).collect()).await;
+        for group in groups {
+            for partition in &mut group.partitions {
+                if let Some(count) = Unread::of(partition).and_then(|unread| counts.get(&unread)) {
+                    partition.set_count(*count, now);
+                }
+            }
+            group.add_up(now);
+        }
+        counts
+    }
+
+    /// `wanted` has each offset with the end of its partition.
+    async fn count(&mut self, wanted: Vec<(Unread, Offset)>) -> UnreadCounts {
+        if wanted.is_empty() {
+            return UnreadCounts::new();
+        }
+        let names: BTreeSet<&str> = wanted.iter().map(|(unread, _)| unread.topic.as_str()).collect();
+        let Ok(layout) = self.layout_with_rights(names.into_iter().collect()).await else { return UnreadCounts::new() };
+        let lookup = |(unread, end): (Unread, Offset)| {
+            // A refused Fetch would appear in the broker's log of denied requests.
+            let may_read = |bits| Rights::from_bits(bits).allows(Operation::Read);
+            let topic = find_topic(&layout, &unread.topic).filter(|one| may_read(one.topic_authorized_operations))?;
+            let leader = topic.partitions.get(usize::try_from(unread.partition).ok()?)?.leader_id;
+            Some(Lookup { counter: UnreadCounter::new(unread.offset..end, COUNTED_OFFSETS), unread, leader })
+        };
+        let mut lookups: Vec<Lookup> = wanted.into_iter().filter_map(lookup).collect();
+        for _ in 0..ATTEMPTS {
+            // An age matters more than an exact count. The batches for a low offset can also serve higher ones.
+            lookups.sort_by_key(|lookup| (lookup.counter.result().first.is_some(), lookup.counter.next_offset()));
+            let (requests, asked) = requests(&lookups);
+            let requests = self.without_silent(requests);
+            let outcomes = self.client.fetch_starts_within(RESPONSE_TIMEOUT, PARTITION_BYTES as usize, requests).await;
+            for topic in self.note_failures(outcomes).into_values().flat_map(|response| response.responses) {
+                for data in topic.partitions {
+                    let place = (topic.topic.to_string(), data.partition_index);
+                    let Some(&offset) = asked.get(&place).filter(|_| data.error_code == 0) else { continue };
+                    let batches = data.records.and_then(Records::into_bytes).unwrap_or_default();
+                    for Lookup { unread, counter, .. } in &mut lookups {
+                        if (&unread.topic, unread.partition) == (&place.0, place.1)
+                            && counter.next_offset() >= Some(offset)
+                        {
+                            add_batches(counter, &batches);
+                        }
+                    }
+                }
+            }
+        }
+        lookups.retain(|lookup| lookup.counter.next_offset() != Some(lookup.unread.offset));
+        lookups.into_iter().map(|lookup| (lookup.unread, lookup.counter.result())).collect()
+    }
+}
+
+/// A request for each leader, and the offset that is asked in each partition: a request can have a partition only once.
+fn requests(lookups: &[Lookup]) -> (BTreeMap<i32, FetchRequest>, BTreeMap<(String, i32), Offset>) {
+    let (mut requests, mut asked) = (BTreeMap::<i32, FetchRequest>::new(), BTreeMap::new());
+    for Lookup { unread, leader, counter } in lookups {
+        let place = (unread.topic.clone(), unread.partition);
+        let Some(offset) = counter.next_offset().filter(|_| !asked.contains_key(&place)) else { continue };
+        asked.insert(place, offset);
+        let new = || FetchRequest { max_bytes: PARTITION_BYTES * MAX_LOOKUPS as i32, ..FetchRequest::default() };
+        let topics = &mut requests.entry(*leader).or_insert_with(new).topics;
+        let index = topics.iter().position(|topic| topic.topic == unread.topic).unwrap_or_else(|| {
+            topics.push(FetchTopic { topic: unread.topic.as_str().into(), ..FetchTopic::default() });
+            topics.len() - 1
+        });
+        topics[index].partitions.push(FetchPartition {
+            partition: unread.partition,
+            fetch_offset: offset,
+            partition_max_bytes: PARTITION_BYTES,
+            ..FetchPartition::default()
+        });
+    }
+    (requests, asked)
+}
+
+/// The last batch may be incomplete.
+fn add_batches(counter: &mut UnreadCounter, mut batches: &[u8]) {
+    while let Ok(header) = BatchHeader::parse(batches) {
+        let mut control = None;
+        if header.is_control() && header.record_count > 0 {
+            let Some(record) = control_record(batches) else { return };
+            control = Some(record);
+        }
+        counter.add(&header, control);
+        batches = batches.get(header.size_bytes()..).unwrap_or_default();
+    }
+}
+
+fn control_record(batches: &[u8]) -> Option<ControlRecord> {
+    // Brokers do not compress markers, and no memory is reserved for decompression.
+    let batch =
+        Batch::parse(batches).ok().filter(|batch| matches!(batch.header.compression(), Ok(Compression::None)))?;
+    let records = batch.records().ok()?;
+    let record = records.iter().next()?.ok()?;
+    ControlRecord::parse(record.key, record.value).ok()
+}

@@ -1,0 +1,65 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Finds the changes of a topic's settings that let the brokers delete more records.
+
+use odradek_client::Client;
+
+use crate::byte_size::format_bytes;
+use crate::duration::format_duration;
+use crate::error::{Error, topic_name};
+use crate::settings::topic_settings;
+use crate::topic::TopicChange;
+
+const SETTINGS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+
+/// A sentence for each such change. Changes nothing.
+pub async fn warnings(client: &mut Client, change: &TopicChange) -> Result<Vec<String>, Error> {
+    let mut warnings = Vec::new();
+    if !change.set.keys().chain(&change.unset).any(|name| SETTINGS.contains(&name.as_str())) {
+        return Ok(warnings);
+    }
+    let settings = topic_settings(client, &topic_name(&change.name)?).await?;
+    for setting in settings.iter().filter(|setting| SETTINGS.contains(&setting.name.as_str())) {
+        let (name, old) = (&setting.name, setting.value.as_deref().unwrap_or_default());
+        if let Some(new) = change.set.get(name) {
+            warnings.extend(warning(name, old, new.trim()));
+        } else if setting.changed && change.unset.contains(name) {
+            warnings.push(format!("The brokers' default replaces {name}={old}, and may keep fewer records."));
+        }
+    }
+    Ok(warnings)
+}
+
+/// `None` also for an invalid value, which the brokers refuse.
+fn warning(name: &str, old: &str, new: &str) -> Option<String> {
+    if name == "cleanup.policy" {
+        let effects = [("delete", "records beyond the retention"), ("compact", "all but the last record of each key")];
+        let (_, deleted) = effects.into_iter().find(|(policy, _)| new.contains(policy) && !old.contains(policy))?;
+        return Some(format!("The policy changes from {old} to {new}: the brokers delete {deleted}."));
+    }
+    let text = |limit: i64| match limit {
+        ..0 => "unlimited".to_owned(),
+        _ if name == "retention.ms" => format_duration(limit),
+        _ => format!("{} per partition", format_bytes(limit)),
+    };
+    let (old, new): (i64, i64) = (old.parse().unwrap_or(-1), new.parse().ok()?);
+    (new >= 0 && (old < 0 || new < old))
+        .then(|| format!("The retention falls from {} to {}: the brokers delete older records.", text(old), text(new)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_change_that_keeps_fewer_records_has_a_warning() {
+        for (name, more, fewer) in [
+            ("retention.ms", "8", "7"),
+            ("retention.bytes", "-1", "0"),
+            ("cleanup.policy", "compact", "compact,delete"),
+            ("cleanup.policy", "delete", "compact,delete"),
+        ] {
+            assert!(warning(name, more, fewer).is_some(), "{name}={fewer}");
+            assert_eq!([warning(name, fewer, more), warning(name, more, more)], [None, None]);
+        }
+    }
+}

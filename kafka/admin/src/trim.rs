@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Deletes the oldest records of a topic in two steps: a plan with the new first offsets, and its execution.
+
+use std::collections::BTreeSet;
+
+use odradek_client::{Client, Position};
+use odradek_model::{Offset, TopicPartition};
+use odradek_wire::ErrorCode;
+use serde::Serialize;
+
+use crate::error::{Error, topic_name};
+use crate::reset::Selection;
+
+/// What a trim deletes.
+#[derive(Clone, Debug, Serialize)]
+pub struct TrimPlan {
+    /// Name of the topic.
+    pub topic: String,
+    /// The partitions that lose records, in order.
+    pub partitions: Vec<TrimmedPartition>,
+}
+
+/// The log start offset of a partition before and after a trim.
+#[derive(Clone, Debug, Serialize)]
+pub struct TrimmedPartition {
+    /// Index of the partition.
+    pub partition: i32,
+    /// The first offset that is deleted.
+    pub before: Offset,
+    /// The first offset that stays.
+    pub after: Offset,
+}
+
+/// Finds the records before a position. Changes nothing.
+pub async fn plan(client: &mut Client, selection: &Selection, position: Position) -> Result<TrimPlan, Error> {
+    let topic = topic_name(&selection.topic)?;
+    let partitions: BTreeSet<_> = if selection.partitions.is_empty() {
+        client.leaders(std::slice::from_ref(&topic)).await?.into_keys().collect()
+    } else {
+        selection.partitions.iter().map(|index| TopicPartition { topic: topic.clone(), partition: *index }).collect()
+    };
+    let starts = client.offsets(&partitions, Position::Beginning).await?;
+    let found = client.offsets(&partitions, position).await?;
+    if let Position::Offset(offset) = position
+        && let Some((partition, end)) = found.iter().find(|(_, found)| **found < offset)
+    {
+        let message = format!(
+            "offset {offset} is beyond the end of partition {partition}, which is {end}; write `@MILLISECONDS` for a time, \
+             or `end` to delete all records"
+        );
+        return Err(Error::invalid("before", message));
+    }
+    let changes = found.into_iter().zip(starts.into_values());
+    let changes = changes.map(|((name, after), before)| TrimmedPartition { partition: name.partition, before, after });
+    Ok(TrimPlan { topic: topic.to_string(), partitions: changes.filter(|one| one.before < one.after).collect() })
+}
+
+/// Deletes the records of a plan. Needs Delete on the topic.
+pub async fn execute(client: &mut Client, plan: &TrimPlan) -> Result<(), Error> {
+    let offsets = plan.partitions.iter().map(|one| (one.partition, one.after)).collect();
+    client.delete_records(&topic_name(&plan.topic)?, &offsets).await.map_err(|error| match error.code() {
+        Some(ErrorCode::PolicyViolation) => {
+            Error::Conflict(format!("topic {} cannot be trimmed, since its cleanup.policy lacks delete", plan.topic))
+        }
+        _ => error.into(),
+    })
+}
