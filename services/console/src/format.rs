@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use jiff::Timestamp;
+pub(crate) use odradek_admin::format_duration as duration;
 
 /// Stands for a value that is unknown or does not apply.
 pub(crate) const NONE: &str = "–";
@@ -42,28 +43,14 @@ pub(crate) fn bytes(bytes: impl TryInto<i64>) -> String {
     odradek_admin::format_bytes(bytes.try_into().unwrap_or(i64::MAX))
 }
 
-/// Milliseconds in at most two units: `250 ms`, `42 s`, `3 min 5 s`, `7 d`.
-pub(crate) fn duration(milliseconds: i64) -> String {
-    let seconds = milliseconds / 1000;
-    let two = |large: i64, large_unit: &str, small: i64, small_unit: &str| match small {
-        0 => format!("{} {large_unit}", number(large)),
-        _ => format!("{} {large_unit} {small} {small_unit}", number(large)),
-    };
-    match milliseconds {
-        ..=0 => "0 s".to_owned(),
-        1..1000 => format!("{milliseconds} ms"),
-        1000..60_000 => format!("{seconds} s"),
-        60_000..3_600_000 => two(seconds / 60, "min", seconds % 60, "s"),
-        3_600_000..86_400_000 => two(seconds / 3600, "h", seconds / 60 % 60, "min"),
-        _ => two(seconds / 86_400, "d", seconds / 3600 % 24, "h"),
-    }
-}
-
-/// Milliseconds since 1970 as `2026-12-25 22:03:31 UTC`. All times are in UTC, so that a shared link shows the same to
-/// each visitor. A number outside of the calendar stays a number.
+/// Milliseconds since 1970 as `2026-12-25 22:03:31 UTC`. A number outside of the calendar stays a number.
 pub(crate) fn time(unix_ms: i64) -> String {
     Timestamp::from_millisecond(unix_ms)
         .map_or_else(|_| unix_ms.to_string(), |time| time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string())
+}
+
+pub(crate) fn rfc3339(unix_ms: i64) -> Option<String> {
+    Timestamp::from_millisecond(unix_ms).ok().map(|time| time.to_string())
 }
 
 /// The current time in milliseconds since 1970.

@@ -1,26 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The list of groups, also as a page of a topic.
 mod group;
-mod verdict;
 
 use axum::Extension;
 use axum::extract::{Path, Query};
 use maud::{Markup, Render, html};
-use odradek_admin::overview::{Group, GroupList, Survey};
+use odradek_admin::overview::{Group, GroupList, Severity, Survey, Verdict};
 use odradek_admin::topic_name;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::history::History;
-use crate::html::{Column, Paging, Table, empty_state, link, live, search_form, status};
+use crate::html::{Column, Paging, Table, Tone, empty_state, link, live, search_form, status};
 use crate::json::Json;
 use crate::layout::{Page, Section, TopicTab};
-use crate::measurements::{REFRESH_SECONDS, missing, optional};
+use crate::measurements::{REFRESH_SECONDS, lag_records, lag_time, missing, optional};
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
 use crate::session::Caller;
 use crate::{format, urls};
-use verdict::{Verdict, lag_time};
 
 /// Groups on a page.
 const PAGE_GROUPS: usize = 50;
@@ -56,7 +54,9 @@ async fn read(caller: &Caller, history: &History, search: &str, topic: Option<&s
         survey.topic_rights(&topic_name(topic)?).await?;
     }
     let mut list = survey.groups(search, topic).await?;
-    history.measure_lag(&mut survey, &mut list.groups, format::now_ms()).await;
+    let now = format::now_ms();
+    history.measure_lag(&mut survey, &mut list.groups, now).await;
+    survey.add_verdicts(&mut list.groups, now).await;
     Ok(list)
 }
 
@@ -117,24 +117,32 @@ async fn topic_page(
             (table(&list.groups, page, &urls::topic_page(&name, "groups"), false))
         }
     };
-    Ok(Page::topic(&name, TopicTab::Groups).body(live("groups", REFRESH_SECONDS, content)))
+    let summary = crate::topic_summary::read(&mut *caller.client().await?, &name).await;
+    Ok(Page::topic(&name, TopicTab::Groups).subtitle(summary).body(live("groups", REFRESH_SECONDS, content)))
 }
 
-/// One page of groups. Those that lag come first, otherwise they keep their order, so rows rarely move.
+fn tone(verdict: &Verdict) -> Tone {
+    match verdict.severity {
+        Severity::Error => Tone::Bad,
+        Severity::Warning => Tone::Warning,
+        Severity::Unknown => Tone::Neutral,
+        Severity::Good => Tone::Good,
+    }
+}
+
+/// One page of groups.
 fn table(groups: &[Group], page: Option<usize>, url: &str, has_topics: bool) -> Markup {
-    let mut groups: Vec<(&Group, Verdict)> = groups.iter().map(|group| (group, Verdict::of(group))).collect();
-    groups.sort_by_key(|(_, verdict)| !matches!(verdict, Verdict::Lags(_)));
     let paging = Paging::new(page, PAGE_GROUPS, groups.len());
     let mut columns = vec![Column::long("Group"), Column::long("Progress")];
     columns.extend(["Lag in time", "Lag in records", "Members"].map(Column::number));
     columns.push(Column::text("State"));
     columns.extend(has_topics.then(|| Column::long("Topics")));
-    let rows = groups[paging.range()].iter().map(|(group, verdict)| {
+    let rows = groups[paging.range()].iter().map(|group| {
         let cells = [
             link(&urls::group(&group.name), &group.name),
-            status(verdict.tone(), verdict.words()),
+            optional(group.verdicts.first().map(|worst| status(tone(worst), &worst.summary))),
             lag_time(group.lag_time),
-            optional(group.lag.map(format::number)),
+            lag_records(group.lag, group.lag_accuracy),
             optional(group.members.as_ref().map(|members| format::number(members.len()))),
             group.state.render(),
         ];

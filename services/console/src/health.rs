@@ -4,7 +4,7 @@ use axum::Extension;
 use axum::extract::State;
 use maud::{Markup, Render, html};
 use odradek_admin::acl::Operation as Right;
-use odradek_admin::overview::{self, BrokerState, Health, Since, Survey};
+use odradek_admin::overview::{self, BlockingTransaction, BrokerState, Health, LagAccuracy, LagTime, Since, Survey};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -13,7 +13,7 @@ use crate::history::History;
 use crate::html::{Column, Table, Tone, ago, facts, figures, headline, link, live, message, notice, section, status};
 use crate::json::Json;
 use crate::layout::{Page, Section};
-use crate::measurements::{REFRESH_SECONDS, missing, optional, start};
+use crate::measurements::{REFRESH_SECONDS, lag_records, lag_time, long_transactions, missing, optional, start};
 use crate::platform::{ClusterStatus, Condition};
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
@@ -37,19 +37,28 @@ pub(crate) fn register(routes: &mut Routes) {
 struct Report {
     #[serde(flatten)]
     health: Health,
-    /// Groups that were at least a minute behind in the last sample, the latest lag first.
+    /// Groups that were at least a minute behind in the last sample, the largest lag in time first.
     lagging_groups: Vec<LaggingGroup>,
+    /// Transactions that have held up consumers for at least 10 s, the oldest first.
+    transactions: Vec<BlockingTransaction>,
     /// The status of the `Cluster` resource, on Kubernetes.
     kubernetes: Option<ClusterStatus>,
 }
 
 /// A group that does not keep up.
 #[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 struct LaggingGroup {
     /// Its name.
     name: String,
     /// Since when it has not caught up.
     since: Since,
+    /// Its lag in records.
+    lag: Option<i64>,
+    /// How `lag` relates to the true number.
+    lag_accuracy: LagAccuracy,
+    /// The age of its oldest unread record.
+    lag_time: Option<LagTime>,
 }
 
 async fn read(console: &Console, caller: &Caller, history: &History) -> Result<Report, Problem> {
@@ -67,8 +76,15 @@ async fn read(console: &Console, caller: &Caller, history: &History) -> Result<R
             None
         }
     };
-    let lagging_groups = lagging.into_iter().map(|(name, since)| LaggingGroup { name, since }).collect();
-    Ok(Report { health, lagging_groups, kubernetes })
+    let transactions = survey.long_transactions(None, format::now_ms()).await;
+    let lagging = lagging.into_iter().map(|(name, since, total)| LaggingGroup {
+        name,
+        since,
+        lag: total.records(),
+        lag_accuracy: total.accuracy(),
+        lag_time: total.time(),
+    });
+    Ok(Report { health, lagging_groups: lagging.collect(), transactions, kubernetes })
 }
 
 /// The operator's messages can name any topic, so they are for accounts that may describe the cluster.
@@ -90,7 +106,9 @@ async fn api(
 async fn page(State(console): State<Console>, caller: Caller, Extension(history): Extension<History>) -> Page {
     let page = Page::new(Section::Health, "Health");
     match read(&console, &caller, &history).await {
-        Ok(report) => page.body(live("health", REFRESH_SECONDS, content(&report, &history))),
+        Ok(report) => {
+            page.body(live("health", REFRESH_SECONDS, content(&report, &history, &first_step(&console, &caller))))
+        }
         // The page stays live, so it shows when the cluster is back.
         Err(problem) => {
             let status = console.cluster_status().await.ok().flatten();
@@ -105,8 +123,19 @@ async fn page(State(console): State<Console>, caller: Caller, Extension(history)
     }
 }
 
-fn content(report: &Report, history: &History) -> Markup {
-    let Report { health, lagging_groups, kubernetes: status } = report;
+/// For a cluster without topics. With a login, the account may only lack the permission to see them.
+fn first_step(console: &Console, caller: &Caller) -> Markup {
+    let create = odradek_admin::Command::new("topic create").argument("orders");
+    let steps = html! {
+        p { "Create the first one with " code { (crate::html::command_line(console.options(), create)) } }
+        p { "Or explore a small shop with live orders: " code { "odradek dev --demo" } }
+        @if console.options().allow_changes { div.actions { a.button.primary href="/create-topic" { "Create topic" } } }
+    };
+    html! { @if caller.account().is_none() { (crate::html::empty_state("No topics yet", steps)) } }
+}
+
+fn content(report: &Report, history: &History, first_step: &Markup) -> Markup {
+    let Report { health, lagging_groups, transactions, kubernetes: status } = report;
     let now = format::now_ms();
     let span_ms = history.span(now);
     let up = health.brokers.iter().filter(|broker| broker.state == BrokerState::Up).count();
@@ -115,20 +144,29 @@ fn content(report: &Report, history: &History) -> Markup {
     };
     html! {
         (verdict(health))
+        (long_transactions(transactions))
         (missing(&health.missing))
+        @if health.topic_names.iter().all(|name| name.starts_with("__")) { (first_step) }
         (figures([
             ("Brokers", html! { (up) " " span.muted { "of " (health.brokers.len()) " up" } }),
             ("Topics", format::number(health.topics).render()),
             ("Partitions", format::number(health.partitions).render()),
-            ("Records a second", optional(health.records_per_second.map(format::rate))),
+            ("Records/s", optional(health.records_per_second.map(format::rate))),
         ]))
         @if let Some(status) = status.as_ref().filter(needs_attention) { (kubernetes(status)) }
         @if !lagging_groups.is_empty() { (lagging(lagging_groups, now)) }
         (section("Brokers", brokers::table(&health.brokers, status.as_ref().and_then(|status| status.controller))))
         (brokers::moves(&health.moves))
         @if let Some(curve) = history.traffic(health, now, span_ms).filter(|curve| curve.points.len() > 1) {
-            @let title = "Records written a second";
-            (section("Traffic", Chart { id: "traffic", title, unit: Unit::RecordsPerSecond, curve, now, span_ms }))
+            @let bytes = history.byte_traffic(health, now, span_ms).filter(|curve| !curve.points.is_empty());
+            (section("Traffic", html! {
+                div.columns {
+                    (Chart { id: "traffic", title: "Records/s in", unit: Unit::RecordsPerSecond, curve, now, span_ms })
+                    @if let Some(curve) = bytes {
+                        (Chart { id: "bytes", title: "Bytes/s in", unit: Unit::BytesPerSecond, curve, now, span_ms })
+                    }
+                }
+            }))
         }
         @if let Some(status) = status.as_ref().filter(|status| !needs_attention(status)) { (kubernetes(status)) }
     }
@@ -166,23 +204,33 @@ fn examples(problem: &overview::Problem) -> Markup {
             @let url = urls::with_query(&urls::topic_page(&example.topic, "partitions"), &[("problems", "true")]);
             (link(&url, &format!("{}-{}", example.topic, example.partition))) " "
         }
-        @if more > 0 { span.muted { "and " (format::number(more)) " more" } }
+        @if more > 0 { a href="/topics?show=problems&sort=state" { "and " (format::number(more)) " more" } }
     }
 }
 
 fn lagging(groups: &[LaggingGroup], now: i64) -> Markup {
-    let rows = groups.iter().take(SHOWN_GROUPS).map(|LaggingGroup { name, since }| {
-        let state = status(Tone::Warning, html! { "Lags since " (start(*since)) });
-        [link(&urls::group(name), name), state, format::duration(now - since.timestamp).render()]
+    let rows = groups.iter().take(SHOWN_GROUPS).map(|group| {
+        let state = status(Tone::Warning, group.since.lag_summary(now));
+        [
+            link(&urls::group(&group.name), &group.name),
+            state,
+            lag_time(group.lag_time),
+            lag_records(group.lag, group.lag_accuracy),
+        ]
     });
-    let columns = [Column::long("Group"), Column::long("State"), Column::number("For")];
+    let columns = [
+        Column::long("Group"),
+        Column::long("Progress"),
+        Column::number("Lag in time"),
+        Column::number("Lag in records"),
+    ];
     let content = html! {
-        (Table::new("Groups that lag", columns).rows(rows))
+        (Table::new("Lagging groups", columns).rows(rows))
         @if groups.len() > SHOWN_GROUPS {
             p { a href="/groups" { "All " (format::count(groups.len(), "lagging group")) } }
         }
     };
-    section("Groups that lag", content)
+    section("Lagging groups", content)
 }
 
 fn kubernetes(cluster: &ClusterStatus) -> Markup {

@@ -6,23 +6,25 @@
 //! gets a name from here that the visitor's own account has not been shown: each function takes a result of that
 //! account, and adds figures to it.
 //!
-//! Memory: at most 4.8 MB for traffic, 11.6 MB for lag and 0.1 MB for moves, see the limits in each module. A cluster
+//! Memory: at most 8.1 MB for traffic, 12.3 MB for lag and 0.1 MB for moves, see the limits in each module. A cluster
 //! with 10,000 partitions and 100 groups that keep up needs less than 2 MB.
 mod arrivals;
+mod growth;
 mod lag;
 mod series;
 #[cfg(test)]
 mod tests;
 mod traffic;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use odradek_admin::Error;
 use odradek_admin::overview::{
-    BrokerDetails, BrokerState, Group, Health, LagSource, MovingPartition, PartitionLag, ProblemKind, Sample, Since,
-    Survey, TopicSummary,
+    BrokerDetails, BrokerState, Group, Health, LAGGING_MS, LagSource, MovingPartition, PartitionLag, ProblemKind,
+    Sample, Since, Survey, TopicSummary, TotalLag, Unread,
 };
 use odradek_client::{Client, ClientConfig, RecordMemory};
 use odradek_model::Offset;
@@ -31,6 +33,7 @@ use tokio::time::sleep;
 
 use crate::format;
 use crate::routes::Routes;
+use growth::Growth;
 use lag::Lags;
 pub(crate) use lag::{LagCurves, MAX_SERIES};
 pub(crate) use series::{Curve, DAY_MS, HOUR_MS};
@@ -38,9 +41,6 @@ use traffic::Traffic;
 
 /// Time between samples.
 const INTERVAL_MS: i64 = 30_000;
-/// A running group with this lag in time does not keep up. Consumers commit every 5 s by default, and an estimate can
-/// be wrong by one interval.
-pub(crate) const LAGGING_MS: i64 = 2 * INTERVAL_MS;
 /// Moving partitions whose speed is measured, about 100 bytes each.
 const MAX_MOVES: usize = 1000;
 
@@ -55,6 +55,7 @@ struct Samples {
     /// Why the last attempt gave no sample.
     failure: Option<String>,
     traffic: Traffic,
+    growth: Growth,
     lags: Lags,
     /// The problems of the last sample, by kind and broker.
     problems: BTreeMap<(ProblemKind, Option<i32>), Since>,
@@ -125,6 +126,7 @@ impl History {
         let is_first = samples.failure.take().is_some() || samples.start.is_none();
         samples.start.get_or_insert(now);
         samples.traffic.add(now, &sample.ends);
+        samples.growth.add(now, sample);
         samples.lags.add(now, &sample.groups);
         let start = |key| {
             let timestamp = samples.unsampled.get(&key).map_or(now, |(first, _)| *first);
@@ -199,6 +201,13 @@ impl History {
         self.samples().traffic.curve(&health.topic_names, now, span_ms)
     }
 
+    /// Bytes a second, like [`Self::traffic`]. The account must also be allowed to see sizes.
+    pub(crate) fn byte_traffic(&self, health: &Health, now: i64, span_ms: i64) -> Option<Curve> {
+        self.traffic(health, now, span_ms)?;
+        let sees_sizes = health.brokers.iter().any(|broker| !broker.volumes.is_empty());
+        sees_sizes.then(|| self.samples().growth.curve(now, span_ms))
+    }
+
     /// Records a second in partitions of a topic, from their indexes and their present ends.
     pub(crate) fn rates(
         &self,
@@ -243,38 +252,46 @@ impl History {
         Ok(())
     }
 
-    /// The groups with a lasting lag in a topic of `health`, of those that the account of `survey` may describe. The
-    /// latest lag is the first, since old ones are often of groups that are no longer used.
+    /// The groups with a lasting lag in a topic of `health`, of those that the account of `survey` may describe.
     pub(crate) async fn lagging_groups(
         &self,
         survey: &mut Survey<'_>,
         health: &Health,
-    ) -> Result<Vec<(String, Since)>, Error> {
+    ) -> Result<Vec<(String, Since, TotalLag)>, Error> {
         let mut lagging = self.lagging_in(&health.topic_names);
-        let names: Vec<&str> = lagging.iter().map(|(group, _)| group.as_str()).collect();
+        let names: Vec<&str> = lagging.iter().map(|(group, ..)| group.as_str()).collect();
         let visible = survey.describable_groups(&names).await?;
-        lagging.retain(|(group, _)| visible.contains(group));
-        lagging.sort_by_key(|(_, since)| -since.timestamp);
+        lagging.retain(|(group, ..)| visible.contains(group));
         Ok(lagging)
     }
 
-    /// The groups with a lasting lag in one of these topics, which are ordered.
-    fn lagging_in(&self, topics: &[String]) -> Vec<(String, Since)> {
+    /// The groups with a lasting lag in one of these topics, which are ordered. The largest lag in time is the first.
+    fn lagging_in(&self, topics: &[String]) -> Vec<(String, Since, TotalLag)> {
         let samples = self.samples();
         let is_visible = |topic: &str| topics.binary_search_by(|name| name.as_str().cmp(topic)).is_ok();
         let current = samples.lags.current().filter(|(_, topic, _)| samples.failure.is_none() && is_visible(topic));
-        let mut lagging: Vec<_> = current.filter_map(|(group, _, since)| Some((group.to_owned(), since?))).collect();
-        lagging.sort_by(|one, other| (&one.0, one.1.timestamp).cmp(&(&other.0, other.1.timestamp)));
-        lagging.dedup_by(|one, other| one.0 == other.0);
+        let mut groups: BTreeMap<&str, (Option<Since>, TotalLag)> = BTreeMap::new();
+        for (group, _, lag) in current {
+            let (since, total) = groups.entry(group).or_default();
+            *since = (*since).into_iter().chain(lag.since).min_by_key(|since| since.timestamp);
+            *total = total.plus(lag.last);
+        }
+        let lagging = groups.into_iter().filter_map(|(group, (since, total))| Some((group.to_owned(), since?, total)));
+        let mut lagging: Vec<_> = lagging.collect();
+        lagging.sort_by_key(|(.., total)| Reverse((total.time().map(|time| time.ms), total.records())));
         lagging
     }
 
-    /// Adds the lag in time, and since when it exists. The history is enough for groups that keep up. For the others,
-    /// the account of `survey` reads the first unread records if it may.
+    /// Corrects the lag in records, and adds the lag in time and since when it exists. Where the history does not tell
+    /// them, the account of `survey` fetches unread records if it may.
     pub(crate) async fn measure_lag(&self, survey: &mut Survey<'_>, groups: &mut [Group], now: i64) {
-        self.samples().lags.estimate(groups, now);
-        let times = survey.read_lag_times(groups, now, needs_record).await;
-        self.samples().lags.complete(groups, &times);
+        let counted = self.samples().lags.estimate(groups, now);
+        let is_wanted = |group: &Group, partition: &PartitionLag| {
+            Unread::of(partition).is_some_and(|unread| !counted.contains(&unread))
+                && (partition.is_countable() || needs_record(group, partition))
+        };
+        let counts = survey.count_unread(groups, now, is_wanted).await;
+        self.samples().lags.complete(groups, &counts, now);
     }
 
     /// The lag of a group over time, in the topics that its partitions name. `None` if the group has no history.

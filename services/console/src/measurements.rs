@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Values that can be unknown, and what a page says about those that are missing.
 use maud::{Markup, Render, html};
-use odradek_admin::overview::{Rows, Since};
+use odradek_admin::overview::{BlockingTransaction, LagAccuracy, LagSource, LagTime, Rows, Since};
 
 use crate::format;
-use crate::html::{Tone, notice, time};
+use crate::html::{Tone, message, notice, time};
 
 /// Seconds between updates of a page. Consumers commit at this interval by default.
 pub(crate) const REFRESH_SECONDS: u32 = 5;
@@ -26,6 +26,33 @@ pub(crate) fn missing(sentences: &[String]) -> Markup {
 /// `2026-12-25 22:03:31 UTC or earlier`, to follow the word "since".
 pub(crate) fn start(since: Since) -> Markup {
     html! { (time(since.timestamp)) @if since.or_earlier { " or earlier" } }
+}
+
+/// The lag in time, with a word for how exact it is.
+pub(crate) fn lag_time(time: Option<LagTime>) -> Markup {
+    optional(time.map(|LagTime { ms, source }| match source {
+        LagSource::Record => html! { (format::duration(ms)) },
+        LagSource::Estimate => html! { span.muted { "about " } (format::duration(ms.max(1000))) },
+        LagSource::LowerBound => html! { span.muted { "at least " } (format::duration(ms)) },
+    }))
+}
+
+/// The lag in records, with a word for how exact it is.
+pub(crate) fn lag_records(lag: Option<i64>, accuracy: LagAccuracy) -> Markup {
+    optional(lag.map(|lag| html! { span.muted { (accuracy.prefix()) } (format::number(lag)) }))
+}
+
+/// A warning with the oldest of these transactions; nothing if there are none.
+pub(crate) fn long_transactions(transactions: &[BlockingTransaction]) -> Markup {
+    let Some((oldest, others)) = transactions.split_first() else { return Markup::default() };
+    let content = html! {
+        p {
+            strong { (oldest.summary(format::now_ms())) }
+            @if !others.is_empty() { span.muted { " (and " (format::count(others.len(), "newer transaction")) ")" } }
+        }
+        p { (message(&oldest.next_step())) }
+    };
+    notice(Tone::Warning, content)
 }
 
 /// The rows of a page, which counts from 1.

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Writes the bodies of responses: the document of a [`Page`], and a [`Problem`] as a page or as JSON.
+mod invisible;
+
 use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
@@ -75,7 +77,7 @@ pub(crate) async fn render(
             let page = content.unwrap_or_else(|problem| problem_page(&problem, is_get));
             let account = head.extensions.remove().map(|Account(name)| name);
             let viewer = Viewer { theme, account, confirmation: key.and_then(|key| waiting.take(&key)) };
-            ("text/html; charset=utf-8", page.render(console.options(), &viewer).into_string())
+            ("text/html; charset=utf-8", invisible::mark(page.render(console.options(), &viewer).into_string()))
         }
     };
     head.headers.insert(CONTENT_TYPE, HeaderValue::from_static(media_type));

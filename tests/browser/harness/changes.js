@@ -40,7 +40,7 @@ export function changesOf(name) {
   writeFileSync(move, JSON.stringify({ version: 1, partitions: [{ topic: name, partition: 0, replicas: [2, 1] }] }));
   return [
     change(
-      "Write a record",
+      "Produce",
       topic,
       [`${topic}/write`, { value: "second" }],
       [`${topic}/write`, { value: "second" }],
@@ -77,7 +77,7 @@ export function changesOf(name) {
     change(
       "Change settings",
       `${topic}/settings`,
-      [`${topic}/change-settings`, { settings: "retention.ms=86400000" }],
+      [`${topic}/change-settings`, { settings: "retention.ms=86400000", confirmed: "true" }],
       ["/changes/alter-topic", { name, set: { "retention.ms": "86400000" } }],
       ["configs", ["--alter", "--topic", name, "--add-config", "retention.ms=86400000"]],
     ),
@@ -91,7 +91,7 @@ export function changesOf(name) {
     change(
       "Move replicas",
       `${topic}/partitions`,
-      [`${topic}/move-replicas`, { partition: "0", replicas: "2,1" }],
+      [`${topic}/move-replicas`, { partition: "0", replicas: "2,1", confirmed: "true" }],
       ["/changes/move-replicas", { topic: name, partition: 0, replicas: [2, 1] }],
       ["reassign-partitions", ["--execute", "--additional", "--reassignment-json-file", move]],
     ),

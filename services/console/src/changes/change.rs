@@ -7,7 +7,7 @@ use odradek_admin::reassignment::{self, Move};
 use odradek_admin::reset::{self, ResetPlan, ResetRequest, Target};
 use odradek_admin::topic::{self, NewTopic, TopicChange};
 use odradek_admin::user::{self, NewPassword};
-use odradek_admin::{Command, Error, group};
+use odradek_admin::{Command, Error, group, retention};
 use odradek_client::{Client, Subject};
 use odradek_wire::ErrorCode;
 use schemars::JsonSchema;
@@ -22,6 +22,9 @@ use crate::problem::Problem;
 use crate::session::Caller;
 use crate::state::Console;
 use crate::{change_log, urls};
+
+/// The checkbox with which a visitor accepts the losses of a change.
+pub(super) const CONFIRMED: &str = "confirmed";
 
 /// A change of the cluster.
 #[derive(Debug)]
@@ -173,6 +176,21 @@ impl Change {
             Self::CreateAcl(acl) => acl.create_command(),
             Self::DeleteAcl(acl) => acl.delete_command(),
         }
+    }
+
+    /// Fails with the field [`CONFIRMED`] if the change deletes records or copies although it is no deletion.
+    pub(super) async fn check_losses(&self, caller: &Caller) -> Result<(), Failure> {
+        let mut client = caller.client().await.map_err(Problem::from)?;
+        let warnings = match self {
+            Self::AlterTopic(change) => retention::warnings(&mut client, change).await?,
+            Self::MoveReplicas(request) => Vec::from_iter(reassignment::plan(&mut client, request).await?.warning()),
+            _ => Vec::new(),
+        };
+        if warnings.is_empty() {
+            return Ok(());
+        }
+        let detail = format!("{} Nothing was changed yet.", warnings.join(" "));
+        Err(Failure { problem: Problem::new(StatusCode::CONFLICT, detail), fields: vec![CONFIRMED] })
     }
 
     /// Operation and object for the log.

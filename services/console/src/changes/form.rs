@@ -13,12 +13,12 @@ use odradek_admin::acl::Operation;
 use odradek_admin::{Command, Error, rights};
 use odradek_client::Client;
 
-use super::change::{Change, Failure};
+use super::change::{CONFIRMED, Change, Failure};
 use super::input::Input;
 use super::object::{Object, Resource};
 use super::yaml;
 use crate::confirmation::Confirmation;
-use crate::html::{Field, Tone, command_line, copyable, message, notice, owned_by};
+use crate::html::{Field, Tone, checkbox, command_line, copyable, message, notice, owned_by};
 use crate::layout::Page;
 use crate::problem::Problem;
 use crate::routes::Routes;
@@ -118,7 +118,7 @@ impl Form {
     fn change(&self, input: &Input) -> Result<Change, Error> {
         let change = (self.parse)(input)?;
         // A field has one line, and some characters cannot be typed.
-        let typeable = |text: &str| text.replace(|it: char| it.is_whitespace() || it.is_control(), "");
+        let typeable = |text: &str| text.replace(|it: char| it.is_whitespace() || odradek_admin::is_invisible(it), "");
         if self.kind == Kind::NamedDeletion && typeable(input.get("confirm")) != typeable(change.object().name()) {
             return Err(Error::invalid("confirm", "this is not the name, so nothing was deleted"));
         }
@@ -224,6 +224,9 @@ impl Form {
                     @let error = detail.filter(|_| wrong_field == Some(field.name()));
                     (field.error(error))
                 }
+                @if !is_owned && failure.is_some_and(|failure| failure.fields.contains(&CONFIRMED)) {
+                    (checkbox(CONFIRMED, "I have read the warning; make this change", false))
+                }
                 div.actions {
                     button.primary[!is_deletion].danger[is_deletion] type="submit" formnovalidate[is_owned] { (label) }
                     @if action != preview_url && !is_deletion {
@@ -253,11 +256,14 @@ async fn submit(
     caller: Caller,
     input: Input,
 ) -> Response {
-    let result = match form.change(&input) {
-        Ok(change) => change.apply(console.clone(), caller.clone()).await,
-        Err(error) => Err(error.into()),
+    let result = async {
+        let change = form.change(&input)?;
+        if input.get(CONFIRMED) != "true" {
+            change.check_losses(&caller).await?;
+        }
+        change.apply(console.clone(), caller.clone()).await
     };
-    match result {
+    match result.await {
         Ok(done) => {
             let undo = done.undo.map(|command| copyable("To take it back", &command)).unwrap_or_default();
             let content = html! { div.stack { p { (done.sentence) } (undo) } };

@@ -6,17 +6,17 @@ use axum::Extension;
 use axum::extract::{Query, State};
 use maud::{Markup, Render, html};
 use odradek_admin::acl::Operation as Right;
-use odradek_admin::overview::{Group, GroupMember, PartitionLag, PartitionName, Survey};
+use odradek_admin::overview::{Group, GroupMember, PartitionLag, PartitionName, Survey, Verdict};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::verdict::{Verdict, lag_time};
+use super::tone;
 use crate::chart::{Chart, Unit};
-use crate::history::{Curve, DAY_MS, HOUR_MS, History, LAGGING_MS, LagCurves, MAX_SERIES};
-use crate::html::{Column, Paging, Table, figures, headline, link, live, section};
+use crate::history::{Curve, DAY_MS, HOUR_MS, History, LagCurves, MAX_SERIES};
+use crate::html::{Column, Paging, Table, figures, headline, link, live, message, section, status};
 use crate::json::Json;
 use crate::layout::{Page, Section};
-use crate::measurements::{REFRESH_SECONDS, missing, optional};
+use crate::measurements::{REFRESH_SECONDS, lag_records, lag_time, missing, optional};
 use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
 use crate::session::Caller;
@@ -101,7 +101,9 @@ async fn read(caller: &Caller, history: &History, name: &str) -> Result<Report, 
     let mut client = caller.client().await?;
     let mut survey = Survey::new(&mut client);
     let mut group = survey.group(name).await?;
-    history.measure_lag(&mut survey, std::slice::from_mut(&mut group), format::now_ms()).await;
+    let now = format::now_ms();
+    history.measure_lag(&mut survey, std::slice::from_mut(&mut group), now).await;
+    survey.add_verdicts(std::slice::from_mut(&mut group), now).await;
     Ok(Report { group, missing: survey.missing().iter().cloned().chain(history.failure()).collect() })
 }
 
@@ -134,14 +136,13 @@ async fn page(
     Query(super::PageQuery { page }): Query<super::PageQuery>,
 ) -> Result<Page, Problem> {
     let Report { group, missing: gaps } = read(&caller, &history, &name).await?;
-    let verdict = Verdict::of(&group);
     let url = urls::with_query(&urls::group(&name), &[("span", span.span.map_or("", |span| span.parts().0))]);
     let content = html! {
-        (headline(verdict.tone(), verdict.words(), html! { p { (verdict.explanation(&group)) } }))
+        (verdicts(&group, console.options().no_records))
         (missing(&gaps))
         (figures([
             ("Lag in time", lag_time(group.lag_time)),
-            ("Lag in records", optional(group.lag.map(format::number))),
+            ("Lag in records", lag_records(group.lag, group.lag_accuracy)),
             ("Members", optional(group.members.as_ref().map(|members| format::number(members.len())))),
             ("State", group.state.render()),
             ("Coordinator", html! { "Broker " (group.coordinator) }),
@@ -159,6 +160,40 @@ async fn page(
     };
     let page = Page::new(Section::Groups, &name).crumb("Groups", "/groups").actions(actions);
     Ok(page.body(live("group", REFRESH_SECONDS, content)))
+}
+
+fn verdicts(group: &Group, hides_records: bool) -> Markup {
+    let Some(worst) = group.verdicts.first() else { return Markup::default() };
+    let example = |verdict: &Verdict| {
+        let name = verdict.partition.as_ref()?;
+        let one = group.partitions.iter().find(|one| one.topic == name.topic && one.partition == name.partition)?;
+        let owner = group.members.iter().flatten().find(|member| member.partitions.contains(name));
+        // The console shows only committed records.
+        let unread = unread_url(one).filter(|_| !hides_records && one.first_unread.or(one.position()) < one.stable);
+        Some(html! {
+            "Partition " (one.topic) "-" (one.partition)
+            @if let Some(member) = owner { ", read by " bdi { (member.client) } " on " (member.host) }
+            @if let Some(url) = unread { ": " a href=(url) { "show the unread records" } }
+        })
+    };
+    let details = html! {
+        ul.problems {
+            @for verdict in &group.verdicts {
+                li.explains[verdict == worst] {
+                    @if verdict != worst { h3 { (status(tone(verdict), &verdict.summary)) } }
+                    p { (message(&verdict.explanation)) }
+                    @if let Some(example) = example(verdict) { p { (example) } }
+                }
+            }
+        }
+    };
+    headline(tone(worst), &worst.summary, details)
+}
+
+fn unread_url(partition: &PartitionLag) -> Option<String> {
+    let from = partition.position().filter(|_| partition.lag > Some(0))?.to_string();
+    let index = partition.partition.to_string();
+    Some(urls::with_query(&urls::topic(&partition.topic), &[("partition", &index), ("from", &from)]))
 }
 
 fn charts(group: &Group, history: &History, span: &SpanQuery) -> Markup {
@@ -195,26 +230,23 @@ fn charts(group: &Group, history: &History, span: &SpanQuery) -> Markup {
     }
 }
 
-/// One page of the partitions. Those that are a minute behind come first, otherwise they keep their order.
+/// One page of the partitions. Those that are a minute behind come first, then those with an unknown lag.
 fn partitions(group: &Group, page: Option<usize>, url: &str, hides_records: bool) -> Markup {
     let mut owners: HashMap<(&str, i32), &GroupMember> = HashMap::new();
     for member in group.members.iter().flatten() {
         owners.extend(member.partitions.iter().map(|one| ((one.topic.as_str(), one.partition), member)));
     }
     let mut partitions: Vec<&PartitionLag> = group.partitions.iter().collect();
-    partitions.sort_by_key(|partition| partition.lag_time.is_none_or(|time| time.ms < LAGGING_MS));
+    partitions.sort_by_key(|partition| (!partition.is_lagging(), partition.lag.is_some()));
     let paging = Paging::new(page, PAGE_PARTITIONS, partitions.len());
     let numbers = ["Partition", "Committed", "End", "Lag in records", "Lag in time"].map(Column::number);
     let columns = [Column::long("Topic")].into_iter().chain(numbers).chain([Column::long("Member")]);
     let rows = partitions[paging.range()].iter().map(|one| {
         let committed = one.committed.map(|offset| {
-            let position = [("partition", one.partition.to_string()), ("from", offset.to_string())];
-            let unread =
-                urls::with_query(&urls::topic(&one.topic), &position.each_ref().map(|(k, v)| (*k, v.as_str())));
             html! {
-                @if hides_records || one.lag.is_none_or(|lag| lag == 0) { (offset) } @else {
-                    a href=(unread) title="Show the unread records" { (offset) }
-                }
+                @if let Some(url) = unread_url(one).filter(|_| !hides_records) {
+                    a href=(url) title="Show the unread records" { (offset) }
+                } @else { (offset) }
             }
         });
         let owner = owners.get(&(one.topic.as_str(), one.partition));
@@ -223,7 +255,7 @@ fn partitions(group: &Group, page: Option<usize>, url: &str, hides_records: bool
             one.partition.render(),
             optional(committed),
             optional(one.end),
-            optional(one.lag.map(format::number)),
+            lag_records(one.lag, one.accuracy()),
             lag_time(one.lag_time),
             optional(owner.map(|member| html! { bdi { (member.client) } " " span.muted { (member.host) } })),
         ]

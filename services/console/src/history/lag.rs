@@ -4,10 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use odradek_admin::overview::{Group, LagSource, LagTime, PartitionLag, RecordTimes, Since, Unread};
+use odradek_admin::overview::{
+    Group, LAGGING_MS, LagSource, PartitionLag, Since, TotalLag, Unread, UnreadCounts, UnreadRecords,
+};
 use odradek_model::Offset;
 
-use super::LAGGING_MS;
 use super::arrivals::Arrivals;
 use super::series::{Curve, DAY_MS, Series};
 
@@ -17,8 +18,10 @@ pub(crate) const MAX_SERIES: usize = 2000;
 const MAX_NAME_BYTES: usize = 512;
 /// Partitions with arrival times, at most 330 bytes each: 3.3 MB.
 const MAX_ARRIVALS: usize = 10_000;
-/// Timestamps of unread records, about 130 bytes each: 1.3 MB.
-const MAX_RECORD_TIMES: usize = 10_000;
+/// Counts of unread records, about 190 bytes each: 1.9 MB.
+const MAX_COUNTS: usize = 10_000;
+/// Compaction and aborted transactions change a count, so it is repeated after ten samples.
+const COUNT_LIFETIME_MS: i64 = 300_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Lags {
@@ -26,19 +29,29 @@ pub(super) struct Lags {
     groups: BTreeMap<String, BTreeMap<String, TopicLag>>,
     /// By topic and partition.
     arrivals: HashMap<String, HashMap<i32, Arrivals>>,
-    /// The timestamps of unread records, each with the end of its partition at that time. A group that has stopped
-    /// causes one Fetch, not one for each sample.
-    record_times: HashMap<Unread, (Option<i64>, Option<Offset>)>,
+    /// A group that has stopped does not cause a Fetch for each sample.
+    counts: HashMap<Unread, Count>,
     /// Time of the last sample.
     time: i64,
 }
 
+#[derive(Debug)]
+struct Count {
+    records: UnreadRecords,
+    /// The end of the partition at `time`.
+    end: Option<Offset>,
+    time: i64,
+}
+
 #[derive(Debug, Default)]
-struct TopicLag {
+pub(super) struct TopicLag {
     records: Series,
     milliseconds: Series,
     /// Since when each sample had a lag of at least [`LAGGING_MS`].
-    since: Option<Since>,
+    pub(super) since: Option<Since>,
+    pub(super) last: TotalLag,
+    /// The partition with the largest lag in time, its committed offset, and the first sample that had both.
+    slowest: Option<(i32, Option<Offset>, i64)>,
     /// Time of the last sample that had it.
     seen: i64,
 }
@@ -53,33 +66,43 @@ pub(crate) struct LagCurves {
 }
 
 impl Lags {
-    /// Sets the lag in time of each partition, as far as the history tells it.
-    pub(super) fn estimate(&self, groups: &mut [Group], now: i64) {
+    /// Sets the lag of each partition, as far as the history tells it. Returns the offsets whose counts are current.
+    pub(super) fn estimate(&self, groups: &mut [Group], now: i64) -> HashSet<Unread> {
+        let mut counted = HashSet::new();
         for partition in groups.iter_mut().flat_map(|group| &mut group.partitions) {
             let Some(unread) = Unread::of(partition) else { continue };
-            partition.lag_time = match self.record_times.get(&unread) {
-                Some((Some(time), _)) => Some(LagTime { ms: (now - time).max(0), source: LagSource::Record }),
-                Some((None, end)) if *end == partition.end => Some(LagTime { ms: 0, source: LagSource::Record }),
-                _ => self
-                    .arrivals
-                    .get(&unread.topic)
-                    .and_then(|partitions| partitions.get(&unread.partition)?.age(unread.offset, now, partition.end?)),
-            };
+            let arrivals = self.arrivals.get(&unread.topic).and_then(|partitions| partitions.get(&unread.partition));
+            let count = self
+                .counts
+                .get(&unread)
+                .filter(|count| count.end <= partition.end && now - count.time < COUNT_LIFETIME_MS);
+            let skipped = count.filter(|count| count.records.first.is_none()).map_or(0, |count| count.records.skipped);
+            partition.lag_time =
+                arrivals.and_then(|arrivals| arrivals.age(unread.offset + skipped, now, partition.end?));
+            let Some(count) = count else { continue };
+            let is_current = count.end == partition.end;
+            partition.set_count(UnreadRecords { is_exact: count.records.is_exact && is_current, ..count.records }, now);
+            if is_current {
+                counted.insert(unread);
+            }
         }
+        counted
     }
 
-    /// Keeps the timestamps that were read for these groups, and moves the start of their lag back to the first sample
-    /// that had it.
-    pub(super) fn complete(&mut self, groups: &mut [Group], times: &RecordTimes) {
+    /// Keeps the counts that were made for these groups, and moves the start of their lag back to the first sample that
+    /// had it.
+    pub(super) fn complete(&mut self, groups: &mut [Group], counts: &UnreadCounts, now: i64) {
         for group in groups {
             let topics = self.groups.get(&group.name);
-            for partition in &group.partitions {
-                if let Some((unread, time)) = Unread::of(partition).and_then(|unread| times.get_key_value(&unread))
-                    && self.record_times.len() < MAX_RECORD_TIMES
+            for partition in &mut group.partitions {
+                if let Some((unread, records)) = Unread::of(partition).and_then(|unread| counts.get_key_value(&unread))
+                    && (self.counts.len() < MAX_COUNTS || self.counts.contains_key(unread))
                 {
-                    self.record_times.insert(unread.clone(), (*time, partition.end));
+                    self.counts.insert(unread.clone(), Count { records: *records, end: partition.end, time: now });
                 }
-                if partition.lag_time.is_some_and(|time| time.ms >= LAGGING_MS) {
+                if partition.is_lagging() {
+                    let stalled = topics.and_then(|topics| topics.get(&partition.topic)?.stalled_since(partition));
+                    partition.stalled_ms = stalled.map(|since| now - since);
                     let earlier = topics.and_then(|topics| topics.get(&partition.topic)?.since);
                     group.lags_since = group.lags_since.into_iter().chain(earlier).min_by_key(|since| since.timestamp);
                 }
@@ -143,7 +166,7 @@ impl Lags {
             }
         }
         let unread: HashSet<Unread> = partitions().filter_map(Unread::of).collect();
-        self.record_times.retain(|known, _| unread.contains(known));
+        self.counts.retain(|known, _| unread.contains(known));
     }
 
     /// The lag of a group in those topics that its partitions name. `None` if the group has no history.
@@ -156,31 +179,41 @@ impl Lags {
         }))
     }
 
-    /// Group, topic and start of a lasting lag, for each group and topic of the last sample.
-    pub(super) fn current(&self) -> impl Iterator<Item = (&str, &str, Option<Since>)> {
+    /// Each group and topic of the last sample.
+    pub(super) fn current(&self) -> impl Iterator<Item = (&str, &str, &TopicLag)> {
         self.groups.iter().flat_map(|(group, topics)| {
             let current = topics.iter().filter(|(_, lag)| lag.seen == self.time);
-            current.map(|(topic, lag)| (group.as_str(), topic.as_str(), lag.since))
+            current.map(|(topic, lag)| (group.as_str(), topic.as_str(), lag))
         })
     }
 }
 
 impl TopicLag {
+    fn stalled_since(&self, partition: &PartitionLag) -> Option<i64> {
+        let (index, committed, since) = self.slowest?;
+        ((index, committed) == (partition.partition, partition.committed)).then_some(since)
+    }
+
     fn add(&mut self, now: i64, partitions: &[PartitionLag]) {
-        self.seen = now;
-        // A sum without some of the partitions would look like progress.
-        if let Some(records) = partitions.iter().map(|partition| partition.lag).sum::<Option<i64>>() {
+        (self.seen, self.last) = (now, TotalLag::of(partitions));
+        let slowest = partitions.iter().filter(|one| one.lag > Some(0)).max_by_key(|one| one.lag_time);
+        self.slowest = slowest.map(|one| (one.partition, one.committed, self.stalled_since(one).unwrap_or(now)));
+        // A sum without the partitions of a silent leader would look like progress.
+        let has_ends = partitions.iter().all(|partition| partition.end.is_some());
+        if let Some(records) = self.last.records().filter(|_| has_ends) {
             self.records.add(now, records as f64);
         }
-        let is_complete = partitions.iter().all(|partition| partition.lag_time.is_some());
-        match partitions.iter().filter_map(|partition| partition.lag_time).max() {
+        let is_complete = has_ends && partitions.iter().all(|one| one.lag.is_none() || one.lag_time.is_some());
+        match self.last.time() {
             Some(time) if time.ms >= LAGGING_MS => {
                 self.milliseconds.add(now, time.ms as f64);
                 let or_earlier = time.source == LagSource::LowerBound;
                 self.since.get_or_insert(Since { timestamp: now - time.ms, or_earlier });
             }
-            Some(time) if is_complete => {
-                self.milliseconds.add(now, time.ms as f64);
+            time if is_complete => {
+                if let Some(time) = time {
+                    self.milliseconds.add(now, time.ms as f64);
+                }
                 self.since = None;
             }
             _ => {}

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Successive samples, and what visitors get from them.
 
-use odradek_admin::overview::{Broker, BrokerTopic, LagTime, NewReplica, PartitionEnd, Problem, RecordTimes, Unread};
+use odradek_admin::overview::{
+    Broker, BrokerTopic, LagTime, NewReplica, PartitionEnd, Problem, UnreadCounts, UnreadRecords,
+};
 
 use super::*;
 
@@ -16,6 +18,7 @@ fn group(name: &str, positions: &[(&str, Offset, Offset)]) -> Group {
         end: Some(end),
         lag: Some(end - committed),
         lag_time: (end == committed).then_some(LagTime { ms: 0, source: LagSource::Record }),
+        ..PartitionLag::default()
     };
     Group { name: name.to_owned(), partitions: positions.iter().map(partition).collect(), ..Group::default() }
 }
@@ -27,7 +30,7 @@ fn measure(history: &History, now: i64, mut groups: Vec<Group>) -> Vec<Group> {
     for group in &mut groups {
         group.add_up(now);
     }
-    lags.complete(&mut groups, &RecordTimes::new());
+    lags.complete(&mut groups, &UnreadCounts::new(), now);
     groups
 }
 
@@ -52,7 +55,8 @@ fn a_slow_group_lags_since_it_last_kept_up() {
     assert!((found.lag_time.unwrap().ms - 20 * INTERVAL_MS).abs() < 1000, "{:?}", found.lag_time);
     let since = found.lags_since.unwrap();
     assert!((10..=13).contains(&((since.timestamp - START) / INTERVAL_MS)) && !since.or_earlier, "{since:?}");
-    assert_eq!(history.lagging_in(&names(&["orders"])), [("billing".to_owned(), since)]);
+    assert_eq!(history.lagging_in(&names(&["orders"]))[0].1, since);
+    assert_eq!(found.partitions[0].stalled_ms, None);
     add_groups(&history, 51, vec![group("billing", &[("orders", 15_300, 15_300)])]);
     assert_eq!(history.lagging_in(&names(&["orders"])), []);
 }
@@ -66,6 +70,7 @@ fn a_lag_from_before_the_first_sample_is_a_lower_bound_also_after_the_coordinato
     }
     let found = measure(&history, START + 3 * INTERVAL_MS, stopped()).remove(0);
     assert_eq!(found.lags_since, Some(Since { timestamp: START, or_earlier: true }));
+    assert_eq!(found.partitions[0].stalled_ms, Some(3 * INTERVAL_MS));
 }
 
 #[test]
@@ -73,7 +78,9 @@ fn a_marker_is_no_lag_until_a_record_follows_it() {
     let history = History::default();
     let with_end = |end| vec![group("billing", &[("orders", 5, end)])];
     let unread = Unread { topic: "orders".to_owned(), partition: 0, offset: 5 };
-    history.samples().lags.complete(&mut with_end(6), &RecordTimes::from([(unread, None)]));
+    let marker = UnreadRecords { skipped: 1, is_exact: true, first: None };
+    history.samples().lags.complete(&mut with_end(6), &UnreadCounts::from([(unread, marker)]), START);
+    assert_eq!([6, 7].map(|end| measure(&history, START, with_end(end))[0].lag), [Some(0), Some(1)]);
     assert_eq!(measure(&history, START, with_end(6))[0].lag_time.map(|time| time.ms), Some(0));
     assert_eq!(measure(&history, START, with_end(7))[0].lag_time, None);
 }
