@@ -11,7 +11,7 @@ use odradek_model::Principal;
 use serde_json::json;
 
 use crate::connection::ClusterOptions;
-use crate::output::{self, Output, count, escaped, joined};
+use crate::output::{self, Output, count, joined};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -232,13 +232,13 @@ fn print_change(output: Output, acls: &[Acl], verb: &str, dry_run: bool) -> anyh
 fn table(acls: &[Acl]) -> String {
     let rows = acls.iter().map(|acl| {
         [
-            escaped(&acl.principal),
+            acl.principal.clone(),
             acl.permission.to_string(),
             acl.operation.to_string(),
             acl.resource_type.to_string(),
-            escaped(&acl.resource_name),
+            acl.resource_name.clone(),
             acl.pattern_type.to_string(),
-            escaped(&acl.host),
+            acl.host.clone(),
         ]
     });
     output::table(["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"], rows)
@@ -247,11 +247,11 @@ fn table(acls: &[Acl]) -> String {
 fn access_table(entries: &[Access]) -> String {
     let rows = entries.iter().map(|access| {
         [
-            escaped(&access.principal),
+            access.principal.clone(),
             access.resource_type.to_string(),
-            escaped(&access.resource_name),
+            access.resource_name.clone(),
             access.pattern_type.to_string(),
-            escaped(&access.host),
+            access.host.clone(),
             joined(&access.allowed),
             joined(&access.denied),
         ]

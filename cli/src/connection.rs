@@ -4,11 +4,12 @@ mod command_config;
 mod files;
 mod jaas;
 mod login;
+mod profile;
 mod properties;
 mod stores;
 
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use clap::Args;
 use odradek_client::{Client, ClientConfig};
 use tokio::sync::watch;
 
+use crate::output::UsageError;
 use command_config::CommandConfig;
 pub(crate) use stores::system_tls;
 
@@ -24,6 +26,9 @@ pub(crate) use stores::system_tls;
 pub(crate) const BOOTSTRAP_VARIABLE: &str = "ODRADEK_BOOTSTRAP_SERVER";
 /// Environment variable with the file of `--command-config`. `odradek dev --exec` sets it if its clients need one.
 pub(crate) const CONFIG_VARIABLE: &str = "ODRADEK_COMMAND_CONFIG";
+/// Environment variable with the name of a profile. `odradek dev --exec` removes it for its command.
+pub(crate) const PROFILE_VARIABLE: &str = "ODRADEK_PROFILE";
+const HELP_HEADING: &str = "Connection";
 /// Kafka's port, if the user names none.
 const DEFAULT_PORT: u16 = 9092;
 /// How often a console looks for changed files. The kubelet takes about a minute to update a mounted Secret.
@@ -34,7 +39,10 @@ pub(crate) struct ClusterOptions {
     /// Address of a broker; several are tried in this order. The other brokers of the cluster are found by themselves.
     /// By default bootstrap.servers of --command-config, or 127.0.0.1:9092.
     #[arg(
+        short = 'b',
         long,
+        visible_alias = "brokers",
+        help_heading = HELP_HEADING,
         value_name = "HOST:PORT,...",
         env = BOOTSTRAP_VARIABLE,
         value_delimiter = ',',
@@ -45,7 +53,12 @@ pub(crate) struct ClusterOptions {
     /// File with the addresses, TLS and SASL settings of Kafka's Java client, such as the client.properties in the
     /// Secret of a User.
     #[arg(long, value_name = "FILE", value_hint = clap::ValueHint::FilePath, env = CONFIG_VARIABLE, global = true)]
+    #[arg(help_heading = HELP_HEADING)]
     command_config: Option<OsString>,
+    /// Use ~/.config/odradek/profiles/NAME.properties as the file of --command-config.
+    #[arg(long, value_name = "NAME", value_parser = profile::find, env = PROFILE_VARIABLE, global = true)]
+    #[arg(help_heading = HELP_HEADING)]
+    profile: Option<PathBuf>,
     /// The file is read once, since it may be a pipe.
     #[arg(skip)]
     file: OnceLock<CommandConfig>,
@@ -82,17 +95,40 @@ impl ClusterOptions {
         arguments
     }
 
-    /// The file of `--command-config`. An empty variable counts as not set.
+    /// The file of `--command-config` or of the profile. An empty variable counts as not set.
     pub(crate) fn path(&self) -> Option<&Path> {
-        self.command_config.as_deref().filter(|path| !path.is_empty()).map(Path::new)
+        self.command_config.as_deref().filter(|path| !path.is_empty()).map(Path::new).or(self.profile.as_deref())
     }
 
     fn file(&self) -> Result<Option<&CommandConfig>> {
+        // A forgotten variable must not send a command, or the profile's password, to another cluster.
+        if self.profile.is_some() && (!self.bootstrap_server.is_empty() || self.path() != self.profile.as_deref()) {
+            let message = format!(
+                "a profile cannot be combined with --bootstrap-server or --command-config; also check {PROFILE_VARIABLE}, \
+                 {BOOTSTRAP_VARIABLE} and {CONFIG_VARIABLE}"
+            );
+            return Err(UsageError(message).into());
+        }
         if let (Some(path), None) = (self.path(), self.file.get()) {
             let _ = self.file.set(CommandConfig::read(path)?);
         }
         Ok(self.file.get())
     }
+}
+
+/// Moves the name of the command before connection options that precede it. They cannot be options of the whole
+/// program: `dev` has its own `--brokers`, and the commands for Kubernetes have none of them.
+pub(crate) fn command_first(mut words: Vec<OsString>) -> Vec<OsString> {
+    const OPTIONS: [&str; 5] = ["-b", "--bootstrap-server", "--brokers", "--command-config", "--profile"];
+    let mut index = 1;
+    while let Some(word) = words.get(index).and_then(|word| word.to_str()) {
+        if !OPTIONS.iter().any(|option| word.starts_with(option)) {
+            words[1..=index].rotate_right(1);
+            break;
+        }
+        index += if OPTIONS.contains(&word) { 2 } else { 1 };
+    }
+    words
 }
 
 /// Reads a file as that of `--command-config`.

@@ -32,7 +32,7 @@ Examples:
   With TLS and an account, and with the forms that change the cluster:
     odradek console --command-config client.properties --allow-changes
 
-  Also show the conditions of a Cluster, and which topics and users belong to resources; needs kubectl:
+  Also show a Cluster's conditions, and which topics and users belong to resources; needs kubectl:
     odradek console --command-config client.properties --cluster orders --namespace shop
 
   For a team, behind a proxy that ends TLS; each visitor logs in with an account of the cluster:

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek consume`: reads the records of a topic, alone or as a member of a group.
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, BufWriter, Write as _};
+use std::io::{self, BufWriter, IsTerminal as _, Write as _};
 use std::ops::ControlFlow;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -9,22 +9,28 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use odradek_admin::records::{Filter, TopicMask};
 use odradek_client::{
-    Client, ConsumedRecord, Consumer, HEARTBEAT_INTERVAL, Isolation, Membership, Position, must_rejoin,
+    Client, ConsumedRecord, Consumer, HEARTBEAT_INTERVAL, Isolation, Membership, Position, Subject, must_rejoin,
 };
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_runtime::signals::StopSignals;
+use odradek_wire::ErrorCode;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
 use crate::connection::ClusterOptions;
-use crate::output::{self, ClosedOutput, Output, check_output};
+use crate::next_steps::suggest_name;
+use crate::output::{self, ClosedOutput, Output, UsageError, check_output};
 use odradek_admin::position;
 
 mod format;
 
-use format::RecordFormat;
+use format::{PLACEHOLDERS, RecordFormat};
 
 /// How long the command takes at most to commit offsets and to leave the group when it ends.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a partition may lack a leader at the start, and how often that is checked. The consumer has the same times for
+/// a partition that loses its leader later.
+const LEADER_TIMEOUT: Duration = Duration::from_mins(1);
+const LEADER_INTERVAL: Duration = Duration::from_millis(500);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -37,6 +43,9 @@ Examples:
 
   Keys, headers, offsets and timestamps, one JSON object per line:
     odradek consume orders -o json --from 15m | jq .key
+
+  The hour before the last one, in a format of your own:
+    odradek consume orders --from 2h --until 1h --format '%d %p:%o %k %v\\n'
 
   Only records that match all terms:
     odradek consume orders --exit-at-end --filter 'key:alice value.total>100 -test'
@@ -61,7 +70,7 @@ Terms of a filter:
 /// Records of a partition are printed in their order; there is no order between partitions. Records in transactions are
 /// printed once these are committed; `--isolation read_uncommitted` prints all records at once.
 #[derive(Debug, Args)]
-#[command(after_help = format!("{EXAMPLES}\n{FILTERS}\n{}", position::FORMS))]
+#[command(after_help = format!("{EXAMPLES}\n{FILTERS}\n{PLACEHOLDERS}\n{}", position::FORMS))]
 pub(crate) struct Arguments {
     /// Name of the topic.
     #[arg(value_parser = TopicName::new)]
@@ -69,6 +78,9 @@ pub(crate) struct Arguments {
     /// Position of the first record. In a group only for partitions without a committed offset.
     #[arg(short, long, value_name = "POSITION", default_value = "beginning", allow_hyphen_values = true, value_parser = position::parse)]
     from: Position,
+    /// End before this position, or at the records that exist now if they end earlier.
+    #[arg(short, long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position::parse)]
+    until: Option<Position>,
     /// Read only this partition; may be repeated.
     #[arg(short, long = "partition", value_name = "N", value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "group")]
     partitions: Vec<i32>,
@@ -91,6 +103,9 @@ pub(crate) struct Arguments {
     /// Print the key and this text before each value.
     #[arg(long, value_name = "TEXT", conflicts_with = "output")]
     key_separator: Option<String>,
+    /// Print each record as this text with placeholders. As in kcat, no line end is added.
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["output", "key_separator"])]
+    format: Option<RecordFormat>,
     #[command(flatten)]
     cluster: ClusterOptions,
     /// Output format: only the values, or one JSON object per record.
@@ -116,15 +131,20 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let mut reader = Reader {
         topic: arguments.topic.clone(),
         from: arguments.from,
-        exit_at_end: arguments.exit_at_end,
+        until: arguments.until.or(arguments.exit_at_end.then_some(Position::End)),
         left: arguments.max_messages,
         filter: arguments.filter.unwrap_or_default(),
         format: match arguments.output {
-            Output::Text => RecordFormat::Text { key_separator: arguments.key_separator },
+            Output::Text => arguments.format.unwrap_or_else(|| RecordFormat::lines(arguments.key_separator.as_deref())),
             Output::Json => RecordFormat::Json,
         },
         consumer: Consumer::new(BTreeMap::new()),
         committed: BTreeMap::new(),
+        ends: BTreeMap::new(),
+        finished: BTreeMap::new(),
+        waiting: BTreeSet::new(),
+        started: Instant::now(),
+        checked: Instant::now(),
     };
     let mut membership = arguments.group.map(|group| Membership::new(group, vec![arguments.topic]));
     let outcome = tokio::select! {
@@ -145,7 +165,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         }
     }
     match outcome {
-        Err(error) if !error.is::<ClosedOutput>() => Err(error),
+        Err(error) if !error.is::<ClosedOutput>() => suggest_name(&mut client, Err(error)).await,
         _ => Ok(ExitCode::SUCCESS),
     }
 }
@@ -154,7 +174,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 struct Reader {
     topic: TopicName,
     from: Position,
-    exit_at_end: bool,
+    until: Option<Position>,
     /// Number of records that are still to be printed.
     left: Option<u64>,
     filter: Filter,
@@ -162,6 +182,14 @@ struct Reader {
     consumer: Consumer,
     /// Offsets that the group has.
     committed: BTreeMap<TopicPartition, Offset>,
+    /// The offsets of `until`.
+    ends: BTreeMap<TopicPartition, Offset>,
+    /// The positions of the partitions that have reached their end, and are no longer fetched.
+    finished: BTreeMap<TopicPartition, Offset>,
+    /// Partitions that have had no leader from `started` to `checked`.
+    waiting: BTreeSet<TopicPartition>,
+    started: Instant,
+    checked: Instant,
 }
 
 impl Reader {
@@ -172,15 +200,15 @@ impl Reader {
         partitions: &[i32],
     ) -> anyhow::Result<()> {
         // Also finds a wrong name before a group is joined.
-        let all = client.leaders(std::slice::from_ref(&self.topic)).await?;
+        let all = self.partitions(client).await?;
         if let Some(membership) = membership {
             return self.read_as_member(client, membership).await;
         }
         let name = |index: &i32| TopicPartition { topic: self.topic.clone(), partition: *index };
         let partitions: BTreeSet<_> =
             if partitions.is_empty() { all.into_keys().collect() } else { partitions.iter().map(name).collect() };
-        let ends = self.start(client, partitions, BTreeMap::new()).await?;
-        while !self.is_done(ends.as_ref()) {
+        self.start(client, partitions, BTreeMap::new()).await?;
+        while !self.is_done() {
             self.print_next(client).await?;
         }
         Ok(())
@@ -192,11 +220,11 @@ impl Reader {
             let partitions: BTreeSet<_> = membership.join(client).await?.into_iter().collect();
             let mut committed = client.committed_offsets(membership.group()).await?;
             committed.retain(|partition, _| partitions.contains(partition));
-            let ends = self.start(client, partitions, committed).await?;
+            self.start(client, partitions, committed).await?;
             let mut heartbeats = interval_at(Instant::now() + HEARTBEAT_INTERVAL, HEARTBEAT_INTERVAL);
             heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
-                if self.is_done(ends.as_ref()) {
+                if self.is_done() {
                     return Ok(());
                 }
                 let printed = tokio::select! {
@@ -222,37 +250,92 @@ impl Reader {
         }
     }
 
-    /// Starts to read partitions, at the committed offsets if there are any. Returns the current ends if the command
-    /// ends there.
+    /// The partitions of the topic, each with whether it has a leader.
+    async fn partitions(&self, client: &mut Client) -> anyhow::Result<BTreeMap<TopicPartition, bool>> {
+        let topics = client.topics(Some(std::slice::from_ref(&self.topic))).await?;
+        let name = |partition| TopicPartition { topic: self.topic.clone(), partition };
+        Ok(topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|one| (name(one.partition_index), one.leader_id >= 0))
+            .collect())
+    }
+
+    /// Starts to read partitions, at the committed offsets if there are any.
     async fn start(
         &mut self,
         client: &mut Client,
         partitions: BTreeSet<TopicPartition>,
         committed: BTreeMap<TopicPartition, Offset>,
-    ) -> anyhow::Result<Option<BTreeMap<TopicPartition, Offset>>> {
-        let ends = if self.exit_at_end { Some(client.offsets(&partitions, Position::End).await?) } else { None };
-        let fresh = partitions.into_iter().filter(|partition| !committed.contains_key(partition)).collect();
-        let mut positions = client.offsets(&fresh, self.from).await?;
-        positions.extend(committed.clone());
-        self.consumer = Consumer::new(positions);
-        self.committed = committed;
-        Ok(ends)
+    ) -> anyhow::Result<()> {
+        self.consumer = Consumer::new(BTreeMap::new());
+        self.finished.clear();
+        (self.committed, self.waiting, self.started) = (committed, partitions, Instant::now());
+        self.start_waiting(client).await?;
+        for partition in &self.waiting {
+            output::note(&format!("odradek: partition {partition} has no leader; its records follow when it has one"));
+        }
+        Ok(())
     }
 
-    fn is_done(&self, ends: Option<&BTreeMap<TopicPartition, Offset>>) -> bool {
-        let at_end = |(partition, position): (&TopicPartition, &Offset)| {
-            ends.is_some_and(|ends| ends.get(partition).is_none_or(|end| position >= end))
-        };
-        self.left == Some(0) || (ends.is_some() && self.consumer.positions().iter().all(at_end))
+    /// Starts to read the waiting partitions that have a leader. Can be cancelled.
+    async fn start_waiting(&mut self, client: &mut Client) -> anyhow::Result<()> {
+        let has_leader = self.partitions(client).await?;
+        let (waiting, led): (BTreeSet<_>, BTreeSet<_>) =
+            self.waiting.iter().cloned().partition(|one| has_leader.get(one) == Some(&false));
+        if let Some(partition) = waiting.first().filter(|_| self.started.elapsed() > LEADER_TIMEOUT) {
+            let (subject, code) = (Subject::Partition(partition.clone()), ErrorCode::LeaderNotAvailable.code());
+            return Err(odradek_client::Error::Refused { subject, code, message: None }.into());
+        }
+        self.checked = Instant::now();
+        if led.is_empty() {
+            return Ok(());
+        }
+        let fresh = led.iter().filter(|partition| !self.committed.contains_key(partition)).cloned().collect();
+        let mut positions = client.offsets(&fresh, self.from).await?;
+        if led.len() == fresh.len() && waiting.is_empty() {
+            let known = positions.values().chain(self.consumer.positions().values()).chain(self.finished.values());
+            position::check_offset(self.from, known).map_err(UsageError)?;
+        }
+        if let Some(until) = self.until {
+            self.ends.extend(client.offsets(&led, until).await?);
+        }
+        positions.extend(self.committed.clone().into_iter().filter(|(partition, _)| led.contains(partition)));
+        positions.extend(self.consumer.positions().clone());
+        self.consumer.assign(positions.clone());
+        self.waiting = waiting;
+        self.advance(positions);
+        Ok(())
+    }
+
+    fn advance(&mut self, positions: impl IntoIterator<Item = (TopicPartition, Offset)>) {
+        for (partition, offset) in positions {
+            if self.ends.get(&partition).is_some_and(|end| offset >= *end) {
+                self.consumer.remove(&partition);
+                self.finished.insert(partition, offset);
+            } else {
+                self.consumer.advance(&partition, offset);
+            }
+        }
+    }
+
+    fn is_done(&self) -> bool {
+        self.left == Some(0)
+            || (self.until.is_some() && self.consumer.positions().is_empty() && self.waiting.is_empty())
     }
 
     /// Prints the records of the next response.
     async fn print_next(&mut self, client: &mut Client) -> anyhow::Result<()> {
+        if !self.waiting.is_empty() && self.checked.elapsed() >= LEADER_INTERVAL {
+            return self.start_waiting(client).await;
+        }
         let fetched = self.consumer.next(client).await?;
         for skipped in self.consumer.take_skipped() {
             let (partition, from, to) = (skipped.partition, skipped.from, skipped.to);
             writeln!(io::stderr(), "odradek: partition {partition} has no offset {from} any more, continuing at {to}")?;
+            self.advance([(partition, to)]);
         }
+        let is_terminal = io::stdout().is_terminal();
         let mut out = BufWriter::new(io::stdout().lock());
         let (format, left, no_mask) = (&self.format, &mut self.left, TopicMask::default());
         let mut positions = Vec::new();
@@ -260,12 +343,16 @@ impl Reader {
             if *left == Some(0) {
                 break;
             }
+            let end = self.ends.get(&fetched.partition).copied().unwrap_or(Offset::MAX);
             let next = fetched.for_each(|record: ConsumedRecord<'_>| {
+                if record.offset >= end {
+                    return Ok(ControlFlow::Break(()));
+                }
                 let record = no_mask.apply(record);
                 if !self.filter.matches(&record) {
                     return Ok(ControlFlow::Continue(()));
                 }
-                check_output(format.write(&mut out, &fetched.partition, &record))?;
+                check_output(format.write(&mut out, is_terminal, &fetched.partition, &record))?;
                 if let Some(left) = left.as_mut() {
                     *left -= 1;
                 }
@@ -275,19 +362,18 @@ impl Reader {
                     ControlFlow::Continue(())
                 })
             })?;
-            positions.push((fetched.partition, next));
+            positions.push((fetched.partition, next.min(end)));
         }
         check_output(out.flush())?;
         // Only now: the offsets of these records may be committed.
-        for (partition, next) in positions {
-            self.consumer.advance(&partition, next);
-        }
+        self.advance(positions);
         Ok(())
     }
 
     /// Commits the offsets that have changed.
     async fn commit(&mut self, client: &mut Client, membership: &mut Membership) -> Result<(), odradek_client::Error> {
         let mut changed = self.consumer.positions().clone();
+        changed.extend(self.finished.clone());
         changed.retain(|partition, offset| self.committed.get(partition) != Some(offset));
         if !changed.is_empty() {
             membership.commit(client, &changed).await?;

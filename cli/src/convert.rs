@@ -16,7 +16,8 @@ use crate::output::{self, ClosedOutput, UsageError, count};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Each field that is lost gets a line on the standard error. The exit code is 1 if a loss concerns security.
+Each field that is lost gets a line on the standard error.
+The exit code is 1 if a loss concerns security.
 
 Examples:
   odradek convert strimzi/ --namespace events > odradek.yaml

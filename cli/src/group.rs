@@ -15,7 +15,8 @@ use odradek_model::TopicName;
 use serde_json::json;
 
 use crate::connection::ClusterOptions;
-use crate::output::{self, Output, count, or_dash};
+use crate::next_steps::suggest_name;
+use crate::output::{self, Output, count, escaped, or_dash};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -61,6 +62,7 @@ pub(crate) struct Arguments {
 enum Command {
     /// List all groups with their states and coordinators.
     #[command(after_help = "Example:\n  odradek group list --output json")]
+    #[command(alias = "ls")]
     List,
     /// Show how far all groups are behind, in records and in time.
     #[command(after_help = "Examples:\n  odradek group lag\n  odradek group lag --topic orders --output json")]
@@ -110,6 +112,9 @@ struct Reset {
     /// Only print the new offsets.
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask for a confirmation if the group skips records.
+    #[arg(short, long)]
+    yes: bool,
 }
 
 fn check_position(text: &str) -> Result<String, String> {
@@ -118,15 +123,19 @@ fn check_position(text: &str) -> Result<String, String> {
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let mut client = arguments.cluster.connect().await?;
-    let output = arguments.output;
-    match arguments.command {
-        Command::List => list(&mut client, output).await?,
-        Command::Lag { topic } => lag::run(&mut client, output, topic.as_ref()).await?,
+    let outcome = execute(&mut client, arguments.output, arguments.command).await;
+    suggest_name(&mut client, outcome).await
+}
+
+async fn execute(client: &mut Client, output: Output, command: Command) -> anyhow::Result<ExitCode> {
+    match command {
+        Command::List => list(client, output).await?,
+        Command::Lag { topic } => lag::run(client, output, topic.as_ref()).await?,
         Command::Describe { group } => {
-            output::print_result(output, &group::describe(&mut client, &group).await?, description)?;
+            output::print_result(output, &group::describe(client, &group).await?, description)?;
         }
-        Command::Reset(reset) => self::reset(&mut client, output, reset).await?,
-        Command::Delete { groups, yes } => delete(&mut client, output, &groups, yes).await?,
+        Command::Reset(reset) => self::reset(client, output, reset).await?,
+        Command::Delete { groups, yes } => delete(client, output, &groups, yes).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -142,17 +151,21 @@ async fn list(client: &mut Client, output: Output) -> anyhow::Result<()> {
 }
 
 fn description(group: &DescribedGroup) -> String {
-    let DescribedGroup { name, state, coordinator, members, partitions } = group;
+    let DescribedGroup { name, state, coordinator, members, partitions, verdicts, missing } = group;
+    let (name, state) = (escaped(name), escaped(state));
     let members = count(members.len(), "member");
     let mut text = format!("group {name}: {state}, {members}, coordinated by broker {coordinator}\n");
+    for verdict in verdicts {
+        let _ = writeln!(text, "\n{}\n  {}", escaped(&verdict.summary), verdict.explanation);
+    }
     if !partitions.is_empty() {
         let rows = partitions.iter().map(|row| {
             [
                 row.topic.clone(),
                 row.partition.to_string(),
                 or_dash(row.committed),
-                row.end.to_string(),
-                or_dash(row.lag),
+                or_dash(row.end),
+                lag::records(row.lag, row.lag_accuracy),
                 or_dash(row.client.as_ref()),
                 or_dash(row.host.as_ref()),
             ]
@@ -160,32 +173,34 @@ fn description(group: &DescribedGroup) -> String {
         let header = ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "CLIENT", "HOST"];
         let _ = write!(text, "\n{}", output::table(header, rows));
     }
-    text
+    text + &output::notes(missing)
 }
 
 async fn reset(client: &mut Client, output: Output, arguments: Reset) -> anyhow::Result<()> {
-    let Reset { group, topics, to, shift, offsets, dry_run } = arguments;
+    let Reset { group, topics, to, shift, offsets, dry_run, yes } = arguments;
     let target = to.map(Target::To).or(shift.map(Target::Shift)).unwrap_or(Target::Offsets(offsets));
     let plan = reset::plan(client, &ResetRequest { group, topics, target }).await?;
+    let rows = plan.partitions.iter();
+    let rows =
+        rows.map(|row| [row.topic.clone(), row.partition.to_string(), or_dash(row.before), row.after.to_string()]);
+    let table = output::table(["TOPIC", "PARTITION", "BEFORE", "AFTER"], rows);
+    let warnings: Vec<String> = plan.adjustment.clone().into_iter().chain(plan.warning()).collect();
     if !dry_run {
+        let question = format!("{} Reset the offsets?", warnings.join(" "));
+        output::confirm_plan(&table, &question, yes || plan.warning().is_none())?;
         reset::execute(client, &plan).await?;
     }
-    let result = json!({"name": plan.group, "changed": !dry_run, "partitions": plan.partitions});
-    output::print_result(output, &result, |_| {
-        let rows = plan.partitions.iter();
-        let rows =
-            rows.map(|row| [row.topic.clone(), row.partition.to_string(), or_dash(row.before), row.after.to_string()]);
-        let end = if dry_run { "\nnothing was changed (--dry-run)\n" } else { "" };
-        output::table(["TOPIC", "PARTITION", "BEFORE", "AFTER"], rows) + end
-    })?;
+    let result = json!({"name": plan.group, "changed": !dry_run, "partitions": plan.partitions, "warnings": warnings});
+    let end = if dry_run { "\nnothing was changed (--dry-run)\n" } else { "" };
+    output::print_result(output, &result, |_| table + &output::notes(&warnings) + end)?;
     // Hints for people. Scripts have the old offsets in the output.
     let mut hints = std::io::stderr();
     if output == Output::Text && hints.is_terminal() {
         if let Some(undo) = plan.undo_command().filter(|_| !dry_run) {
-            writeln!(hints, "\nto take it back, with the same options for the connection:\n  {undo}")?;
+            writeln!(hints, "\nto undo it, with the same options for the connection:\n  {undo}")?;
         }
         for member in plan.members.iter().filter(|_| dry_run) {
-            writeln!(hints, "member {} on {} must stop first", output::escaped(&member.client), member.host)?;
+            writeln!(hints, "member {} on {} must stop first", escaped(&member.client), escaped(&member.host))?;
         }
     }
     Ok(())
@@ -197,7 +212,7 @@ async fn delete(client: &mut Client, output: Output, groups: &[String], yes: boo
     for group in groups {
         group::delete(client, group).await?;
         if output == Output::Text {
-            output::print(&format!("deleted group {group}\n"))?;
+            output::print(&format!("deleted group {}\n", escaped(group)))?;
         }
     }
     if output == Output::Json {

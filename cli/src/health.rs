@@ -4,17 +4,18 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use clap::Args;
-use odradek_admin::overview::{BrokerState, Health, Survey};
+use odradek_admin::overview::{BrokerState, Health, ProblemKind, Survey};
+use odradek_admin::position::now_ms;
 
 use crate::connection::ClusterOptions;
-use crate::output::{self, Output, count};
+use crate::output::{self, Output, count, escaped};
 
 const EXAMPLES: &str = "\
 Examples:
   odradek health
+  odradek health --output json
 
-  The exit code says only whether the cluster could be asked. To fail if there is a problem, with jq:
-    odradek health --output json | jq -e '.problems == []'";
+The exit code is 1 if there is a problem. A nearly full volume is only a warning.";
 
 /// Show whether all partitions are available, and otherwise what is wrong.
 #[derive(Debug, Args)]
@@ -29,8 +30,17 @@ pub(crate) struct Arguments {
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let mut client = arguments.cluster.connect().await?;
-    output::print_result(arguments.output, &Survey::new(&mut client).health().await?, text)?;
-    Ok(ExitCode::SUCCESS)
+    let (mut survey, now) = (Survey::new(&mut client), now_ms());
+    let health = survey.health().await?;
+    output::print_result(arguments.output, &health, text)?;
+    if arguments.output == Output::Text
+        && let Some(oldest) = survey.long_transactions(None, now).await.first()
+    {
+        output::print(&format!("\n{}\n  {}\n", escaped(&oldest.summary(now)), escaped(&oldest.next_step())))?;
+    }
+    // The health check of a container must not fail because the laptop's disk is 90% full.
+    let is_healthy = health.problems.iter().all(|problem| problem.kind == ProblemKind::VolumeNearlyFull);
+    Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn text(health: &Health) -> String {

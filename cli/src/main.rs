@@ -15,6 +15,7 @@ mod copy;
 mod dev;
 mod group;
 mod health;
+mod help;
 mod kubectl;
 mod manifest_files;
 mod next_steps;
@@ -43,7 +44,7 @@ const USAGE: u8 = 2;
 
 /// Kafka-compatible streaming for Kubernetes.
 #[derive(Debug, Parser)]
-#[command(name = "odradek", version, about, max_term_width = 100)]
+#[command(name = "odradek", version, about)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -58,8 +59,10 @@ enum Command {
     /// List and describe brokers.
     Broker(broker::Arguments),
     /// List, describe, create, change and delete topics.
+    #[command(alias = "topics")]
     Topic(topic::Arguments),
     /// List, describe, reset and delete consumer groups.
+    #[command(alias = "groups")]
     Group(group::Arguments),
     /// List, describe and abort transactions.
     Transaction(transaction::Arguments),
@@ -116,8 +119,9 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 
 /// Parses the command line. Ends the process after `--help`, or with wrong arguments.
 fn parse() -> Arguments {
-    let mut command = plugin::adapt_help(Arguments::command());
-    let matches = command.get_matches_mut();
+    let mut command = help::arrange(plugin::adapt_help(Arguments::command()));
+    let words = connection::command_first(std::env::args_os().collect());
+    let matches = command.try_get_matches_from_mut(words).unwrap_or_else(|error| error.exit());
     Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 

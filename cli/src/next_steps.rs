@@ -1,7 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Error messages for users: the cause, and what to do next.
-use odradek_admin::explain;
-use odradek_client::Error;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use odradek_admin::{explain, group, topic};
+use odradek_client::{Client, Error, Subject};
+use odradek_wire::ErrorCode;
+use tokio::time::timeout;
+
+use crate::output::escaped;
+
+/// How long a suggestion may delay an error. Metadata for 100,000 partitions takes about 0.1 s.
+const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest name with a suggestion, that of a topic. A comparison takes quadratic time.
+const MAX_NAME_BYTES: usize = 249;
 
 /// One line for an error and its causes.
 pub(crate) fn message(error: &anyhow::Error) -> String {
@@ -9,5 +21,40 @@ pub(crate) fn message(error: &anyhow::Error) -> String {
         Some(error) => explain(error),
         None => cause.to_string(),
     };
-    error.chain().map(text).collect::<Vec<_>>().join(": ").replace('\n', " ")
+    escaped(&error.chain().map(text).collect::<Vec<_>>().join(": ").replace('\n', " "))
+}
+
+/// Replaces the error about an unknown topic or group if one with a similar name exists.
+pub(crate) async fn suggest_name<T>(client: &mut Client, outcome: anyhow::Result<T>) -> anyhow::Result<T> {
+    let Err(error) = outcome else { return outcome };
+    let suggestion = timeout(SUGGESTION_TIMEOUT, Box::pin(suggestion(client, &error))).await;
+    Err(suggestion.ok().flatten().unwrap_or(error))
+}
+
+async fn suggestion(client: &mut Client, error: &anyhow::Error) -> Option<anyhow::Error> {
+    let cause = match error.downcast_ref() {
+        Some(odradek_admin::Error::Client(cause)) => cause,
+        _ => error.downcast_ref::<Error>()?,
+    };
+    let Error::Refused { subject, .. } = cause else { return None };
+    let similar = match (subject, cause.code()?) {
+        (Subject::Topic(name), ErrorCode::UnknownTopicOrPartition) => {
+            most_similar(name, topic::list(client, true).await.ok()?.into_iter().map(|topic| topic.name))
+        }
+        (Subject::Group(name), ErrorCode::GroupIdNotFound) => {
+            most_similar(name, group::list(client).await.ok()?.into_iter().map(|group| group.name))
+        }
+        _ => None,
+    }?;
+    Some(anyhow!("{subject} does not exist; did you mean {similar}?"))
+}
+
+/// Allows one typing error for each three characters, and at most three.
+fn most_similar(wrong: &str, names: impl Iterator<Item = String>) -> Option<String> {
+    let errors = (wrong.len() / 3).min(3);
+    let names = names
+        .filter(|name| name != wrong && name.len() <= MAX_NAME_BYTES && name.len().abs_diff(wrong.len()) <= errors);
+    let (distance, name) =
+        names.map(|name| (strsim::osa_distance(&name.to_lowercase(), &wrong.to_lowercase()), name)).min()?;
+    (distance <= errors).then_some(name)
 }

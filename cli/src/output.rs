@@ -7,6 +7,7 @@ use std::os::fd::AsFd as _;
 use anyhow::bail;
 use clap::ValueEnum;
 pub(crate) use odradek_admin::format_bytes as size;
+use odradek_admin::is_invisible;
 use serde::Serialize;
 use thiserror::Error;
 use tokio::io::Interest;
@@ -47,7 +48,7 @@ pub(crate) fn print(text: &str) -> anyhow::Result<()> {
 
 /// Writes a value as one line of JSON.
 pub(crate) fn print_json(value: &impl Serialize) -> anyhow::Result<()> {
-    print(&(serde_json::to_string(value)? + "\n"))
+    print(&(escaped_json(&serde_json::to_string(value)?) + "\n"))
 }
 
 /// Waits until the reader of the standard output has closed the pipe. Never returns for files and terminals.
@@ -62,17 +63,18 @@ pub(crate) async fn closed() {
     std::future::pending::<()>().await;
 }
 
-/// Formats rows as a table with a header.
+/// Formats rows as a table with a header. Escapes the cells.
 pub(crate) fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
     let mut cells = vec![header.map(str::to_owned)];
-    cells.extend(rows);
+    cells.extend(rows.into_iter().map(|row| row.map(|cell| escaped(&cell))));
     let width = |column: usize| cells.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
     let widths: [usize; N] = std::array::from_fn(width);
     let mut text = String::new();
     for row in &cells {
         let mut line = String::new();
         for (cell, width) in row.iter().zip(widths) {
-            let _ = write!(line, "{cell:<width$}  ");
+            // A width in a format string panics above 65,535.
+            line.extend([cell.as_str(), &" ".repeat(width - cell.chars().count() + 2)]);
         }
         text.push_str(line.trim_end());
         text.push('\n');
@@ -107,10 +109,39 @@ pub(crate) fn joined(values: impl IntoIterator<Item = impl ToString>) -> String 
 
 /// A name that a client has chosen, without characters that control the terminal.
 pub(crate) fn escaped(name: &str) -> String {
-    let escape = |character: char| {
-        if character.is_control() { character.escape_default().to_string() } else { character.to_string() }
-    };
-    name.chars().map(escape).collect()
+    escaped_except(name, &[])
+}
+
+/// As [`escaped`], for a text with line ends and tabs.
+pub(crate) fn escaped_lines(text: &str) -> String {
+    escaped_except(text, &['\n', '\t'])
+}
+
+fn escaped_except(text: &str, kept: &[char]) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if is_invisible(character) && !kept.contains(&character) {
+            escaped.extend(character.escape_default());
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
+}
+
+/// A line of JSON with the same meaning. serde escapes only the characters below the space.
+pub(crate) fn escaped_json(line: &str) -> String {
+    let mut escaped = String::with_capacity(line.len());
+    for character in line.chars() {
+        if is_invisible(character) {
+            for unit in character.encode_utf16(&mut [0; 2]) {
+                let _ = write!(escaped, "\\u{unit:04x}");
+            }
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
 }
 
 /// Prints a result as JSON, or the text that `text` makes of it.
@@ -121,7 +152,7 @@ pub(crate) fn print_result<T: Serialize>(
 ) -> anyhow::Result<()> {
     match output {
         Output::Json => print_json(result),
-        Output::Text => print(&text(result)),
+        Output::Text => print(&escaped_lines(&text(result))),
     }
 }
 
@@ -135,11 +166,20 @@ pub(crate) fn note(line: &str) {
     let _ = writeln!(io::stderr(), "{}", plugin::adapt(escaped(line)));
 }
 
+/// As [`confirm`], with a table of what will change above the question.
+pub(crate) fn confirm_plan(table: &str, question: &str, yes: bool) -> anyhow::Result<()> {
+    if !yes && io::IsTerminal::is_terminal(&io::stdin()) {
+        writeln!(io::stderr(), "{table}")?;
+    }
+    confirm(question, yes)
+}
+
 /// Asks for a confirmation on the terminal, unless the user gave `--yes`.
 pub(crate) fn confirm(question: &str, yes: bool) -> anyhow::Result<()> {
     if yes {
         return Ok(());
     }
+    let question = escaped(question);
     if !io::IsTerminal::is_terminal(&io::stdin()) {
         return Err(UsageError(format!("{question} Confirm with --yes")).into());
     }
@@ -167,6 +207,8 @@ mod tests {
     #[test]
     fn a_name_cannot_control_the_terminal() {
         assert_eq!(escaped("größe\u{1b}[2J\n"), r"größe\u{1b}[2J\n");
+        assert_eq!(escaped_json("\"ö\u{9b}\u{e0041}\""), r#""ö\u009b\udb40\udc41""#);
+        assert!(!table(["NAME"], [["\u{1b}".repeat(30_000)]]).contains('\u{1b}'));
     }
 
     #[test]

@@ -1,19 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek produce`: writes lines from the standard input to a topic.
+mod json;
+
 use std::io::Read as _;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, bail};
 use bytes::{Bytes, BytesMut};
 use clap::{Args, ValueEnum};
+use odradek_admin::topic::{self, NewTopic};
 use odradek_client::{Acks, Client, NewRecord, Producer, ProducerOptions};
 use odradek_model::TopicName;
 use odradek_records::Compression;
 use odradek_runtime::signals::StopSignals;
+use odradek_wire::ErrorCode;
 use serde_json::json;
 use tokio::sync::mpsc;
 
 use crate::connection::ClusterOptions;
+use crate::next_steps::suggest_name;
 use crate::output::{self, Output, count};
 use odradek_admin::position::now_ms;
 
@@ -28,7 +33,7 @@ const MAX_LINE_BYTES: usize = 100 << 20;
 
 const EXAMPLES: &str = "\
 Examples:
-  echo hello | odradek produce greetings
+  echo hello | odradek produce greetings --create
 
   Type records; each line is written at once, Ctrl-D ends:
     odradek produce greetings
@@ -42,8 +47,8 @@ Examples:
   Delete the key alice in a compacted topic:
     echo alice: | odradek produce scores --key-separator : --empty-as-null
 
-  Copy the values of a topic:
-    odradek consume orders --exit-at-end | odradek produce orders-copy --compression zstd";
+  Copy records with their keys, headers and timestamps:
+    odradek consume orders -e -o json | odradek produce orders-copy --create --input json";
 
 /// Write lines from the standard input to a topic.
 ///
@@ -52,9 +57,16 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
-    /// Name of the topic. It must exist.
+    /// Name of the topic.
     #[arg(value_parser = TopicName::new)]
     topic: TopicName,
+    /// Create the topic with the brokers' defaults if it does not exist.
+    #[arg(long)]
+    create: bool,
+    /// Format of the lines: values, or records as `consume --output json` prints them.
+    #[arg(short, long, value_enum, default_value_t = Output::Text)]
+    #[arg(conflicts_with_all = ["key", "value", "key_separator", "empty_as_null"])]
+    input: Output,
     /// Key of all records.
     #[arg(short, long, conflicts_with = "key_separator")]
     key: Option<String>,
@@ -124,6 +136,7 @@ fn parse_header(text: &str) -> Result<(String, String), String> {
 
 /// Divides lines into keys and values.
 struct LineFormat {
+    input: Output,
     key: Option<Bytes>,
     key_separator: Option<String>,
     empty_as_null: bool,
@@ -131,18 +144,23 @@ struct LineFormat {
 }
 
 impl LineFormat {
-    /// The record of a line; `None` if the key separator is missing.
-    fn record(&self, line: Bytes, timestamp: i64) -> Option<NewRecord> {
+    /// The record of a line. An error completes "line 7".
+    fn record(&self, line: Bytes, timestamp: i64) -> Result<NewRecord, String> {
+        if self.input == Output::Json {
+            let mut record = json::record(&line, timestamp)?;
+            record.headers.extend_from_slice(&self.headers);
+            return Ok(record);
+        }
         let (key, value) = match &self.key_separator {
             None => (self.key.clone(), line),
             Some(separator) => {
-                let separator = separator.as_bytes();
-                let at = line.windows(separator.len()).position(|part| part == separator)?;
+                let at = line.windows(separator.len()).position(|part| part == separator.as_bytes());
+                let at = at.ok_or_else(|| format!("has no key separator {separator:?}"))?;
                 (Some(line.slice(..at)), line.slice(at + separator.len()..))
             }
         };
         let value = (!value.is_empty() || !self.empty_as_null).then_some(value);
-        Some(NewRecord { key, value, headers: self.headers.clone(), timestamp })
+        Ok(NewRecord { key, value, headers: self.headers.clone(), timestamp })
     }
 }
 
@@ -158,8 +176,13 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         },
         compression: arguments.compression.codec(),
     };
-    let mut producer = Producer::new(&mut client, options).await?;
+    if arguments.create {
+        create_if_missing(&mut client, &arguments.topic).await?;
+    }
+    let started = Producer::new(&mut client, options).await;
+    let mut producer = suggest_name(&mut client, started.map_err(Into::into)).await?;
     let format = LineFormat {
+        input: arguments.input,
         key: arguments.key.map(Bytes::from),
         key_separator: arguments.key_separator,
         empty_as_null: arguments.empty_as_null,
@@ -196,6 +219,19 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// An account without the Create permission can still write to an existing topic.
+async fn create_if_missing(client: &mut Client, name: &TopicName) -> anyhow::Result<()> {
+    let found = client.topics(Some(std::slice::from_ref(name))).await;
+    if found.is_err_and(|error| error.code() == Some(ErrorCode::UnknownTopicOrPartition))
+        && let Err(error) =
+            topic::create(client, &NewTopic { name: name.to_string(), ..NewTopic::default() }, false).await
+        && error.code() != Some(ErrorCode::TopicAlreadyExists)
+    {
+        return Err(error.into());
+    }
+    Ok(())
+}
+
 /// Writes all lines until the end of the input. Lines that are available together are written together, and a single
 /// one at once.
 async fn write_lines(client: &mut Client, producer: &mut Producer, format: &LineFormat) -> anyhow::Result<()> {
@@ -205,28 +241,27 @@ async fn write_lines(client: &mut Client, producer: &mut Producer, format: &Line
     let mut line_number = 0_u64;
     while let Some(chunk) = chunks.recv().await {
         let (mut records, mut size) = (Vec::new(), 0);
-        let (timestamp, mut chunk, mut wrong_line) = (now_ms(), Some(chunk), false);
+        let (timestamp, mut chunk, mut wrong_line) = (now_ms(), Some(chunk), None);
         while let Some(lines) = chunk.take() {
             let mut lines: Bytes = lines?;
             size += lines.len();
-            while !lines.is_empty() && !wrong_line {
+            while !lines.is_empty() && wrong_line.is_none() {
                 let end = lines.iter().position(|byte| *byte == b'\n').unwrap_or(lines.len());
                 let line = lines.split_to(end);
                 lines = lines.slice(lines.len().min(1)..);
                 match format.record(line, timestamp) {
-                    Some(record) => records.push(record),
-                    None => wrong_line = true,
+                    Ok(record) => records.push(record),
+                    Err(reason) => wrong_line = Some(reason),
                 }
                 line_number += 1;
             }
-            if size < WRITE_BYTES && !wrong_line {
+            if size < WRITE_BYTES && wrong_line.is_none() {
                 chunk = chunks.try_recv().ok();
             }
         }
         producer.write(client, records).await?;
-        if wrong_line {
-            let separator = format.key_separator.as_deref().unwrap_or_default();
-            bail!("line {line_number} has no key separator {separator:?}");
+        if let Some(reason) = wrong_line {
+            bail!("line {line_number} {reason}");
         }
     }
     Ok(())
@@ -278,8 +313,9 @@ mod tests {
     fn a_line_has_a_key_and_a_value() {
         let record = |separator: Option<&str>, empty_as_null, line: &'static [u8]| {
             let key_separator = separator.map(str::to_owned);
-            let format = LineFormat { key: None, key_separator, empty_as_null, headers: Vec::new() };
-            let record = format.record(Bytes::from_static(line), 1)?;
+            let format =
+                LineFormat { input: Output::Text, key: None, key_separator, empty_as_null, headers: Vec::new() };
+            let record = format.record(Bytes::from_static(line), 1).ok()?;
             Some((record.key.map(|key| key.to_vec()), record.value.map(|value| value.to_vec())))
         };
         let some = |bytes: &[u8]| Some(bytes.to_vec());

@@ -2,12 +2,14 @@
 //! `odradek topic`: lists, describes, creates, changes and deletes topics, and moves their replicas.
 mod moves;
 mod sizes;
+mod trim;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Args, Subcommand};
+use odradek_admin::retention;
 use odradek_admin::settings::topic_settings;
 use odradek_admin::topic::{self, DescribedTopic, NewTopic, TopicChange};
 use odradek_client::Client;
@@ -16,6 +18,7 @@ use odradek_wire::ErrorCode;
 use serde_json::json;
 
 use crate::connection::ClusterOptions;
+use crate::next_steps::suggest_name;
 use crate::output::{self, Output, UsageError, count, or_dash};
 use crate::settings;
 
@@ -25,7 +28,7 @@ Examples:
   odradek topic create orders --partitions 6 --replicas 3 --set retention.ms=86400000
   odradek topic describe orders
   odradek topic alter orders --partitions 12 --unset retention.ms
-  odradek topic move start orders:3 --to 1,2,4
+  odradek topic move start orders:3 --to 2,0,1
   odradek topic delete orders
 
   The names of all topics with one replica, with jq:
@@ -48,6 +51,7 @@ pub(crate) struct Arguments {
 enum Command {
     /// List all topics with their numbers of partitions and replicas.
     #[command(after_help = "Example:\n  odradek topic list --internal")]
+    #[command(alias = "ls")]
     List {
         /// Also list the topics of the brokers themselves, such as __consumer_offsets.
         #[arg(long)]
@@ -79,12 +83,15 @@ enum Command {
     Create(Create),
     /// Add partitions to a topic, or change its settings.
     #[command(
-        after_help = "Examples:\n  odradek topic alter orders --set retention.ms=3600000\n  odradek topic alter orders --partitions 12 --dry-run"
+        after_help = "Examples:\n  odradek topic alter orders --set retention.ms=3600000\n  odradek topic alter orders --partitions 24 --dry-run"
     )]
     Alter(Alter),
     /// Move the replicas of a partition to other brokers; list and cancel such moves.
     #[command(subcommand, after_help = moves::EXAMPLES)]
     Move(moves::Command),
+    /// Delete the records before an offset or a time.
+    #[command(alias = "trim-prefix")]
+    Trim(trim::Arguments),
     /// Delete topics and their records.
     #[command(after_help = "Example:\n  odradek topic delete orders returns --yes")]
     Delete {
@@ -138,6 +145,9 @@ struct Alter {
     /// Only check whether the changes are possible.
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask for a confirmation if the topic keeps fewer records afterwards.
+    #[arg(short, long)]
+    yes: bool,
 }
 
 fn parse_setting(text: &str) -> Result<(String, String), String> {
@@ -147,21 +157,26 @@ fn parse_setting(text: &str) -> Result<(String, String), String> {
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let mut client = arguments.cluster.connect().await?;
-    let output = arguments.output;
-    match arguments.command {
-        Command::List { internal } => list(&mut client, output, internal).await?,
+    let outcome = execute(&mut client, arguments.output, arguments.command).await;
+    suggest_name(&mut client, outcome).await
+}
+
+async fn execute(client: &mut Client, output: Output, command: Command) -> anyhow::Result<ExitCode> {
+    match command {
+        Command::List { internal } => list(client, output, internal).await?,
         Command::Describe { topic } => {
-            output::print_result(output, &topic::describe(&mut client, &topic).await?, description)?;
+            output::print_result(output, &topic::describe(client, &topic).await?, description)?;
         }
         Command::Settings { topic } => {
-            output::print_result(output, &topic_settings(&mut client, &topic).await?, |all| settings::table(all))?;
+            output::print_result(output, &topic_settings(client, &topic).await?, |all| settings::table(all))?;
         }
-        Command::Sizes { topic: None } => sizes::of_topics(&mut client, output).await?,
-        Command::Sizes { topic: Some(topic) } => sizes::of_partitions(&mut client, output, &topic).await?,
-        Command::Move(command) => moves::run(&mut client, output, command).await?,
-        Command::Create(create) => self::create(&mut client, output, create).await?,
-        Command::Alter(alter) => self::alter(&mut client, output, alter).await?,
-        Command::Delete { topics, yes } => delete(&mut client, output, &topics, yes).await?,
+        Command::Sizes { topic: None } => sizes::of_topics(client, output).await?,
+        Command::Sizes { topic: Some(topic) } => sizes::of_partitions(client, output, &topic).await?,
+        Command::Move(command) => moves::run(client, output, command).await?,
+        Command::Create(create) => self::create(client, output, create).await?,
+        Command::Alter(alter) => self::alter(client, output, alter).await?,
+        Command::Trim(arguments) => trim::run(client, output, arguments).await?,
+        Command::Delete { topics, yes } => delete(client, output, &topics, yes).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -222,14 +237,20 @@ async fn create(client: &mut Client, output: Output, create: Create) -> anyhow::
 }
 
 async fn alter(client: &mut Client, output: Output, alter: Alter) -> anyhow::Result<()> {
-    let Alter { topic: name, partitions, set, unset, dry_run } = alter;
+    let Alter { topic: name, partitions, set, unset, dry_run, yes } = alter;
     let mut named = BTreeSet::new();
     if let Some((setting, _)) = set.iter().find(|(setting, _)| !named.insert(setting)) {
         return Err(UsageError(format!("{setting} is in --set twice")).into());
     }
     let change = TopicChange { name: name.to_string(), partitions, set: set.into_iter().collect(), unset };
     let verb = if dry_run { "can change" } else { "changed" };
-    output::print_result(output, &topic::alter(client, &change, dry_run).await?, |_| format!("{verb} topic {name}\n"))
+    let mut altered = topic::alter(client, &change, true).await?;
+    let warnings = retention::warnings(client, &change).await?;
+    if !dry_run {
+        output::confirm(&format!("{} Change topic {name}?", warnings.join(" ")), yes || warnings.is_empty())?;
+        altered = topic::alter(client, &change, false).await?;
+    }
+    output::print_result(output, &altered, |_| format!("{verb} topic {name}\n{}", output::notes(&warnings)))
 }
 
 async fn delete(client: &mut Client, output: Output, topics: &[TopicName], yes: bool) -> anyhow::Result<()> {

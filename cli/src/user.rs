@@ -12,7 +12,7 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::json;
 
 use crate::connection::ClusterOptions;
-use crate::output::{self, Output, UsageError, escaped, joined, or_dash};
+use crate::output::{self, Output, UsageError, joined, or_dash};
 
 /// Maximum size of a password. A longer input is probably the wrong file.
 const MAX_PASSWORD_BYTES: u64 = 4096;
@@ -86,7 +86,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::List => output::print_result(output, &user::list(&mut client).await?, |users| {
             output::table(
                 ["USER", "MECHANISMS"],
-                users.iter().map(|user| [escaped(&user.name), joined(&user.mechanisms)]),
+                users.iter().map(|user| [user.name.clone(), joined(&user.mechanisms)]),
             )
         })?,
         Command::Create { user: name } => {
@@ -150,7 +150,7 @@ async fn delete(client: &mut Client, output: Output, users: &[String], yes: bool
     for name in users {
         user::delete(client, name).await?;
         if output == Output::Text {
-            output::print(&format!("deleted user {name}\n"))?;
+            output::print(&format!("deleted user {}\n", output::escaped(name)))?;
         }
     }
     if output == Output::Json {
@@ -163,7 +163,7 @@ fn quota_table(quotas: &[Quota]) -> String {
     let rows = quotas.iter().flat_map(|quota| {
         let name = |kind: &str| {
             let part = quota.entity.iter().find(|part| part.kind == kind);
-            or_dash(part.map(|part| part.name.as_deref().map_or_else(|| "(default)".to_owned(), escaped)))
+            or_dash(part.map(|part| part.name.as_deref().unwrap_or("(default)")))
         };
         let limits = quota.limits.iter();
         limits.map(move |(key, limit)| [name("user"), name("client-id"), name("ip"), key.clone(), limit.to_string()])

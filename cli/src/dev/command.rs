@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use super::control::{CONTROL_VARIABLE, ControlSocket};
-use crate::connection::{BOOTSTRAP_VARIABLE, CONFIG_VARIABLE};
+use crate::connection::{BOOTSTRAP_VARIABLE, CONFIG_VARIABLE, PROFILE_VARIABLE};
 
 /// How long the command may take to end after a signal. Then it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,6 +38,7 @@ pub(super) async fn run(
     };
     let mut command = Command::new(program);
     command.args(arguments).env("BOOTSTRAP_SERVERS", bootstrap).env(BOOTSTRAP_VARIABLE, bootstrap);
+    command.env_remove(PROFILE_VARIABLE);
     command.env("ODRADEK_DATA_DIR", folder).kill_on_drop(true);
     // An inherited file has the account of another cluster.
     match client_properties {

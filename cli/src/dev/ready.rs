@@ -77,20 +77,23 @@ pub(super) fn announce(output: Output, ready: Ready<'_>) -> anyhow::Result<()> {
             }
             // There is no file for a user without a listener.
             let configuration =
-                users.iter().map(|(_, folder)| folder.join("librdkafka.conf")).find(|path| path.exists());
-            let options = match configuration.or(files.map(|files| files.librdkafka)) {
-                Some(path) => format!("-F {}", path.display()),
+                users.iter().map(|(_, folder)| folder.join("client.properties")).find(|path| path.exists());
+            let options = match configuration.or(files.map(|files| files.properties)) {
+                Some(path) => format!("--command-config {}", path.display()),
                 None => format!("-b {bootstrap}"),
             };
             let topic = reconciler.and_then(Reconciler::first_topic).unwrap_or("greetings");
             writeln!(out, "\nTry it in another terminal:")?;
-            writeln!(out, "  echo hello | kcat {options} -t {topic} -P")?;
-            writeln!(out, "  kcat {options} -t {topic} -C -e")?;
+            // After `make run` the program is not in the PATH.
+            let program = std::env::args_os().next().unwrap_or_else(|| "odradek".into());
+            let program = program.display();
+            writeln!(out, "  echo hello | {program} produce {topic} --create {options}")?;
+            writeln!(out, "  {program} consume {topic} --exit-at-end {options}")?;
             if plan.brokers.len() > 1 && control.is_some() {
                 writeln!(out, "\nTest how an application handles the failure of a broker:")?;
-                writeln!(out, "  odradek dev broker list")?;
-                writeln!(out, "  odradek dev broker kill 1")?;
-                writeln!(out, "  odradek dev broker restart 1")?;
+                writeln!(out, "  {program} dev broker list")?;
+                writeln!(out, "  {program} dev broker kill 1")?;
+                writeln!(out, "  {program} dev broker restart 1")?;
             }
             writeln!(out, "\nPress Ctrl-C to stop.")?;
         }

@@ -79,7 +79,8 @@ impl Page {
         if is_styled {
             let _ = write!(self.text, "\x1b[{style}m");
         }
-        self.text.extend(text.chars().map(|character| if character.is_control() { ' ' } else { character }));
+        self.text
+            .extend(text.chars().map(|character| if odradek_admin::is_invisible(character) { ' ' } else { character }));
         if is_styled {
             self.text.push_str("\x1b[0m");
         }

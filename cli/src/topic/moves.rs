@@ -12,14 +12,14 @@ use crate::partition;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
-  odradek topic move start orders:3 --to 1,2,4 --dry-run
+  odradek topic move start orders:3 --to 2,0,1 --dry-run
   odradek topic move list
   odradek topic move cancel orders:3";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// Start a move. The brokers copy the records in the background, and then delete the old replicas.
-    #[command(after_help = "Example:\n  odradek topic move start orders:3 --to 1,2,4")]
+    #[command(after_help = "Example:\n  odradek topic move start orders:3 --to 2,0,1")]
     Start {
         /// The partition.
         #[arg(value_name = "TOPIC:N", value_parser = partition::parse)]
@@ -53,8 +53,9 @@ pub(super) async fn run(client: &mut Client, output: Output, command: Command) -
             let plan = reassignment::plan(client, &request).await?;
             let (before, after) = (joined(&plan.before), joined(&plan.after));
             if !dry_run {
-                let question = format!("Reduce the replicas of partition {partition} from {before} to {after}?");
-                output::confirm(&question, yes || plan.after.len() >= plan.before.len())?;
+                if let Some(warning) = plan.warning() {
+                    output::confirm(&format!("{warning} Move it from brokers {before} to {after}?"), yes)?;
+                }
                 reassignment::start(client, &request).await?;
             }
             let verb = if dry_run { "can move" } else { "started to move" };

@@ -13,8 +13,10 @@ fn column(list: &Value, field: &str) -> Value {
 
 /// The kinds of the problems, without those that depend on the disk of this machine.
 fn problems(dev: &Dev) -> Value {
-    let mut kinds = column(&dev.json(&["health"])["problems"], "kind");
+    let output = dev.run_with(&["health", "-o", "json"], b"");
+    let mut kinds = column(&serde_json::from_slice::<Value>(&output.stdout).unwrap()["problems"], "kind");
     kinds.as_array_mut().unwrap().retain(|kind| kind != "volumeNearlyFull");
+    assert_eq!(output.status.code(), Some(i32::from(kinds != json!([]))), "{kinds}");
     kinds
 }
 
@@ -41,7 +43,7 @@ fn health_names_the_partitions_that_a_stopped_broker_harms() {
     move_to(&dev, "single", &[i32::try_from(victim).unwrap()]);
     assert_eq!(dev.ok(&["consume", "single", "-e"]), "a\nb\n");
     wait_until("all replicas are in sync", || {
-        let text = dev.ok(&["health"]);
+        let text = String::from_utf8(dev.run_with(&["health"], b"").stdout).unwrap();
         text.starts_with("All 3 partitions are available")
             && text.contains("\n3 of 3 brokers up, 3 topics\n")
             && problems(&dev) == json!([])
@@ -68,7 +70,7 @@ fn health_names_the_partitions_that_a_stopped_broker_harms() {
     dev.brokers(&["kill", &id]);
     let expected = json!(["offline", "belowMinInSync", "brokerDown", "underReplicated"]);
     wait_until("the broker is fenced", || problems(&dev) == expected);
-    let text = dev.ok(&["health"]);
+    let text = String::from_utf8(dev.run_with(&["health"], b"").stdout).unwrap();
     assert!(
         text.starts_with("1 partition has no leader\n2 of 3 brokers up") && text.contains("  single:0\n"),
         "{text}"

@@ -174,7 +174,7 @@ fn changes(topic: &str, user: &str, broker: i64) -> [Change; 13] {
             "alter-topic",
             json!({"name": topic, "set": {"retention.ms": "3600000"}, "unset": ["segment.ms"]}),
             &page("change-settings"),
-            "before=segment.ms%3D7654321&settings=retention.ms%3D3600000",
+            "before=segment.ms%3D7654321&settings=retention.ms%3D3600000&confirmed=true",
         ),
         change(
             "move-replicas",
@@ -252,7 +252,7 @@ fn each_change_is_made_by_the_api_and_by_its_form_and_is_logged() {
         make(5, 0);
         assert!(!cluster.has("topic", topic));
 
-        cluster.ok("group reset g --topic t --to end", "");
+        cluster.ok("group reset g --topic t --to end --yes", "");
         make(6, 0);
         assert_eq!(cluster.committed(), 1);
         make(7, 0);
@@ -287,7 +287,7 @@ fn changes_are_refused_by_default_from_other_origins_without_rights_and_for_reso
     let cluster = Cluster::start();
     cluster.ok("topic create t --replicas 1 --set segment.ms=7654321", "");
     cluster.ok("produce t", "0\n1\n2\n");
-    cluster.ok("group reset g --topic t --to end", "");
+    cluster.ok("group reset g --topic t --to end --yes", "");
     cluster.ok("user create bob", "word");
     let before = cluster.state();
     let (console, reading) = (Console::of(&cluster.dev), Console::start(&cluster.config(), &[], Stdio::inherit()));
@@ -352,7 +352,7 @@ fn a_form_keeps_wrong_input_and_a_deletion_needs_the_name() {
 
     // A setting that another client has changed meanwhile stays.
     dev.ok(&["topic", "create", "t", "--set", "retention.ms=2", "--set", "segment.ms=7654321"]);
-    let form = "before=retention.ms%3D1&settings=retention.ms%3D1%0D%0Acleanup.policy%3Dcompact";
+    let form = "before=retention.ms%3D1&settings=retention.ms%3D1%0D%0Acleanup.policy%3Dcompact&confirmed=true";
     assert_eq!(console.post("/topics/t/change-settings", NOTHING, form).status, 303);
     let expected = json!({"cleanup.policy": "compact", "retention.ms": "2", "segment.ms": "7654321"});
     assert_eq!(dev.json(&["topic", "describe", "t"])["settings"], expected);

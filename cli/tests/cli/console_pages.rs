@@ -71,7 +71,7 @@ fn pages_and_history_have_only_what_the_visitor_may_describe() {
         ("/topics", "secret-topic", "href=\"/create-topic\""),
         ("/topics/orders/partitions", "Move replicas", "Leader"),
         ("/topics/orders/settings", "Delete topic", "ACLs"),
-        ("/topics/orders/groups", "secret-group", "Lags since"),
+        ("/topics/orders/groups", "secret-group", "Lagging for"),
         ("/groups", "secret-topic", "billing"),
         ("/group?name=billing", "Reset offsets", "3 records are unread"),
         ("/brokers/0", "secret-topic", "orders"),

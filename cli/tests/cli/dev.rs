@@ -2,6 +2,8 @@
 //! Tests of `odradek dev`: ready line, --exec, shutdown, recovery after a kill, and errors.
 mod convert;
 mod convert_running;
+mod demo;
+mod environment;
 mod faults;
 mod files;
 mod several;
@@ -184,17 +186,21 @@ fn a_password_from_a_file_is_only_in_the_files_for_clients() {
 }
 
 #[test]
-fn the_text_output_has_a_kcat_example() {
+fn the_commands_of_the_ready_message_work() {
     let mut child =
         Command::new(BINARY).args(["dev", "--listen", "127.0.0.1:0"]).stdout(Stdio::piped()).spawn().unwrap();
     let mut reader = BufReader::new(child.stdout.take().unwrap());
     let mut line = String::new();
     reader.read_line(&mut line).unwrap();
     assert!(line.contains("ready") && line.contains("BOOTSTRAP_SERVERS=127.0.0.1:"), "{line}");
+    let mut rest = String::new();
+    while !rest.contains("Ctrl-C") && reader.read_line(&mut rest).unwrap() > 0 {}
+    let script = rest.lines().filter(|line| line.contains("greetings")).collect::<Vec<_>>().join("\n");
+    let printed = Command::new("sh").args(["-c", &script]).output().unwrap();
     let pid = rustix::process::Pid::from_raw(child.id().cast_signed()).unwrap();
     rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
-    let mut rest = String::new();
     reader.read_to_string(&mut rest).unwrap();
-    assert!(rest.contains("kcat -b") && rest.contains("in a browser: http://localhost:"), "{rest}");
+    assert_eq!(printed.stdout, b"wrote 1 record to greetings\nhello\n", "{printed:?}");
+    assert!(rest.contains("in a browser: http://localhost:"), "{rest}");
     assert_eq!(child.wait().unwrap().code(), Some(0));
 }

@@ -9,8 +9,12 @@ mod console_records;
 mod console_start;
 mod dev;
 mod groups;
+mod guards;
+mod help;
 mod http;
+mod lag;
 mod login;
+mod options;
 mod process;
 mod records;
 mod security;
@@ -74,12 +78,24 @@ impl Dev {
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
+    /// Runs a command, expects exit code 2 and returns its error line.
+    fn refusal(&self, arguments: &[&str]) -> String {
+        let output = self.run_with(arguments, b"");
+        assert_eq!(output.status.code(), Some(2), "{arguments:?}: {output:?}");
+        error_line(&output)
+    }
+
     /// Runs a command, expects exit code 1 and returns its error line.
     fn error(&self, arguments: &[&str]) -> String {
         let output = self.run_with(arguments, b"line\n");
         assert_eq!(output.status.code(), Some(1), "{arguments:?}");
         error_line(&output)
     }
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in: {text}");
 }
 
 fn signal(child: &Child, signal: rustix::process::Signal) {
@@ -130,6 +146,10 @@ fn wrong_arguments_have_exit_code_2() {
         &["transaction", "abort", "--partition", "t:0"],
         &["transaction", "abort", "id", "--partition", "t:0", "--offset", "1"],
         &["consume", "t", "--from", "soon"],
+        &["consume", "t", "--format", "%x"],
+        &["consume", "t", "--format", "json"],
+        &["topic", "trim", "t"],
+        &["-b"],
         &["consume", "t", "--filter", "id=1"],
         &["copy", "a", "b"],
         &["copy", "a", "b", "--record", "7"],
@@ -166,6 +186,7 @@ fn every_command_has_examples_and_completions() {
         &["transaction", "abort"],
         &["topic", "settings"],
         &["topic", "sizes"],
+        &["topic", "trim"],
         &["topic", "move"],
         &["topic", "move", "start"],
         &["topic", "move", "list"],

@@ -42,6 +42,7 @@ fn topics_are_created_changed_and_deleted() {
         "max.message.bytes=2000",
         "--unset",
         "retention.ms",
+        "--yes",
     ]);
     let described = dev.json(&["topic", "describe", "orders"]);
     assert_eq!(described["settings"], json!({"max.message.bytes": "2000"}));

@@ -104,6 +104,14 @@ impl TransactionalProducer {
         self.unacknowledged.wait()
     }
 
+    /// Aborts the transaction.
+    ///
+    /// # Errors
+    /// The producer was fenced.
+    pub fn abort(&self) -> Result<()> {
+        Ok(self.client.abort_transaction(TIMEOUT)?)
+    }
+
     /// Commits the transaction.
     ///
     /// # Errors

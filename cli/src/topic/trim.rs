@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+//! `odradek topic trim`: deletes the oldest records.
+use clap::Args;
+use odradek_admin::reset::Selection;
+use odradek_admin::{position, trim};
+use odradek_client::{Client, Position};
+use serde_json::json;
+
+use crate::output::{self, Output, count};
+
+const EXAMPLES: &str = "\
+Examples:
+  odradek topic trim orders --before 7d --dry-run
+  odradek topic trim orders:3 --before 120
+
+  Empty a topic, and keep its settings:
+    odradek topic trim orders --before end
+";
+
+#[derive(Debug, Args)]
+#[command(after_help = format!("{EXAMPLES}\n{}", position::FORMS))]
+pub(super) struct Arguments {
+    /// A topic, or some of its partitions.
+    #[arg(value_name = "TOPIC[:PARTITION,...]")]
+    topic: Selection,
+    /// Position of the first record that stays.
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position::parse)]
+    before: Position,
+    /// Only print what would be deleted.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for a confirmation.
+    #[arg(short, long)]
+    yes: bool,
+}
+
+pub(super) async fn run(client: &mut Client, output: Output, arguments: Arguments) -> anyhow::Result<()> {
+    let Arguments { topic, before, dry_run, yes } = arguments;
+    let plan = trim::plan(client, &topic, before).await?;
+    let rows = plan
+        .partitions
+        .iter()
+        .map(|row| [row.partition.into(), row.before, row.after].map(|number: i64| number.to_string()));
+    let table = output::table(["PARTITION", "OLD START", "NEW START"], rows);
+    let offsets = plan.partitions.iter().map(|row| row.after - row.before).fold(0, i64::saturating_add);
+    let records = format!("up to {} of topic {}", count(usize::try_from(offsets)?, "record"), plan.topic);
+    let changes = !dry_run && offsets > 0;
+    if changes {
+        output::confirm_plan(&table, &format!("Delete {records} permanently?"), yes)?;
+        trim::execute(client, &plan).await?;
+    }
+    let result = json!({"name": plan.topic, "changed": changes, "partitions": plan.partitions});
+    output::print_result(output, &result, |_| match offsets {
+        0 => "no records are before this position\n".to_owned(),
+        _ => format!("{table}\n{} {records}\n", if dry_run { "would delete" } else { "deleted" }),
+    })
+}

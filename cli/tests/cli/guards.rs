@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Changes that lose records ask first, searches are bounded, and text from the cluster is harmless.
+use odradek_harness::wait_until;
+use serde_json::json;
+
+use crate::http::{Console, NOTHING};
+use crate::process::Dev;
+use crate::{ONE_OFFSETS_PARTITION, assert_has};
+
+#[test]
+fn a_reset_asks_before_it_skips_records_and_takes_no_time_for_an_offset() {
+    let dev = Dev::start(&[ONE_OFFSETS_PARTITION]);
+    for _ in 0..3 {
+        dev.ok(&["produce", "t", "--create", "--value", "a"]);
+    }
+    dev.ok(&["group", "reset", "g", "--offsets", "t:0=0"]);
+    let committed = || dev.json(&["group", "describe", "g"])["partitions"][0]["committed"].take();
+    let preview = |to: &str| Console::of(&dev).get(&format!("/group/reset?name=g&to={to}"), NOTHING).body;
+    let time = dev.records("t", &[])[1]["timestamp"].to_string();
+    for text in [
+        dev.refusal(&["group", "reset", "g", "--to", &time, "--yes"]),
+        dev.refusal(&["consume", "t", "-e", "--from", &time]),
+        preview(&time),
+    ] {
+        assert_has(&text, "far beyond the end, which is 3");
+    }
+    for text in [dev.refusal(&["group", "reset", "g", "--to", "9"]), preview("9")] {
+        assert_has(&text, "Partition t-0 has no offset 9, so it gets its end, 3.");
+        assert_has(&text, "The group skips up to 3 unread records.");
+    }
+    assert_eq!(committed(), 0);
+    dev.ok(&["group", "reset", "g", "--to", &format!("@{time}"), "--yes"]);
+    assert_eq!(committed(), 1);
+}
+
+#[test]
+fn fewer_replicas_and_a_shorter_retention_need_a_confirmation() {
+    let dev = Dev::start(&["--brokers", "3"]);
+    dev.ok(&["topic", "create", "t", "--replicas", "3"]);
+    let console = Console::of(&dev);
+    let state = || {
+        let topic = dev.json(&["topic", "describe", "t"]);
+        json!([topic["settings"]["retention.ms"], topic["partitions"][0]["replicas"].as_array().unwrap().len()])
+    };
+    for (command, page, form, warning, changed) in [
+        (
+            "topic alter t --set retention.ms=7",
+            "change-settings",
+            "settings=retention.ms%3D7",
+            "from 7 d to 7 ms",
+            json!(["7", 3]),
+        ),
+        ("topic move start t:0 --to 1", "move-replicas", "partition=0&replicas=1", "fall from 3 to 1", json!(["7", 1])),
+    ] {
+        let (before, url) = (state(), format!("/topics/t/{page}"));
+        assert_has(&dev.refusal(&command.split(' ').collect::<Vec<_>>()), warning);
+        let question = console.post(&format!("{url}?confirmed=true"), NOTHING, form);
+        assert_has(&question.body, warning);
+        assert_has(&question.body, "name=\"confirmed\"");
+        assert_eq!((question.status, state()), (409, before));
+        assert_eq!(console.post(&url, NOTHING, &format!("{form}&confirmed=true")).status, 303);
+        wait_until(command, || state() == changed);
+    }
+    dev.ok(&["topic", "alter", "t", "--set", "retention.ms=-1"]);
+}
+
+#[test]
+fn a_trim_deletes_only_what_was_confirmed() {
+    let dev = Dev::start(&[]);
+    dev.ok_with(&["produce", "t", "--create"], b"0\n1\n2\n");
+    assert_has(&dev.refusal(&["topic", "trim", "t", "--before", "end"]), "Delete up to 3 records of topic t");
+    assert_has(&dev.refusal(&["topic", "trim", "t", "--before", "4", "--yes"]), "beyond the end");
+    assert_has(&dev.ok(&["topic", "trim", "t", "--before", "end", "--dry-run"]), "would delete up to 3 records");
+    dev.ok(&["topic", "trim", "t", "--before", "2", "--yes"]);
+    dev.ok(&["topic", "alter", "t", "--set", "cleanup.policy=compact", "--yes"]);
+    assert_has(&dev.error(&["topic", "trim", "t", "--before", "end", "--yes"]), "cleanup.policy");
+    assert_eq!(dev.ok(&["consume", "t", "-e"]), "2\n");
+}
+
+#[test]
+fn a_search_ends_before_a_record_that_exceeds_its_budget() {
+    let dev = Dev::start(&[]);
+    dev.ok_with(&["produce", "t", "--create"], "ab".repeat(450_000).as_bytes());
+    let search = |pattern: &str| {
+        Console::of(&dev).get(&format!("/api/v1/topics/t/records?filter=value~{pattern}"), NOTHING).body
+    };
+    // One more than an address may have at a time.
+    for _ in 0..3 {
+        assert_has(&search("%5Bab%5D*a%5Bab%5D%7B3000%7D%5Bcd%5D"), "too long for the large record at offset 0");
+    }
+    assert_has(&search("a.a"), r#""matched":1"#);
+}
+
+#[test]
+fn the_name_of_a_group_neither_controls_a_terminal_nor_hides_in_a_page() {
+    const NAME: &str = "a\u{1b}[2J\u{1b}]0;x\u{7}\nforged\u{9b}\u{202e}";
+    let dev = Dev::start(&[ONE_OFFSETS_PARTITION]);
+    dev.ok(&["topic", "create", "t"]);
+    dev.ok(&["group", "reset", NAME, "--offsets", "t:0=0"]);
+    assert_eq!(dev.json(&["group", "list"])[0]["name"], NAME);
+    assert_has(&Console::of(&dev).get("/groups", NOTHING).body, "data-invisible=\"U+202E\"");
+    for command in [
+        &["list"][..],
+        &["list", "-o", "json"],
+        &["lag"],
+        &["describe", NAME],
+        &["describe", &NAME[1..]],
+        &["delete", NAME],
+        &["delete", NAME, "--yes"],
+    ] {
+        let output = dev.run_with(&[&["group"], command].concat(), b"");
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_has(&text, "forged");
+        assert!(!text.contains(['\u{1b}', '\u{7}', '\u{9b}', '\u{202e}']) && !text.contains("\nforged"), "{text:?}");
+    }
+}

@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The options that users of kcat and rpk expect.
+use std::io::{BufRead as _, BufReader};
+
+use odradek_harness::wait_until;
+use serde_json::json;
+
+use crate::http::Console;
+use crate::process::{Dev, error_line, run};
+use crate::{ONE_OFFSETS_PARTITION, assert_has};
+
+#[test]
+fn an_option_or_a_profile_chooses_the_cluster() {
+    let dev = Dev::start(&[]);
+    for option in ["-b", "--brokers", "--bootstrap-server"] {
+        assert!(run(&[option, dev.bootstrap(), "topic", "list"]).status.success(), "{option}");
+        assert!(run(&["topics", "ls", option, dev.bootstrap()]).status.success(), "{option}");
+    }
+    assert_has(&dev.error(&["-b", &Console::of(&dev).address, "topic", "list"]), "is an HTTP server");
+
+    let home = tempfile::tempdir().unwrap();
+    let folder = home.path().join("odradek/profiles");
+    std::fs::create_dir_all(&folder).unwrap();
+    std::fs::write(folder.join("test.properties"), format!("bootstrap.servers={}", dev.bootstrap())).unwrap();
+    let list = |profile: &str, removed: &str| {
+        dev.command(&["--profile", profile, "topic", "list"])
+            .env("XDG_CONFIG_HOME", home.path())
+            .env_remove(removed)
+            .output()
+            .unwrap()
+    };
+    assert!(list("test", "ODRADEK_BOOTSTRAP_SERVER").status.success());
+    assert_has(&String::from_utf8_lossy(&list("prod", "ODRADEK_BOOTSTRAP_SERVER").stderr), "one of: test");
+    assert_has(&error_line(&list("test", "ODRADEK_PROFILE")), "cannot be combined");
+}
+
+#[test]
+fn produce_reads_the_json_of_consume_and_a_format_shows_each_field() {
+    let dev = Dev::start(&[]);
+    let headers = json!([{"key": "h", "value": "1"}, {"key": "h", "value": null}]);
+    let tombstone = json!({"key": "k", "value": null, "headers": headers, "timestamp": 1_700_000_000_000_i64});
+    let lines = format!("{tombstone}\n{}", json!({"value": "//4=", "valueBase64": true}));
+    dev.ok_with(&["produce", "a", "--create", "--input", "json"], lines.as_bytes());
+    let format = r"%t %p %o %k %K %v %V %h %T %d 100%%\n";
+    assert_eq!(
+        dev.ok(&["consume", "a", "-n", "1", "--format", format]),
+        "a 0 0 k 1  -1 h=1,h= 1700000000000 2023-11-14T22:13:20.000Z 100%\n"
+    );
+    assert_eq!(dev.run_with(&["consume", "a", "-e"], b"").stdout, b"\n\xff\xfe\n");
+
+    let printed = |topic| dev.ok(&["consume", topic, "-e", "-o", "json"]);
+    let produce = ["produce", "b", "--create", "--input", "json"];
+    dev.ok_with(&produce, printed("a").as_bytes());
+    for (line, reason) in [
+        (r#"{"key":"k"}"#, "missing field `value`"),
+        (r#"{"value":"a","valueSize":9}"#, "line 1 has only the preview"),
+        (r#"{"value":"?","valueBase64":true}"#, "line 1 has invalid base64"),
+    ] {
+        assert_has(&error_line(&dev.run_with(&produce, line.as_bytes())), reason);
+    }
+    assert_eq!(printed("b"), printed("a").replace(r#""topic":"a""#, r#""topic":"b""#));
+}
+
+#[test]
+fn until_ends_before_its_position_also_for_a_group() {
+    let dev = Dev::start(&[ONE_OFFSETS_PARTITION, "--set=group.initial.rebalance.delay.ms=0"]);
+    dev.ok_with(&["produce", "t", "--create"], b"0\n1\n2\n3\n");
+    assert_eq!(dev.ok(&["consume", "t", "--from", "1", "--until", "-1"]), "1\n2\n");
+    assert_eq!(dev.ok(&["consume", "t", "--until", "1h"]), "");
+    for (until, values) in [("2", "0\n1\n"), ("1", ""), ("99", "2\n3\n")] {
+        assert_eq!(dev.ok(&["consume", "t", "-g", "g", "--until", until]), values);
+    }
+}
+
+#[test]
+fn a_misspelt_name_gets_a_suggestion() {
+    let dev = Dev::start(&[ONE_OFFSETS_PARTITION]);
+    dev.ok(&["topic", "create", "orders"]);
+    dev.ok(&["group", "reset", "billing", "--offsets", "orders:0=0"]);
+    for command in [&["topic", "describe"][..], &["produce"], &["consume"], &["group", "lag", "--topic"]] {
+        assert_has(&dev.error(&[command, &["Order"]].concat()), "topic Order does not exist; did you mean orders?");
+    }
+    assert_has(&dev.error(&["group", "describe", "filling"]), "did you mean billing?");
+    assert_has(&dev.error(&["consume", "payments"]), "topic create payments");
+}
+
+#[test]
+fn consume_starts_although_a_partition_has_no_leader() {
+    let dev = Dev::start(&["--brokers", "3"]);
+    dev.ok(&["topic", "create", "t", "--partitions", "2", "--replicas", "1"]);
+    for partition in ["0", "1"] {
+        dev.ok(&["produce", "t", "-p", partition, "--value", partition]);
+    }
+    let leader = dev.json(&["topic", "describe", "t"])["partitions"][0]["leader"].to_string();
+    dev.brokers(&["kill", &leader]);
+    wait_until("the broker is fenced", || {
+        dev.run_with(&["health"], b"").stdout.starts_with(b"1 partition has no leader")
+    });
+    let mut consumer = dev.command(&["consume", "t", "-e"]).spawn().unwrap();
+    let mut lines = BufReader::new(consumer.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.next().unwrap(), "1");
+    dev.brokers(&["restart", &leader]);
+    assert_eq!(lines.collect::<Vec<_>>(), ["0"]);
+    let output = consumer.wait_with_output().unwrap();
+    assert_has(&error_line(&output), "partition t-0 has no leader");
+    assert!(output.status.success());
+}
