@@ -67,14 +67,14 @@ check("a first day by keyboard alone", async ({ browser, step }) => {
       await untilState(page, "done");
       assert.equal(await recordRows(page).count(), 1);
       await keyboard.press("j");
-      await navigateByKeys(page, "Enter");
+      await keyboard.press("Enter");
       assert.equal(await page.locator("#record-key").textContent(), "customer-42");
       assert.deepEqual(JSON.parse(await page.locator("#record-value").textContent()), { order: 42 });
     },
 
     async "follow new records"() {
-      await open(link("orders"));
-      await open(button("Follow"));
+      await open(link("Records"));
+      await open(button("Live tail"));
       await untilState(page, "following");
       const before = await client.ends("orders");
       await client.write(
@@ -92,11 +92,11 @@ check("a first day by keyboard alone", async ({ browser, step }) => {
     },
 
     async "write a record"() {
-      await open(link("Write a record"));
+      await open(link("Produce"));
       await typeInto(field("Key"), "by-hand");
       await typeInto(field("Value"), '{"order":"größer"}');
       await typeInto(field("Headers"), "source=console");
-      await open(button("Write record"));
+      await open(button("Produce record"));
       const confirmation = await page.getByRole("status").filter({ hasText: "Wrote" }).textContent();
       const [, partition, offset] = /partition (\d+) at offset (\d+)/.exec(confirmation).map(Number);
       const { key, value, headers } = await client.read("orders", partition, offset);
@@ -106,7 +106,7 @@ check("a first day by keyboard alone", async ({ browser, step }) => {
     async "see which group lags, and since when"() {
       const unread = await Promise.all(COMMITTED.map((offset, partition) => client.read("orders", partition, offset)));
       const oldest = new Date(Math.min(...unread.map(({ timestamp }) => Number(timestamp))));
-      const since = `Lags since ${oldest.toISOString().slice(0, 19).replace("T", " ")} UTC`;
+      const since = /^Lagging for \d/;
       const lag = (await client.ends("orders")).reduce((sum, end, partition) => sum + end - COMMITTED[partition], 0);
       await openSection("Groups", "g");
       const cells = (name) =>
@@ -117,17 +117,21 @@ check("a first day by keyboard alone", async ({ browser, step }) => {
           .allTextContents();
       await eventually(async () => {
         const [progress, , records] = await cells("billing");
-        assert.deepEqual([progress, records], [since, lag.toLocaleString("en-US")]);
+        assert.match(progress, since);
+        assert.equal(records.replace("up to ", ""), lag.toLocaleString("en-US"));
         assert.equal((await cells("accounting"))[0], "Up to date");
       });
       await open(link("billing"));
       await page.getByRole("heading", { name: since }).waitFor();
+      const { lagsSince } = await page.evaluate(async () => (await fetch("/api/v1/group?name=billing")).json());
+      assert.equal(Math.floor(lagsSince.timestamp / 1000), Math.floor(oldest / 1000));
     },
 
     async "reset the group"() {
       const ends = await client.ends("orders");
       await open(link("Reset offsets"));
-      await typeInto(field("Position"), "end");
+      await tabTo(field("Reset to"));
+      await keyboard.press("E");
       await open(button("Preview"));
       const rows = await page
         .getByRole("table", { name: "Old and new offsets" })

@@ -77,7 +77,7 @@ function lists(client, records) {
   const startPage = (page) =>
     eventually(async () => {
       await page.goto("/");
-      assert.match(await page.content(), /Groups that lag/);
+      assert.match(await page.content(), /Lagging groups/);
     });
   return [
     place("list of records", HOSTILE, "/topics/hostile?from=beginning"),
@@ -97,11 +97,18 @@ function pagesOf(text) {
   const name = encodeURIComponent(text);
   const submitSetting = async (page) => {
     await page.goto("/topics/hostile/change-settings");
-    await page.getByLabel("Settings", { exact: true }).fill(`cleanup.policy=${text}`);
+    await page.getByLabel("Other settings", { exact: true }).fill(`cleanup.policy=${text}`);
     await page.getByRole("button", { name: "Change settings" }).click();
     await page.waitForSelector("[role=alert], [aria-invalid]", { state: "attached" });
   };
+  const openInList = async (page) => {
+    const filter = encodeURIComponent(`header."${text.replace(/["\\]/g, "\\$&")}":"" "${text.at(-1)}"`);
+    await page.goto(`/topics/hostile?filter=${filter}`);
+    await page.locator("#records tbody a").first().click();
+    await page.locator("#panel #record").waitFor({ state: "attached" });
+  };
   return [
+    { name: "columns, marks and an open record", texts: [text], visit: openInList },
     place("record", [text], `/topics/hostile/records/0/${HOSTILE.indexOf(text)}`),
     place("group", [text], `/group?name=${name}`),
     place("client id", [text], `/group?name=running%20${name}`),

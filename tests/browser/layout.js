@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Each page in both themes, at 360 and 1,440 pixels: axe-core finds nothing, no text is cut off, and the page does not
+// Each page in both themes, in three sizes: axe-core finds nothing, no text is cut off, and the page does not
 // scroll sideways. Keeps a screenshot of each. The pages are found by their links, so a new page is checked too.
 
 import assert from "node:assert/strict";
@@ -10,23 +10,13 @@ import { callApi } from "./harness/changes.js";
 import { check, isShort, results } from "./harness/check.js";
 import { connect } from "./harness/client.js";
 import { startCluster, startConsole } from "./harness/cluster.js";
-import { layoutFaults } from "./harness/layout.js";
+import { faultsInViews, layoutFaults, VIEWS } from "./harness/layout.js";
 import { freePort } from "./harness/programs.js";
 import { startProvider } from "./harness/provider.js";
 import { follow, readStatus } from "./harness/records-page.js";
 import { eventually } from "./harness/waiting.js";
 
-/** Width and theme. */
-const VIEWS = [
-  [1440, "light"],
-  [360, "dark"],
-  ...(isShort
-    ? []
-    : [
-        [1440, "dark"],
-        [360, "light"],
-      ]),
-];
+const views = isShort ? VIEWS.slice(1, 3) : VIEWS;
 /** The longest name of a topic, without a place for a line break. */
 const LONG = "w".repeat(249);
 
@@ -108,7 +98,7 @@ function statesOf({ client, url }) {
     "reset-with-members": at(`/group/reset?name=${LONG}&to=end`),
     "reset-preview": at("/group/reset?name=billing&to=end"),
     "form-with-an-error": submit("/create-topic", "Name", "no spaces", "Create topic"),
-    confirmation: submit("/topics/empty/write", "Value", "{}", "Write record"),
+    confirmation: submit("/topics/empty/write", "Value", "{}", "Produce record"),
     async tail(page) {
       await follow(page, "orders");
       await client.write(
@@ -137,13 +127,7 @@ check("accessibility and layout of each page", async ({ browser, step }) => {
     step(name, async () => {
       await page.setViewportSize({ width: 1440, height: 900 });
       await visit(page);
-      const faults = [];
-      for (const [width, colorScheme] of VIEWS) {
-        await page.setViewportSize({ width, height: 900 });
-        await page.emulateMedia({ colorScheme });
-        await page.screenshot({ path: join(results, `${name}-${width}-${colorScheme}.png`), fullPage: true });
-        faults.push(...(await layoutFaults(page)).map((fault) => `${width} ${colorScheme}: ${fault}`));
-      }
+      const faults = await faultsInViews(page, join(results, name), views);
       faults.push(...page.alarms.splice(0).map(({ text }) => text));
       assert.ok(faults.length === 0, faults.join("\n"));
     });
@@ -170,7 +154,7 @@ check("accessibility and layout of each page", async ({ browser, step }) => {
       const links = await page
         .locator("a[href^='/']")
         .evaluateAll((all) => all.map((link) => link.getAttribute("href")));
-      const isPage = (link) => !/^\/api\/|\/(key|value)$|__consumer_offsets/.test(link);
+      const isPage = (link) => !/^\/api\/|\/(key|value)$|\/export\?|__consumer_offsets/.test(link);
       for (const link of links.filter(isPage)) if (!found.has(kindOf(link))) found.set(kindOf(link), link);
     });
   }

@@ -95,6 +95,21 @@ check("special records appear correctly and at once", async ({ browser, step }) 
     assert.deepEqual(await download("Download key"), everyByte);
   });
 
+  await step("integer and UUID keys, and the text in binary values", async () => {
+    const keys = ["fffffffe", "0020000000000001", "123e4567e89b12d3a456426614174000"];
+    const value = Buffer.from("\0\0\0\0\x07\x0aAlice\x0cLisbon\xf2\x01", "latin1");
+    const shownKeys = ["UUID 123e4567-e89b-12d3-a456-426614174000", "int64 9007199254740993", "int32 -2"];
+    const shown = [shownKeys, Array(3).fill("binary Alice · Lisbon")];
+    await client.createTopics(["avro"], { partitions: 1 });
+    await writeAndFollow(
+      "avro",
+      keys.map((key) => ({ key: Buffer.from(key, "hex"), value })),
+    );
+    assert.deepEqual([await cells("key"), await cells("value")], shown);
+    await page.goto("/topics/avro");
+    assert.deepEqual([await cells("key"), await cells("value")], shown);
+  });
+
   await step("a compacted topic with gaps", async () => {
     const settings = { "cleanup.policy": "compact", "segment.ms": 100, "min.cleanable.dirty.ratio": 0.001 };
     await client.createTopics(["compacted"], { partitions: 1, settings });

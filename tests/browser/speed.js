@@ -149,6 +149,21 @@ async function measureSearch({ client, listeners }, page) {
   await page.goto("about:blank");
 }
 
+async function measureOpening(page) {
+  await page.goto("/topics/searched");
+  const times = [];
+  const open = (row) =>
+    new Promise((resolve, reject) => {
+      const started = performance.now();
+      row.querySelector("a").click();
+      const poll = () => (document.getElementById("record") ? resolve(performance.now() - started) : setTimeout(poll));
+      poll();
+      setTimeout(() => reject(new Error("the record does not open")), 30_000);
+    });
+  for (let index = 0; index < 20; index++) times.push(await recordRows(page).nth(index).evaluate(open));
+  report("opening a record in the list, median of 20", percentile(times, 0.5), "ms", 50);
+}
+
 async function measureManyTopics({ client }, server, page) {
   const names = Array.from({ length: SIZES.topics }, (_, index) => `topic-${index}`);
   for (let first = 0; first < names.length; first += 200) {
@@ -202,6 +217,7 @@ check("speed", async ({ browser, step }) => {
   });
   await step("tail", () => measureTail(cluster, page));
   await step("search", () => measureSearch(cluster, page));
+  await step("opening a record", () => measureOpening(page));
   await step("many partitions", () => measureManyTopics(cluster, server, page));
   await assertGoals(step);
 });

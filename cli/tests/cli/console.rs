@@ -392,7 +392,7 @@ fn a_reset_commits_the_offsets_of_its_preview_and_its_command_takes_it_back() {
     assert_eq!((done.status, committed()), (303, json!(3)));
 
     let page = console.get(done.header("location").unwrap(), &done.cookie()).body;
-    let undo = between(between(&page, "To take it back", "/pre>"), "<pre>odradek", "<");
+    let undo = between(between(&page, "Undo", "/pre>"), "<pre>odradek", "<");
     let shell = Command::new("bash").args(["-c", &format!("\"$0\"{undo}"), BINARY]).output().unwrap();
     assert_eq!((shell.status.success(), committed()), (true, json!(1)), "{undo}: {shell:?}");
 

@@ -114,11 +114,34 @@ fn lists_and_searches_continue_with_exactly_the_rest() {
     for partition in ["0", "1", "2"] {
         dev.ok(&["produce", "t", "--key", "k7", "--value", "other", "--partition", partition]);
     }
-    assert_eq!(console.values("filter=key%3Dk7").0, ["7", "other"]);
+    assert_eq!(console.values("filter=key%3Dk7").0, ["other", "7"]);
     assert_eq!(console.values("filter=key%3Dk7&allPartitions=true").0.len(), 4);
     assert!(console.text_of("/topics/t?filter=key%3Dk7").contains("Search all partitions"));
     for wrong in ["filter=id%3D1", "from=soon", "partition=3", "unread=x"] {
         assert_eq!(console.status_of(&format!("/api/v1/topics/t/records?{wrong}")), 400, "{wrong}");
+    }
+}
+
+#[test]
+fn a_search_has_the_newest_match_first_and_an_export_has_whole_records() {
+    let dev = Dev::start(&[]);
+    dev.ok(&["topic", "create", "t", "--set", "max.message.bytes=4000000"]);
+    let console = start(&dev, &[]);
+    produce(&dev, 0..3000);
+    let expected: Vec<_> = (0..3000).rev().map(|number: i32| number.to_string()).collect();
+    assert_eq!(console.continued("filter=key:k&limit=700"), expected);
+    assert_eq!(console.values("filter=key:k").1["read"], 3000);
+
+    let write = |size| dev.ok_with(&["produce", "t"], &vec![b'x'; size]);
+    write(100_000);
+    let printed = dev.ok(&["consume", "t", "-e", "-o", "json", "--from", "2990", "--filter", "value.a!=1"]);
+    assert_eq!(console.text_of("/topics/t/export?filter=value.a!%3D1&unread=0:2990-3001"), printed);
+    write(3_000_000);
+    // Each byte becomes six in JSON.
+    dev.ok_with(&["produce", "t"], &[vec![1; 1_500_000], vec![1; 1_500_000]].join(&b'\n'));
+    for (from, reason) in [(3001, "record 0:3001 has more than 2.0 MiB"), (3002, "more than 16 MiB")] {
+        let refused = console.get(&format!("/topics/t/export?from={from}"), NOTHING);
+        assert!(refused.status == 400 && refused.body.contains(reason), "{refused:?}");
     }
 }
 
@@ -135,6 +158,8 @@ fn hidden_contents_leave_the_console_by_no_way() {
     let paths = [
         "/topics/t/records/0/0",
         "/topics/t/records/0/0/value",
+        "/topics/t/export",
+        "/api/v1/topics/t/records?filter=value.card!%3D1",
         "/api/v1/topics/t/records",
         "/api/v1/topics/t/records?filter=value.id%3D1",
         "/api/v1/topics/t/records/0/0",

@@ -3,6 +3,8 @@
 //!
 //! Keys, values and headers are untrusted bytes of any size. All work on them is linear in that size.
 
+mod backward;
+mod columns;
 mod decimal;
 mod field;
 mod filter;
@@ -18,8 +20,9 @@ mod stored;
 mod tests;
 mod write;
 
+pub use columns::{Columns, Mark};
 pub use filter::{Filter, FilterError};
-pub use json::indent;
+pub use json::{Token, indent, tokens};
 pub use mask::{Mask, MaskError, Masked, TopicMask};
 pub use ranges::Ranges;
 pub use reader::{Event, Progress, Query, Reader, Scope};

@@ -16,8 +16,10 @@ try {
 useKeys.addEventListener("change", () => localStorage.setItem(KEYS_OFF, useKeys.checked ? "" : "true"));
 byId("show-keys").addEventListener("click", () => byId("keys").showModal());
 
-// Moves the focus to the first link of the next or the previous row.
+// Moves the focus to the first link of the next or the previous row. With an open record, opens that row.
 function moveByRow(step) {
+  const button = document.querySelector(`#panel:not([hidden]) [data-step="${step}"]`);
+  if (button) return button.click();
   const rows = [...document.querySelectorAll("main tbody tr")].filter((row) => row.querySelector("a[href]"));
   const current = rows.indexOf(document.activeElement.closest("tr"));
   rows[current < 0 ? 0 : current + step]?.querySelector("a[href]").focus();

@@ -2,6 +2,8 @@
 // Replaces parts of the page by fresh HTML from the server: the results of `form[data-replace]` while the visitor
 // types, and each `[data-live]` at an interval.
 
+import { localizeTimes } from "./times.js";
+
 const byId = (id) => document.getElementById(id);
 // Longer than the console waits for a broker.
 const REQUEST_LIMIT_MS = 40_000;
@@ -11,7 +13,7 @@ const FOCUSABLE = "a[href], button, summary, input, select, textarea, [tabindex]
 const policy = globalThis.trustedTypes?.createPolicy("console-page", { createHTML: (text) => text });
 
 // Requests a page of the console. `isRefresh` marks a request that the visitor has not caused.
-async function load(url, isRefresh) {
+export async function load(url, isRefresh) {
   const response = await fetch(url, {
     mode: "same-origin",
     headers: isRefresh ? { "odradek-refresh": "true" } : {},
@@ -21,7 +23,7 @@ async function load(url, isRefresh) {
   if (response.status === 401) location.reload();
   if (!response.headers.get("content-type")?.startsWith("text/html")) throw new Error("The response is no page.");
   const text = await response.text();
-  return new DOMParser().parseFromString(policy?.createHTML(text) ?? text, "text/html");
+  return localizeTimes(new DOMParser().parseFromString(policy?.createHTML(text) ?? text, "text/html"));
 }
 
 // Replaces the content of a part. Open details stay open, and the focus stays on the same link or control.

@@ -2,14 +2,22 @@
 // Continues a search or follows a topic: reads a stream of the API, and draws the visible rows of the table.
 // A record stays a line of text until its row is visible, so thousands a second cost little.
 
+import { markInvisible } from "./invisible.js";
+import { markMatches } from "./marks.js";
+import { openRecord } from "./panel.js";
+import { localizeTimes } from "./times.js";
+
 // Rows in memory, each with at most 5 KB. A search stops there; a tail forgets the oldest ones.
 const MAX_ROWS = 10000;
 // Rows that are drawn beyond the visible ones, so that Tab, `j` and `k` always find a next one.
 const EXTRA_ROWS = 4;
 const DRAW_INTERVAL_MS = 200;
+// As in selection.rs.
+const MAX_UNREAD_BYTES = 20000;
 const YEAR_9000_MS = 221845392000000;
 
 const byId = (id) => document.getElementById(id);
+const columns = [...document.querySelectorAll("#records th.column")].map((header) => header.textContent);
 const number = new Intl.NumberFormat("en-US").format;
 const count = (amount, noun) => `${number(amount)} ${noun}${amount === 1 ? "" : "s"}`;
 
@@ -26,25 +34,38 @@ function parseRecord(line) {
   return JSON.parse(line.replace(/"offset":(-?\d+),"timestamp":(-?\d+)/, '"offset":"$1","timestamp":"$2"'));
 }
 
-function timeText(digits) {
+function timeOf(digits) {
   if (digits === "-1") return "–";
   if (BigInt(digits) < 0 || BigInt(digits) >= YEAR_9000_MS) return digits;
-  return new Date(Number(digits)).toISOString().replace("T", " ").slice(0, -1);
+  const time = Object.assign(element("time"), { dateTime: new Date(Number(digits)).toISOString() });
+  time.dataset.form = "exact";
+  return time;
 }
 
 function bytesOf(text, isBase64) {
   return isBase64 ? Uint8Array.from(atob(text), (byte) => byte.charCodeAt(0)) : new TextEncoder().encode(text);
 }
 
-// The key or the value, by the rules of content.rs.
-function contentCell(record, name) {
+// The name of a form, and binary content in that form.
+function decode(bytes, isWholeKey) {
+  const hex = Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0"));
+  const keySize = isWholeKey && bytes.length;
+  if (keySize === 4 || keySize === 8) return [`int${8 * keySize}`, BigInt.asIntN(8 * keySize, `0x${hex.join("")}`)];
+  if (keySize === 16) return ["UUID", hex.join("").replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-")];
+  const runs = String.fromCharCode(...bytes).match(/[ -~]{3,}/g) ?? [];
+  return 3 * runs.join("").length >= bytes.length ? ["binary", runs.join(" · ")] : ["hex", hex.join(" ")];
+}
+
+// The key, the value or a column, by the rules of content.rs.
+function contentCell(record, name, field = name) {
   const [text, isBase64] = [record[name], record[`${name}Base64`]];
   const cell = element("td", `${name} clip`);
+  cell.dataset.field = field;
   if (!text) {
     cell.append(element("span", "badge", text === null ? "null" : "empty"));
   } else if (isBase64 || /[^\P{Cc}\t\n\r]/u.test(text)) {
-    const hex = Array.from(bytesOf(text, isBase64), (byte) => byte.toString(16).padStart(2, "0"));
-    cell.append(element("span", "badge", "hex"), ` ${hex.join(" ")}`);
+    const [kind, decoded] = decode(bytesOf(text, isBase64), name === "key" && !record.keySize);
+    cell.append(element("span", "badge", kind), ` ${decoded}`);
   } else {
     cell.append(element("bdi", "", text));
   }
@@ -62,19 +83,20 @@ function createRow(line, topicUrl, mayCopy) {
   const row = element(
     "tr",
     "",
-    element("td", "number", String(record.partition)),
+    element("td", "partition number", String(record.partition)),
     element("td", "number", link),
-    element("td", "muted", timeText(record.timestamp)),
+    element("td", "time muted", timeOf(record.timestamp)),
     contentCell(record, "key"),
+    ...columns.map((field, index) => contentCell({ column: record.fields[index] ?? "–" }, "column", field)),
     contentCell(record, "value"),
-    element("td", "number muted", size),
+    element("td", "size number muted", size),
   );
   row.dataset.record = id;
   if (mayCopy) {
-    const box = Object.assign(element("input"), { type: "checkbox", value: id, ariaLabel: `Choose record ${id}` });
+    const box = Object.assign(element("input"), { type: "checkbox", value: id, ariaLabel: `Select record ${id}` });
     row.prepend(element("td", "", box));
   }
-  return row;
+  return markInvisible(markMatches(localizeTimes(row)));
 }
 
 // A table of which only the visible rows exist. Space above and below them stands for the others.
@@ -90,15 +112,18 @@ class Rows {
   // The rows in the table, by serial number.
   drawn = new Map(this.items.entries());
   chosen = new Set();
-  rowHeight = 36;
+  rowHeight = 32;
 
   constructor(isNewestFirst) {
     this.isNewestFirst = isNewestFirst;
-    this.box.classList.add("streamed");
     this.box.addEventListener("scroll", () => this.draw());
     // Keys can repeat faster than scroll events come.
     this.box.addEventListener("keydown", () => this.draw());
-    addEventListener("resize", () => this.draw());
+    new ResizeObserver(() => this.draw()).observe(this.box);
+    // Each way to use a link begins with one of these.
+    for (const type of ["pointerdown", "focus", "click"]) {
+      byId("records-export").addEventListener(type, ({ target }) => (target.href = this.exportUrl(target.href)));
+    }
     // A chosen row may be gone when the form is sent.
     this.body.addEventListener("change", ({ target }) => this.chosen[target.checked ? "add" : "delete"](target.value));
     this.copyForm?.addEventListener("formdata", ({ formData }) => {
@@ -109,10 +134,27 @@ class Rows {
 
   add(lines) {
     // Rows that the visitor reads stay in their place.
-    const stays = this.isNewestFirst && (this.box.scrollTop > 0 || this.body.contains(document.activeElement));
+    const isInUse = this.box.scrollTop > 0 || openRecord || this.body.contains(document.activeElement);
+    const stays = this.isNewestFirst && isInUse;
     this.items = this.items.concat(lines);
     this.forgotten += this.items.splice(0, this.items.length - MAX_ROWS).length;
     this.draw(stays ? lines.length * this.rowHeight : 0);
+  }
+
+  // Selects the rows by their offsets. If those do not fit into a URL, selects all records that match.
+  exportUrl(href) {
+    const ranges = new Map();
+    for (const item of this.items) {
+      const [partition, digits] =
+        item.dataset?.record.split(":") ?? /"partition":(\d+),"offset":(\d+)/.exec(item).slice(1);
+      const offset = BigInt(digits);
+      const [first, last] = ranges.get(partition) ?? [offset, offset];
+      ranges.set(partition, [offset < first ? offset : first, offset > last ? offset : last]);
+    }
+    const unread = Array.from(ranges, ([partition, [first, last]]) => `${partition}:${first}-${last + 1n}`).join();
+    const url = new URL(href);
+    url.searchParams.set("unread", unread.length > MAX_UNREAD_BYTES ? "" : unread);
+    return url;
   }
 
   truncate(length) {
@@ -154,6 +196,7 @@ class Rows {
 
   rowOf(item) {
     const row = typeof item === "string" ? createRow(item, this.table.dataset.topic, this.copyForm) : item;
+    row.ariaCurrent = row.dataset.record === openRecord ? "true" : null;
     if (this.copyForm) row.querySelector("input").checked = this.chosen.has(row.dataset.record);
     return row;
   }
@@ -281,6 +324,8 @@ class Stream {
     Object.assign(byId("records-progress"), { value: fraction, hidden: state !== "searching" });
     setText(control, this.isTail ? (state === "paused" ? "Resume" : "Pause") : "Stop");
     control.hidden = this.isOver;
+    // An export is a search too, and a session has one at a time.
+    byId("records-export").hidden = state === "searching" || !this.rows.items.length;
     byId("records-next").hidden = !(this.isOver && this.checkpoint.unread);
   }
 
@@ -288,7 +333,7 @@ class Stream {
     const { state, received, dropped } = this;
     const shown = this.rows.items.length;
     return [
-      { starting: "Connecting.", following: "Following, the newest first.", paused: "Paused." }[state] ?? "Stopped.",
+      { starting: "Connecting.", following: "Live, the newest first.", paused: "Paused." }[state] ?? "Stopped.",
       `Received ${count(received, "record")}.`,
       received > shown && `The table has ${number(shown)} of them.`,
       dropped && `Dropped ${count(dropped, "record")}, since this browser was too slow.`,

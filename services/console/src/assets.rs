@@ -17,13 +17,18 @@ use crate::problem::Problem;
 /// The route of [`serve`].
 pub(crate) const PATH: &str = "/assets/{name}";
 
-/// Name and content of each file in `assets`.
+/// Name and content of each file in `assets`. A script comes after those that it imports.
 const FILES: &[(&str, &str)] = &[
     ("console.css", include_str!("../assets/console.css")),
     ("forms.js", include_str!("../assets/forms.js")),
     ("icon.svg", include_str!("../assets/icon.svg")),
     ("keys.js", include_str!("../assets/keys.js")),
+    ("times.js", include_str!("../assets/times.js")),
+    ("charts.js", include_str!("../assets/charts.js")),
     ("parts.js", include_str!("../assets/parts.js")),
+    ("invisible.js", include_str!("../assets/invisible.js")),
+    ("marks.js", include_str!("../assets/marks.js")),
+    ("panel.js", include_str!("../assets/panel.js")),
     ("records.js", include_str!("../assets/records.js")),
 ];
 
@@ -31,19 +36,24 @@ struct Asset {
     name: &'static str,
     /// With the hash: `keys.0123456789abcdef.js`.
     served_name: String,
-    content: &'static str,
+    /// With the served names in its imports.
+    content: String,
     gzip: Option<Vec<u8>>,
 }
 
 /// Computed for the first page, so that the start of the program does not wait for it.
 static ASSETS: LazyLock<Vec<Asset>> = LazyLock::new(|| {
-    let asset = |&(name, content): &(&'static str, &'static str)| {
-        let hash = Sha256::digest(content).iter().take(8).fold(0, |hash, byte| hash << 8 | u64::from(*byte));
+    let mut assets: Vec<Asset> = Vec::new();
+    for &(name, content) in FILES {
+        let content = assets.iter().fold(content.to_owned(), |content, imported| {
+            content.replace(&format!("\"./{}\"", imported.name), &format!("\"./{}\"", imported.served_name))
+        });
+        let hash = Sha256::digest(&content).iter().take(8).fold(0, |hash, byte| hash << 8 | u64::from(*byte));
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
         let gzip = encoder.write_all(content.as_bytes()).and_then(|()| encoder.finish()).ok();
-        Asset { name, served_name: name.replacen('.', &format!(".{hash:016x}."), 1), content, gzip }
-    };
-    FILES.iter().map(asset).collect()
+        assets.push(Asset { name, served_name: name.replacen('.', &format!(".{hash:016x}."), 1), content, gzip });
+    }
+    assets
 });
 
 /// The URL of a file in [`FILES`].
@@ -67,7 +77,7 @@ pub(crate) async fn serve(Path(name): Path<String>, request: HeaderMap) -> Resul
         Some(gzip) if encodings.split(',').any(|encoding| encoding.trim() == "gzip") => {
             (headers, [(CONTENT_ENCODING, HeaderValue::from_static("gzip"))], gzip.as_slice()).into_response()
         }
-        _ => (headers, asset.content).into_response(),
+        _ => (headers, asset.content.as_str()).into_response(),
     })
 }
 

@@ -2,6 +2,7 @@
 //! Changes of topics, groups, users, ACLs and replicas. A form and an operation of the API both make a [`Change`], and
 //! [`Change::apply`] is the only way from there to the brokers.
 mod change;
+mod cleanup;
 mod form;
 mod groups;
 mod input;

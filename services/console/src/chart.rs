@@ -20,6 +20,7 @@ const TABLE_ROWS: i64 = 12;
 pub(crate) enum Unit {
     Records,
     RecordsPerSecond,
+    BytesPerSecond,
     Milliseconds,
 }
 
@@ -28,6 +29,7 @@ impl Unit {
         match self {
             Self::Records => format::number(value.round() as i64),
             Self::RecordsPerSecond => format::rate(value).trim_end_matches(".0").to_owned(),
+            Self::BytesPerSecond => format::bytes(value.round() as i64),
             Self::Milliseconds => format::duration(value.round() as i64),
         }
     }
@@ -45,6 +47,7 @@ impl Unit {
                 let seconds = SECONDS.into_iter().find(|seconds| seconds * 1000.0 >= largest);
                 1000.0 * seconds.unwrap_or_else(|| 86_400.0 * round(largest / 86_400_000.0))
             }
+            Self::BytesPerSecond => largest.max(2.0).log2().ceil().exp2(),
             Self::Records | Self::RecordsPerSecond => round(largest),
         }
     }
@@ -71,18 +74,27 @@ impl Chart<'_> {
 
     /// The line, and the area below it. Both are interrupted where more than one sample is missing.
     fn paths(&self, top: f64) -> (String, String) {
-        let x = |time: i64| WIDTH - (self.now - time) * WIDTH / self.span_ms;
         let (mut line, mut area) = (String::new(), String::new());
         for run in self.curve.points.chunk_by(|one, next| next.0 - one.0 <= 2 * self.curve.step_ms) {
             let mut points = String::new();
             for (time, value) in run {
-                let _ = write!(points, " {},{:.1}", x(*time), HEIGHT - value / top * HEIGHT);
+                let _ = write!(points, " {},{:.1}", self.x(*time), HEIGHT - value / top * HEIGHT);
             }
             // `h0` draws a single value as a dot.
             let _ = write!(line, "M{points}h0");
-            let _ = write!(area, "M{},{HEIGHT}{points}V{HEIGHT}z", x(run[0].0));
+            let _ = write!(area, "M{},{HEIGHT}{points}V{HEIGHT}z", self.x(run[0].0));
         }
         (line, area)
+    }
+
+    /// For `charts.js`: the position, the time and the text of each value.
+    fn points(&self) -> String {
+        let point = |&(time, value): &(i64, f64)| (self.x(time), time, self.unit.format(value));
+        serde_json::to_string(&self.curve.points.iter().map(point).collect::<Vec<_>>()).unwrap_or_default()
+    }
+
+    fn x(&self, time: i64) -> i64 {
+        WIDTH - (self.now - time) * WIDTH / self.span_ms
     }
 
     fn description(&self) -> String {
@@ -102,12 +114,10 @@ impl Chart<'_> {
     fn table(&self) -> Table<'_> {
         let part = |time: i64| ((self.now - time) * TABLE_ROWS / self.span_ms).min(TABLE_ROWS - 1);
         let parts = self.curve.points.chunk_by(|one, next| part(one.0) == part(next.0)).rev();
-        Table::new(self.title, [Column::text("From (UTC)"), Column::number("Highest value")]).rows(parts.map(
-            |points| {
-                let highest = points.iter().map(|(_, value)| *value).fold(0.0, f64::max);
-                [html! { (clock(points[0].0)) }, html! { (self.unit.format(highest)) }]
-            },
-        ))
+        Table::new(self.title, [Column::text("From"), Column::number("Highest value")]).rows(parts.map(|points| {
+            let highest = points.iter().map(|(_, value)| *value).fold(0.0, f64::max);
+            [local_clock(points[0].0), html! { (self.unit.format(highest)) }]
+        }))
     }
 }
 
@@ -117,19 +127,17 @@ impl Render for Chart<'_> {
         let (line, area) = self.paths(top);
         html! {
             figure.chart id=(self.id) {
-                figcaption { (self.title) }
+                figcaption { (self.title) span.readout {} }
                 div.plot role="img" aria-label=(self.description()) {
                     div.y { @for value in [top, top / 2.0, 0.0] { span { (self.unit.format(value)) } } }
-                    svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true" {
+                    svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true"
+                        data-points=(self.points()) {
                         path.grid d={ "M0,0H" (WIDTH) "M0," (HEIGHT / 2.0) "H" (WIDTH) "M0," (HEIGHT) "H" (WIDTH) } {}
                         path.area d=(area) {}
                         path.line d=(line) {}
+                        path.cursor {}
                     }
-                    div.x {
-                        span { (clock(self.now - self.span_ms)) }
-                        span { (clock(self.now - self.span_ms / 2)) }
-                        span { (clock(self.now)) " UTC" }
-                    }
+                    div.x { @for age in [self.span_ms, self.span_ms / 2, 0] { (local_clock(self.now - age)) } }
                 }
                 @if self.curve.points.is_empty() {
                     p.hint { "No values yet. The console takes a sample every 30 s." }
@@ -139,6 +147,10 @@ impl Render for Chart<'_> {
             }
         }
     }
+}
+
+fn local_clock(unix_ms: i64) -> Markup {
+    html! { time datetime=[format::rfc3339(unix_ms)] data-form="clock" { (clock(unix_ms)) " UTC" } }
 }
 
 /// Hours and minutes in UTC.

@@ -23,7 +23,7 @@ pub(crate) enum Tone {
     Warning,
     /// A cross.
     Bad,
-    /// A ring.
+    /// A dash.
     Neutral,
 }
 
@@ -106,9 +106,9 @@ pub(crate) fn link(url: &str, name: &str) -> Markup {
     html! { a href=(url) { bdi { @if name.trim().is_empty() { "\"" (name) "\"" } @else { (name) } } } }
 }
 
-/// A time, from milliseconds since 1970.
+/// A time, from milliseconds since 1970. `times.js` shows it in the time zone of the browser.
 pub(crate) fn time(unix_ms: i64) -> Markup {
-    html! { time { (format::time(unix_ms)) } }
+    html! { time datetime=[format::rfc3339(unix_ms)] { (format::time(unix_ms)) } }
 }
 
 /// The time since then, as `3 min 5 s ago`. Its tooltip has the time itself.
@@ -140,7 +140,7 @@ pub(crate) fn command_line(options: &Options, command: Command) -> String {
 
 /// The box with the command that does the same as a page or a form.
 pub(crate) fn command(options: &Options, command: Command) -> Markup {
-    copyable("The same as a command", &command_line(options, command))
+    copyable("CLI equivalent", &command_line(options, command))
 }
 
 /// Stands in place of a form for an object that belongs to a resource.

@@ -127,12 +127,12 @@ impl Page {
                     title { (self.title) " · " (tab) "Odradek" }
                     link rel="icon" href=(assets::url("icon.svg"));
                     link rel="stylesheet" href=(assets::url("console.css"));
-                    @for name in ["keys.js", "parts.js"].iter().chain(&self.scripts) {
+                    @for name in ["keys.js", "times.js", "parts.js", "charts.js"].iter().chain(&self.scripts) {
                         script type="module" src=(assets::url(name)) {}
                     }
                     (self.head)
                 }
-                body {
+                body.topic[self.topic.is_some()] {
                     (self.header(options, viewer))
                     main #main.stack.narrow[self.section == Section::Login] tabindex="-1" {
                         (self.heading(options))
@@ -172,7 +172,7 @@ impl Page {
                 }
                 div.actions.scripted {
                     button #theme.small type="button" { "Theme: " (viewer.theme.unwrap_or("system")) }
-                    button #show-keys.small type="button" { "Keys" }
+                    button #show-keys.small type="button" { "Shortcuts" }
                 }
             }
         }
@@ -233,14 +233,15 @@ fn keys_dialog() -> Markup {
     html! {
         dialog #keys aria-labelledby="keys-title" {
             form.stack method="dialog" {
-                h2 #keys-title { "Keys" }
+                h2 #keys-title { "Shortcuts" }
                 dl.facts {
                     dt { kbd { "/" } } dd { "Search" }
                     dt { kbd { "j" } " " kbd { "k" } } dd { "Next and previous row" }
+                    dt { kbd { "Esc" } } dd { "Close the record" }
                     @for (_, label, _, key) in NAVIGATION { dt { kbd { "g" } " then " kbd { (key) } } dd { (label) } }
                     dt { kbd { "?" } } dd { "This list" }
                 }
-                label.check { input #use-keys type="checkbox" checked; span { "Use these keys" } }
+                label.check { input #use-keys type="checkbox" checked; span { "Use these shortcuts" } }
                 div.actions { button { "Close" } }
             }
         }

@@ -35,6 +35,7 @@ mod server;
 mod session;
 mod settings;
 mod state;
+mod topic_summary;
 mod topics;
 mod urls;
 mod users;

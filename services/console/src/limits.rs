@@ -35,7 +35,7 @@ pub(crate) const MAX_BODIES: usize = 4 * MAX_BODY;
 
 /// What the thread of a search or a tail keeps of zstd: the window of a small batch, a block, and tables.
 const THREAD_BYTES: usize = 2 * RecordMemory::SMALL_BATCH_BYTES;
-/// The program, the history (17 MB), the sessions, and the previews on pages of records.
+/// The program, the history (20 MB), the sessions, and the previews on pages of records and in searches.
 const BASE_BYTES: usize = 48 * MIB;
 
 /// The memory of a console that has reached all of its limits at once. Not included are the metadata from

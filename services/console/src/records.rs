@@ -8,6 +8,7 @@ mod api;
 mod buffer;
 mod content;
 mod detail;
+mod export;
 mod forms;
 mod list;
 mod selection;
@@ -23,6 +24,7 @@ pub(crate) fn register(routes: &mut Routes) {
     routes.page("/topics/{name}", list::page);
     routes.page("/topics/{name}/records/{partition}/{offset}", detail::page);
     routes.page("/topics/{name}/records/{partition}/{offset}/{part}", detail::download);
+    routes.page("/topics/{name}/export", export::download);
     routes.form("/topics/{name}/write", forms::show_write, forms::submit_write);
     routes.change("/topics/{name}/write/preview", forms::preview_write);
     routes.form("/topics/{name}/copy", forms::show_copy, forms::submit_copy);

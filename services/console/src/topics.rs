@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The list of topics, and a topic's pages Partitions and Settings.
+mod order;
 mod partitions;
 
 use axum::Extension;
 use axum::extract::{Path, Query, State};
 use maud::{Markup, Render, html};
 use odradek_admin::acl::Operation as Right;
-use odradek_admin::overview::{Survey, TopicList, TopicSummary};
+use odradek_admin::overview::{Rows, Survey, TopicList, TopicSummary};
 use odradek_admin::settings::{Setting, topic_settings};
 use odradek_admin::topic_name;
 use schemars::JsonSchema;
@@ -22,9 +23,10 @@ use crate::routes::{Operation, Routes};
 use crate::session::Caller;
 use crate::settings::{self, SettingsQuery};
 use crate::state::Console;
-use crate::{format, html, urls};
+use crate::{format, html, topic_summary, urls};
+use order::{Show, Sort};
 
-/// Topics on a page. Offsets and sizes are requested only for them.
+/// Topics on a page. Offsets and sizes are requested only for them, unless the list is sorted or filtered by figures.
 const PAGE_TOPICS: usize = 50;
 /// Groups that a row names.
 const SHOWN_GROUPS: usize = 2;
@@ -46,11 +48,29 @@ struct ListQuery {
     q: String,
     /// Number of the page, from 1.
     page: Option<usize>,
+    /// Which topics to list.
+    show: Option<Show>,
+    /// Their order.
+    sort: Option<Sort>,
+}
+
+impl ListQuery {
+    fn url(&self, sort: &str) -> String {
+        urls::with_query("/topics", &[("q", &self.q), ("show", self.show.map_or("", Show::parameter)), ("sort", sort)])
+    }
 }
 
 async fn read_list(survey: &mut Survey<'_>, history: &History, query: &ListQuery) -> Result<TopicList, Problem> {
-    let mut list = survey.topics(&query.q, rows(query.page, PAGE_TOPICS)).await?;
+    let (show, sort) = (query.show.unwrap_or_default(), query.sort.unwrap_or_default());
+    let (page, needs_all) = (rows(query.page, PAGE_TOPICS), (show, sort) != (Show::All, Sort::Name));
+    let mut list = survey.topics(&query.q, if needs_all { Rows::ALL } else { page }).await?;
     history.complete_topics(survey, &mut list.topics, format::now_ms()).await?;
+    if needs_all {
+        list.topics.retain(|topic| show.includes(topic));
+        sort.apply(&mut list.topics);
+        list.total = list.topics.len();
+        list.topics = list.topics.into_iter().skip(page.skip).take(page.limit).collect();
+    }
     list.missing.extend(history.failure());
     Ok(list)
 }
@@ -79,14 +99,18 @@ async fn list_page(
     }
     let allows_changes = console.options().allow_changes;
     let may_create = allows_changes && survey.cluster_rights().await?.allows(Right::Create);
+    let (show, sort) = (query.show.unwrap_or_default(), query.sort.unwrap_or_default());
+    let sort_urls = Sort::CHOICES.map(|(parameter, _)| query.url(parameter));
     let content = html! {
         (missing(&list.missing))
         @if !list.topics.is_empty() {
             div {
-                (table(&list.topics, console.options().no_records))
-                @let url = urls::with_query("/topics", &[("q", &query.q)]);
+                (table(&list.topics, console.options().no_records).sortable(sort_urls, sort as usize))
+                @let url = query.url(query.sort.map_or("", Sort::parameter));
                 (Paging::new(query.page, PAGE_TOPICS, list.total).links(&url, "topic"))
             }
+        } @else if show != Show::All {
+            (empty_state("No topic matches", html! { a href="/topics" { "Show all topics" } }))
         } @else if !query.q.trim().is_empty() {
             (empty_state("No topic matches", "A topic matches if its name has all words of the search."))
         } @else if caller.account().is_some() {
@@ -99,7 +123,7 @@ async fn list_page(
     };
     let actions = html! { @if may_create { a.button.primary href="/create-topic" { "Create topic" } } };
     Ok(Page::new(Section::Topics, "Topics").actions(actions).body(html! {
-        (search_form("/topics", "Search topics", &query.q, "topics", ""))
+        (search_form("/topics", "Search topics", &query.q, "topics", order::controls(show, sort)))
         (live("topics", REFRESH_SECONDS, content))
         // Brokers report no right on a name that does not exist.
         @if allows_changes && !may_create {
@@ -161,7 +185,8 @@ async fn settings_page(
     let mut client = caller.client().await?;
     let rights = Survey::new(&mut client).topic_rights(&topic).await?;
     let offers = |right| console.options().allow_changes && rights.allows(right);
-    let page = Page::topic(&name, TopicTab::Settings).actions(html! {
+    let summary = topic_summary::read(&mut client, &name).await;
+    let page = Page::topic(&name, TopicTab::Settings).subtitle(summary).actions(html! {
         @if offers(Right::AlterConfigs) {
             a.button href=(urls::topic_page(&name, "change-settings")) { "Change settings" }
         }

@@ -22,8 +22,9 @@ export async function launchBrowser() {
  * Opens a page with cookies of its own. `page.alarms` lists `{kind, text}` for each dialog, violation of the content
  * security policy, uncaught error and response with a status of 500, in all pages of the same cookies.
  */
-export async function openPage(browser, { url, width = 1440, theme = "light" } = {}) {
-  const context = await browser.newContext({ baseURL: url, viewport: { width, height: 900 }, colorScheme: theme });
+export async function openPage(browser, { url, width = 1440, theme = "light", timezoneId = "UTC" } = {}) {
+  const viewport = { width, height: 900 };
+  const context = await browser.newContext({ baseURL: url, viewport, colorScheme: theme, timezoneId });
   context.setDefaultTimeout(PATIENCE_MS);
   const alarms = [];
   context.on("dialog", (dialog) => {

@@ -19,9 +19,11 @@ const odradek = process.env.ODRADEK_BIN;
  * - With `oauth: {jwksUri, issuer, audience}` there are ACLs, and the listeners `scram` and `oauth`.
  * - With `resources`, also none, there are ACLs. These belong to the Cluster `checks` of `odradek dev --file`.
  * - With `hasConsole`, `url` is a console that allows changes: the one of `odradek dev`, or one for Apache Kafka.
+ * - With `hasDemo`, the shop of `odradek dev --demo` runs.
  */
-export async function startCluster({ oauth, resources, settings = {}, hasConsole = false } = {}) {
-  const options = { oauth, resources, hasConsole, settings: { "offsets.topic.num.partitions": 3, ...settings } };
+export async function startCluster({ oauth, resources, settings = {}, hasConsole = false, hasDemo = false } = {}) {
+  settings = { "offsets.topic.num.partitions": 3, ...settings };
+  const options = { oauth, resources, hasConsole, hasDemo, settings };
   const cluster = isApacheKafka ? { listeners: await startApacheKafka(options) } : await startDev(options);
   cluster.client = await connect(cluster.listeners.open);
   await eventually(async () => assert.equal((await cluster.client.admin.describeCluster()).brokers.length, 3));
@@ -40,10 +42,11 @@ function clusterResource(oauth) {
   return { apiVersion: "odradek.dev/v1alpha1", kind: "Cluster", metadata: { name: "checks" }, spec };
 }
 
-async function startDev({ oauth, resources, settings, hasConsole }) {
+async function startDev({ oauth, resources, settings, hasConsole, hasDemo }) {
   const args = ["dev", "--brokers=3", "--racks=a,b,c", "--listen=127.0.0.1:0", "--output=json"];
   args.push(hasConsole ? "--console-port=0" : "--no-console");
   args.push(...Object.entries(settings).map(([name, value]) => `--set=${name}=${value}`));
+  if (hasDemo) args.push("--demo");
   if (oauth || resources) {
     const file = join(scratch, "resources.yaml");
     const documents = [clusterResource(oauth), ...(resources ?? [])];

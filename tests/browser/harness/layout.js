@@ -3,6 +3,26 @@
 
 import { load } from "./packages.js";
 
+/** A phone, a laptop and a large monitor, each in both themes. */
+export const VIEWS = [
+  { width: 360, height: 740 },
+  { width: 1366, height: 650 },
+  { width: 2560, height: 1300 },
+].flatMap((size) => ["light", "dark"].map((colorScheme) => ({ size, colorScheme })));
+
+/** The faults of the open page in each view. Keeps screenshots whose paths begin with `prefix`. */
+export async function faultsInViews(page, prefix, views = VIEWS) {
+  const [faults, before] = [[], page.viewportSize()];
+  for (const { size, colorScheme } of views) {
+    await page.setViewportSize(size);
+    await page.emulateMedia({ colorScheme });
+    await page.screenshot({ path: `${prefix}-${size.width}-${colorScheme}.png`, fullPage: true });
+    faults.push(...(await layoutFaults(page)).map((fault) => `${size.width} ${colorScheme}: ${fault}`));
+  }
+  await page.setViewportSize(before);
+  return faults;
+}
+
 /** The findings of axe-core (WCAG 2.2 AA and best practices), cut-off texts, and sideways scrolling. */
 export async function layoutFaults(page) {
   const faults = await page.evaluate(geometryFaults);

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A part of the list of topics, and of the partitions of a topic. Offsets and sizes are requested for that part only.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_client::Subject;
 use odradek_model::{Offset, TopicName};
@@ -132,9 +132,35 @@ impl Survey<'_> {
         topics.sort_by_key(|topic| (name_of(topic) != search.trim(), topic.is_internal));
         let total = topics.len();
         let topics: Vec<_> = topics.into_iter().skip(rows.skip).take(rows.limit).collect();
-        let starts = self.offsets(&topics, EARLIEST_TIMESTAMP).await;
-        let ends = self.offsets(&topics, LATEST_TIMESTAMP).await;
-        let sizes = self.sizes(&topics).await;
+        Ok(TopicList { total, topics: self.summarize(&topics).await, missing: self.missing.clone() })
+    }
+
+    /// One topic as in the list.
+    pub async fn topic(&mut self, name: &TopicName) -> Result<TopicSummary, Error> {
+        let topics = self.layout(Some(vec![name.as_str()])).await?.topics;
+        check_found(name, &topics)?;
+        Ok(self.summarize(&topics).await.pop().unwrap_or_default())
+    }
+
+    /// For each topic, the sizes of its partitions on their leaders.
+    pub(super) async fn leader_sizes(
+        &mut self,
+        topics: &[MetadataResponseTopic],
+    ) -> BTreeMap<String, Vec<Option<i64>>> {
+        let sizes = self.sizes(topics).await;
+        let of_topic = |topic: &MetadataResponseTopic| {
+            let on_leader = |one: &MetadataResponsePartition| {
+                sizes.get(&(topic.name.clone()?, one.partition_index, one.leader_id)).copied()
+            };
+            (name_of(topic).to_owned(), topic.partitions.iter().map(on_leader).collect())
+        };
+        topics.iter().map(of_topic).collect()
+    }
+
+    async fn summarize(&mut self, topics: &[MetadataResponseTopic]) -> Vec<TopicSummary> {
+        let starts = self.offsets(topics, EARLIEST_TIMESTAMP).await;
+        let ends = self.offsets(topics, LATEST_TIMESTAMP).await;
+        let sizes = self.sizes(topics).await;
         let summaries = topics.iter().zip(starts).zip(ends).map(|((topic, starts), ends)| {
             let led = || topic.partitions.iter().filter(|partition| partition.leader_id >= 0);
             TopicSummary {
@@ -151,7 +177,7 @@ impl Survey<'_> {
                 ends,
             }
         });
-        Ok(TopicList { total, topics: summaries.collect(), missing: self.missing.clone() })
+        summaries.collect()
     }
 
     /// What the account may do with a topic. Fails if the topic does not exist, or if the account may not describe it.

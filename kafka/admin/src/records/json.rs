@@ -182,6 +182,36 @@ pub fn indent(text: &str, bytes_max: usize) -> Option<String> {
     Some(out)
 }
 
+/// The kind of a piece of JSON text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Token {
+    /// The name of a member.
+    Name,
+    String,
+    /// A number, `true`, `false` or `null`.
+    Literal,
+    /// Also white space.
+    Punctuation,
+}
+
+/// Splits a result of [`indent`]. The pieces together are the text.
+pub fn tokens(mut text: &str) -> impl Iterator<Item = (Token, &str)> {
+    let is_punctuation = |character: char| "{}[],: \n".contains(character);
+    std::iter::from_fn(move || {
+        let (token, end) = match text.chars().next()? {
+            '"' => {
+                let end = string_end(text.as_bytes(), 0);
+                (if end.is_some_and(|end| text[end..].starts_with(':')) { Token::Name } else { Token::String }, end)
+            }
+            first if is_punctuation(first) => (Token::Punctuation, text.find(|next| !is_punctuation(next))),
+            _ => (Token::Literal, text.find(is_punctuation)),
+        };
+        let piece;
+        (piece, text) = text.split_at(end.unwrap_or(text.len()));
+        Some((token, piece))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -219,6 +249,9 @@ mod tests {
         let text = r#"{"z":18446744073709551615,"a" : [1.0E2,{ },[]],"s":"é, {\":"}"#;
         let expected = "{\n  \"z\": 18446744073709551615,\n  \"a\": [\n    1.0E2,\n    {},\n    []\n  ],\n  \"s\": \"é, {\\\":\"\n}";
         assert_eq!(indent(text, 1000).as_deref(), Some(expected));
+        assert_eq!(tokens(expected).map(|(_, piece)| piece).collect::<String>(), expected);
+        let count = |kind| tokens(expected).filter(|(token, _)| *token == kind).count();
+        assert_eq!([Token::Name, Token::String, Token::Literal].map(count), [3, 1, 2]);
         assert_eq!((indent(text, 20), indent("12", 1000), indent("{", 1000)), (None, None, None));
     }
 }

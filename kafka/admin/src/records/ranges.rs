@@ -28,6 +28,12 @@ impl Ranges {
         self.0.len()
     }
 
+    /// Extends the range of a partition to an offset.
+    pub fn include(&mut self, partition: i32, offset: Offset) {
+        let range = self.0.entry(partition).or_insert(offset..offset);
+        *range = range.start.min(offset)..range.end.max(offset.saturating_add(1));
+    }
+
     pub(super) fn get(&self, partition: i32) -> Option<Range<Offset>> {
         self.0.get(&partition).cloned()
     }

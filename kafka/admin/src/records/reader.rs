@@ -13,6 +13,8 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::backward::Backward;
+use super::columns::Columns;
 use super::filter::Filter;
 use super::mask::TopicMask;
 use super::newest::Newest;
@@ -34,6 +36,12 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(90);
 const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a tail looks for further partitions.
 const PARTITIONS_INTERVAL: Duration = Duration::from_secs(10);
+/// Size of the matches that a search holds to order them: as much as the buffer of the console's stream.
+const HELD_BYTES: usize = 1 << 20;
+/// What a held match takes besides its three previews: the structure, the name of the topic, and the fields.
+const MATCH_OVERHEAD_BYTES: usize = 768;
+/// What a record takes in a batch besides its key and value, roughly.
+const RECORD_OVERHEAD_BYTES: usize = 16;
 
 /// Which records to read.
 #[derive(Clone, Debug)]
@@ -101,6 +109,9 @@ pub struct Reader {
     query: Query,
     scope: Scope,
     is_tail: bool,
+    columns: Columns,
+    /// Set if the search reports the newest match first. `scan` then has only the current windows.
+    backward: Option<Backward<Record>>,
     progress: Progress,
     /// Number of unread offsets at the start.
     offsets: i64,
@@ -158,7 +169,20 @@ impl Reader {
         let (led, leaderless) = partitions.keys().copied().partition(|index| partitions[index]);
         let scope = Scope { partitions: count, key_partition, leaderless };
         let (progress, next_report) = (Progress::default(), Instant::now());
-        Ok((Self { scan, query, scope, is_tail, progress, offsets: 0, next_report }, led))
+        let columns = query.filter.columns();
+        Ok((Self { scan, query, scope, is_tail, columns, backward: None, progress, offsets: 0, next_report }, led))
+    }
+
+    /// Lets [`Self::search`] report the newest match first. A partition that loses its leader then holds up the others.
+    pub fn search_backwards(&mut self) {
+        let match_bytes = self.query.preview_bytes.saturating_mul(3).saturating_add(MATCH_OVERHEAD_BYTES);
+        self.backward = Some(Backward::new(self.unread().clone(), HELD_BYTES / match_bytes));
+        self.scan.assign(Ranges::default());
+    }
+
+    /// What [`Record::fields`] has.
+    pub fn columns(&self) -> &Columns {
+        &self.columns
     }
 
     /// Which partitions are left out.
@@ -168,7 +192,7 @@ impl Reader {
 
     /// The offsets that are not read yet, or not in the list. [`Query::unread`] continues with them.
     pub fn unread(&self) -> &Ranges {
-        self.scan.unread()
+        self.backward.as_ref().map_or(self.scan.unread(), Backward::unread)
     }
 
     /// Whether all chosen partitions were read to the end of their range.
@@ -180,7 +204,8 @@ impl Reader {
     pub fn progress(&self) -> Progress {
         let fraction =
             if self.is_tail { 0.0 } else { 1.0 - self.unread().offsets() as f64 / self.offsets.max(1) as f64 };
-        Progress { fraction, skipped: self.progress.skipped.saturating_add(self.scan.skipped()), ..self.progress }
+        let read = self.backward.as_ref().map_or(self.progress.read, Backward::read);
+        Progress { read, fraction, skipped: self.progress.skipped.saturating_add(self.scan.skipped()), ..self.progress }
     }
 
     /// The newest `limit` records, the newest first. Ignores the filter. The caller limits the time.
@@ -246,7 +271,7 @@ impl Reader {
 
     /// Frees the memory of the responses that are not read yet, before a pause. They are requested again.
     pub fn release_memory(&mut self) {
-        self.scan.assign(self.unread().clone());
+        self.scan.assign(self.scan.unread().clone());
     }
 
     /// Reports each matching record once, those of a partition in their order, until all are read or `report` breaks.
@@ -258,6 +283,9 @@ impl Reader {
                 // After an error the next attempt finds the same partitions. No record is read meanwhile.
                 let _ = timeout(WAITING_AFTER, self.add_partitions()).await;
                 listed = Instant::now();
+            }
+            if self.advance_backwards(&mut report).is_break() {
+                return Ok(());
             }
             let Some(responses) = self.fetch(&mut report).await? else { return Ok(()) };
             let deadline = Instant::now() + HOLD_TIMEOUT;
@@ -274,6 +302,21 @@ impl Reader {
             }
         }
         Ok(())
+    }
+
+    /// When all windows of a backward search are read, reports their matches and assigns the next ones. Breaks at the
+    /// end of the search.
+    fn advance_backwards(&mut self, report: &mut impl FnMut(Event<'_>) -> ControlFlow<()>) -> ControlFlow<()> {
+        let Some(backward) = &mut self.backward else { return ControlFlow::Continue(()) };
+        backward.finish_windows(self.scan.unread());
+        if self.scan.unread().is_empty() {
+            while let Some(record) = backward.pop() {
+                self.progress.matched += 1;
+                report(Event::Record(record))?;
+            }
+            self.scan.assign(backward.next_windows());
+        }
+        if self.scan.unread().is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
     /// Waits for a response, and reports the progress meanwhile. `None` if `report` breaks.
@@ -311,18 +354,41 @@ impl Reader {
         let partition = fetched.partition.clone();
         loop {
             let (mut wish, mut first_record) = (ControlFlow::Continue(()), None);
+            let (before, mut too_large) = (self.scan.unread().get(partition.partition), None);
             let read = self.scan.read(&mut fetched, |record| {
                 // After each pause the batch is decompressed again, which may itself take longer than the interval.
                 let begun = *first_record.get_or_insert_with(Instant::now);
-                self.progress.read += 1;
                 let record = self.query.mask.apply(record);
-                if self.query.filter.matches(&record) {
+                if self.query.filter.exceeds_budget(&record) {
+                    too_large = Some(record.offset);
+                    return ControlFlow::Break(());
+                }
+                self.progress.read += 1;
+                let found = self.query.filter.matches(&record).then(|| Record {
+                    fields: self.columns.cells(&record),
+                    ..Record::new(&partition, &record, self.query.preview_bytes)
+                });
+                if let Some(backward) = &mut self.backward {
+                    let bytes: usize = record.key.iter().chain(&record.value).map(|bytes| bytes.len()).sum();
+                    let rank = (record.timestamp, record.offset, partition.partition);
+                    backward.add(rank, bytes + RECORD_OVERHEAD_BYTES, found);
+                } else if let Some(found) = found {
                     self.progress.matched += 1;
-                    wish = report(Event::Record(Record::new(&partition, &record, self.query.preview_bytes)));
+                    wish = report(Event::Record(found));
                 }
                 if begun.elapsed() >= PROGRESS_INTERVAL { ControlFlow::Break(()) } else { wish }
             });
             let flow = read.await?;
+            if let Some((offset, before)) = too_large.zip(before) {
+                let mut unread = self.scan.unread().clone();
+                unread.set(partition.partition, offset..before.end);
+                self.scan.assign(unread);
+                let message = format!(
+                    "the regular expression could take too long for the large record at offset {offset} of partition \
+                     {partition}; use fewer repetitions, or search with `odradek consume --filter`"
+                );
+                return Err(Error::invalid("filter", message));
+            }
             if wish.is_continue() && Instant::now() >= self.next_report {
                 self.next_report = Instant::now() + PROGRESS_INTERVAL;
                 wish = report(Event::Progress(self.progress(), self.unread()));
@@ -330,6 +396,8 @@ impl Reader {
             if flow.is_continue() || wish.is_break() || Instant::now() >= deadline {
                 return Ok(wish);
             }
+            // The caller can cancel the search only while it waits.
+            tokio::task::yield_now().await;
         }
     }
 

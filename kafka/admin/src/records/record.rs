@@ -48,6 +48,9 @@ pub struct Record {
     /// Number of all headers. Present only if `headers` lacks some.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub header_count: Option<usize>,
+    /// In a search or a tail: the start of the first four members of JSON and headers that the filter names, or null.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<Option<String>>,
 }
 
 /// A header of a record.
@@ -98,6 +101,7 @@ impl Record {
             value_size,
             header_count: Some(record.header_count()).filter(|count| *count > headers.len()),
             headers,
+            fields: Vec::new(),
         }
     }
 

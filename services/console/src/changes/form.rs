@@ -131,7 +131,7 @@ impl Form {
     /// Label and text of what does the same as the form: a command, or the changed resource.
     fn equivalent(&self, console: &Console, input: &Input, resource: Option<&Resource>) -> (String, String) {
         let change = (self.parse)(&input.with_placeholders());
-        let label = resource.map_or("The same as a command", |_| "The resource with this change");
+        let label = resource.map_or("CLI equivalent", |_| "The resource with this change");
         let text = match (change, resource) {
             (Err(error), _) => Command::invalid_input(error),
             (Ok(change), None) => command_line(console.options(), change.command()),
@@ -265,7 +265,7 @@ async fn submit(
     };
     match result.await {
         Ok(done) => {
-            let undo = done.undo.map(|command| copyable("To take it back", &command)).unwrap_or_default();
+            let undo = done.undo.map(|command| copyable("Undo", &command)).unwrap_or_default();
             let content = html! { div.stack { p { (done.sentence) } (undo) } };
             Confirmation { url: done.url, content }.into_response()
         }

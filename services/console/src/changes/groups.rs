@@ -18,6 +18,16 @@ use crate::html::{Column, Field, Table, Tone, empty_state, facts, notice, sectio
 const MAX_PREVIEW_ROWS: usize = 500;
 /// Members that are named. More than that do not help to find the application.
 const MAX_MEMBERS: usize = 20;
+/// Forms of `odradek group reset --to`. `N` stands for the number.
+const POSITIONS: [(&str, &str); 7] = [
+    ("", "An offset or a time"),
+    ("beginning", "Beginning"),
+    ("end", "End"),
+    ("-N", "Records before the end"),
+    ("Nm", "Minutes ago"),
+    ("Nh", "Hours ago"),
+    ("Nd", "Days ago"),
+];
 
 pub(super) static RESET: Form = Form {
     label: "Reset offsets",
@@ -32,12 +42,8 @@ pub(super) static RESET: Form = Form {
             Field::text("topic", "Topic", input.get("topic"))
                 .placeholder("All that the group reads")
                 .hint("A topic, or some of its partitions: orders:0,3. Separate several topics by spaces."),
-            Field::text("to", "Position", input.get("to"))
-                .hint(
-                    "beginning, end, an offset, -100 for the last 100 records, 2h for the last two hours, \
-                    or a time such as 2026-08-01T12:00:00Z.",
-                )
-                .required(),
+            Field::select("kind", "Reset to", input.get("kind"), &POSITIONS),
+            Field::text("to", "Number or time", input.get("to")).hint("A time has the form 2026-08-01T12:00:00Z."),
         ]
     },
     parse: |input| {
@@ -69,11 +75,16 @@ fn object(input: &Input) -> Object {
 fn request(input: &Input) -> Result<ResetRequest, Error> {
     let topics = input.get("topic").split_whitespace().map(str::parse).collect::<Result<_, String>>();
     let topics = topics.map_err(|message| Error::invalid("topic", message))?;
-    Ok(ResetRequest { group: input.get("name").to_owned(), topics, target: Target::To(input.required("to")?) })
+    let position = match input.get("kind") {
+        "" => input.required("to")?,
+        kind if kind.contains('N') => kind.replacen('N', &input.number::<u32>("to")?.to_string(), 1),
+        kind => kind.to_owned(),
+    };
+    Ok(ResetRequest { group: input.get("name").to_owned(), topics, target: Target::To(position) })
 }
 
 async fn load_preview(client: &mut Client, input: &mut Input) -> Result<Context, Error> {
-    let details = if input.get("to").trim().is_empty() {
+    let details = if input.get("to").trim().is_empty() && input.get("kind").is_empty() {
         let members = group::members(client, input.get("name")).await?;
         let next_step = "Choose a position. Nothing changes until you have seen the old and the new offsets.";
         html! { (running_members(&members)) (empty_state("No preview yet", next_step)) }
@@ -114,8 +125,9 @@ fn preview(plan: &ResetPlan, input: &Input) -> Markup {
         (running_members(&plan.members))
         form.form #preview method="post" action=(RESET.url(input)) aria-labelledby="preview-title" {
             h2 #preview-title { "Preview" }
+            @for warning in plan.adjustment.iter().chain(&plan.warning()) { (notice(Tone::Warning, warning)) }
             input type="hidden" name="offsets" value=(offsets.collect::<Vec<_>>().join(","));
-            @for name in ["topic", "to"] { input type="hidden" name=(name) value=(input.get(name)); }
+            @for name in ["topic", "kind", "to"] { input type="hidden" name=(name) value=(input.get(name)); }
             // Compacted topics and transactions have offsets without a record.
             (facts([
                 ("Partitions", html! { (number(plan.partitions.len())) }),

@@ -12,7 +12,9 @@ use bytes::Bytes;
 use odradek_admin::Error;
 
 /// Fields that only a submitted form has: a link must not confirm a deletion, or carry what the visitor cannot see.
-const ONLY_IN_BODY: [&str; 4] = ["confirm", "password", "before", "offsets"];
+const ONLY_IN_BODY: [&str; 5] = ["confirm", "confirmed", "password", "before", "offsets"];
+/// The field that a body has once for each checked box. Its values become a list.
+const CHECKBOXES: &str = "replicas";
 
 /// The fields of the body, the query and the path of a request. Has no `Debug`, since it can hold a password.
 #[derive(Clone, Default)]
@@ -32,7 +34,16 @@ impl<S: Send + Sync> FromRequest<S> for Input {
         let in_body = form_urlencoded::parse(&body).filter(|_| is_post);
         let in_query = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
         let in_query = in_query.filter(|(name, _)| !ONLY_IN_BODY.contains(&name.as_ref()));
-        let mut values: BTreeMap<_, _> = in_body.chain(in_query).map(|(name, it)| (name.into(), it.into())).collect();
+        let mut values = BTreeMap::<String, String>::new();
+        for (name, value) in in_body {
+            let joined = values.entry(name.to_string()).or_default();
+            if name == CHECKBOXES && !joined.is_empty() {
+                joined.extend([",", &*value]);
+            } else {
+                *joined = value.into_owned();
+            }
+        }
+        values.extend(in_query.map(|(name, value)| (name.into_owned(), value.into_owned())));
         values.extend(path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
         Ok(Self { values, has_placeholders: false })
     }
@@ -47,6 +58,11 @@ impl Input {
     /// Gives a field its first value. What the request has stays.
     pub(super) fn preset(&mut self, name: &str, value: impl Display) {
         self.values.entry(name.to_owned()).or_insert_with(|| value.to_string());
+    }
+
+    /// Passes what a form has loaded to its fields, whatever the request has.
+    pub(super) fn set(&mut self, name: &str, value: String) {
+        self.values.insert(name.to_owned(), value);
     }
 
     /// The same for the command of an unfinished form: [`Self::required`] returns the field's name in capitals.

@@ -16,6 +16,8 @@ use crate::urls;
 
 /// Partitions that are listed beside the form: about one screen. The tab "Partitions" has all.
 const MAX_LISTED: usize = 24;
+/// Brokers to choose from: about 150 KB of HTML.
+const MAX_CHOICES: usize = 1000;
 
 pub(super) static MOVE: Form = Form {
     label: "Move replicas",
@@ -26,15 +28,24 @@ pub(super) static MOVE: Form = Form {
     right: Right::OnCluster(Operation::Alter),
     load: |client, input| Box::pin(load_move(client, input)),
     fields: |input| {
+        let brokers: Vec<&str> = input.get("brokers").split_terminator(", ").take(MAX_CHOICES).collect();
+        let leaders: Vec<_> =
+            [("", "The first selected broker")].into_iter().chain(brokers.iter().map(|id| (*id, *id))).collect();
         vec![
             Field::number("partition", "Partition", input.get("partition")).required(),
-            Field::text("replicas", "Brokers", input.get("replicas"))
-                .hint("The ids of all brokers that have the partition afterwards, the preferred leader first.")
-                .required(),
+            Field::checkboxes("replicas", "Replicas", input.get("replicas"), "Broker", brokers)
+                .hint("The brokers that have the partition afterwards."),
+            Field::select("leader", "Preferred leader", input.get("leader"), &leaders),
         ]
     },
     parse: |input| {
-        let (partition, replicas) = (input.number("partition")?, input.list("replicas", parse_number)?);
+        let (partition, mut replicas) = (input.number("partition")?, input.list("replicas", parse_number)?);
+        if let Some(leader) = input.optional_number::<i32>("leader")? {
+            if !replicas.contains(&leader) {
+                return Err(Error::invalid("leader", "choose one of the selected brokers"));
+            }
+            replicas.sort_by_key(|id| *id != leader);
+        }
         Ok(Change::MoveReplicas(Move { topic: input.get("name").to_owned(), partition, replicas }))
     },
 };
@@ -72,6 +83,10 @@ async fn load_move(client: &mut Client, input: &mut Input) -> Result<Context, Er
     if let Some(index) = chosen {
         input.preset("replicas", broker_list(&partitions[index].replica_nodes));
     }
+    // The present replicas keep their order, and stay a choice while their broker is down.
+    let present = chosen.map_or(&[][..], |index| &partitions[index].replica_nodes);
+    let others = brokers.iter().map(|broker| broker.node_id).filter(|id| !present.contains(id));
+    input.set("brokers", broker_list(&present.iter().copied().chain(others).collect::<Vec<_>>()));
 
     let first = chosen.unwrap_or(0) / MAX_LISTED * MAX_LISTED;
     let rows = partitions.iter().skip(first).take(MAX_LISTED).map(|partition| {

@@ -8,6 +8,7 @@ use odradek_admin::{Error, topic_name};
 use odradek_client::Client;
 
 use super::change::{Change, Deletion};
+use super::cleanup;
 use super::form::{Context, Form, Kind, Right};
 use super::input::Input;
 use super::object::Object;
@@ -25,7 +26,7 @@ pub(super) static CREATE: Form = Form {
     right: Right::Unknown,
     load: |_, _| Box::pin(async { Ok(Context::default()) }),
     fields: |input| {
-        vec![
+        let fields = [
             Field::text("name", "Name", input.get("name"))
                 .hint("Letters, digits, dots, hyphens and underscores.")
                 .required(),
@@ -35,16 +36,15 @@ pub(super) static CREATE: Form = Form {
             Field::number("replicas", "Replication factor", input.get("replicas"))
                 .placeholder("The brokers' default")
                 .hint("The number of brokers that have a copy of each record."),
-            Field::lines("settings", "Settings", input.get("settings"), 4)
-                .hint("One NAME=VALUE on each line, such as retention.ms=86400000 or cleanup.policy=compact."),
-        ]
+        ];
+        fields.into_iter().chain(setting_fields(input)).collect()
     },
     parse: |input| {
         Ok(Change::CreateTopic(NewTopic {
             name: input.required("name")?,
             partitions: input.optional_number("partitions")?,
             replicas: input.optional_number("replicas")?,
-            settings: input.settings("settings")?,
+            settings: cleanup::all_settings(input)?,
         }))
     },
 };
@@ -74,12 +74,7 @@ pub(super) static CHANGE_SETTINGS: Form = Form {
     object,
     right: Right::OnObject(Operation::AlterConfigs),
     load: |client, input| Box::pin(load_settings(client, input)),
-    fields: |input| {
-        vec![
-            Field::lines("settings", "Settings", input.get("settings"), 8)
-                .hint("One NAME=VALUE on each line. Remove a line, and the brokers' default applies again."),
-        ]
-    },
+    fields: setting_fields,
     parse: parse_settings,
 };
 
@@ -99,6 +94,13 @@ pub(super) static DELETE: Form = Form {
 
 pub(super) fn object(input: &Input) -> Object {
     Object::Topic(input.get("name").trim().to_owned())
+}
+
+fn setting_fields(input: &Input) -> Vec<Field<'_>> {
+    let lines = Field::lines("settings", "Other settings", input.get("settings"), 4).hint(
+        "One NAME=VALUE on each line, such as min.insync.replicas=2. Without a line, the brokers' default applies.",
+    );
+    cleanup::fields(input).into_iter().chain([lines]).collect()
 }
 
 async fn count_partitions(client: &mut Client, input: &Input) -> Result<usize, Error> {
@@ -123,7 +125,8 @@ async fn load_settings(client: &mut Client, input: &mut Input) -> Result<Context
     let lines = own.iter().filter_map(|setting| Some(format!("{}={}", setting.name, setting.value.as_ref()?)));
     let lines: String = lines.filter(|line| !line.contains(char::is_control)).map(|line| line + "\n").collect();
     input.preset("before", &lines);
-    input.preset("settings", &lines);
+    let others: Vec<&str> = lines.lines().filter(|line| !cleanup::preset(input, line)).collect();
+    input.preset("settings", others.join("\n"));
     let rows = defaults.iter().map(|setting| {
         let value = setting.value.as_deref().filter(|value| !value.is_empty()).unwrap_or(NONE);
         [html! { span.mono { (setting.name) } }, html! { span.mono { (value) } }]
@@ -133,17 +136,17 @@ async fn load_settings(client: &mut Client, input: &mut Input) -> Result<Context
         introduction: html! {
             input type="hidden" name="before" value=(input.get("before"));
             p {
-                "The settings that topic " strong { (input.get("name")) } " does not have by default. "
+                "An empty field has the brokers' default. "
                 a href=(urls::topic_page(input.get("name"), "settings")) { "All settings with their descriptions" }
             }
         },
-        details: section("Other settings", table),
+        details: section("Defaults", table),
     })
 }
 
-/// Only lines that the visitor has edited are changes. Another client may have changed other settings meanwhile.
+/// Only settings that the visitor has edited are changes. Another client may have changed other settings meanwhile.
 fn parse_settings(input: &Input) -> Result<Change, Error> {
-    let (before, mut set) = (input.settings("before")?, input.settings("settings")?);
+    let (before, mut set) = (input.settings("before")?, cleanup::all_settings(input)?);
     let unset = before.keys().filter(|name| !set.contains_key(*name)).cloned().collect();
     set.retain(|name, value| before.get(name) != Some(value));
     Ok(Change::AlterTopic(TopicChange { name: input.get("name").to_owned(), partitions: None, set, unset }))

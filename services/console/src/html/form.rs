@@ -26,6 +26,10 @@ enum Control<'a> {
     Lines(u32),
     /// With the value and the text of each choice.
     Select(Vec<(&'a str, &'a str)>),
+    /// Digits, and a choice of the unit with its own name and value.
+    Amount { name: &'a str, value: &'a str, units: Vec<&'a str> },
+    /// Each has the label `NOUN CHOICE`.
+    Checkboxes { noun: &'a str, choices: Vec<&'a str> },
 }
 
 impl<'a> Field<'a> {
@@ -55,6 +59,22 @@ impl<'a> Field<'a> {
     /// `choices` have a value and a text.
     pub(crate) fn select(name: &'a str, label: &'a str, value: &'a str, choices: &[(&'a str, &'a str)]) -> Self {
         Self::new(Control::Select(choices.to_vec()), name, label, value)
+    }
+
+    /// `value` has the checked choices, separated by commas.
+    pub(crate) fn checkboxes(
+        name: &'a str,
+        label: &'a str,
+        value: &'a str,
+        noun: &'a str,
+        choices: Vec<&'a str>,
+    ) -> Self {
+        Self::new(Control::Checkboxes { noun, choices }, name, label, value)
+    }
+
+    /// Adds a choice of the unit to a number. The form has it as the field `name`.
+    pub(crate) fn units(self, name: &'a str, value: &'a str, units: Vec<&'a str>) -> Self {
+        Self { control: Control::Amount { name, value, units }, ..self }
     }
 
     /// An explanation below the field.
@@ -104,10 +124,26 @@ impl Render for Field<'_> {
         };
         html! {
             div.field {
-                label for=(id) { (self.label) }
+                @if !matches!(self.control, Control::Checkboxes { .. }) { label for=(id) { (self.label) } }
                 @match &self.control {
                     Control::Input(kind) => (input(kind, None)),
                     Control::Digits => (input("text", Some("numeric"))),
+                    Control::Amount { name, value, units } => div.actions {
+                        (input("text", Some("numeric")))
+                        select name=(name) aria-label={ "Unit of " (self.label.to_lowercase()) } {
+                            @for unit in units { option selected[unit == value] { (unit) } }
+                        }
+                    },
+                    Control::Checkboxes { noun, choices } => fieldset aria-describedby=[&described_by] {
+                        legend { (self.label) }
+                        @for choice in choices {
+                            label.check {
+                                input type="checkbox" name=(name) value=(choice) autofocus[is_wrong]
+                                    checked[value.split(',').any(|checked| checked.trim() == *choice)];
+                                span { (noun) " " (choice) }
+                            }
+                        }
+                    },
                     // Browsers drop one line break at the start.
                     Control::Lines(rows) => textarea id=(id) name=(name) rows=(rows) placeholder=[placeholder]
                         required[is_required] aria-describedby=[&described_by]

@@ -38,12 +38,34 @@ pub(crate) struct Table<'a> {
     caption: &'a str,
     columns: Vec<Column<'a>>,
     rows: Vec<Markup>,
+    sort_urls: Vec<String>,
+    sorted_column: Option<usize>,
 }
 
 impl<'a> Table<'a> {
     /// The caption is only for screen readers.
     pub(crate) fn new(caption: &'a str, columns: impl IntoIterator<Item = Column<'a>>) -> Self {
-        Self { caption, columns: columns.into_iter().collect(), rows: Vec::new() }
+        Self {
+            caption,
+            columns: columns.into_iter().collect(),
+            rows: Vec::new(),
+            sort_urls: Vec::new(),
+            sorted_column: None,
+        }
+    }
+
+    /// Makes links of the first headers. The first column sorts in ascending order, the others in descending order.
+    pub(crate) fn sortable(self, urls: impl Into<Vec<String>>, sorted_column: usize) -> Self {
+        Self { sort_urls: urls.into(), sorted_column: Some(sorted_column), ..self }
+    }
+
+    fn header(&self, index: usize, column: Column<'_>) -> Markup {
+        let order = (self.sorted_column == Some(index)).then_some(if index == 0 { "ascending" } else { "descending" });
+        html! {
+            th scope="col" class=[column.class] aria-sort=[order] {
+                @if let Some(url) = self.sort_urls.get(index) { a href=(url) { (column.label) } } @else { (column.label) }
+            }
+        }
     }
 
     /// Adds a row with one cell for each column. The first cell names the row.
@@ -75,7 +97,7 @@ impl Render for Table<'_> {
         html! {
             table.table {
                 caption.unseen { (self.caption) }
-                thead { tr { @for column in &self.columns { th scope="col" class=[column.class] { (column.label) } } } }
+                thead { tr { @for (index, column) in self.columns.iter().enumerate() { (self.header(index, *column)) } } }
                 tbody { @for row in &self.rows { (row) } }
             }
         }

@@ -57,7 +57,7 @@ pub(super) struct Sizes {
 pub(super) enum Line {
     /// Which partitions are left out. A tail has all records that are written after this line.
     Start(Scope),
-    /// A record that matches. Those of a partition are in their order, or for the newest ones in the reverse order.
+    /// A record that matches. The newest comes first, except in a tail, and with `from` but no `filter`.
     Record(Record),
     /// Sent four times a second.
     Progress {
@@ -176,11 +176,15 @@ async fn start(
     kind: Kind,
     permit: impl Send + 'static,
 ) -> Result<Response, Problem> {
+    let is_backward = kind != Kind::Tail && !query.filter.is_empty();
     let mut reader = worker::in_time(async {
         let client = caller.dedicated_client().await?;
         Ok(if kind == Kind::Tail { Reader::open_tail(client, query).await } else { Reader::open(client, query).await }?)
     })
     .await?;
+    if is_backward {
+        reader.search_backwards();
+    }
     let buffer = Arc::new(Buffer::new(if kind == Kind::Tail { Overflow::DropOldest } else { Overflow::Pause }));
     let receiver = Closer(Arc::clone(&buffer), CancellationToken::new());
     let sender = Closer(buffer, receiver.1.clone());

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Keys and values as text or as hex. `records.js` has the same rules for the rows that it draws.
+//! Keys and values as text, as numbers or as hex. `records.js` has the same rules for the rows that it draws.
 use std::fmt::Write as _;
 
 use base64::Engine as _;
@@ -12,6 +12,10 @@ use crate::format;
 
 /// Bytes in a line of a hex dump. With more it would not fit on a phone.
 const DUMP_LINE_BYTES: usize = 8;
+/// Shorter runs of printable bytes are mostly parts of numbers.
+const MIN_RUN_BYTES: usize = 3;
+/// Bytes in which text is searched: as many as a hex dump shows.
+const DECODED_BYTES: usize = 1024;
 
 /// The start of a key or a value that is not null.
 #[derive(Debug)]
@@ -19,16 +23,21 @@ pub(super) struct Content {
     pub(super) bytes: Vec<u8>,
     /// Size of the whole.
     pub(super) size: usize,
+    is_key: bool,
 }
 
 impl Content {
     fn new(text: Option<&str>, is_base64: bool, size: Option<usize>) -> Option<Self> {
         let bytes = if is_base64 { STANDARD.decode(text?).ok()? } else { text?.into() };
-        Some(Self { size: size.unwrap_or(bytes.len()), bytes })
+        Some(Self { size: size.unwrap_or(bytes.len()), bytes, is_key: false })
+    }
+
+    pub(super) fn of_text(text: &str) -> Self {
+        Self { bytes: text.into(), size: text.len(), is_key: false }
     }
 
     pub(super) fn key(record: &Record) -> Option<Self> {
-        Self::new(record.key.as_deref(), record.key_base64, record.key_size)
+        Self::new(record.key.as_deref(), record.key_base64, record.key_size).map(|key| Self { is_key: true, ..key })
     }
 
     pub(super) fn value(record: &Record) -> Option<Self> {
@@ -37,6 +46,26 @@ impl Content {
 
     pub(super) fn header(header: &Header) -> Option<Self> {
         Self::new(header.value.as_deref(), header.value_base64, header.value_size)
+    }
+
+    /// What binary content probably means, with the name of that form. A key with the size of an integer or a UUID is
+    /// read in big-endian order, as Kafka's serializers write integers. Formats such as Avro and Protobuf show their
+    /// strings, if these are a third of the bytes; in random bytes they are an eighth.
+    pub(super) fn decode(&self) -> Option<(&'static str, String)> {
+        let bytes = &self.bytes[..self.bytes.len().min(DECODED_BYTES)];
+        match (self.is_key && !self.is_shortened(), self.size) {
+            (true, 4) => Some(("int32", i32::from_be_bytes(bytes.try_into().ok()?).to_string())),
+            (true, 8) => Some(("int64", i64::from_be_bytes(bytes.try_into().ok()?).to_string())),
+            (true, 16) => {
+                let groups = [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| hex(&bytes[group]).replace(' ', ""));
+                Some(("UUID", groups.join("-")))
+            }
+            _ => {
+                let runs = bytes.split(|byte| !(b' '..=b'~').contains(byte)).filter(|run| run.len() >= MIN_RUN_BYTES);
+                let runs: Vec<_> = runs.map(String::from_utf8_lossy).collect();
+                (3 * runs.concat().len() >= bytes.len()).then(|| ("binary", runs.join(" · ")))
+            }
+        }
     }
 
     pub(super) fn is_shortened(&self) -> bool {
@@ -56,6 +85,7 @@ pub(super) fn inline(content: Option<&Content>) -> Markup {
     html! {
         @if content.size == 0 { span.badge { "empty" } }
         @else if let Some(text) = content.text() { bdi { (text) } }
+        @else if let Some((kind, decoded)) = content.decode() { span.badge { (kind) } " " (decoded) }
         @else { span.badge { "hex" } " " (hex(&content.bytes)) }
         @if content.is_shortened() { "…" }
     }
@@ -76,13 +106,15 @@ pub(super) fn hex_dump(bytes: &[u8]) -> String {
     dump
 }
 
-/// The timestamp of a record in UTC, with milliseconds. One outside of the years 1970 to 9000 stays a number.
-pub(super) fn timestamp(unix_ms: i64) -> String {
+/// The timestamp of a record, with milliseconds. One outside of the years 1970 to 9000 stays a number.
+pub(super) fn timestamp(unix_ms: i64) -> Markup {
     const YEAR_9000_MS: i64 = 221_845_392_000_000;
     match Timestamp::from_millisecond(unix_ms) {
-        Ok(time) if (0..YEAR_9000_MS).contains(&unix_ms) => time.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string(),
-        _ if unix_ms == -1 => format::NONE.to_owned(),
-        _ => unix_ms.to_string(),
+        Ok(time) if (0..YEAR_9000_MS).contains(&unix_ms) => html! {
+            time datetime=(time) data-form="exact" { (time.strftime("%Y-%m-%d %H:%M:%S%.3f UTC")) }
+        },
+        _ if unix_ms == -1 => html! { (format::NONE) },
+        _ => html! { (unix_ms) },
     }
 }
 
@@ -106,6 +138,7 @@ mod tests {
             hex_dump(b"key\0\xff123z"),
             "0000 6b 65 79 00 ff 31 32 33 key..123\n0008 7a                      z\n"
         );
-        assert_eq!([1007, -1, i64::MAX].map(timestamp), ["1970-01-01 00:00:01.007", "–", "9223372036854775807"]);
+        assert!(timestamp(1007).0.contains(">1970-01-01 00:00:01.007 UTC<"));
+        assert_eq!([-1, i64::MAX].map(|time| timestamp(time).0), ["–", "9223372036854775807"]);
     }
 }

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use maud::{Markup, html};
 use odradek_admin::acl::Operation;
-use odradek_admin::records::{self, Masked, Record, RecordId, TopicMask};
+use odradek_admin::records::{self, Masked, Record, RecordId, Token, TopicMask};
 use odradek_admin::topic_name;
 use odradek_model::{TopicName, TopicPartition};
 
@@ -15,7 +15,6 @@ use super::content::{self, Content};
 use super::list::mask_notice;
 use super::selection::{require, rights_on};
 use super::worker::{self, Reads};
-use crate::html::{Column, Table, facts, section};
 use crate::json::Json;
 use crate::layout::{Page, Section};
 use crate::limits::Permit;
@@ -28,6 +27,8 @@ use crate::{format, urls};
 const WHOLE_BYTES: usize = 256 << 10;
 /// What is shown of a larger one, and as hex.
 const START_BYTES: usize = 1024;
+/// Larger JSON has no colours: this size can already have 13,000 elements.
+const COLOURED_BYTES: usize = 64 << 10;
 /// Headers on a page. The preview of a record can have thousands.
 const MAX_HEADERS: usize = 200;
 
@@ -62,9 +63,22 @@ pub(super) async fn json(
 }
 
 /// A response body, charged to the download budget until it is sent.
-struct Download {
+pub(super) struct Download {
     bytes: Vec<u8>,
     _permit: Permit,
+}
+
+impl Download {
+    pub(super) fn new(bytes: Vec<u8>, permit: Permit) -> Self {
+        Self { bytes, _permit: permit }
+    }
+
+    /// A browser never shows an attachment, whatever it contains. `file_name` must need no escapes, like a topic name.
+    pub(super) fn into_attachment(self, file_name: &str) -> Response {
+        let disposition = format!("attachment; filename=\"{file_name}\"");
+        let headers = [(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, &disposition)];
+        (headers, Bytes::from_owner(self)).into_response()
+    }
 }
 
 impl AsRef<[u8]> for Download {
@@ -86,18 +100,11 @@ pub(super) async fn download(
     let (state, limit_key) = (console.clone(), caller.limit_key().clone());
     let convert = move |_: &TopicPartition, record: &Masked<'_>| {
         let bytes = if is_key { &record.key } else { &record.value }.as_deref()?;
-        Some(
-            state
-                .reserve_result(&limit_key, bytes.len())
-                .map(|permit| Download { bytes: bytes.to_vec(), _permit: permit }),
-        )
+        Some(state.reserve_result(&limit_key, bytes.len()).map(|permit| Download::new(bytes.to_vec(), permit)))
     };
     let download = read((&console, &reads, &caller), &topic, RecordId { partition, offset }, convert).await?;
     let download = download.ok_or_else(|| Problem::not_found(format!("the {part} of this record is null")))??;
-    // A browser never shows an attachment, whatever it contains. A topic name needs no escapes.
-    let disposition = format!("attachment; filename=\"{topic}-{partition}-{offset}-{part}.bin\"");
-    let headers = [(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, &disposition)];
-    Ok((headers, Bytes::from_owner(download)).into_response())
+    Ok(download.into_attachment(&format!("{topic}-{partition}-{offset}-{part}.bin")))
 }
 
 pub(super) async fn page(
@@ -120,27 +127,25 @@ pub(super) async fn page(
     };
     let body = html! {
         (mask_notice(console.options(), &topic))
-        div.card {
-            (facts([
-                ("Partition", html! { (partition) }),
-                ("Offset", html! { (offset) }),
-                ("Time (UTC)", html! { time { (content::timestamp(record.timestamp)) } }),
-            ]))
+        // `panel.js` shows this element beside the list.
+        div #record.stack {
+            p.muted { "Partition " (partition) " · Offset " (offset) " · " (content::timestamp(record.timestamp)) }
+            (headers(&record))
+            (part("Value", Content::value(&record), &url))
+            (part("Key", Content::key(&record), &url))
         }
-        (section("Key", part("key", Content::key(&record), &url)))
-        (section("Value", part("value", Content::value(&record), &url)))
-        (section("Headers", headers(&record)))
     };
     let page = Page::new(Section::Topics, format!("Record {id}")).crumb("Topics", "/topics");
     Ok(page.crumb(&name, urls::topic(&name)).actions(actions).body(body))
 }
 
 /// The key or the value, as indented JSON, as text or as hex.
-fn part(name: &str, content: Option<Content>, record_url: &str) -> Markup {
+fn part(label: &str, content: Option<Content>, record_url: &str) -> Markup {
+    let name = label.to_lowercase();
     let id = format!("record-{name}");
     let content = match content {
         Some(content) if content.size > 0 => content,
-        other => return html! { p.card id=(id) { (content::inline(other.as_ref())) } },
+        other => return html! { p { strong { (label) } " " span id=(id) { (content::inline(other.as_ref())) } } },
     };
     let start = &content.bytes[..content.bytes.len().min(START_BYTES)];
     let is_whole = !content.is_shortened();
@@ -153,7 +158,7 @@ fn part(name: &str, content: Option<Content>, record_url: &str) -> Markup {
         div.copyable {
             div {
                 span {
-                    (kind) ", " (format::count(content.size, "byte"))
+                    strong { (label) } " " (kind) ", " (format::count(content.size, "byte"))
                     @if has_more_bytes && (!is_whole || text.is_none()) { "; only the first KiB is shown" }
                 }
                 span.actions {
@@ -161,13 +166,37 @@ fn part(name: &str, content: Option<Content>, record_url: &str) -> Markup {
                     a.button.small href={ (record_url) "/" (name) } { "Download " (name) }
                 }
             }
+            @if let Some((kind, decoded)) = content.decode().filter(|_| text.is_none()) {
+                p.mono { span.badge { (kind) } " " (decoded) }
+            }
             // Browsers drop one line break at the start.
-            pre id=(id) dir="ltr" { "\n" (json.as_deref().or(text).unwrap_or(&content::hex_dump(start))) }
+            pre id=(id) dir="ltr" data-field=[text.map(|_| &name)] {
+                "\n"
+                @if let Some(json) = &json { (coloured(json)) }
+                @else if let Some(text) = text { (text) }
+                @else { (content::hex_dump(start)) }
+            }
+            @if text.is_some() {
+                details.hint {
+                    summary { "The " (name) " in hex" @if has_more_bytes { " (first KiB)" } }
+                    pre { (content::hex_dump(start)) }
+                }
+            }
         }
-        @if text.is_some() {
-            details {
-                summary { "The " (name) " in hex" @if has_more_bytes { " (first KiB)" } }
-                pre.card { (content::hex_dump(start)) }
+    }
+}
+
+fn coloured(json: &str) -> Markup {
+    if json.len() > COLOURED_BYTES {
+        return html! { (json) };
+    }
+    html! {
+        @for (token, piece) in records::tokens(json) {
+            @match token {
+                Token::Name => span.json-name { (piece) },
+                Token::String => span.json-string { (piece) },
+                Token::Literal => span.json-literal { (piece) },
+                Token::Punctuation => (piece),
             }
         }
     }
@@ -176,14 +205,16 @@ fn part(name: &str, content: Option<Content>, record_url: &str) -> Markup {
 fn headers(record: &Record) -> Markup {
     let count = record.header_count.unwrap_or(record.headers.len());
     let shown = &record.headers[..record.headers.len().min(MAX_HEADERS)];
-    let rows = shown.iter().map(|header| {
-        let name = Content { bytes: header.key.clone().into(), size: header.key.len() };
-        [Some(name), Content::header(header)].map(|content| html! { span.mono { (content::inline(content.as_ref())) } })
-    });
     html! {
         div #record-headers {
             @if count == 0 { p.muted { "This record has no headers." } }
-            @if !shown.is_empty() { (Table::new("Headers", [Column::long("Name"), Column::long("Value")]).rows(rows)) }
+            @else { strong { "Headers" } }
+            dl.facts.mono {
+                @for header in shown {
+                    dt { (content::inline(Some(&Content::of_text(&header.key)))) }
+                    dd data-field={ "header." (header.key) } { (content::inline(Content::header(header).as_ref())) }
+                }
+            }
             @if count > shown.len() {
                 p.muted {
                     "Only " (format::number(shown.len())) " of " (format::count(count, "header")) " are shown. "

@@ -29,7 +29,7 @@ use crate::session::Caller;
 use crate::state::Console;
 use crate::{change_log, format, urls};
 
-const COMMAND_LABEL: &str = "The same as a command";
+const COMMAND_LABEL: &str = "CLI equivalent";
 
 /// Why a change has failed, and the field of the form that is wrong.
 struct Failure {
@@ -193,7 +193,7 @@ impl WriteInput {
                 .hint("By default the key determines it, as in Kafka's Java client.")
                 .error(error_of(failure, "partition")))
         };
-        context.page("write", "Write record", &fields, &self.command(context), failure)
+        context.page("write", "Produce record", &fields, &self.command(context), failure)
     }
 }
 

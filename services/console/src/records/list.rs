@@ -9,7 +9,8 @@ use axum::extract::{Path, Query as UrlQuery, State};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
 use odradek_admin::acl::Operation;
-use odradek_admin::records::{Event, Progress, Query, Ranges, Reader, Record, Scope};
+use odradek_admin::overview::Survey;
+use odradek_admin::records::{Columns, Event, Progress, Query, Ranges, Reader, Record, Scope};
 use odradek_admin::{Error, topic_name};
 use odradek_model::TopicName;
 use serde::Deserialize;
@@ -19,13 +20,16 @@ use super::selection::{Selection, require, rights_on, unread_parameter};
 use super::worker::{self, Reads};
 use crate::html::{Tone, command, empty_state, message, notice};
 use crate::layout::{Page, TopicTab};
+use crate::measurements::long_transactions;
 use crate::options::Options;
 use crate::problem::Problem;
 use crate::routes::API;
 use crate::session::Caller;
 use crate::state::Console;
-use crate::{format, urls};
+use crate::{format, topic_summary, urls};
 
+/// How long the records wait for the notice about open transactions, which needs a response of each broker.
+const TRANSACTIONS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Records on a page.
 const ROWS: usize = 100;
 /// Bytes of a key or a value in a row: more than the widest cell shows.
@@ -52,6 +56,7 @@ enum Mode {
 #[derive(Debug, Default)]
 struct Found {
     records: Vec<Record>,
+    columns: Columns,
     scope: Scope,
     progress: Progress,
     unread: Ranges,
@@ -71,8 +76,9 @@ pub(super) async fn page(
     }
     let rights = rights_on(&caller, &topic).await?;
     let may_write = options.allow_changes && rights.allows(Operation::Write) && !topic.is_internal();
-    let write = html! { @if may_write { a.button href=(urls::topic_page(&name, "write")) { "Write a record" } } };
-    let page = Page::topic(&name, TopicTab::Records).actions(write);
+    let write = html! { @if may_write { a.button href=(urls::topic_page(&name, "write")) { "Produce" } } };
+    let summary = topic_summary::read(&mut *caller.client().await?, &name).await;
+    let page = Page::topic(&name, TopicTab::Records).subtitle(summary).actions(write);
     if let Err(denied) = require(rights, Operation::Read, &topic) {
         return Ok(page.status(denied.status).body(notice(Tone::Neutral, message(&denied.detail))).into_response());
     }
@@ -84,7 +90,10 @@ pub(super) async fn page(
             message(&problem.detail)
         };
         let error = html! { div id={ (field.unwrap_or("records")) "-error" } { (notice(Tone::Bad, text)) } };
-        Ok(page.status(problem.status).body(form(&name, &selection, field, &error)).into_response())
+        Ok(page
+            .status(problem.status)
+            .body(html! { (form(&name, &selection, field, &error)) (help(true)) })
+            .into_response())
     };
     let query = match reads.parse(&caller, || selection.query(options, &topic, CELL_BYTES)).await? {
         Ok(query) => query,
@@ -97,12 +106,22 @@ pub(super) async fn page(
         (false, true, Some(_)) => Mode::Oldest,
         (false, true, None) => Mode::Newest,
     };
-    let found = match read(&console, &reads, &caller, query, mode).await {
+    let (found, transactions) =
+        tokio::join!(read(&console, &reads, &caller, query, mode), transactions(&caller, &name));
+    let found = match found {
         Ok(found) => found,
         Err(problem) => return failed(page, None, problem),
     };
     let view = View { options, topic: &topic, selection: &selection, mode, found };
-    Ok(page.script("records.js").body(view.render()).into_response())
+    Ok(page.script("records.js").body(html! { (transactions.unwrap_or_default()) (view.render()) }).into_response())
+}
+
+/// The page lacks the records behind an open transaction.
+async fn transactions(caller: &Caller, topic: &str) -> Option<Markup> {
+    let mut client = caller.client().await.ok()?;
+    let mut survey = Survey::new(&mut client);
+    let read = Box::pin(survey.long_transactions(Some(topic), format::now_ms()));
+    Some(long_transactions(&tokio::time::timeout(TRANSACTIONS_TIMEOUT, read).await.ok()?))
 }
 
 async fn read(console: &Console, reads: &Reads, caller: &Caller, query: Query, mode: Mode) -> Result<Found, Problem> {
@@ -119,6 +138,7 @@ async fn read(console: &Console, reads: &Reads, caller: &Caller, query: Query, m
         };
         Ok(Found {
             records,
+            columns: reader.columns().clone(),
             scope: reader.scope().clone(),
             progress: reader.progress(),
             unread: reader.unread().clone(),
@@ -143,6 +163,7 @@ async fn search(reader: &mut Reader, deadline: Instant) -> Result<Vec<Record>, E
             ControlFlow::Break(())
         }
     };
+    reader.search_backwards();
     reader.search(report).await?;
     Ok(records)
 }
@@ -168,15 +189,14 @@ fn form(topic: &str, selection: &Selection, wrong: Option<&str>, error: &Markup)
                 (field("from", "Start", &selection.from, "15m, -10, beginning"))
                 (field("partition", "Partition", &selection.partition, "all"))
                 button.primary type="submit" { "Search" }
-                button.scripted type="submit" name="follow" value="1" { "Follow" }
+                button.scripted type="submit" name="follow" value="1" { "Live tail" }
             }
             (error)
-            details.hint open[wrong == Some("filter")] { summary { "Help for filter and start" } (help()) }
         }
     }
 }
 
-fn help() -> Markup {
+fn help(is_open: bool) -> Markup {
     let entries = [
         ("word \"two words\"", "The key, the value or a header contains the text. All terms must match."),
         ("key:ali", "The field contains the text. Fields are key, value, header.NAME, and members of JSON."),
@@ -185,9 +205,17 @@ fn help() -> Markup {
         ("key~^(alice|bob)$", "The field matches a regular expression. (?i) ignores the case."),
         ("-test", "The term does not match."),
         ("beginning, 1234, -10", "Start at the first record, at an offset, or before the end of each partition."),
-        ("15m, 2026-08-01T12:00Z", "Start at a time. Without a start, a filter searches the whole topic."),
+        (
+            "15m, 2026-08-01T12:00Z",
+            "Start at a time, by default in UTC. Without a start, a filter searches the whole topic.",
+        ),
     ];
-    html! { dl.facts.card { @for (example, text) in entries { dt { code { (example) } } dd { (text) } } } }
+    html! {
+        details.hint open[is_open] {
+            summary { "Help for filter and start" }
+            dl.facts.card { @for (example, text) in entries { dt { code { (example) } } dd { (text) } } }
+        }
+    }
 }
 
 /// Names the masks of a topic, if it has any.
@@ -198,6 +226,23 @@ pub(super) fn mask_notice(options: &Options, topic: &TopicName) -> Markup {
         ", also for filters, downloads and copies."
     };
     html! { @if !masks.is_empty() { (notice(Tone::Neutral, text)) } }
+}
+
+/// `panel.js` fills it.
+fn panel() -> Markup {
+    html! {
+        section #panel aria-labelledby="panel-title" tabindex="-1" hidden {
+            div.title {
+                h2 { a #panel-title {} }
+                div.actions {
+                    button.small type="button" data-step="-1" { "Previous" }
+                    button.small type="button" data-step="1" { "Next" }
+                    button #panel-close.small type="button" { "Close" }
+                }
+            }
+            div #panel-content {}
+        }
+    }
 }
 
 struct View<'a> {
@@ -220,11 +265,10 @@ impl View<'_> {
             (form(self.topic, self.selection, None, &html! { div #records-error hidden { (notice(Tone::Bad, "")) } }))
             (mask_notice(self.options, self.topic))
             (self.scope_notices())
-            section {
-                (self.status(stream.as_deref()))
-                @if self.found.records.is_empty() && stream.is_none() { (self.empty()) } @else { (self.table()) }
-            }
-            (command(self.options, consume))
+            div #records-help { (help(false)) details.hint { summary { "Command line" } (command(self.options, consume)) } }
+            (self.status(stream.as_deref()))
+            @if self.found.records.is_empty() && stream.is_none() { (self.empty()) }
+            @else { div #records-view { (self.table()) (panel()) } }
         }
     }
 
@@ -237,6 +281,17 @@ impl View<'_> {
         };
         let url = self.selection.url(&format!("{API}{}", urls::topic_page(self.topic, operation)));
         Some(urls::with_query(&url, &[("preview", &CELL_BYTES.to_string()), ("unread", &unread.unwrap_or_default())]))
+    }
+
+    /// Selects the records of the table by their offsets. `records.js` does the same for the rows that it adds.
+    fn export_url(&self) -> String {
+        let mut shown = Ranges::default();
+        for record in &self.found.records {
+            shown.include(record.partition, record.offset);
+        }
+        let selection = Selection { all_partitions: true, ..self.selection.clone() };
+        let url = selection.url(&urls::topic_page(self.topic, "export"));
+        urls::with_query(&url, &[("unread", &unread_parameter(&shown).unwrap_or_default())])
     }
 
     fn scope_notices(&self) -> Markup {
@@ -281,7 +336,7 @@ impl View<'_> {
                     @match self.mode {
                         Mode::Newest => { (count) ", the newest first." }
                         Mode::Oldest => { (count) ", the oldest first." }
-                        Mode::Tail => noscript { "Following needs scripts." },
+                        Mode::Tail => noscript { "Live tail needs scripts." },
                         Mode::Search => {
                             "Found " (format::number(records.len())) " in " (format::count(progress.read, "record")) ". "
                             @if is_done && self.found.scope.leaderless.is_empty() { "The search is complete." }
@@ -297,8 +352,9 @@ impl View<'_> {
                 progress #records-progress aria-label="Progress of the search" hidden {}
                 button #records-control type="button" hidden { "Stop" }
                 a #records-next.button href=[&next] hidden[next.is_none()] { (label) }
+                a #records-export.button href=(self.export_url()) hidden[records.is_empty()] { "Export" }
                 @if self.options.allow_changes && (!records.is_empty() || stream.is_some()) {
-                    form #records-copy action=(urls::topic_page(self.topic, "copy")) { button { "Copy chosen records" } }
+                    form #records-copy action=(urls::topic_page(self.topic, "copy")) { button { "Copy selected" } }
                 }
             }
         }
@@ -309,7 +365,7 @@ impl View<'_> {
         if self.mode == Mode::Search {
             empty_state("No record matches", "Text is compared with its case. Remove a term, or start earlier.")
         } else if [from, partition, unread].iter().all(|text| text.trim().is_empty()) {
-            empty_state("This topic has no records", "Follow shows new ones as they arrive.")
+            empty_state("This topic has no records", "Live tail shows new ones as they arrive.")
         } else {
             empty_state("No records in this range", "Start earlier, or choose all partitions.")
         }
@@ -318,34 +374,43 @@ impl View<'_> {
     /// `records.js` draws the same rows.
     fn table(&self) -> Markup {
         let may_copy = self.options.allow_changes;
+        let names = self.found.columns.names();
+        let marks = serde_json::to_string(self.found.columns.marks()).unwrap_or_default();
         let row = |record: &Record| {
             let (id, value) = (record.id(), Content::value(record));
             html! {
                 tr data-record=(id) {
                     @if may_copy {
-                        td { input type="checkbox" form="records-copy" name="record" value=(id) aria-label={ "Choose record " (id) }; }
+                        td { input type="checkbox" form="records-copy" name="record" value=(id) aria-label={ "Select record " (id) }; }
                     }
-                    td.number { (id.partition) }
+                    td.partition.number { (id.partition) }
                     td.number { a href=(urls::record(self.topic, id.partition, id.offset)) { (id.offset) } }
-                    td.muted { (content::timestamp(record.timestamp)) }
-                    td.key.clip { (content::inline(Content::key(record).as_ref())) }
-                    td.value.clip { (content::inline(value.as_ref())) }
-                    td.number.muted { (value.map_or_else(|| format::NONE.to_owned(), |value| format::number(value.size))) }
+                    td.time.muted { (content::timestamp(record.timestamp)) }
+                    td.key.clip data-field="key" { (content::inline(Content::key(record).as_ref())) }
+                    @for (name, cell) in names.iter().zip(&record.fields) {
+                        td.column.clip data-field=(name) {
+                            @if let Some(text) = cell { (content::inline(Some(&Content::of_text(text)))) }
+                            @else { (format::NONE) }
+                        }
+                    }
+                    td.value.clip data-field="value" { (content::inline(value.as_ref())) }
+                    td.size.number.muted { (value.map_or_else(|| format::NONE.to_owned(), |value| format::number(value.size))) }
                 }
             }
         };
         html! {
             div #records-box role="region" aria-label="Rows of the records" tabindex="0" {
-                table #records aria-label="Records" data-topic=(urls::topic(self.topic)) {
+                table #records aria-label="Records" data-topic=(urls::topic(self.topic)) data-marks=(marks) {
                     thead {
                         tr {
-                            @if may_copy { th scope="col" { span.unseen { "Choose" } } }
-                            th.number scope="col" { "Partition" }
+                            @if may_copy { th scope="col" { span.unseen { "Select" } } }
+                            th.partition.number scope="col" { "Partition" }
                             th.number scope="col" { "Offset" }
-                            th scope="col" { "Time (UTC)" }
+                            th.time scope="col" { "Time" }
                             th.key scope="col" { "Key" }
+                            @for name in &names { th.column scope="col" { (name) } }
                             th.value scope="col" { "Value" }
-                            th.number scope="col" { "Bytes" }
+                            th.size.number scope="col" { "Bytes" }
                         }
                     }
                     tbody { @for record in &self.found.records { (row(record)) } }

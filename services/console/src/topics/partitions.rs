@@ -123,7 +123,12 @@ async fn page(
         @if may_add { a.button href=(urls::topic_page(&name, "add-partitions")) { "Add partitions" } }
         @if may_move { a.button href=(urls::topic_page(&name, "move-replicas")) { "Move replicas" } }
     };
-    Ok(Page::topic(&name, TopicTab::Partitions).actions(actions).body(live("partitions", REFRESH_SECONDS, content)))
+    let summary = crate::topic_summary::read(&mut client, &name).await;
+    Ok(Page::topic(&name, TopicTab::Partitions).subtitle(summary).actions(actions).body(live(
+        "partitions",
+        REFRESH_SECONDS,
+        content,
+    )))
 }
 
 /// A column of the picture.

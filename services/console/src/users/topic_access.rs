@@ -49,7 +49,8 @@ pub(super) async fn page(
         Ok(acls) => acl_sections(acls, &name, own, may_change),
         Err(reason) => html! { @if own.is_some() { div.card { (facts(own)) } } (reason) },
     };
-    Ok(Page::topic(&name, TopicTab::Access).actions(actions).body(body))
+    let summary = crate::topic_summary::read(&mut client, &name).await;
+    Ok(Page::topic(&name, TopicTab::Access).subtitle(summary).actions(actions).body(body))
 }
 
 fn acl_sections(acls: &[Acl], topic: &str, own: Option<(&str, Markup)>, may_change: bool) -> Markup {

@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The line beside the name of a topic, on each of its tabs.
+use std::time::Duration;
+
+use maud::{Markup, html};
+use odradek_admin::overview::{Survey, TopicSummary};
+use odradek_admin::settings::{Setting, topic_settings};
+use odradek_admin::{Error, topic_name};
+use odradek_client::Client;
+use tokio::time::timeout;
+
+use crate::format;
+
+/// The page matters more than its summary, and may already have waited 2 s for the same broker.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Leaves out what the account may not see, and what the brokers do not report in time. The tabs name such causes.
+pub(crate) async fn read(client: &mut Client, name: &str) -> Markup {
+    let mut parts = Vec::new();
+    let read = async {
+        let topic = topic_name(name)?;
+        let summary = Survey::new(client).topic(&topic).await?;
+        parts.extend(sizes(&summary));
+        let settings = topic_settings(client, &topic).await?;
+        parts.extend(cleanup(&settings));
+        Ok::<_, Error>(())
+    };
+    let _ = timeout(TIMEOUT, Box::pin(read)).await;
+    html! { span #topic-summary { (parts.join(" · ")) } }
+}
+
+fn sizes(topic: &TopicSummary) -> Vec<String> {
+    let records = topic.records.map(|records| format::count(records, "record"));
+    let layout = [format::count(topic.partitions, "partition"), format::count(topic.replicas, "replica")];
+    records.into_iter().chain(topic.bytes.map(format::bytes)).chain(layout).collect()
+}
+
+fn cleanup(settings: &[Setting]) -> Option<String> {
+    let value = |name: &str| settings.iter().find(|setting| setting.name == name)?.value.as_deref();
+    let number = |name: &str| value(name)?.parse::<i64>().ok();
+    let policy = value("cleanup.policy")?;
+    let limits =
+        if policy.contains("delete") { (number("retention.ms")?, number("retention.bytes")?) } else { (-1, -1) };
+    let retention = match limits {
+        (..0, ..0) if policy.contains("compact") => return Some("compacted".to_owned()),
+        (..0, ..0) => "unlimited".to_owned(),
+        (time, ..0) => format::duration(time),
+        (..0, bytes) => format!("{} per partition", format::bytes(bytes)),
+        (time, bytes) => format!("{} or {} per partition", format::duration(time), format::bytes(bytes)),
+    };
+    Some(format!("{}retention {retention}", if policy.contains("compact") { "compacted · " } else { "" }))
+}
