@@ -7,6 +7,8 @@ mod cluster;
 mod command;
 mod console;
 mod control;
+mod demo;
+mod environment;
 mod files;
 mod login;
 mod plan;
@@ -25,6 +27,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
+use odradek_client::ClientConfig;
 use odradek_console::CHANGE_LOG_TARGET;
 use odradek_runtime::config::{KERNEL_BOOT_ID, LogConfig};
 use odradek_runtime::{logging, signals};
@@ -32,6 +35,8 @@ use odradek_runtime::{logging, signals};
 use cluster::Cluster;
 use console::{Console, ConsoleOptions};
 use control::ControlSocket;
+use demo::Demo;
+use environment::{Environment, Node};
 use files::{FileOptions, Files, Overrides};
 use plan::Plan;
 use ports::{ExtraListener, ListenAddress};
@@ -39,6 +44,7 @@ use ready::Ready;
 use reconciler::Reconciler;
 use security::SecurityOptions;
 
+use crate::connection::read_config;
 use crate::output::{Output, UsageError};
 use crate::runtime;
 
@@ -55,8 +61,11 @@ const PRIVATE_MODE: u32 = 0o700;
 
 const EXAMPLES: &str = "\
 Examples:
-  Run a broker on localhost:9092 with temporary data, and its console on http://localhost:9080; Ctrl-C stops them:
+  Run a broker on localhost:9092 with temporary data, and its console on http://localhost:9080:
     odradek dev
+
+  Explore a small shop with live orders, a compacted topic and lagging groups:
+    odradek dev --demo
 
   Keep the data, and use another port:
     odradek dev --data-dir ./kafka-data --listen 127.0.0.1:19092
@@ -67,7 +76,7 @@ Examples:
   Run three brokers in three racks, on ports 9092 to 9094:
     odradek dev --brokers 3 --racks a,b,c
 
-  In a container with the name kafka; the host connects to localhost:9092, other containers to kafka:19092:
+  In a container named kafka; the host uses localhost:9092, other containers kafka:19092:
     odradek dev --listen 0.0.0.0:9092 --extra-listener kafka:19092
 
   Try an application's secured configuration; prints what clients need, such as the CA file:
@@ -77,7 +86,7 @@ Examples:
   Read the password from a file, since other users of this machine can see the command line:
     odradek dev --security-protocol SASL_SSL --user alice --password-file alice.txt
 
-  Run the Cluster, Topics and Users of the files for Kubernetes; changes of the files are applied too:
+  Run the Cluster, Topics and Users of the files for Kubernetes; later edits are applied too:
     odradek dev -f manifests/
 
   In another terminal, test how an application handles the failure of a broker:
@@ -106,6 +115,9 @@ enum DevCommand {
 
 #[derive(Debug, Args)]
 struct Options {
+    /// Run a small shop: live orders, a compacted topic, and groups that keep up, are stuck or have stopped.
+    #[arg(long, conflicts_with_all = ["files", "data_dir"])]
+    demo: bool,
     /// Number of brokers; by default 1, or as many as the Cluster of --file has.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_BROKERS)))]
     brokers: Option<u16>,
@@ -114,10 +126,10 @@ struct Options {
     /// Racks, assigned to the brokers in turn (`broker.rack`).
     #[arg(long, value_name = "RACK,...", value_delimiter = ',')]
     racks: Vec<String>,
-    /// Address and port for Kafka clients; `localhost` is 127.0.0.1 and ::1. Further brokers use the following
-    /// ports. Port 0 selects free ports.
-    #[arg(long, value_name = "ADDR", default_value = "localhost:9092")]
-    listen: ListenAddress,
+    /// Address and port for Kafka clients; by default those of `KAFKA_LISTENERS`, or localhost:9092. `localhost` is
+    /// 127.0.0.1 and ::1. Further brokers use the following ports. Port 0 selects free ports.
+    #[arg(long, value_name = "ADDR")]
+    listen: Option<ListenAddress>,
     /// Advertised host and port, if clients cannot use the listen address, such as 0.0.0.0. Further brokers
     /// advertise the following ports.
     #[arg(long, value_name = "HOST:PORT")]
@@ -137,7 +149,7 @@ struct Options {
     /// temporary and removed at exit.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// A Kafka broker setting; may be repeated.
+    /// A Kafka broker setting; may be repeated. Variables such as `KAFKA_NUM_PARTITIONS` are settings too.
     #[arg(long = "set", value_name = "NAME=VALUE")]
     set: Vec<String>,
     /// Log level on stderr: error, warn, info, debug, trace, or a filter such as odradek_log=debug.
@@ -159,17 +171,44 @@ struct Options {
     /// The command for --exec.
     #[arg(last = true, requires = "exec", value_name = "CMD")]
     command: Vec<OsString>,
+    /// The broker of the `KAFKA_*` variables.
+    #[arg(skip)]
+    node: Option<Node>,
+}
+
+impl Options {
+    fn listen(&self) -> ListenAddress {
+        self.listen.clone().unwrap_or_else(|| ListenAddress::localhost(9092))
+    }
+
+    /// Adds what the `KAFKA_*` variables say. Options and files take precedence.
+    fn with_environment(mut self) -> anyhow::Result<Self> {
+        let mut environment = Environment::of_process();
+        if !self.files.is_used() {
+            let settings = environment.take_settings(&plan::given_settings(&self.set)?)?;
+            self.set.extend(settings.iter().map(|(name, value)| format!("{name}={value}")));
+            let has_address = self.listen.is_some() || self.advertise.is_some() || self.extra_listener.is_some();
+            if !has_address && self.brokers.is_none() && self.security.is_plaintext() {
+                self.node = environment.take_node(self.data_dir.is_none() && !self.demo)?;
+                self.data_dir = self.data_dir.or(self.node.as_mut().and_then(|node| node.data_dir.take()));
+            }
+        }
+        if let Some(line) = environment.ignored() {
+            files::print(&line);
+        }
+        Ok(self)
+    }
 }
 
 pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     match arguments.subcommand {
         Some(DevCommand::Broker(arguments)) => runtime()?.block_on(broker::run(arguments)),
-        None => run_brokers(&arguments.options),
+        None => run_brokers(&arguments.options.with_environment().map_err(|error| UsageError(format!("{error:#}")))?),
     }
 }
 
 fn run_brokers(options: &Options) -> anyhow::Result<ExitCode> {
-    let level = format!("{CHANGE_LOG_TARGET}=info,{}", options.log_level);
+    let level = format!("{CHANGE_LOG_TARGET}=info,odradek_console::login=info,{}", options.log_level);
     logging::start(&LogConfig { level: Some(level), ..LogConfig::default() })
         .map_err(|error| UsageError(format!("--log-level: {error}")))?;
     let runtime = runtime()?;
@@ -192,7 +231,7 @@ fn run_brokers(options: &Options) -> anyhow::Result<ExitCode> {
     };
     let files = options.files.is_used().then(|| {
         let settings = plan::given_settings(&options.set)?;
-        let overrides = Overrides { brokers: options.brokers, settings, port: options.listen.port() };
+        let overrides = Overrides { brokers: options.brokers, settings, port: options.listen().port() };
         options.files.read(&folder, overrides)
     });
     let files = files.transpose()?;
@@ -213,7 +252,7 @@ async fn serve(
     mut stop: signals::StopSignals,
 ) -> anyhow::Result<ExitCode> {
     let (plan, sockets) = Plan::new(options, folder, files.as_ref().map(|files| &files.cluster)).await?;
-    let console = if options.exec { None } else { options.console.bind(&options.listen).await? };
+    let console = if options.exec { None } else { options.console.bind(&options.listen()).await? };
     let cluster = Arc::new(Cluster::new(&plan));
     let reconciler = files.map(|files| Reconciler::new(files, &plan, Arc::clone(&cluster)));
     let mut reconciler = reconciler.transpose()?;
@@ -221,29 +260,21 @@ async fn serve(
         started = cluster.start(sockets) => started?,
         signal = stop.requested() => return Ok(stopped_early(options, signal)),
     }
-    if let Some(user) = &plan.security.user {
-        tokio::select! {
-            created = cluster.create_user(user) => created?,
-            signal = stop.requested() => {
-                cluster.stop().await;
-                return Ok(stopped_early(options, signal));
-            }
-        }
-    }
-    if let Some(reconciler) = &mut reconciler {
-        let outcome = tokio::select! {
-            applied = reconciler.apply(options.exec) => applied.err().map(Err),
-            signal = stop.requested() => Some(Ok(stopped_early(options, signal))),
-        };
-        if let Some(outcome) = outcome {
+    let bootstrap = plan.bootstrap();
+    let client_files = plan.security.write_client_files(&bootstrap)?;
+    let properties = client_files.as_ref().map(|files| files.properties.clone());
+    let populated = tokio::select! {
+        demo = Box::pin(populate(options, &plan, &cluster, reconciler.as_mut(), properties.as_deref())) => demo.map_err(Err),
+        signal = stop.requested() => Err(Ok(stopped_early(options, signal))),
+    };
+    let demo = match populated {
+        Ok(demo) => demo.map(|demo| tokio::spawn(demo.run())),
+        Err(outcome) => {
             cluster.stop().await;
             return outcome;
         }
-    }
-    let bootstrap = plan.bootstrap();
+    };
     let control = ControlSocket::open(options.control.as_deref(), &plan, Arc::clone(&cluster))?;
-    let client_files = plan.security.write_client_files(&bootstrap)?;
-    let properties = client_files.as_ref().map(|files| files.properties.clone());
     // The brokers are of use without it.
     let console = console.and_then(|bound| {
         let started = Console::start(bound, &plan, client_files.as_ref(), reconciler.as_ref());
@@ -259,6 +290,9 @@ async fn serve(
         console: console.as_ref(),
     };
     ready::announce(options.output, ready)?;
+    if options.node.is_some() {
+        files::print(environment::READY_LINE);
+    }
     let outcome = {
         let end = async {
             if options.exec {
@@ -282,11 +316,38 @@ async fn serve(
         }
     };
     drop(control);
+    if let Some(demo) = demo {
+        demo.abort();
+    }
     if let Some(console) = console {
         console.server.stop().await;
     }
     cluster.stop().await;
     outcome
+}
+
+/// Creates the user, the resources of the files, and the demo. `properties` is the file with the clients' settings.
+async fn populate(
+    options: &Options,
+    plan: &Plan,
+    cluster: &Cluster,
+    reconciler: Option<&mut Reconciler>,
+    properties: Option<&Path>,
+) -> anyhow::Result<Option<Demo>> {
+    if let Some(user) = &plan.security.user {
+        cluster.create_user(user).await?;
+    }
+    if let Some(reconciler) = reconciler {
+        reconciler.apply(options.exec).await?;
+    }
+    if !options.demo {
+        return Ok(None);
+    }
+    let config = match properties {
+        Some(path) => read_config(path)?,
+        None => ClientConfig::plaintext(plan.brokers.iter().map(|broker| broker.advertised.clone()).collect()),
+    };
+    Demo::prepare(config).await.map(Some).context("cannot start the demo")
 }
 
 /// The exit code after a signal before the command of `--exec` was started.

@@ -203,8 +203,9 @@ impl Cluster {
     }
 
     fn broker(&self, id: i32) -> anyhow::Result<&Arc<ManagedBroker>> {
-        let broker = usize::try_from(id).ok().and_then(|id| self.brokers.get(id));
-        broker.with_context(|| format!("there is no broker {id}; ids are 0 to {}", self.brokers.len() - 1))
+        let broker = self.brokers.iter().find(|broker| broker.id() == id);
+        let [first, last] = [0, self.brokers.len() - 1].map(|index| self.brokers[index].id());
+        broker.with_context(|| format!("there is no broker {id}; ids are {first} to {last}"))
     }
 
     /// Kills a broker, like kill -9.

@@ -12,6 +12,7 @@ use odradek_runtime::config::{
 };
 use odradek_runtime::{BoundSockets, PRIVATE_LISTENER, SharedCluster};
 
+use super::environment::Node;
 use super::files::{self, LocalCluster};
 use super::ports::{self, Bound, ListenAddress};
 use super::security::Security;
@@ -80,12 +81,14 @@ impl Plan {
         if options.racks.iter().any(String::is_empty) {
             return Err(UsageError("--racks: empty rack name".to_owned()).into());
         }
-        let hosts = advertised.iter().map(|(host, _)| host.clone()).chain(options.listen.hosts());
+        let listen = options.listen();
+        let hosts = advertised.iter().map(|(host, _)| host.clone()).chain(listen.hosts());
         let hosts: Vec<String> = hosts.chain(options.extra_listener.iter().map(|extra| extra.host.clone())).collect();
         let security = Security::new(&options.security, folder, &hosts)?;
-        let brokers = match cluster {
-            Some(cluster) => file_brokers(&options.listen, cluster, &security, &hosts).await?,
-            None => equal_brokers(options, &security, settings).await?,
+        let brokers = match (cluster, &options.node) {
+            (Some(cluster), _) => file_brokers(&options.listen(), cluster, &security, &hosts).await?,
+            (None, Some(node)) => vec![environment_broker(node, settings).await?],
+            (None, None) => equal_brokers(options, &security, settings).await?,
         };
         let count = u16::try_from(brokers.len())?;
         let http = bind_each(options.http, count).await?;
@@ -184,10 +187,12 @@ impl<'a> SharedConfig<'a> {
         http: Option<&Bound>,
         private: Option<&Bound>,
     ) -> anyhow::Result<BrokerPlan> {
+        let node = self.options.node.as_ref();
         let mut listeners = Vec::new();
         for (listener, bound) in template.clients.into_iter().zip(clients) {
             let advertised = match &self.options.extra_listener {
                 Some(extra) if listener.name == EXTRA_LISTENER => Some((extra.host.clone(), bound.address().port())),
+                _ if node.is_some() => listener.advertised.clone(),
                 _ => self.advertised_listener(id, bound)?,
             };
             listeners.push(ListenerConfig { bind: bound.addresses(), advertised, ..listener });
@@ -201,8 +206,8 @@ impl<'a> SharedConfig<'a> {
         let cluster = self.cluster.as_ref();
         let several = cluster.is_some();
         let config = Config {
-            cluster_id: cluster.map(|cluster| cluster.cluster_id.clone()),
-            broker_id: i32::from(id),
+            cluster_id: cluster.map(|cluster| cluster.cluster_id.clone()).or_else(|| node?.cluster_id.clone()),
+            broker_id: node.map_or(i32::from(id), |node| node.id),
             data_folder: if several {
                 self.folder.join(format!("{BROKER_PREFIX}{id}"))
             } else {
@@ -265,6 +270,19 @@ async fn file_brokers(
     Ok(templates.into_iter().zip(clients).collect())
 }
 
+/// The broker of the `KAFKA_*` variables, with the sockets of its listeners.
+async fn environment_broker(node: &Node, settings: BrokerSettings) -> anyhow::Result<(BrokerTemplate, Vec<Bound>)> {
+    let (mut clients, mut sockets) = (Vec::new(), Vec::new());
+    for listener in &node.listeners {
+        let bound = ports::bind(&listener.address, 1).await.context("KAFKA_LISTENERS")?.remove(0);
+        let (host, port) = listener.advertised.clone();
+        let advertised = Some((host, if port == 0 { bound.address().port() } else { port }));
+        clients.push(ListenerConfig { name: listener.name.clone(), advertised, ..ListenerConfig::default() });
+        sockets.push(bound);
+    }
+    Ok((BrokerTemplate { clients, private: None, settings }, sockets))
+}
+
 /// As many equal brokers as `--brokers` says, each with the sockets of its client listeners.
 async fn equal_brokers(
     options: &Options,
@@ -282,10 +300,11 @@ async fn equal_brokers(
     // A single broker needs no private listener.
     let private = (count > 1).then_some(private);
     let mut template = BrokerTemplate { clients: vec![listener.clone()], private, settings };
-    let mut clients: Vec<_> = ports::bind(&options.listen, count).await?.into_iter().map(|bound| vec![bound]).collect();
+    let mut clients: Vec<_> =
+        ports::bind(&options.listen(), count).await?.into_iter().map(|bound| vec![bound]).collect();
     if let Some(extra) = &options.extra_listener {
         template.clients.push(ListenerConfig { name: EXTRA_LISTENER.to_owned(), ..listener });
-        let extras = ports::bind(&options.listen.with_port(extra.port), count).await.context("--extra-listener")?;
+        let extras = ports::bind(&options.listen().with_port(extra.port), count).await.context("--extra-listener")?;
         for (sockets, bound) in clients.iter_mut().zip(extras) {
             sockets.push(bound);
         }
@@ -351,7 +370,7 @@ pub(super) fn given_settings(set: &[String]) -> anyhow::Result<Vec<(String, Stri
 fn advertised(options: &Options) -> anyhow::Result<Option<(String, u16)>> {
     Ok(match &options.advertise {
         Some(text) => Some(host_and_port("--advertise", text).map_err(|error| UsageError(error.to_string()))?),
-        None if options.listen.is_unspecified() => Some(("127.0.0.1".to_owned(), 0)),
+        None if options.listen().is_unspecified() => Some(("127.0.0.1".to_owned(), 0)),
         None => None,
     })
 }

@@ -14,7 +14,7 @@ const FREE_PORTS: std::ops::Range<u16> = 20_000..32_000;
 /// Number of random ports to try. If half of the range is in use, all attempts fail once in 2^100 times.
 const MAX_ATTEMPTS: u32 = 100;
 /// Maximum length of a host name (RFC 1035).
-const MAX_HOST_BYTES: usize = 253;
+pub(super) const MAX_HOST_BYTES: usize = 253;
 
 /// The value of `--listen`: an IP address or `localhost`, and a port.
 #[derive(Debug, Clone, PartialEq, Eq)]

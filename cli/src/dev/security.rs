@@ -34,6 +34,12 @@ pub(super) struct SecurityOptions {
     login: LoginOptions,
 }
 
+impl SecurityOptions {
+    pub(super) fn is_plaintext(&self) -> bool {
+        self.security_protocol == SecurityProtocol::Plaintext
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum SecurityProtocol {
     #[value(name = "PLAINTEXT")]
@@ -86,7 +92,7 @@ pub(super) struct ClientFiles {
     /// For Java.
     pub(super) properties: PathBuf,
     /// For librdkafka.
-    pub(super) librdkafka: PathBuf,
+    librdkafka: PathBuf,
 }
 
 impl Security {
