@@ -3,7 +3,8 @@
 #
 #   docker build --target odradek-broker --tag odradek-broker .
 #
-# The other targets are odradek-operator and odradek, the default. They share one compilation, and the host needs no Rust.
+# The other targets are odradek-operator, odradek-dev and odradek, the default.
+# They share one compilation, and the host needs no Rust.
 # `make images` and releases are built offline, by the stages from scratch alone; tools/release/dist extracts them.
 
 # A Debian with Rust, a C compiler, make, certificate authorities and time zones.
@@ -37,6 +38,17 @@ USER 65532:65532
 # HTTP (probes and metrics).
 EXPOSE 8080
 ENTRYPOINT ["/usr/bin/odradek-operator"]
+
+# Replaces apache/kafka in development and tests. The only image with a shell.
+FROM scratch AS odradek-dev
+LABEL org.opencontainers.image.title="odradek-dev" \
+      org.opencontainers.image.licenses="Apache-2.0 AND GPL-3.0-or-later"
+COPY --from=build /images/odradek-dev/ /
+# The account of apache/kafka, for mounted folders.
+USER 1000:1000
+EXPOSE 9092
+# No entry point: Testcontainers replaces the command by a shell.
+CMD ["/etc/kafka/docker/run"]
 
 FROM scratch AS odradek
 LABEL org.opencontainers.image.title="odradek" \

@@ -49,7 +49,7 @@ fuzz: setup-base ## Runs each fuzz target for FUZZ_SECONDS (default 60); ARGS=na
 
 # The images that `make images` builds. Only consoles need the image `odradek`.
 SERVER_IMAGES = odradek-broker odradek-operator
-IMAGES = $(SERVER_IMAGES) odradek
+IMAGES = $(SERVER_IMAGES) odradek odradek-dev
 E2E_IMAGES = $(SERVER_IMAGES) $(if $(filter --include-ignored,$(ARGS))$(findstring console,$(ARGS)),odradek)
 
 # The scenarios also need the next minor version of the brokers and the operator: the same sources with another name. The long
@@ -194,7 +194,7 @@ bench: setup-bench ## Measures Odradek beside Apache Kafka in one run and prints
 
 .PHONY: image-programs
 image-programs: setup-base
-	$(BUILD) build_dist $(IMAGES)
+	$(BUILD) build_dist $(sort $(IMAGES:-dev=))
 
 .PHONY: images
 images: setup-images image-programs ## Builds the container images and prints their sizes.
