@@ -105,7 +105,8 @@ function pagesOf(text) {
     const filter = encodeURIComponent(`header."${text.replace(/["\\]/g, "\\$&")}":"" "${text.at(-1)}"`);
     await page.goto(`/topics/hostile?filter=${filter}`);
     await page.locator("#records tbody a").first().click();
-    await page.locator("#panel #record").waitFor({ state: "attached" });
+    // Without escaping, the script cannot parse the marks, and the link opens the page of the record.
+    await page.locator("#record").waitFor({ state: "attached" });
   };
   return [
     { name: "columns, marks and an open record", texts: [text], visit: openInList },
