@@ -57,13 +57,13 @@ E2E_IMAGES = $(SERVER_IMAGES) $(if $(filter --include-ignored,$(ARGS))$(findstri
 LATER_MINORS = 1 $(if $(filter --include-ignored updates%,$(ARGS)),2)
 LATER_VERSIONS = $(foreach later,$(LATER_MINORS),$(shell awk -F'[".]' '/^version = /{print $$2 "." $$3+$(later) ".0"}' Cargo.toml))
 
-# With E2E_CLUSTER=kind the scenarios and the demo run on kind, and need none of the tools for our own nodes (docs/kind.md).
+# With E2E_CLUSTER=kind the scenarios and the demo run on kind, and need none of the tools for our own nodes (docs/guides/kind.md).
 ON_KIND = $(filter kind,$(E2E_CLUSTER))
 SETUP_CLUSTER = $(if $(ON_KIND),setup-clients setup-images,setup-e2e)
 AS_ROOT = $(if $(ON_KIND),tools/kind/as-root)
 
 .PHONY: kind
-kind: ## Three brokers on a kind cluster, for clients on this machine; needs only Docker, kind, kubectl and Helm (docs/kind.md).
+kind: ## Three brokers on a kind cluster, for clients on this machine; needs only Docker, kind, kubectl and Helm (docs/guides/kind.md).
 	@tools/kind/up
 
 .PHONY: kind-down
@@ -138,7 +138,7 @@ check-ecosystem: setup-ecosystem ## Kafka Connect between two databases, and Mir
 	tools/checks/run ecosystem $(ARGS)
 
 .PHONY: check-migration
-check-migration: setup-migration ## Move topics, users and running clients from Apache Kafka and back, by the commands of docs/migrate.md.
+check-migration: setup-migration ## Move topics, users and running clients from Apache Kafka and back, by the commands of docs/guides/migrate.md.
 	tools/checks/run migration $(ARGS)
 
 .PHONY: check-exactly-once
@@ -209,7 +209,7 @@ RELEASE ?= $(CARGO_TARGET_DIR)/release-files
 REGISTRY ?= localhost
 
 .PHONY: release
-release: setup-release ## Writes all files of a release to one folder, reproducibly; REGISTRY=host/path, RELEASE=folder (docs/releasing.md).
+release: setup-release ## Writes all files of a release to one folder, reproducibly; REGISTRY=host/path, RELEASE=folder (docs/design/releasing.md).
 	$(if $(PROGRAMS),,tools/release/programs)
 	tools/release/files "$(or $(PROGRAMS),$(CARGO_TARGET_DIR)/reproducible/dist)" "$(REGISTRY)" "$(RELEASE)"
 

@@ -5,7 +5,7 @@ body:
 - type: markdown
   attributes:
     value: >-
-      `docs/compatibility.md` lists the missing APIs and the deliberate differences; please read it first.
+      `docs/reference/compatibility.md` lists the missing APIs and the deliberate differences; please read it first.
       **Do not report a vulnerability here.** Report it privately, as `SECURITY.md` in the repository describes.
 - type: input
   id: client

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # This workflow has not run yet: the repository is not hosted on GitHub. `make lint` checks it with actionlint.
 #
-# Builds and checks the files of a tag. A maintainer publishes them, as docs/releasing.md describes.
+# Builds and checks the files of a tag. A maintainer publishes them, as docs/design/releasing.md describes.
 name: Release
 on:
   push:

@@ -55,7 +55,7 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 
-# Objects for a Prometheus and a Grafana that you already have (docs/metrics.md).
+# Objects for a Prometheus and a Grafana that you already have (docs/reference/metrics.md).
 monitoring:
   # PodMonitors for the operator, and for the brokers in the watched namespaces. They need prometheus-operator.
   podMonitor:
@@ -66,8 +66,8 @@ monitoring:
   rules:
     enabled: false
     labels: {}
-    # Where the people on call can read docs/alerts.md. Each alert links to its heading there.
-    runbookUrl: docs/alerts.md
+    # Where the people on call can read docs/guides/alerts.md. Each alert links to its heading there.
+    runbookUrl: docs/guides/alerts.md
   # ConfigMaps with the dashboards, for Grafana's sidecar.
   dashboards:
     enabled: false

@@ -66,7 +66,7 @@ pub(crate) struct Arguments {
     output: Output,
 }
 
-/// The JSON output, which `docs/command-line.md` documents.
+/// The JSON output, which `docs/reference/command-line.md` documents.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Outcome {

@@ -133,7 +133,7 @@ fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
     duration.map(SignedDuration::unsigned_abs).ok_or("expected a duration above 0, such as 90s, 10m or 1h30m")
 }
 
-/// The JSON output, which `docs/command-line.md` documents.
+/// The JSON output, which `docs/reference/command-line.md` documents.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Outcome<'a> {

@@ -34,7 +34,7 @@ impl KindCluster {
     pub async fn create(folder: &Path, host_lock: HostLock) -> Result<Self> {
         ensure!(rustix::process::geteuid().is_root(), "only root can enter the network of kind's nodes");
         for tool in ["docker", "kind", "kubectl", "helm"] {
-            ensure!(tools::system(tool).is_ok(), "{tool} is not installed; docs/kind.md lists what is needed");
+            ensure!(tools::system(tool).is_ok(), "{tool} is not installed; docs/guides/kind.md lists what is needed");
         }
         delete()?;
         // From here on an early return deletes the cluster, also an incomplete one.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What Kubernetes gives to the pods of a cluster's brokers, for brokers that run as processes on a
-//! [`crate::site::Site`]: a namespace, a service account with exactly the permissions in `docs/rights.md`,
+//! [`crate::site::Site`]: a namespace, a service account with exactly the permissions in `docs/reference/rights.md`,
 //! addresses and environment variables.
 
 use std::net::SocketAddr;

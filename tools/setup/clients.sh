@@ -90,7 +90,7 @@ install_frameworks() {
   [ -d "$spring" ] || locked jars fetch_jars "$spring" "Spring Boot (about 30 MB)" spring
 }
 
-# The newest Apache Kafka, and the programs that docs/migrate.md uses.
+# The newest Apache Kafka, and the programs that docs/guides/migrate.md uses.
 install_migration() {
   local migration
   migration="$(migration_folder)"

@@ -214,7 +214,7 @@ fn explain_refusal(error: io::Error) -> io::Error {
             | CertificateError::Other(_),
         )) => {
             let advice = "if Kafka accepts the certificate, sign a new one: `openssl x509 -req -sha256 -in user.csr -CA \
-                ca.crt -CAkey ca.key` (docs/listeners.md, \"Certificates from Kafka\")";
+                ca.crt -CAkey ca.key` (docs/guides/listeners.md, \"Certificates from Kafka\")";
             io::Error::new(error.kind(), format!("{error}; {advice}"))
         }
         _ => error,

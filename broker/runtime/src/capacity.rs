@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Derives from the limits of the process how many replicas and how much metadata a broker can hold. The controller
-//! refuses more (docs/operating.md, "Size of the cluster").
+//! refuses more (docs/guides/operating.md, "Size of the cluster").
 use odradek_metadata::{BrokerCapacity, MAX_METADATA_BYTES};
 
 /// Each replica keeps its active segment open, and replicas may take this many eighths of the open files: 12,500 of

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes the series of a broker for a scrape (docs/metrics.md). A scrape reads only memory: counters, the status that
+//! Writes the series of a broker for a scrape (docs/reference/metrics.md). A scrape reads only memory: counters, the status that
 //! replicas publish, the metadata image, and the results of the periodic measurements. It takes no lock of a partition or
 //! a coordinator, and changes nothing that another scrape reports.
 //!

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Measures the lag of the groups that this broker coordinates, for the metrics (docs/metrics.md, "Consumer groups").
+//! Measures the lag of the groups that this broker coordinates, for the metrics (docs/reference/metrics.md, "Consumer groups").
 //!
 //! A measurement reads the committed offsets, and only then asks the leaders for the ends of the partitions: the other
 //! order could find offsets above the ends. Each leader gets one request, on a connection of its own.

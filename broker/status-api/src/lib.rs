@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The JSON documents in which a broker describes its cluster: [`ClusterView`] for `/cluster`, [`StopCheck`] and
-//! [`FailedStopCheck`] for `/may-stop`. docs/operating.md explains both paths to users. Must not do I/O.
+//! [`FailedStopCheck`] for `/may-stop`. docs/guides/operating.md explains both paths to users. Must not do I/O.
 //!
 //! Brokers and operators of different versions exchange these documents. So a field keeps its name and meaning, a new
 //! field has a default, and readers ignore unknown fields.

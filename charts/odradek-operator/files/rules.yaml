@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# The alerts, as a rule file of Prometheus. docs/alerts.md explains them; tests/monitoring/tests/rules.yaml tests them.
+# The alerts, as a rule file of Prometheus. docs/guides/alerts.md explains them; tests/monitoring/tests/rules.yaml tests them.
 # They wait longer than the restart of a broker takes, so that a rollout raises none.
 # Series with Kafka's names are selected by the label odradek_cluster, since Apache Kafka may be in the same Prometheus.
 groups:
@@ -15,7 +15,7 @@ groups:
       severity: critical
     annotations:
       summary: "Cluster {{ $labels.odradek_cluster }} has {{ $value }} partitions without a leader."
-      runbook_url: docs/alerts.md#odradekpartitionsoffline
+      runbook_url: docs/guides/alerts.md#odradekpartitionsoffline
   - alert: OdradekPartitionsUnderMinInSync
     expr: |
       sum by (namespace, odradek_cluster) (
@@ -26,7 +26,7 @@ groups:
       severity: critical
     annotations:
       summary: "Cluster {{ $labels.odradek_cluster }} has {{ $value }} partitions that refuse writes with acks=all."
-      runbook_url: docs/alerts.md#odradekpartitionsundermininsync
+      runbook_url: docs/guides/alerts.md#odradekpartitionsundermininsync
   # A broker that does not answer counts as 0. Otherwise a cluster whose brokers are all down would raise no alert.
   - alert: OdradekNoController
     expr: |
@@ -38,7 +38,7 @@ groups:
       severity: critical
     annotations:
       summary: "Cluster {{ $labels.odradek_cluster }} has {{ $value }} active controllers instead of one."
-      runbook_url: docs/alerts.md#odradeknocontroller
+      runbook_url: docs/guides/alerts.md#odradeknocontroller
   # After a loss of power the election can come before the first scrape of a new process, where increase() misses it.
   - alert: OdradekRecordsMayBeLost
     expr: |
@@ -52,7 +52,7 @@ groups:
       severity: critical
     annotations:
       summary: "Cluster {{ $labels.odradek_cluster }} has elected leaders that may lack acknowledged records."
-      runbook_url: docs/alerts.md#odradekrecordsmaybelost
+      runbook_url: docs/guides/alerts.md#odradekrecordsmaybelost
   - alert: OdradekReplicaOffline
     expr: kafka_server_replicamanager_offlinereplicacount{odradek_cluster!=""} > 0
     for: 1m
@@ -60,7 +60,7 @@ groups:
       severity: warning
     annotations:
       summary: "Broker {{ $labels.instance }} has {{ $value }} offline replicas."
-      runbook_url: docs/alerts.md#odradekreplicaoffline
+      runbook_url: docs/guides/alerts.md#odradekreplicaoffline
   - alert: OdradekBrokerFenced
     expr: |
       sum by (namespace, odradek_cluster) (
@@ -71,7 +71,7 @@ groups:
       severity: warning
     annotations:
       summary: "Cluster {{ $labels.odradek_cluster }} has {{ $value }} fenced brokers."
-      runbook_url: docs/alerts.md#odradekbrokerfenced
+      runbook_url: docs/guides/alerts.md#odradekbrokerfenced
   - alert: OdradekUnderReplicated
     expr: |
       sum by (namespace, odradek_cluster) (
@@ -82,7 +82,7 @@ groups:
       severity: warning
     annotations:
       summary: "Cluster {{ $labels.odradek_cluster }} has {{ $value }} partitions with replicas that are not in sync."
-      runbook_url: docs/alerts.md#odradekunderreplicated
+      runbook_url: docs/guides/alerts.md#odradekunderreplicated
   # The forecast counts only for a volume that is half full: a new one grows until retention begins to delete.
   - alert: OdradekVolumeFull
     expr: |
@@ -95,7 +95,7 @@ groups:
       severity: warning
     annotations:
       summary: "The volume of broker {{ $labels.instance }} has {{ $value | humanizePercentage }} left, and is or will soon be full."
-      runbook_url: docs/alerts.md#odradekvolumefull
+      runbook_url: docs/guides/alerts.md#odradekvolumefull
   # Without the broker's labels, so that the alert continues when the group gets another coordinator. The range of
   # 2m covers the 15 to 45 s without a series, and the two scrapes that deriv() needs of the new one.
   - alert: OdradekGroupFallsBehind
@@ -109,7 +109,7 @@ groups:
       severity: warning
     annotations:
       summary: "Group {{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in topic {{ $labels.topic }}, and the lag grows."
-      runbook_url: docs/alerts.md#odradekgroupfallsbehind
+      runbook_url: docs/guides/alerts.md#odradekgroupfallsbehind
   - alert: OdradekSlowProduce
     expr: |
       histogram_quantile(
@@ -120,7 +120,7 @@ groups:
       severity: warning
     annotations:
       summary: "One in a hundred Produce requests to cluster {{ $labels.odradek_cluster }} takes longer than a second."
-      runbook_url: docs/alerts.md#odradekslowproduce
+      runbook_url: docs/guides/alerts.md#odradekslowproduce
   - alert: OdradekLateTransactions
     expr: |
       sum by (namespace, odradek_cluster) (
@@ -131,7 +131,7 @@ groups:
       severity: warning
     annotations:
       summary: "Cluster {{ $labels.odradek_cluster }} has {{ $value }} partitions with a transaction that does not end."
-      runbook_url: docs/alerts.md#odradeklatetransactions
+      runbook_url: docs/guides/alerts.md#odradeklatetransactions
   - alert: OdradekRequestMemory
     expr: odradek_request_budget_used_bytes > 0.9 * odradek_request_budget_bytes
     for: 10m
@@ -139,7 +139,7 @@ groups:
       severity: warning
     annotations:
       summary: "Broker {{ $labels.instance }} has no memory for more requests, and slows down its clients."
-      runbook_url: docs/alerts.md#odradekrequestmemory
+      runbook_url: docs/guides/alerts.md#odradekrequestmemory
   - alert: OdradekCompactionFails
     expr: kafka_log_logcleanermanager_uncleanable_partitions_count{odradek_cluster!=""} > 0
     for: 30m
@@ -147,7 +147,7 @@ groups:
       severity: warning
     annotations:
       summary: "Broker {{ $labels.instance }} cannot compact {{ $value }} logs."
-      runbook_url: docs/alerts.md#odradekcompactionfails
+      runbook_url: docs/guides/alerts.md#odradekcompactionfails
   - alert: OdradekCertificateExpires
     expr: |
       odradek_certificate_expiry_timestamp_seconds - time() < 1209600
@@ -158,7 +158,7 @@ groups:
       severity: warning
     annotations:
       summary: "The certificate {{ or $labels.certificate $labels.listener }} of {{ or $labels.instance $labels.cluster }} expires within 14 days."
-      runbook_url: docs/alerts.md#odradekcertificateexpires
+      runbook_url: docs/guides/alerts.md#odradekcertificateexpires
   - alert: OdradekLeaseLost
     expr: odradek_lease_lost == 1
     for: 5m
@@ -166,7 +166,7 @@ groups:
       severity: warning
     annotations:
       summary: "Broker {{ $labels.instance }} finds the controller Lease missing, replaced or rolled back."
-      runbook_url: docs/alerts.md#odradekleaselost
+      runbook_url: docs/guides/alerts.md#odradekleaselost
 # Without the labels of the operator's pod, so that an alert continues when another pod becomes the leader.
 - name: odradek-operator
   rules:
@@ -177,7 +177,7 @@ groups:
       severity: warning
     annotations:
       summary: "{{ $labels.kind }} {{ $labels.name }} in namespace {{ $labels.namespace }} waits for a correction."
-      runbook_url: docs/alerts.md#odradekresourcestalled
+      runbook_url: docs/guides/alerts.md#odradekresourcestalled
   # Kinds without resources have no reconciliations. An operator that is gone has no series, so the last day counts.
   # A kind that has never succeeded has no time of a success, so its 30 minutes begin with the first error.
   - alert: OdradekOperatorStopped
@@ -195,4 +195,4 @@ groups:
       severity: warning
     annotations:
       summary: "The operator has reconciled no {{ or $labels.kind \"resource\" }} for 30 minutes."
-      runbook_url: docs/alerts.md#odradekoperatorstopped
+      runbook_url: docs/guides/alerts.md#odradekoperatorstopped

@@ -44,7 +44,7 @@ metadata:
   labels:
     {{- merge dict ($monitoring.rules.labels | default dict) $labels | toYaml | nindent 4 }}
 spec:
-  {{- .Files.Get "files/rules.yaml" | replace "runbook_url: docs/alerts.md#" $runbook | nindent 2 }}
+  {{- .Files.Get "files/rules.yaml" | replace "runbook_url: docs/guides/alerts.md#" $runbook | nindent 2 }}
 {{- end }}
 {{- if $monitoring.dashboards.enabled }}
 {{- range $path, $_ := .Files.Glob "files/dashboards/*.json" }}

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts Strimzi's `Kafka`, `KafkaNodePool`, `KafkaTopic` and `KafkaUser`. docs/convert.md has the mapping.
+//! Converts Strimzi's `Kafka`, `KafkaNodePool`, `KafkaTopic` and `KafkaUser`. docs/guides/convert.md has the mapping.
 //!
 //! The mapping reads the input only through `field::Field`, which reports each field that the mapping has not used. Where
 //! a restriction of access cannot be converted, the mapping leaves out the listener or the permission that it restricts.

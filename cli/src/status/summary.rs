@@ -10,7 +10,7 @@ const NOT_RECONCILED: &str = "NotReconciled";
 /// Message for a status that describes an earlier spec.
 pub(super) const NOT_OBSERVED: &str = "the operator has not processed the latest spec yet";
 
-/// The state of a Cluster. It is also the JSON output, which `docs/command-line.md` documents.
+/// The state of a Cluster. It is also the JSON output, which `docs/reference/command-line.md` documents.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Summary {

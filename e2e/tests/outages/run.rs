@@ -125,7 +125,7 @@ impl ScenarioOutcome {
         Ok(self)
     }
 
-    /// A row of the table for `docs/failures.md`. If the controller changed several times, it has the longest time.
+    /// A row of the table for `docs/design/failures.md`. If the controller changed several times, it has the longest time.
     pub(crate) fn row(&self, name: &str) -> String {
         let next = self.measured.iter().filter(|(what, _)| what == NEXT_CONTROLLER).map(|(_, time)| *time).max();
         let next = match next {

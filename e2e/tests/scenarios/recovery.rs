@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The data of etcd is lost, or the objects of a Cluster are restored without owners, while clients with default settings write
-//! and read. The commands of docs/recovery.md bring the records back.
+//! and read. The commands of docs/guides/recovery.md bring the records back.
 
 use std::time::Instant;
 
@@ -14,7 +14,7 @@ use odradek_e2e::product;
 use odradek_e2e::wait::until;
 
 const KIND: &str = "clusters.odradek.dev";
-/// The name of the Cluster in docs/recovery.md.
+/// The name of the Cluster in docs/guides/recovery.md.
 const NAME: &str = "demo";
 const TOPIC: &str = "orders";
 const SECOND_TOPIC: &str = "payments";
@@ -41,7 +41,7 @@ pub(crate) async fn records_outlive_the_kubernetes_cluster(cluster: &Cluster) ->
             old_logins.push((user, Clients::of_user(cluster, namespace, user).await?));
         }
     }
-    let commands = DocumentedCommands::new(cluster, "recovery.md", namespace).await?;
+    let commands = DocumentedCommands::new(cluster, "guides/recovery.md", namespace).await?;
     let clients = Clients::new(cluster, &product::bootstrap(namespace, NAME)).await?;
     let identity = product::object(cluster, namespace, KIND, NAME).await?["status"]["clusterId"].clone();
     let check = async |written: &[(&str, &[Acknowledgement])]| -> Result<()> {

@@ -47,4 +47,5 @@ const MAX_MEMORY: usize = BASE_BYTES
     + MAX_CONNECTIONS * (MAX_HEAD + LARGE_RESPONSE)
     + MAX_BODIES;
 
-const _: () = assert!(MAX_MEMORY == 470 * MIB, "docs/console.md has this sum, and the pod of a console has 512 MiB");
+const _: () =
+    assert!(MAX_MEMORY == 470 * MIB, "docs/guides/console.md has this sum, and the pod of a console has 512 MiB");

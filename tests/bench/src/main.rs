@@ -25,7 +25,7 @@ use std::time::Instant;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Output {
-    /// The table of docs/performance.md.
+    /// The table of docs/design/performance.md.
     Markdown,
     /// The values of all runs.
     Json,
@@ -71,7 +71,7 @@ Examples:
 
 ODRADEK_BIN, ODRADEK_BROKER_BIN and ODRADEK_BROKER_LOSS_BIN are the paths of the measured binaries. By default cargo
 builds them in the profile of this program. The table is printed to standard output, progress to standard error.
-docs/performance.md explains the figures.";
+docs/design/performance.md explains the figures.";
 
 /// Measures Odradek and Apache Kafka with the same client.
 #[derive(Debug, Parser)]

@@ -132,7 +132,7 @@ impl Cluster {
     pub(crate) fn faults(&mut self) -> Vec<String> {
         let log = std::fs::read(self.process.log()).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);
-        // docs/operating.md, "A broker is fenced or unfenced".
+        // docs/guides/operating.md, "A broker is fenced or unfenced".
         let fenced = log.lines().find(|line| line.contains("broker fenced"));
         let panics = log.lines().find(|line| line.contains("panicked"));
         let exit = self

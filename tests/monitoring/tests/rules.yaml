@@ -20,7 +20,7 @@ tests:
     - exp_labels: {severity: critical, odradek_cluster: bad}
       exp_annotations:
         summary: Cluster bad has 2 partitions without a leader.
-        runbook_url: docs/alerts.md#odradekpartitionsoffline
+        runbook_url: docs/guides/alerts.md#odradekpartitionsoffline
 
 - name: partitions stay below min.insync.replicas
   interval: 1m
@@ -39,7 +39,7 @@ tests:
     - exp_labels: {severity: critical, odradek_cluster: bad}
       exp_annotations:
         summary: Cluster bad has 2 partitions that refuse writes with acks=all.
-        runbook_url: docs/alerts.md#odradekpartitionsundermininsync
+        runbook_url: docs/guides/alerts.md#odradekpartitionsundermininsync
 
 - name: no controller, two controllers, or no broker that answers
   interval: 1m
@@ -72,15 +72,15 @@ tests:
     - exp_labels: {severity: critical, odradek_cluster: none}
       exp_annotations:
         summary: Cluster none has 0 active controllers instead of one.
-        runbook_url: docs/alerts.md#odradeknocontroller
+        runbook_url: docs/guides/alerts.md#odradeknocontroller
     - exp_labels: {severity: critical, odradek_cluster: two}
       exp_annotations:
         summary: Cluster two has 2 active controllers instead of one.
-        runbook_url: docs/alerts.md#odradeknocontroller
+        runbook_url: docs/guides/alerts.md#odradeknocontroller
     - exp_labels: {severity: critical, odradek_cluster: down}
       exp_annotations:
         summary: Cluster down has 0 active controllers instead of one.
-        runbook_url: docs/alerts.md#odradeknocontroller
+        runbook_url: docs/guides/alerts.md#odradeknocontroller
 
 - name: an unclean election, also before the first scrape of a process
   interval: 1m
@@ -110,11 +110,11 @@ tests:
     - exp_labels: {severity: critical, odradek_cluster: bad}
       exp_annotations:
         summary: Cluster bad has elected leaders that may lack acknowledged records.
-        runbook_url: docs/alerts.md#odradekrecordsmaybelost
+        runbook_url: docs/guides/alerts.md#odradekrecordsmaybelost
     - exp_labels: {severity: critical, odradek_cluster: restarted}
       exp_annotations:
         summary: Cluster restarted has elected leaders that may lack acknowledged records.
-        runbook_url: docs/alerts.md#odradekrecordsmaybelost
+        runbook_url: docs/guides/alerts.md#odradekrecordsmaybelost
 
 - name: replicas stay offline
   interval: 1m
@@ -133,7 +133,7 @@ tests:
     - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-0-0}
       exp_annotations:
         summary: Broker bad-0-0 has 2 offline replicas.
-        runbook_url: docs/alerts.md#odradekreplicaoffline
+        runbook_url: docs/guides/alerts.md#odradekreplicaoffline
 
 - name: brokers are fenced for longer than a restart takes
   interval: 1m
@@ -152,7 +152,7 @@ tests:
     - exp_labels: {severity: warning, odradek_cluster: bad}
       exp_annotations:
         summary: Cluster bad has 2 fenced brokers.
-        runbook_url: docs/alerts.md#odradekbrokerfenced
+        runbook_url: docs/guides/alerts.md#odradekbrokerfenced
 
 - name: replicas do not catch up
   interval: 1m
@@ -171,7 +171,7 @@ tests:
     - exp_labels: {severity: warning, odradek_cluster: bad}
       exp_annotations:
         summary: Cluster bad has 2 partitions with replicas that are not in sync.
-        runbook_url: docs/alerts.md#odradekunderreplicated
+        runbook_url: docs/guides/alerts.md#odradekunderreplicated
 
 - name: a volume is nearly full, or half full and fills up within a day
   interval: 1m
@@ -200,11 +200,11 @@ tests:
     - exp_labels: {severity: warning, odradek_cluster: full, instance: full-0-0}
       exp_annotations:
         summary: The volume of broker full-0-0 has 5% left, and is or will soon be full.
-        runbook_url: docs/alerts.md#odradekvolumefull
+        runbook_url: docs/guides/alerts.md#odradekvolumefull
     - exp_labels: {severity: warning, odradek_cluster: filling, instance: filling-0-0}
       exp_annotations:
         summary: The volume of broker filling-0-0 has 39.9% left, and is or will soon be full.
-        runbook_url: docs/alerts.md#odradekvolumefull
+        runbook_url: docs/guides/alerts.md#odradekvolumefull
 
 - name: the lag of a group grows, also when no coordinator reports it for 45 s
   interval: 15s
@@ -225,7 +225,7 @@ tests:
     - exp_labels: {severity: warning, odradek_cluster: bad, consumergroup: stopped, topic: orders}
       exp_annotations:
         summary: Group stopped is 16m 0s behind in topic orders, and the lag grows.
-        runbook_url: docs/alerts.md#odradekgroupfallsbehind
+        runbook_url: docs/guides/alerts.md#odradekgroupfallsbehind
 
 - name: more than one in a hundred Produce requests is slow
   interval: 1m
@@ -256,7 +256,7 @@ tests:
     - exp_labels: {severity: warning, odradek_cluster: bad}
       exp_annotations:
         summary: One in a hundred Produce requests to cluster bad takes longer than a second.
-        runbook_url: docs/alerts.md#odradekslowproduce
+        runbook_url: docs/guides/alerts.md#odradekslowproduce
 
 - name: transactions do not end
   interval: 1m
@@ -275,7 +275,7 @@ tests:
     - exp_labels: {severity: warning, odradek_cluster: bad}
       exp_annotations:
         summary: Cluster bad has 2 partitions with a transaction that does not end.
-        runbook_url: docs/alerts.md#odradeklatetransactions
+        runbook_url: docs/guides/alerts.md#odradeklatetransactions
 
 - name: the memory for requests stays exhausted
   interval: 1m
@@ -296,7 +296,7 @@ tests:
     - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-0-0}
       exp_annotations:
         summary: Broker bad-0-0 has no memory for more requests, and slows down its clients.
-        runbook_url: docs/alerts.md#odradekrequestmemory
+        runbook_url: docs/guides/alerts.md#odradekrequestmemory
 
 - name: logs cannot be compacted
   interval: 1m
@@ -315,7 +315,7 @@ tests:
     - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-0-0}
       exp_annotations:
         summary: Broker bad-0-0 cannot compact 2 logs.
-        runbook_url: docs/alerts.md#odradekcompactionfails
+        runbook_url: docs/guides/alerts.md#odradekcompactionfails
 
 - name: certificates expire in 13 days, others in 15
   interval: 1m
@@ -336,11 +336,11 @@ tests:
     - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-0-0, listener: tls}
       exp_annotations:
         summary: The certificate tls of bad-0-0 expires within 14 days.
-        runbook_url: docs/alerts.md#odradekcertificateexpires
+        runbook_url: docs/guides/alerts.md#odradekcertificateexpires
     - exp_labels: {severity: warning, namespace: shop, cluster: bad, certificate: cluster-ca}
       exp_annotations:
         summary: The certificate cluster-ca of bad expires within 14 days.
-        runbook_url: docs/alerts.md#odradekcertificateexpires
+        runbook_url: docs/guides/alerts.md#odradekcertificateexpires
 
 - name: the Lease is not repaired
   interval: 1m
@@ -357,7 +357,7 @@ tests:
     - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-0-0}
       exp_annotations:
         summary: Broker bad-0-0 finds the controller Lease missing, replaced or rolled back.
-        runbook_url: docs/alerts.md#odradekleaselost
+        runbook_url: docs/guides/alerts.md#odradekleaselost
 
 - name: a resource stays stalled, also with another pod of the operator
   interval: 1m
@@ -378,7 +378,7 @@ tests:
     - exp_labels: {severity: warning, kind: Topic, namespace: shop, name: bad}
       exp_annotations:
         summary: Topic bad in namespace shop waits for a correction.
-        runbook_url: docs/alerts.md#odradekresourcestalled
+        runbook_url: docs/guides/alerts.md#odradekresourcestalled
 
 - name: Topics fail, Clusters are reconciled, and the last User was deleted
   interval: 1m
@@ -403,7 +403,7 @@ tests:
     - exp_labels: {severity: warning, kind: Topic}
       exp_annotations:
         summary: The operator has reconciled no Topic for 30 minutes.
-        runbook_url: docs/alerts.md#odradekoperatorstopped
+        runbook_url: docs/guides/alerts.md#odradekoperatorstopped
 
 - name: Topics have never succeeded, Clusters fail only now and then, and the errors of Users have ended
   interval: 1m
@@ -426,7 +426,7 @@ tests:
     - exp_labels: {severity: warning, kind: Topic}
       exp_annotations:
         summary: The operator has reconciled no Topic for 30 minutes.
-        runbook_url: docs/alerts.md#odradekoperatorstopped
+        runbook_url: docs/guides/alerts.md#odradekoperatorstopped
 
 - name: the operator is gone
   interval: 1m
@@ -441,7 +441,7 @@ tests:
     - exp_labels: {severity: warning}
       exp_annotations:
         summary: The operator has reconciled no resource for 30 minutes.
-        runbook_url: docs/alerts.md#odradekoperatorstopped
+        runbook_url: docs/guides/alerts.md#odradekoperatorstopped
 
 - name: there has never been an operator
   interval: 1m

@@ -174,7 +174,7 @@ mod tests {
             assert_eq!(complaints("broker/log/src/lib.rs", good), 0, "{good}");
         }
         assert_eq!(complaints("clippy.toml", "# The rooms at the edge\nreason = \"lost for good\""), 2);
-        assert_eq!(complaints("docs/operating.md", "lost for\ngood"), 1);
+        assert_eq!(complaints("docs/guides/operating.md", "lost for\ngood"), 1);
     }
 
     #[test]

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The size of the metadata: the measure by which the controller limits it (docs/operating.md, "Size of the cluster").
+//! The size of the metadata: the measure by which the controller limits it (docs/guides/operating.md, "Size of the cluster").
 //!
 //! Each item counts with its texts as they are stored, and with a fixed amount for its structures in memory. An image takes
 //! less than three times its size in memory, and its snapshot about the size at most. Brokers and producer ids do not

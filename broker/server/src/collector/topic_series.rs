@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The series of the cluster, of topics and of partitions, within their limits (docs/metrics.md, "Limits").
+//! The series of the cluster, of topics and of partitions, within their limits (docs/reference/metrics.md, "Limits").
 use odradek_replicas::metrics::TopicTraffic;
 
 use super::snapshot::{ClusterFacts, LedPartition, Snapshot};

@@ -194,7 +194,10 @@ impl Provider {
             }
             (Some(Effect::Tuning), _) => report(Severity::Note, "not needed by Odradek's check of tokens"),
             (Some(Effect::Lost), _) => {
-                report(Severity::Security, "Odradek has no such option; test a client's login (docs/listeners.md)");
+                report(
+                    Severity::Security,
+                    "Odradek has no such option; test a client's login (docs/guides/listeners.md)",
+                );
             }
             _ => {
                 report(

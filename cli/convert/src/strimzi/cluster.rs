@@ -108,7 +108,8 @@ fn report_others(spec: &Field<'_>, brokers: &Brokers<'_>) {
         options.note("not needed, since the brokers have no JVM");
     }
     kafka.report_each("livenessProbe readinessProbe", Severity::Note, "not needed; the operator sets the probes");
-    let message = "not needed; the brokers serve metrics and the lag of groups on port 9404 (docs/metrics.md)";
+    let message =
+        "not needed; the brokers serve metrics and the lag of groups on port 9404 (docs/reference/metrics.md)";
     kafka.get("metricsConfig").note(message);
     spec.get("kafkaExporter").note(message);
     if !kafka.get("metricsConfig").exists() {
@@ -118,7 +119,9 @@ fn report_others(spec: &Field<'_>, brokers: &Brokers<'_>) {
     }
     spec.get("zookeeper").note("not needed, since the brokers keep the metadata themselves");
     spec.get("entityOperator").note("not needed, since Odradek's operator manages Topics and Users");
-    kafka.get("quotas").lose("a Cluster has no default quotas; set them with kafka-configs.sh (docs/security.md)");
+    kafka
+        .get("quotas")
+        .lose("a Cluster has no default quotas; set them with kafka-configs.sh (docs/guides/security.md)");
     kafka.get("tieredStorage").lose("Odradek has no tiered storage; make the volumes large enough for all records");
     spec.get("maintenanceTimeWindows").lose("Odradek has no such windows; spec.rollout.paused postpones restarts");
 }
@@ -172,7 +175,7 @@ fn config(kafka: &Field<'_>, brokers: i64) -> Value {
         }
     }
     for name in validate::refused_broker_settings(&config, brokers) {
-        given.get(&name).refuse("not converted, since it contradicts another setting; see docs/settings.md");
+        given.get(&name).refuse("not converted, since it contradicts another setting; see docs/reference/settings.md");
         config.remove(&name);
     }
     compact(Value::Object(config))
@@ -249,7 +252,7 @@ fn authority(context: &Context<'_>, given: &Field<'_>, suffix: &str, is_used: bo
         }
         let message = format!(
             "certificates stay valid, since Secret {name} is a copy of this CA; no operator renews the copy, so renew or \
-             replace it before it expires (docs/convert.md)"
+             replace it before it expires (docs/guides/convert.md)"
         );
         given.remark(Severity::Note, &message);
         new["generate"] = json!(false);

@@ -15,7 +15,7 @@ const FIRST_PORT: i64 = 9092;
 /// Label that Kubernetes gives each namespace, with its name.
 const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
 /// The finding for a field without an equivalent.
-const NO_FIELD: &str = "a listener has no such field; check whether clients depend on it (docs/listeners.md)";
+const NO_FIELD: &str = "a listener has no such field; check whether clients depend on it (docs/guides/listeners.md)";
 
 /// The listeners for this number of brokers.
 pub(super) fn convert(context: &Context<'_>, given: &Field<'_>, brokers: i64) -> Vec<Value> {
@@ -25,7 +25,7 @@ pub(super) fn convert(context: &Context<'_>, given: &Field<'_>, brokers: i64) ->
         let Some(mut listener) = listener(context, given, brokers) else {
             given.report(
                 Severity::Security,
-                "the listener is left out, since its protection cannot be converted; write it by hand (docs/listeners.md)",
+                "the listener is left out, since its protection cannot be converted; write it by hand (docs/guides/listeners.md)",
             );
             continue;
         };
@@ -183,7 +183,7 @@ fn configuration(context: &Context<'_>, given: &Field<'_>, type_: &str, tls: boo
         Severity::Lost,
         NO_FIELD,
     );
-    let message = "a listener has no limit of its own; see max.connections and the quotas in docs/security.md";
+    let message = "a listener has no limit of its own; see max.connections and the quotas in docs/guides/security.md";
     given.report_each("maxConnections maxConnectionCreationRate", Severity::Lost, message);
     new["bootstrap"] = compact(new["bootstrap"].take());
     Some(compact(new))

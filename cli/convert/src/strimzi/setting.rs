@@ -25,7 +25,7 @@ pub(super) fn convert(name: &str, given: &Field<'_>, check: impl Fn(&Value) -> R
     let replacement = keeps_records.filter(|value| check(value).is_ok());
     given.refuse(&match &replacement {
         Some(value) => format!("written as {value}, which deletes no records: {problem}; correct it"),
-        None => format!("not converted: {problem}; see docs/settings.md"),
+        None => format!("not converted: {problem}; see docs/reference/settings.md"),
     });
     replacement
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The lag of a group in one partition, and in several together (docs/console.md, "Lag").
+//! The lag of a group in one partition, and in several together (docs/guides/console.md, "Lag").
 
 use odradek_model::{Offset, Timestamp};
 use odradek_records::{COUNTED_OFFSETS, UnreadRecords};

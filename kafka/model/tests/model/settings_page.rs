@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `docs/settings.md` lists all settings as the tables have them. `UPDATE_EXPECTED=1 cargo test -p odradek-model --test
+//! `docs/reference/settings.md` lists all settings as the tables have them. `UPDATE_EXPECTED=1 cargo test -p odradek-model --test
 //! settings_page` updates it.
 #![allow(clippy::disallowed_methods, reason = "a test reads and writes the documentation")]
 
@@ -19,7 +19,7 @@ setting that a topic does not have is taken from the brokers: first from a dynam
 of all brokers, then from `config` in their configuration (`spec.config` of a `Cluster`), then the default.
 
 `kafka-configs --describe --all` shows the values in effect and where they come from. Settings that are newer than
-feature level 2 need [level 3](operating.md#versions-and-the-feature-level).
+feature level 2 need [level 3](../guides/operating.md#versions-and-the-feature-level).
 ";
 
 const BROKERS: &str = "
@@ -33,7 +33,7 @@ from other keys of its configuration.
 Settings that can change without a restart are set with `kafka-configs`, for one broker or for all;
 `cordoned.log.dirs` only for one. The defaults for topics above can change too; `min.insync.replicas` and
 `unclean.leader.election.enable` only for all brokers. In `spec.config` of a `Cluster`, these settings and all names of the
-defaults for topics [change without a restart](clusters.md#settings) too.
+defaults for topics [change without a restart](../guides/clusters.md#settings) too.
 
 | Setting | Default | Changes need a restart | Meaning |
 |---|---|---|---|
@@ -68,13 +68,16 @@ fn page() -> String {
 
 #[test]
 fn the_page_lists_all_settings() {
-    let path =
-        Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it")).join("../../docs/settings.md");
+    let path = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it"))
+        .join("../../docs/reference/settings.md");
     if std::env::var_os("UPDATE_EXPECTED").is_some() {
         std::fs::write(&path, page()).expect("written");
     }
-    let present = std::fs::read_to_string(&path).expect("docs/settings.md exists");
-    assert!(present == page(), "docs/settings.md differs from the tables; see the comment at the top of this test");
+    let present = std::fs::read_to_string(&path).expect("docs/reference/settings.md exists");
+    assert!(
+        present == page(),
+        "docs/reference/settings.md differs from the tables; see the comment at the top of this test"
+    );
 }
 
 #[test]

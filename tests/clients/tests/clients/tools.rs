@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Runs Apache Kafka's administration tools with three brokers of Odradek and of Apache Kafka, and compares the
-//! outputs. A table in `docs/compatibility.md` lists the allowed differences.
+//! outputs. A table in `docs/reference/compatibility.md` lists the allowed differences.
 
 mod acls;
 mod groups;
@@ -15,7 +15,7 @@ use odradek_client_tests::transcript::{AllowedDifference, compare};
 use odradek_harness::{Flavor, JavaTools};
 use script::{Cluster, Script};
 
-const TABLE: &str = include_str!("../../../../docs/compatibility.md");
+const TABLE: &str = include_str!("../../../../docs/reference/compatibility.md");
 const TABLE_HEAD: &str = "| Step of the check | Words |";
 
 /// Runs the quick steps with one cluster. The other test shows that Apache Kafka fulfils the expectations of the

@@ -82,7 +82,7 @@ fn our_dashboards_show_odradek_dev_with_the_documented_scrape_configuration() ->
     let [http] = ports::free()?.map(|port| format!("127.0.0.1:{port}"));
     let dev = DevBuilder::default().args(["--no-console", "--http", &http]).start()?;
 
-    let page = sources::read("docs/metrics.md")?;
+    let page = sources::read("docs/reference/metrics.md")?;
     let example = page.split("```yaml\n").find(|block| block.starts_with("scrape_configs:"));
     let example = example.and_then(|block| block.split("```").next()).context("the page has no scrape_configs")?;
     let mut job = serde_yaml::from_str::<Value>(example)?["scrape_configs"][0].take();

@@ -38,13 +38,13 @@ fn each_alert_has_a_case_that_fires_and_one_that_does_not() -> Result<()> {
 
 #[test]
 fn each_alert_links_to_its_instructions() -> Result<()> {
-    let page = sources::read("docs/alerts.md")?;
+    let page = sources::read("docs/guides/alerts.md")?;
     let sections: Vec<(&str, &str)> = page.split("\n## ").skip(1).filter_map(|text| text.split_once("\n\n")).collect();
     let rules = rules()?;
     ensure!(sections.len() == rules.len(), "{} headings for {} alerts", sections.len(), rules.len());
     for rule in rules {
         let alert = text(&rule["alert"]);
-        assert_eq!(rule["annotations"]["runbook_url"], format!("docs/alerts.md#{}", alert.to_lowercase()));
+        assert_eq!(rule["annotations"]["runbook_url"], format!("docs/guides/alerts.md#{}", alert.to_lowercase()));
         let (_, section) = sections.iter().find(|(heading, _)| *heading == alert).context(alert.to_owned())?;
         for part in ["**Clients**", "\n1. ", "\n2. ", "\n3. ", "ignore it**"] {
             ensure!(section.to_lowercase().contains(&part.to_lowercase()), "the section {alert} lacks {part:?}");

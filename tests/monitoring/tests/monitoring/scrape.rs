@@ -29,7 +29,7 @@ impl Scrape {
         self.0.lines().filter(|line| !line.starts_with('#')).count()
     }
 
-    /// The names as `docs/metrics.md` lists them: counters with `_total`, histograms without a suffix.
+    /// The names as `docs/reference/metrics.md` lists them: counters with `_total`, histograms without a suffix.
     pub(crate) fn names(&self) -> BTreeSet<String> {
         let types = self.0.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
         let name = |(name, type_): (&str, &str)| match type_ {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The tables of `docs/metrics.md` list exactly what brokers and operator report. Dashboards, rules and pages name only
+//! The tables of `docs/reference/metrics.md` list exactly what brokers and operator report. Dashboards, rules and pages name only
 //! series of these tables.
 
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use regex::Regex;
 use crate::scrape::Scrape;
 use crate::sources;
 
-const PAGE: &str = "docs/metrics.md";
+const PAGE: &str = "docs/reference/metrics.md";
 const OPERATOR_PREFIX: &str = "odradek_operator_";
 /// Words that look like series.
 const OTHER_WORDS: [&str; 4] = ["kafka_exporter", "kafka_protocol_differential", "odradek_cluster", "odradek_replicas"];

@@ -1,6 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!-- SPDX-License-Identifier: Apache-2.0 -->
-<!-- The newest Apache Kafka with its tools, from which the check of docs/migrate.md moves.
+<!-- The newest Apache Kafka with its tools, from which the check of docs/guides/migrate.md moves.
      Only `mvn dependency:copy-dependencies` is ever run on this file. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>

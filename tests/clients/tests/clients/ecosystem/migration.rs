@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Moves topics, users, ACLs, quotas and running clients from the newest Apache Kafka to Odradek, and the clients back.
-//! The commands are those of docs/migrate.md; a command on the page that does not run here is an error.
+//! The commands are those of docs/guides/migrate.md; a command on the page that does not run here is an error.
 
 mod clients;
 mod shell;
