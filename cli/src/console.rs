@@ -68,7 +68,7 @@ pub(crate) struct Arguments {
     /// Visitors log in with an account of the cluster. This is the default outside of loopback if the cluster has SASL.
     #[arg(long)]
     login: bool,
-    /// Serve other machines without a login: each visitor has the rights of --command-config.
+    /// Serve other machines without a login: each visitor has the permissions of --command-config.
     #[arg(long, conflicts_with_all = ["login", "oidc_issuer"])]
     allow_anonymous: bool,
     #[command(flatten)]

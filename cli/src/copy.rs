@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek copy`: copies chosen records to another topic.
+//! `odradek copy`: copies selected records to another topic.
 use std::process::ExitCode;
 
 use clap::Args;
@@ -15,7 +15,7 @@ Examples:
     odradek consume orders-dead --exit-at-end --filter header.error:timeout -o json
     odradek copy orders-dead orders --record 0:120 --record 2:7";
 
-/// Copy chosen records to another topic.
+/// Copy selected records to another topic.
 ///
 /// The copies have the keys, values and headers of the records, and the present time. The key determines the partition.
 /// Nothing is written if one of the records does not exist.

@@ -87,7 +87,7 @@ Examples:
     odradek dev --security-protocol SASL_SSL --user alice --password-file alice.txt
 
   Run the Cluster, Topics and Users of the files for Kubernetes; later edits are applied too:
-    odradek dev -f manifests/
+    odradek dev -f manifests/samples
 
   In another terminal, test how an application handles the failure of a broker:
     odradek dev broker list

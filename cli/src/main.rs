@@ -74,7 +74,7 @@ enum Command {
     Produce(produce::Arguments),
     /// Read the records of a topic.
     Consume(consume::Arguments),
-    /// Copy chosen records to another topic.
+    /// Copy selected records to another topic.
     Copy(copy::Arguments),
     /// Serve web pages that show and search a cluster.
     Console(Box<console::Arguments>),

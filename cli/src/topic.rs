@@ -203,7 +203,9 @@ fn description(topic: &DescribedTopic) -> String {
     let mut text = output::table(["PARTITION", "LEADER", "REPLICAS", "IN-SYNC", "START", "END"], rows);
     match &topic.settings {
         None => {
-            text.push_str("\nThe settings are missing: this account lacks the right DescribeConfigs on the topic.\n");
+            text.push_str(
+                "\nThe settings are missing: this account needs the DescribeConfigs permission on the topic.\n",
+            );
         }
         Some(own) if own.is_empty() => {}
         Some(own) => {

@@ -154,7 +154,7 @@ impl ApiServer {
         if !response.status().is_success() {
             let status: Value = serde_json::from_slice(response.body()).unwrap_or_default();
             bail!(
-                "the API server responded with {}: {}; the console needs the rights to get its Cluster, and to list \
+                "the API server responded with {}: {}; the console needs permission to get its Cluster, and to list \
                  Topics and Users",
                 response.status(),
                 status["message"].as_str().unwrap_or("no message")

@@ -111,7 +111,7 @@ fn the_brokers_allow_what_the_acls_are_shown_to_allow() {
     // What the account may not see is missing, and the rest is there.
     let described = alice.json("topic describe shop.orders");
     assert_eq!((&described["settings"], &described["partitions"][0]["endOffset"]), (&Value::Null, &json!(1)));
-    assert!(alice.ok("topic describe shop.orders", "").contains("lacks the right DescribeConfigs"));
+    assert!(alice.ok("topic describe shop.orders", "").contains("needs the DescribeConfigs permission"));
     let health = alice.ok("health", "");
     assert!(
         health.starts_with("All 2 partitions are available") && health.contains("Describe on the cluster"),

@@ -66,7 +66,7 @@ fn pages_and_history_have_only_what_the_visitor_may_describe() {
     }
     // Each page, a text that `admin` gets and `shop` does not, and a text that `shop` gets.
     for (url, only_for_admin, for_shop) in [
-        ("/", "% of ", "lacks the right Describe on the cluster"),
+        ("/", "% of ", "needs the Describe permission on the cluster"),
         ("/topics", "Create topic", "orders"),
         ("/topics", "secret-topic", "href=\"/create-topic\""),
         ("/topics/orders/partitions", "Move replicas", "Leader"),

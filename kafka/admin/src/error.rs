@@ -163,7 +163,7 @@ pub fn explain(error: &ClientError) -> String {
             format!("no replica of partition {partition} is being moved; `odradek topic move list` lists the moves")
         }
         (_, Some(ErrorCode::SecurityDisabled)) => {
-            "the cluster has no ACLs, since its brokers have no authorizer; each client may do everything".to_owned()
+            "the cluster has no ACLs, since its brokers have no authorizer; all clients have full access".to_owned()
         }
         // Without the broker's message, which in Kafka can be a dump of the request.
         (_, Some(code)) if is_denial(code) => format!(

@@ -147,7 +147,7 @@ impl<'a> Survey<'a> {
     fn note_refusal(&mut self, what: &str, code: i16) {
         let reason = match ErrorCode::from_code(code) {
             Some(ErrorCode::ClusterAuthorizationFailed) => {
-                "this account lacks the right Describe on the cluster".into()
+                "this account needs the Describe permission on the cluster".into()
             }
             Some(known) => format!("a broker answered {}", known.name()),
             None => format!("a broker answered with error {code}"),

@@ -29,7 +29,7 @@ pub(crate) fn register(routes: &mut Routes) {
     routes.page("/brokers", list_page);
     routes.page("/brokers/{id}", broker_page);
     routes.page("/brokers/{id}/settings", settings_page);
-    let list = Operation::get("/brokers", "listBrokers", "Lists the brokers, and the replicas that move.");
+    let list = Operation::get("/brokers", "listBrokers", "Lists the brokers, and the reassignments.");
     routes.api(list.returns::<BrokerList>(), |caller, history| async { read_list(caller, history).await.map(Json) });
     let one = Operation::get("/brokers/{id}", "describeBroker", "Describes a broker and its replicas.");
     routes.api(one.returns::<BrokerDetails>(), |caller, history, Path(id)| async move {
@@ -106,7 +106,7 @@ async fn broker_page(
             ("Leaders", format::number(broker.leaders).render()),
             ("Replicas", format::number(broker.replicas).render()),
             ("Size", optional(bytes.map(format::bytes))),
-            ("Records a second", optional(broker.records_per_second.map(format::rate))),
+            ("Records/s", optional(broker.records_per_second.map(format::rate))),
         ]))
         @if !broker.volumes.is_empty() { (section("Volumes", volumes(&broker.volumes))) }
         (moves(&moving))
@@ -262,12 +262,12 @@ pub(crate) fn moves_with_action(
     });
     let left: Option<i64> = moves.iter().map(MovingPartition::bytes_left).sum();
     let content = html! {
-        (Table::new("Replicas that move", columns).rows(rows))
+        (Table::new("Reassignments", columns).rows(rows))
         p.muted {
             @if moves.len() > SHOWN_MOVES { "The first " (SHOWN_MOVES) " of " }
             (format::count(moves.len(), "partition"))
             @if let Some(left) = left { ", " (format::bytes(left)) " left in all" }
         }
     };
-    section("Replicas that move", content)
+    section("Reassignments", content)
 }

@@ -89,7 +89,7 @@ async fn read(console: &Console, caller: &Caller, history: &History) -> Result<R
 
 /// The operator's messages can name any topic, so they are for accounts that may describe the cluster.
 fn without_messages(mut status: ClusterStatus) -> ClusterStatus {
-    status.message = "the operator's messages need the right Describe on the cluster".into();
+    status.message = "the operator's messages need the Describe permission on the cluster".into();
     status.rebalance = None;
     status.conditions.iter_mut().for_each(|condition| condition.message.clear());
     status

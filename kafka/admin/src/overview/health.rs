@@ -166,7 +166,7 @@ impl Survey<'_> {
         if minimums.len() < request.resources.len() {
             self.note(format!(
                 "Whether all topics accept writes with acks=all is unknown: reading their {MIN_IN_SYNC} needs the \
-                 right DescribeConfigs on them."
+                 DescribeConfigs permission on them."
             ));
         }
         minimums

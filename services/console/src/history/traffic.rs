@@ -70,7 +70,7 @@ impl Traffic {
     /// does not respond gets none: the last sample says nothing about it.
     pub(super) fn complete(&self, health: &mut Health) {
         if self.is_cut {
-            health.missing.push("Records a second are missing: the cluster has too many partitions.".to_owned());
+            health.missing.push("Records/s is missing: the cluster has too many partitions.".to_owned());
             return;
         }
         let visible = || health.topic_names.iter().filter_map(|name| self.topics.get(name)).flatten();

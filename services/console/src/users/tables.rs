@@ -22,7 +22,7 @@ pub(super) const USUAL_ACLS: &str =
 pub(super) fn limits_of_acls() -> Markup {
     html! {
         p.hint {
-            "This follows from the ACLs alone. The brokers' " code { "super.users" } " may do everything, and with "
+            "This follows from the ACLs alone. The brokers' " code { "super.users" } " have full access, and with "
             code { "allow.everyone.if.no.acl.found" } " each account may use a resource that has no ACL."
         }
     }
