@@ -22,6 +22,8 @@ from urllib.parse import quote
 
 ROOT = Path(__file__).resolve().parents[2]
 PROGRAMS = ("odradek", "odradek-broker", "odradek-operator")
+# Each image with its program.
+IMAGES = {program: program for program in PROGRAMS} | {"odradek-dev": "odradek"}
 # As in tools/release/programs: the programs are compiled together, so they share the features of their dependencies.
 CARGO_OPTIONS = ("--locked", "--features", "odradek/jemalloc")
 # The packages whose data tools/release/dist copies into each image.
@@ -120,6 +122,8 @@ def debian_packages(image_root):
     libraries = [Path("/", path.relative_to(image_root)) for path in Path(image_root).rglob("*.so*")]
     # A package lists a library below /lib or below /usr/lib.
     patterns = [f"*{str(library.resolve()).removeprefix('/usr')}" for library in libraries]
+    # The shell and the tools of odradek-dev. Its link /bin/sh is not that of Debian.
+    patterns += [f"*/bin/{path.name}" for path in Path(image_root).glob("bin/*") if not path.is_symlink()]
     owners = {line.split(":")[0] for line in output("dpkg-query", "--search", *patterns).splitlines()}
     return sorted(owners.union(DATA_PACKAGES))
 
@@ -172,13 +176,13 @@ def sbom(roots, registry):
     edges = {crate_reference(crate): set(map(crate_reference, direct)) for crate, direct in dependencies().items()}
     rust = {"version": output("rustc", "--version").split()[1], "licenses": [{"expression": "MIT OR Apache-2.0"}]}
     components.append({"bom-ref": "rust-std", "type": "library", "name": "rust-std", **rust})
-    packages = {program: debian_packages(Path(roots, program)) for program in PROGRAMS}
+    packages = {name: debian_packages(Path(roots, name)) for name in IMAGES}
     components.extend(map(debian_component, set().union(*packages.values())))
-    for program in PROGRAMS:
-        image, crate = f"image/{program}", crate_reference(program_crate(program))
-        components.append({"bom-ref": image, "type": "container", "name": f"{registry}/{program}", "version": version})
+    for name, program in IMAGES.items():
+        image, crate = f"image/{name}", crate_reference(program_crate(program))
+        components.append({"bom-ref": image, "type": "container", "name": f"{registry}/{name}", "version": version})
         edges[crate].add("rust-std")
-        edges[image] = {crate, *(f"deb/{name}" for name in packages[program])}
+        edges[image] = {crate, *(f"deb/{package}" for package in packages[name])}
         edges.setdefault("release", set()).add(image)
     time = datetime.fromtimestamp(int(os.environ["SOURCE_DATE_EPOCH"]), timezone.utc)
     commit = {"name": "odradek:commit", "value": output("git", "rev-parse", "HEAD").strip()}
