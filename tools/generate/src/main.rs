@@ -5,13 +5,14 @@ mod definitions;
 mod files;
 mod gitops;
 mod monitoring;
+mod reference;
 
 use anyhow::Result;
 
 use crate::files::GeneratedFile;
 
 fn main() -> Result<()> {
-    [definitions::render()?, gitops::render()?, monitoring::render()?]
+    [definitions::render()?, gitops::render()?, monitoring::render()?, reference::render()?]
         .iter()
         .flatten()
         .try_for_each(GeneratedFile::write)
@@ -30,6 +31,11 @@ mod tests {
     #[test]
     fn the_definitions_match_the_types() {
         assert_up_to_date(&definitions::render().unwrap());
+    }
+
+    #[test]
+    fn the_reference_of_fields_matches_the_types() {
+        assert_up_to_date(&reference::render().unwrap());
     }
 
     #[test]
