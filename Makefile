@@ -227,9 +227,17 @@ check-release-on-kubernetes: setup-e2e
 ##@ Source tree
 
 .PHONY: generate
-generate: ## Generates the CRDs, the CRD chart and manifests/install.yaml from the Rust types; files for GitOps; dashboards and manifests/monitoring.yaml.
+generate: ## Generates the CRDs, their chart and reference, and manifests/install.yaml from the Rust types; files for GitOps; dashboards and manifests/monitoring.yaml.
 	$(BUILD) build_programs odradek-generate
 	$(CARGO_TARGET_DIR)/debug/odradek-generate
+
+.PHONY: docs
+docs: ## Serves the documentation with search on http://localhost:3000; ARGS=build only writes the site.
+	tools/docs/site $(or $(ARGS),serve)
+
+.PHONY: screenshots
+screenshots: setup-console ## Renews the pictures of the console in docs/images.
+	tools/docs/screenshots
 
 .PHONY: lint
 lint: setup-lint ## Format, clippy with warnings denied, licences and sources of dependencies, spelling, TOML, shell scripts, workflows.

@@ -45,7 +45,7 @@ const WRITE_TIME: Duration = Duration::from_secs(30);
 const SLOWEST_BYTES_PER_SECOND: u64 = 256 * 1024;
 /// Interval of the checks whether a throttled client has closed its connection.
 const THROTTLED_CHECK: Duration = Duration::from_secs(1);
-/// Responses up to this size are part of the memory of each connection (docs/guides/operating.md, "Memory").
+/// Responses up to this size are part of the memory of each connection (docs/design/memory.md, "A broker").
 const UNCHARGED_RESPONSE: usize = 64 * 1024;
 /// Number of requests after which a connection lets others run. A client can send thousands of short ones at once; each takes
 /// less than a millisecond, or is handled on another thread.

@@ -12,7 +12,7 @@ use odradek_wire::RequestHeader;
 
 use crate::authorization::{Access, Refusals};
 
-/// What each connection may have in memory anyway (docs/guides/operating.md, "Memory").
+/// What each connection may have in memory anyway (docs/design/memory.md, "A broker").
 const MAX_SMALL_RESPONSE_BYTES: usize = 64 << 10;
 
 /// What a handler knows about a request besides its body (`RequestContext` in Kafka).

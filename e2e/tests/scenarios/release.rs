@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The folder of `make release`, named by `ODRADEK_RELEASE`, is published to a registry on this machine and installed from
-//! there, as the README says. Nothing comes from the checkout.
+//! there, as docs/guides/install.md says. Nothing comes from the checkout.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

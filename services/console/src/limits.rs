@@ -48,4 +48,4 @@ const MAX_MEMORY: usize = BASE_BYTES
     + MAX_BODIES;
 
 const _: () =
-    assert!(MAX_MEMORY == 470 * MIB, "docs/guides/console.md has this sum, and the pod of a console has 512 MiB");
+    assert!(MAX_MEMORY == 470 * MIB, "docs/design/memory.md has this sum, and the pod of a console has 512 MiB");

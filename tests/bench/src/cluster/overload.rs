@@ -33,7 +33,7 @@ const QUIET: &str = "quiet";
 const QUIET_INTERVAL: Duration = Duration::from_millis(10);
 const QUIET_VALUE_BYTES: usize = 100;
 
-/// The bound of docs/guides/operating.md, "Memory", in MB: an idle broker (25 MB), clients' requests and reads (256 MiB), and
+/// The bound of docs/design/memory.md, "A broker", in MB: an idle broker (25 MB), clients' requests and reads (256 MiB), and
 /// a request of maximum size (100 MiB). Leaves out the small parts for threads and connections, so it is stricter.
 const MEMORY_BOUND_MEGABYTES: f64 = 398.0;
 
