@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Checks of the source tree, run as ordinary tests: dependencies between crates and folders, cycles between modules,
 //! sets of Cargo features, the number of test programs, the first lines of each file, lengths of files and functions,
-//! file APIs outside of the disk adapter, banned calls, banned words, and copies of the version number.
+//! file APIs outside of the disk adapter, banned calls, banned words, links, and copies of the version number.
 //!
 //! Each check is a pure function from the files' text to a list of complaints, so that tests can show that it
 //! complains. The tests in `tests/` run the checks on the real tree.
@@ -13,6 +13,7 @@ mod functions;
 mod layers;
 mod manifest;
 mod module_cycles;
+mod pages;
 mod rust_paths;
 mod sources;
 mod test_programs;
@@ -26,11 +27,12 @@ pub use features::{planted_bugs, second_feature_sets, selection, stray_builds};
 pub use functions::functions_too_long;
 pub use layers::{unknown_folders, upward_dependencies};
 pub use module_cycles::module_cycles;
+pub use pages::{broken_links, documentation_too_large, pages_outside_the_index};
 pub use sources::{
     catch_all_names, file_apis_outside_the_adapter, files_too_long, forbidden_words, missing_licence_lines,
     missing_purpose_lines,
 };
 pub use test_programs::extra_test_programs;
-pub use tree::{SourceFile, cargo_tree, tracked_files};
+pub use tree::{SourceFile, cargo_tree, file_sizes, tracked_files};
 pub use versions::other_versions;
 pub use vocabulary::{home_made_words, misnamed_constants, missing_headings, numbered_rules};

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reads the files that git tracks, and the dependencies that Cargo resolves.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -43,11 +44,11 @@ fn root() -> PathBuf {
     tidy.ancestors().nth(2).expect("the crate is two folders below the root").to_owned()
 }
 
-/// All text files that git tracks or would track, except lock files.
+/// The size of each file that git tracks or would track, by its path.
 ///
 /// # Panics
 /// If git fails: then nothing was checked.
-pub fn tracked_files() -> Vec<SourceFile> {
+pub fn file_sizes() -> BTreeMap<String, u64> {
     let listing = Command::new("git")
         .args(["ls-files", "--cached", "--others", "--exclude-standard", "-z"])
         .current_dir(root())
@@ -55,13 +56,23 @@ pub fn tracked_files() -> Vec<SourceFile> {
         .expect("git lists the tree");
     assert!(listing.status.success(), "git ls-files failed: {}", String::from_utf8_lossy(&listing.stderr));
     let paths = String::from_utf8(listing.stdout).expect("paths are UTF-8");
-    let files: Vec<_> = paths
-        .split_terminator('\0')
+    // Deleted files are listed until the deletion is committed.
+    let with_size = |path: &str| Some((path.to_owned(), root().join(path).metadata().ok()?.len()));
+    paths.split_terminator('\0').filter_map(with_size).collect()
+}
+
+/// All text files that git tracks or would track, except lock files.
+///
+/// # Panics
+/// If git fails: then nothing was checked.
+pub fn tracked_files() -> Vec<SourceFile> {
+    let files: Vec<_> = file_sizes()
+        .into_keys()
         .filter(|path| Path::new(path).extension().is_none_or(|extension| extension != "lock" && extension != "sum"))
         .filter_map(|path| {
-            // Deleted files are listed until the deletion is committed. Binary files are skipped.
-            let text = std::fs::read_to_string(root().join(path)).ok()?;
-            Some(SourceFile { path: path.to_owned(), text })
+            // Binary files are skipped.
+            let text = std::fs::read_to_string(root().join(&path)).ok()?;
+            Some(SourceFile { path, text })
         })
         .collect();
     assert!(files.len() > 50, "only {} files found: the listing is broken", files.len());

@@ -2,11 +2,12 @@
 //! Runs all checks on the real tree.
 
 use odradek_tidy::{
-    AllowedDependencies, SourceFile, banned_calls, cargo_tree, catch_all_names, extra_test_programs,
-    file_apis_outside_the_adapter, files_too_long, forbidden_words, functions_too_long, home_made_words,
-    misnamed_constants, missing_headings, missing_licence_lines, missing_purpose_lines, module_cycles, numbered_rules,
-    other_versions, planted_bugs, second_feature_sets, selection, stray_builds, tracked_files, undeclared_dependencies,
-    unknown_folders, upward_dependencies,
+    AllowedDependencies, SourceFile, banned_calls, broken_links, cargo_tree, catch_all_names, documentation_too_large,
+    extra_test_programs, file_apis_outside_the_adapter, file_sizes, files_too_long, forbidden_words,
+    functions_too_long, home_made_words, misnamed_constants, missing_headings, missing_licence_lines,
+    missing_purpose_lines, module_cycles, numbered_rules, other_versions, pages_outside_the_index, planted_bugs,
+    second_feature_sets, selection, stray_builds, tracked_files, undeclared_dependencies, unknown_folders,
+    upward_dependencies,
 };
 
 fn assert_clean(check: impl Fn(&[SourceFile]) -> Vec<String>) {
@@ -127,4 +128,19 @@ fn referenced_headings_exist() {
 #[test]
 fn charts_manifests_and_docs_have_the_version_of_the_workspace() {
     assert_clean(|files| other_versions(files, env!("CARGO_PKG_VERSION")));
+}
+
+#[test]
+fn links_lead_to_files_and_headings() {
+    assert_clean(|files| broken_links(files, &file_sizes()));
+}
+
+#[test]
+fn the_index_has_all_pages() {
+    assert_clean(pages_outside_the_index);
+}
+
+#[test]
+fn readme_and_pictures_stay_small() {
+    assert_clean(|files| documentation_too_large(files, &file_sizes()));
 }
