@@ -63,6 +63,7 @@ install_clients() {
   need "openjdk-$java_minimum-jdk-headless" java
   need "openjdk-$java_minimum-jdk-headless" javac
   need kcat kcat
+  need jq jq
   [[ -d "$clients" && -d "$connect" ]] || need maven mvn
   packages_present
   java_present

@@ -1,18 +1,59 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The layout of `--help`, and its examples.
-use std::collections::BTreeSet;
-use std::process::Command;
+use anyhow::Result;
+use odradek_client_tests::transactional::TransactionalProducer;
+use odradek_harness::documented::{KUBERNETES_COMMANDS, help_examples, help_pages};
 
-use crate::process::{BINARY, Dev, run};
+use crate::process::{BINARY, Dev};
+use crate::terminal::{PROGRAMS, Terminal};
 use crate::{ONE_OFFSETS_PARTITION, assert_has};
 
-/// The help of a command and of all commands below it.
+/// In an order in which no example deletes what a later one needs.
+const CLIENT_COMMANDS: [&str; 13] = [
+    "health",
+    "broker",
+    "produce",
+    "consume",
+    "copy",
+    "group",
+    "transaction",
+    "topic",
+    "convert",
+    "user",
+    "acl",
+    "console",
+    "completion",
+];
+
+/// Errors of correct examples: a question needs a terminal, several examples make the same change, and no client can
+/// leave a transaction without a transactional id.
+const EXPECTED_ERRORS: [&str; 4] =
+    ["Confirm with --yes", "exists already", "is being moved", "no open transaction begins at offset 1200"];
+
+/// The files that the examples name. A console starts without reaching its cluster, so its account need not exist.
+const FILES: &str = r#"echo {} > order.json
+echo a-long-secret | tee password.txt > alice.txt
+echo security.protocol=PLAINTEXT > admin.properties
+printf '%s\n' security.protocol=SASL_SSL sasl.mechanism=SCRAM-SHA-512 > client.properties
+echo 'sasl.jaas.config=ScramLoginModule required username="alice" password="secret";' >> client.properties
+mkdir -p strimzi .zfunc .config/fish/completions .local/share/bash-completion/completions
+ln -s "$CHECKOUT/manifests" .
+echo '{apiVersion: kafka.strimzi.io/v1, kind: KafkaTopic, metadata: {name: orders, labels: {strimzi.io/cluster: main}},
+  spec: {partitions: 3}}' > strimzi/topic.yaml"#;
+
 fn pages(command: &[&str]) -> Vec<String> {
-    let page = String::from_utf8(run(&[command, &["--help"]].concat()).stdout).unwrap();
-    let lists = page.split("\n\n").filter(|part| command.is_empty() || part.starts_with("Commands:"));
-    let names = lists.flat_map(str::lines).filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
-    let names = names.filter(|name| name.starts_with(char::is_alphabetic) && *name != "help");
-    [page.clone()].into_iter().chain(names.flat_map(|name| pages(&[command, &[name]].concat()))).collect()
+    help_pages(BINARY.as_ref(), command).unwrap()
+}
+
+fn examples(command: &[&str]) -> Vec<String> {
+    help_examples(BINARY.as_ref(), command).unwrap()
+}
+
+fn open_terminal() -> Result<Terminal> {
+    let mut terminal = Terminal::open()?;
+    terminal.run(&format!("export PATH=~/{PROGRAMS}:$CHECKOUT/cli/tests/cli/bin:$PATH FAKE_KUBECTL=~\n{FILES}"))?;
+    terminal.write_script("gradlew", "odradek health -b \"$BOOTSTRAP_SERVERS\"")?;
+    Ok(terminal)
 }
 
 #[test]
@@ -29,36 +70,63 @@ fn help_is_grouped_and_only_commands_are_wider_than_100_columns() {
     assert!(all.len() > 50 && wide.is_empty(), "{wide:#?}");
 }
 
-/// Ends a consumer that would wait for new records. The tests do not need jq.
-const SHELL: &str = r#"set -o pipefail
-odradek() { if [[ $1 == consume && $* != *-e* ]]; then "$0" "$@" -e; else "$0" "$@"; fi; }
-jq() { cat; }
-"#;
+#[test]
+fn each_example_belongs_to_a_test() {
+    let commands = CLIENT_COMMANDS.into_iter().chain(KUBERNETES_COMMANDS).chain(["dev"]);
+    let tested: Vec<_> = commands.flat_map(|name| examples(&[name])).collect();
+    let others: Vec<_> = examples(&[]).into_iter().filter(|example| !tested.contains(example)).collect();
+    assert!(tested.len() > 100 && others.is_empty(), "{} are tested, but not {others:#?}", tested.len());
+}
 
 #[test]
-fn the_examples_for_topics_groups_and_records_run() {
-    let dev = Dev::start(&["--brokers", "3", ONE_OFFSETS_PARTITION, "--set=group.initial.rebalance.delay.ms=0"]);
-    let folder = tempfile::tempdir().unwrap();
-    let shell = |script: &str| {
-        let mut command = Command::new("bash");
-        command.args(["-c", &format!("{SHELL}{script}"), BINARY]).env("ODRADEK_BOOTSTRAP_SERVER", dev.bootstrap());
-        let output = command.current_dir(folder.path()).output().unwrap();
-        let error = String::from_utf8_lossy(&output.stderr);
-        let is_expected =
-            ["Confirm with --yes", "exists already", "is being moved"].iter().any(|text| error.contains(text));
-        assert!(output.status.success() || is_expected, "{script}: {error}");
-    };
-    shell(
-        "set -e; echo {} > order.json
-        for topic in orders orders-dead returns scores; do odradek topic create $topic --partitions 4; done
+fn the_examples_for_clients_run() -> Result<()> {
+    let dev = Dev::start(&[
+        "--brokers=3",
+        ONE_OFFSETS_PARTITION,
+        "--set=group.initial.rebalance.delay.ms=0",
+        "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "--set=super.users=User:ANONYMOUS",
+    ]);
+    let mut terminal = open_terminal()?;
+    dev.bootstrap().clone_into(&mut terminal.bootstrap);
+    terminal.run(
+        "for topic in orders orders-dead returns scores; do odradek topic create $topic --partitions 4; done
         for topic in orders orders-dead; do for index in 0 2 3; do seq 200 | odradek produce $topic -p $index; done; done
         odradek group reset billing --topic orders --to beginning",
-    );
-    let all = ["health", "broker", "produce", "consume", "copy", "group", "topic"].map(|name| pages(&[name])).concat();
-    let lines = all.iter().flat_map(|page| page.split_once("\nExample").unwrap().1.lines()).map(str::trim);
-    let mut seen = BTreeSet::new();
-    lines
-        .filter(|line| (line.starts_with("odradek ") || line.contains("| odradek ")) && seen.insert(*line))
-        .for_each(shell);
-    assert!(seen.len() > 40, "{seen:?}");
+    ).expect("the cluster is prepared");
+    let producer = TransactionalProducer::start(dev.bootstrap(), "billing-1")?;
+    let mut errors = Vec::new();
+    for name in CLIENT_COMMANDS {
+        if name == "transaction" {
+            producer.begin()?;
+            producer.write("orders", 3, "open")?;
+        }
+        for example in examples(&[name]) {
+            let outcome = match name {
+                "console" => terminal.serve(&example),
+                "user" => terminal.run(&format!("exec < password.txt; {example}")).map(drop),
+                _ => terminal.run(&example.replace("kafka:9093", dev.bootstrap())).map(drop),
+            };
+            errors.extend(outcome.err().map(|error| format!("{error:#}")));
+        }
+    }
+    errors.retain(|error| !EXPECTED_ERRORS.iter().any(|text| error.contains(text)));
+    assert!(errors.is_empty(), "{}", errors.join("\n"));
+    Ok(())
+}
+
+#[test]
+fn the_examples_of_dev_run() -> Result<()> {
+    let (mut terminal, mut with_brokers) = (open_terminal()?, open_terminal()?);
+    with_brokers.serve("odradek dev --brokers 3")?;
+    for example in examples(&["dev"]) {
+        if example.starts_with("odradek dev broker ") {
+            with_brokers.run(&example)?;
+        } else if example.contains("--exec") {
+            terminal.run(&example)?;
+        } else {
+            terminal.serve(&example)?;
+        }
+    }
+    Ok(())
 }

@@ -19,9 +19,11 @@ mod process;
 mod records;
 mod security;
 mod status;
+mod terminal;
 mod tokens;
 mod topics;
 mod transactions;
+mod tutorial;
 
 use std::io::Write as _;
 use std::process::{Child, Command, Output, Stdio};

@@ -28,6 +28,7 @@ mod scaling;
 mod secured;
 mod settings;
 mod three_brokers;
+mod tutorial;
 mod versions;
 
 use std::sync::{Arc, mpsc};
@@ -80,6 +81,8 @@ const SCENARIOS: &[Scenario] = scenarios![
     LocalNodes Overlapping(NAMESPACE) scaling::brokers_come_and_go_while_clients_work,
     LocalNodes Overlapping(NAMESPACE) secured::a_user_needs_only_its_secret,
     LocalNodes Overlapping(NAMESPACE) interrupted_scale_in::an_interrupted_scale_in_loses_nothing,
+    LocalNodes Overlapping(NAMESPACE) tutorial::the_tutorial_for_kubernetes_runs,
+    LocalNodes Overlapping(HELP_NAMESPACE) tutorial::the_help_examples_for_kubernetes_run,
     LocalNodes Overlapping(NAMESPACE) first_start::a_corrected_spec_reaches_brokers_that_never_started,
     LocalNodes Overlapping(NAMESPACE) records::records_outlive_the_cluster_resource,
     LocalNodes Overlapping(NAMESPACE) private_listener::only_a_known_key_has_the_rights_of_the_operator,

@@ -18,6 +18,7 @@ mod broker_builder;
 mod broker_processes;
 pub mod certificates;
 mod dev;
+pub mod documented;
 pub mod http;
 pub mod jars;
 mod java;
