@@ -126,7 +126,7 @@ check("the shop of the demo", async ({ browser, step }) => {
     await eventually(async () => {
       await page.goto("/topics/orders/partitions");
       const summary = await page.locator("#topic-summary").textContent();
-      assert.match(summary, /^[\d,]+ records · [\d.]+ .iB · 3 partitions · 3 replicas · retention 1 d$/);
+      assert.match(summary, /^up to [\d,]+ records · [\d.]+ .iB · 3 partitions · 3 replicas · retention 1 d$/);
     });
   });
 

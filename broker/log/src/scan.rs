@@ -8,6 +8,8 @@ use odradek_records::{Batch, BatchError, BatchHeader, ControlRecord, HEADER_BYTE
 
 /// Read size for headers: small batches share a read, and a large batch wastes little.
 const HEADER_CHUNK_BYTES: usize = 16 << 10;
+/// Copying a batch of this size costs about as much as a further read.
+const LARGE_BATCH_BYTES: usize = 2 << 10;
 /// Read size for whole batches.
 const WHOLE_CHUNK_BYTES: usize = 1 << 20;
 /// Size of a transaction marker: its one record has a key of 4 bytes, a value of 6, and 7 other bytes.
@@ -192,6 +194,14 @@ impl<'a> BatchScanner<'a> {
             // The scan fails at the successor.
             Err(ScanError::Batch(_)) => Ok(false),
             Err(ScanError::Disk(error)) => Err(error),
+        }
+    }
+
+    /// For a scan of headers: behind a large batch, reads only enough for a marker and the next header.
+    pub(crate) fn adapt_read_size(&mut self, header: &BatchHeader) {
+        if !header.is_control() {
+            let is_large = header.size_bytes() >= LARGE_BATCH_BYTES;
+            self.chunk_bytes = if is_large { MARKER_BYTES + HEADER_BYTES } else { HEADER_CHUNK_BYTES };
         }
     }
 

@@ -31,6 +31,7 @@ impl LogReader {
                         counter.add(&header, scanner.control(&header)?);
                         order.skip(&header);
                         scanner.skip(&header);
+                        scanner.adapt_read_size(&header);
                     }
                     Ok::<_, ScanError>(())
                 };

@@ -41,7 +41,7 @@ pub(crate) async fn measure(broker: &Arc<Broker>, previous: Arc<LagReport>) -> L
         let report = previous.next(
             coordinators.group_sizes(),
             |group| coordinators.committed_topics(group),
-            |topic| image.topic(topic).map(|topic| (topic.name.clone(), topic.id)),
+            |topic| image.topic(topic).map(|topic| (topic.name.clone(), topic.id, topic.partitions.len())),
             this.clock.monotonic(),
         );
         let requests = requests(&report, |key| image.partition(key)?.leader);

@@ -15,9 +15,19 @@ use crate::http::{Console, NOTHING};
 use crate::process::Dev;
 use crate::{ONE_OFFSETS_PARTITION, assert_has};
 
+/// Within the default of `message.timestamp.after.max.ms`.
+const FUTURE_MS: i64 = 3_000_000;
+
 fn start() -> Dev {
     let transactions = "--set=transaction.state.log.num.partitions=1";
-    Dev::start(&[ONE_OFFSETS_PARTITION, transactions, "--set=metrics.refresh.interval.ms=100", "--http=127.0.0.1:0"])
+    let cleaner = "--set=log.cleaner.backoff.ms=100";
+    Dev::start(&[
+        ONE_OFFSETS_PARTITION,
+        transactions,
+        cleaner,
+        "--set=metrics.refresh.interval.ms=100",
+        "--http=127.0.0.1:0",
+    ])
 }
 
 /// Unlike `odradek group reset`, commits any offset.
@@ -43,7 +53,7 @@ fn named(list: &Value, name: &str) -> Value {
     list["groups"].as_array().unwrap().iter().find(|group| group["name"] == name).cloned().unwrap_or_default()
 }
 
-/// Waits until all views agree on partition 0. Returns its lag, and whether its lag in time is above 0.
+/// Waits until all views agree on the total and on partition 0. Returns its lag, and whether its lag in time is above 0.
 fn agreed_lag(dev: &Dev, group: &str, topic: &str) -> (Option<i64>, Option<bool>) {
     let agree = || {
         let metrics = http::get(dev.ready["http"].as_str().unwrap().parse()?, "/metrics")?.body;
@@ -53,7 +63,11 @@ fn agreed_lag(dev: &Dev, group: &str, topic: &str) -> (Option<i64>, Option<bool>
         };
         let first =
             |group: Value| Some(group["partitions"][0].clone()).filter(|one| one["partition"] == 0).unwrap_or_default();
-        let listed = first(named(&dev.json(&["group", "lag", "--topic", topic]), group));
+        let whole = named(&dev.json(&["group", "lag", "--topic", topic]), group);
+        let sum = series("kafka_consumergroup_lag_sum", "");
+        ensure!(sum == whole["lag"].as_f64(), "a sum of {sum:?}: {whole}");
+        let is_current = whole["lagTime"]["ms"] == 0;
+        let listed = first(whole);
         let shown = first(api(&Console::of(dev), &format!("/group?name={group}")));
         let lags = [
             series("kafka_consumergroup_lag", ",partition=\"0\""),
@@ -66,17 +80,24 @@ fn agreed_lag(dev: &Dev, group: &str, topic: &str) -> (Option<i64>, Option<bool>
         let is_old = listed["lagTime"]["ms"].as_i64().map(|ms| ms > 0);
         let seconds = series("odradek_consumergroup_lag_seconds", "");
         ensure!(listed["committed"].is_null() || seconds.map(|age| age > 0.0) == is_old, "{seconds:?} s: {listed}");
+        ensure!((seconds == Some(0.0)) == is_current, "{group}: {seconds:?} s");
         ensure!((shown["lagTime"]["ms"] == 0) == (is_old == Some(false)), "{shown}");
         Ok((listed["lag"].as_i64(), is_old))
     };
     eventually(TIMEOUT, agree).unwrap()
 }
 
+/// Whether the metrics have this lag for group `g` in topic `t`.
+fn has_lag_sum(dev: &Dev, records: usize) -> bool {
+    let metrics = http::get(dev.ready["http"].as_str().unwrap().parse().unwrap(), "/metrics").unwrap().body;
+    metrics.contains(&format!("lag_sum{{consumergroup=\"g\",topic=\"t\"}} {records}\n"))
+}
+
 /// Partition 0 of a topic. The value of each record is its offset.
 #[derive(Default)]
 struct History {
     end: i64,
-    without_timestamp: Vec<i64>,
+    without_age: Vec<i64>,
     is_open: [bool; 2],
 }
 
@@ -96,8 +117,13 @@ impl History {
             choice @ 8..30 => {
                 let offsets = self.end..self.end + random.between(1, 4).cast_signed();
                 self.end = offsets.end;
-                self.without_timestamp.extend(offsets.clone().filter(|_| choice < 18));
-                write(dev, topic, "0", offsets, if choice < 18 { -1 } else { now_ms() });
+                self.without_age.extend(offsets.clone().filter(|_| choice < 18));
+                let timestamp = match choice {
+                    ..13 => -1,
+                    13..18 => now_ms() + FUTURE_MS,
+                    _ => now_ms(),
+                };
+                write(dev, topic, "0", offsets, timestamp);
             }
             choice @ 30..80 if self.is_open[index] => {
                 if choice < 55 { producer.abort() } else { producer.commit() }.unwrap();
@@ -153,9 +179,8 @@ fn the_lag_is_what_a_consumer_reads_after_any_history() {
         for (offset, lag) in offsets.into_iter().zip(lags) {
             let unread: Vec<i64> =
                 read.iter().filter_map(|value| value.parse().ok()).filter(|at| *at >= offset).collect();
-            let is_old = unread
-                .first()
-                .map_or(Some(false), |first| (!history.without_timestamp.contains(first)).then_some(true));
+            let is_old =
+                unread.first().map_or(Some(false), |first| (!history.without_age.contains(first)).then_some(true));
             let expected = if offset > history.end { (None, None) } else { (i64::try_from(unread.len()).ok(), is_old) };
             assert_eq!(lag, expected, "{topic} from offset {offset}: {read:?}");
         }
@@ -238,4 +263,75 @@ fn health_shows_the_groups_that_are_furthest_behind() {
     wait_until("the worst group is the first", || lags() == json!([8, 7, 6, 5, 4, 3, 2, 1]));
     let page = console.get("/", NOTHING).body;
     assert!(page.contains("behind-9") && page.contains("Lag in records") && !page.contains("behind-4"), "{page}");
+}
+
+#[test]
+fn a_count_covers_a_large_transaction_and_ends_with_its_topic() {
+    let dev = start();
+    dev.ok(&["topic", "create", "t"]);
+    let producer = TransactionalProducer::start(dev.bootstrap(), "a").unwrap();
+    producer.begin().unwrap();
+    for _ in 0..30 {
+        producer.write("t", 0, &"x".repeat(10_000)).unwrap();
+    }
+    producer.abort().unwrap();
+    commit(&dev, "g", "t", 0, 0);
+    wait_until("the transaction has ended", || agreed_lag(&dev, "g", "t").0 == Some(0));
+    dev.ok(&["topic", "delete", "t", "--yes"]);
+    dev.ok(&["topic", "create", "t"]);
+    write(&dev, "t", "0", 0..31, now_ms() + FUTURE_MS);
+    commit(&dev, "g", "t", 0, 0);
+    assert_eq!(agreed_lag(&dev, "g", "t"), (Some(31), None));
+}
+
+#[test]
+fn the_metrics_follow_a_compaction() {
+    let dev = start();
+    dev.ok(&["topic", "create", "t", "--set=segment.ms=1", "--set=min.cleanable.dirty.ratio=0"]);
+    for _ in 0..5 {
+        dev.ok_with(&["produce", "t", "--input", "json"], br#"{"key":"k","value":"v"}"#);
+    }
+    commit(&dev, "g", "t", 0, 0);
+    assert_eq!(agreed_lag(&dev, "g", "t").0, Some(5));
+    dev.ok(&["topic", "alter", "t", "--set=cleanup.policy=compact", "--yes"]);
+    wait_until("the lag has only the remaining records", || {
+        let records = dev.ok(&["consume", "t", "-e"]).lines().count();
+        records < 5 && has_lag_sum(&dev, records)
+    });
+    assert_has(&Console::of(&dev).get("/topics/t", NOTHING).body, "up to 5 records");
+}
+
+#[test]
+fn a_partition_without_a_leader_never_leaves_a_group_up_to_date() {
+    let dev = Dev::start(&["--brokers=3", ONE_OFFSETS_PARTITION]);
+    dev.ok(&["topic", "create", "t", "--partitions", "2", "--replicas", "1"]);
+    write(&dev, "t", "0", 0..5, now_ms());
+    for (group, partition) in [("both", 0), ("both", 1), ("half", 1)] {
+        commit(&dev, group, "t", partition, 0);
+    }
+    dev.brokers(&["kill", &dev.json(&["topic", "describe", "t"])["partitions"][0]["leader"].to_string()]);
+    for group in ["both", "half"] {
+        assert_has(&dev.ok(&["group", "describe", group]), "Lag unknown");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_count_in_the_broker_skips_the_records_of_large_batches() {
+    let dev = start();
+    dev.ok(&["topic", "create", "t"]);
+    let producer = TransactionalProducer::start(dev.bootstrap(), "a").unwrap();
+    producer.begin().unwrap();
+    for _ in 0..200 {
+        producer.write("t", 0, &"x".repeat(20_000)).unwrap();
+    }
+    producer.commit().unwrap();
+    let bytes_read = || -> u64 {
+        let counters = std::fs::read_to_string(format!("/proc/{}/io", dev.ready["pid"])).unwrap();
+        counters.split_whitespace().nth(1).unwrap().parse().unwrap()
+    };
+    let before = bytes_read();
+    commit(&dev, "g", "t", 0, 0);
+    wait_until("the records are counted", || has_lag_sum(&dev, 200));
+    assert!(bytes_read() - before < 2 << 20, "{} bytes", bytes_read() - before);
 }

@@ -30,5 +30,5 @@ pub use control::{ControlRecord, ControlRecordError, TransactionMarker};
 pub use header::{BatchError, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, assign, increment_sequence};
 pub use record::{MalformedRecord, Record, RecordHeader, RecordHeaders};
 pub use retain::RetainedBatch;
-pub use unread::{COUNTED_OFFSETS, UnreadCounter, UnreadRecords};
+pub use unread::{COUNTED_OFFSETS, UnreadCounter, UnreadRecords, record_age};
 pub use validate::{BatchOrigin, ProduceError, ProduceRules, RecordError, ValidatedBatch, validate_produced};

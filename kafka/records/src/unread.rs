@@ -14,6 +14,14 @@ use crate::header::BatchHeader;
 pub const COUNTED_OFFSETS: i64 = 1000;
 /// Batches in one count: enough for [`COUNTED_OFFSETS`] with one record each. Also bounds the open transactions.
 const MAX_BATCHES: i64 = COUNTED_OFFSETS;
+/// How far the clock of a producer may be ahead. A larger error would hide the lag of a minute at which a group is lagging.
+const MAX_CLOCK_SKEW_MS: i64 = 60_000;
+
+/// The age of a record in milliseconds; `None` if the record has no timestamp, or one far in the future.
+pub fn record_age(timestamp: Timestamp, now: Timestamp) -> Option<i64> {
+    let age = now.saturating_sub(timestamp);
+    (timestamp >= 0 && age >= -MAX_CLOCK_SKEW_MS).then_some(age.max(0))
+}
 
 /// The result of a count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -30,7 +30,10 @@ pub(crate) async fn read(client: &mut Client, name: &str) -> Markup {
 }
 
 fn sizes(topic: &TopicSummary) -> Vec<String> {
-    let records = topic.records.map(|records| format::count(records, "record"));
+    // Compacted topics and transactions have offsets without a record.
+    let up_to =
+        |records: i64| format!("{}{}", if records > 0 { "up to " } else { "" }, format::count(records, "record"));
+    let records = topic.records.map(up_to);
     let layout = [format::count(topic.partitions, "partition"), format::count(topic.replicas, "replica")];
     records.into_iter().chain(topic.bytes.map(format::bytes)).chain(layout).collect()
 }

@@ -48,7 +48,7 @@ fn lag_sum(topic: &TopicLag) -> Option<f64> {
 fn combine(topic: &TopicLag, value: fn(&PartitionLag) -> Option<i64>, reduce: fn(i64, i64) -> i64) -> Option<f64> {
     let values = || topic.partitions.iter().map(value);
     let known = values().flatten().reduce(reduce)?;
-    (known > 0 || values().all(|value| value.is_some())).then_some(known as f64)
+    (known > 0 || (!topic.lacks_offset && values().all(|value| value.is_some()))).then_some(known as f64)
 }
 
 fn write_counts(text: &mut Exposition, snapshot: &Snapshot) {

@@ -40,7 +40,13 @@ fn group(number: usize, partitions: i32) -> GroupLag {
         ..PartitionLag::new(index, 123_456_779, MonotonicTime(55_000))
     };
     let partitions = (0..partitions).map(partition).collect();
-    let topic = TopicLag { name: topic_name(number), id: TopicId(Uuid::from_u128(1)), partitions };
+    let topic = TopicLag {
+        name: topic_name(number),
+        id: TopicId(Uuid::from_u128(1)),
+        partitions,
+        uncommitted: 0,
+        lacks_offset: false,
+    };
     GroupLag { id: format!("group-{number}").into(), journal: 0, members: 2, topics: vec![topic] }
 }
 

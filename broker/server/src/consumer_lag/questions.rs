@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use odradek_model::{BrokerId, MonotonicTime, Offset, Timestamp, TopicId, TopicIdPartition};
+use odradek_records::record_age;
 use odradek_wire::private::{ConsumerLagRequest, ConsumerLagResponse, LedPartition, ReadableRange, UnreadOffset};
 
 use super::report::{LagReport, Lookup, PartitionLag};
@@ -12,6 +13,8 @@ use super::report::{LagReport, Lookup, PartitionLag};
 pub(super) const MAX_LOOKUPS: usize = 20_000;
 /// The timestamps of groups with more offsets are looked up last, so that such a group delays only itself.
 const LARGE_GROUP: usize = 1_000;
+/// Compaction changes a count but no offset, so a lookup is repeated after this many measurements: 5 minutes by default.
+const MAX_REUSES: u8 = 20;
 
 /// A leader's response.
 #[derive(Debug)]
@@ -23,7 +26,7 @@ pub(super) struct Answer {
     pub(super) received_ms: Timestamp,
 }
 
-/// One request for each leader of a partition in the report.
+/// One request for each leader of a partition of the report's topics.
 pub(super) fn requests(
     report: &LagReport,
     leader_of: impl Fn(TopicIdPartition) -> Option<BrokerId>,
@@ -31,18 +34,26 @@ pub(super) fn requests(
     let mut requests: BTreeMap<BrokerId, ConsumerLagRequest> = BTreeMap::new();
     // The leader of a partition, and the position in its request.
     let mut positions: HashMap<TopicIdPartition, Option<(BrokerId, i32)>> = HashMap::new();
-    let mut lookups = Vec::new();
+    let mut add_partition = |key: TopicIdPartition| {
+        *positions.entry(key).or_insert_with(|| {
+            let leader = leader_of(key)?;
+            let partitions = &mut requests.entry(leader).or_default().partitions;
+            partitions.push(LedPartition { topic_id: key.topic.0, partition: key.partition });
+            Some((leader, partitions.len() as i32 - 1))
+        })
+    };
+    let (mut lookups, mut whole_topics) = (Vec::new(), HashSet::new());
     for group in &report.groups {
         let rank = (group.offset_count() > LARGE_GROUP, group.members == 0);
         for topic in &group.topics {
+            if topic.uncommitted > 0 && whole_topics.insert(topic.id) {
+                for partition in (0..).take(topic.partitions.len() + topic.uncommitted) {
+                    add_partition(TopicIdPartition { topic: topic.id, partition });
+                }
+            }
             for partition in &topic.partitions {
                 let key = TopicIdPartition { topic: topic.id, partition: partition.index };
-                let position = *positions.entry(key).or_insert_with(|| {
-                    let leader = leader_of(key)?;
-                    let partitions = &mut requests.entry(leader).or_default().partitions;
-                    partitions.push(LedPartition { topic_id: key.topic.0, partition: key.partition });
-                    Some((leader, partitions.len() as i32 - 1))
-                });
+                let position = add_partition(key);
                 let is_known = partition.lookup.is_some_and(|lookup| lookup.timestamp >= 0 && !lookup.is_outdated);
                 if let Some(position) = position.filter(|_| !is_known) {
                     // Of equal ones the oldest measurement first, so that each gets its turn.
@@ -77,13 +88,21 @@ pub(super) fn apply_answers(report: &mut LagReport, answers: &[Answer]) {
             found.insert((key_of(&request.partitions[unread.position as usize]), unread.offset), result);
         }
     }
+    let is_empty = |range: &ReadableRange| range.log_start_offset >= range.high_watermark;
+    let mut empty_partitions: HashMap<TopicId, usize> = HashMap::new();
+    for (key, (range, _)) in &ranges {
+        *empty_partitions.entry(key.topic).or_default() += usize::from(is_empty(range));
+    }
     for topic in report.groups.iter_mut().flat_map(|group| &mut group.topics) {
+        let mut empty_uncommitted = empty_partitions.get(&topic.id).copied().unwrap_or(0);
         for partition in &mut topic.partitions {
             let key = TopicIdPartition { topic: topic.id, partition: partition.index };
             if let Some((range, answer)) = ranges.get(&key) {
                 update(partition, range, found.get(&(key, partition.committed)).copied(), answer);
+                empty_uncommitted -= usize::from(is_empty(range));
             }
         }
+        topic.lacks_offset = empty_uncommitted < topic.uncommitted;
     }
 }
 
@@ -93,10 +112,11 @@ fn update(partition: &mut PartitionLag, range: &ReadableRange, found: Option<(Ti
     // Retention may have deleted the known record.
     let known = partition.lookup.filter(|lookup| lookup.from == from && lookup.end <= end);
     partition.lookup = match found {
-        None | Some((ConsumerLagResponse::UNREADABLE, _)) => {
-            known.map(|known| Lookup { is_outdated: known.end < end, ..known })
-        }
-        Some((timestamp, skipped)) => Some(Lookup { from, end, timestamp, skipped, is_outdated: false }),
+        None | Some((ConsumerLagResponse::UNREADABLE, _)) => known.map(|known| {
+            let reuses = known.reuses.saturating_add(1);
+            Lookup { reuses, is_outdated: known.end < end || reuses >= MAX_REUSES, ..known }
+        }),
+        Some((timestamp, skipped)) => Some(Lookup { from, end, timestamp, skipped, reuses: 0, is_outdated: false }),
     };
     // A client may commit any offset, and an unclean election lowers the end. Beyond the end, the lag depends on the
     // consumer's `auto.offset.reset`.
@@ -104,10 +124,7 @@ fn update(partition: &mut PartitionLag, range: &ReadableRange, found: Option<(Ti
     partition.records = (partition.committed <= end).then(|| (end - from - skipped).max(0));
     partition.millis = match (partition.records, partition.lookup) {
         (Some(0), _) => Some(0),
-        // Producers may set timestamps in the future.
-        (Some(_), Some(Lookup { timestamp: timestamp @ 0.., .. })) => {
-            Some(answer.received_ms.saturating_sub(timestamp).max(0))
-        }
+        (Some(_), Some(Lookup { timestamp: timestamp @ 0.., .. })) => record_age(timestamp, answer.received_ms),
         (None, _) | (_, Some(Lookup { is_outdated: false, .. })) => None,
         _ => {
             // The last age stays until the next lookup, unless it says that the group has read all records.

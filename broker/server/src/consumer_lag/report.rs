@@ -56,6 +56,10 @@ pub(crate) struct TopicLag {
     pub(crate) id: TopicId,
     /// Ordered by index.
     pub(crate) partitions: Vec<PartitionLag>,
+    /// Number of the topic's other partitions, which have no committed offset.
+    pub(crate) uncommitted: usize,
+    /// Whether one of those may have records.
+    pub(crate) lacks_offset: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -81,7 +85,9 @@ pub(crate) struct Lookup {
     /// Both as in [`odradek_wire::private::ConsumerLagResponse`].
     pub(super) timestamp: Timestamp,
     pub(super) skipped: i64,
-    /// Whether the log has grown since, possibly by markers.
+    /// Number of later measurements that have used it.
+    pub(super) reuses: u8,
+    /// Whether the log has grown since, possibly by markers, or may have been compacted.
     pub(super) is_outdated: bool,
 }
 
@@ -110,12 +116,12 @@ impl GroupLag {
 
 impl LagReport {
     /// The current groups and offsets, with the lag that this report has for them. `committed_topics` reads the offsets of
-    /// a group, `find_topic` finds a topic in the metadata.
+    /// a group, `find_topic` finds a topic and its number of partitions in the metadata.
     pub(super) fn next(
         &self,
         journals: Vec<JournalGroups>,
         committed_topics: impl Fn(&str) -> Option<Vec<CommittedTopic>>,
-        find_topic: impl Fn(&str) -> Option<(TopicName, TopicId)>,
+        find_topic: impl Fn(&str) -> Option<(TopicName, TopicId, usize)>,
         now: MonotonicTime,
     ) -> Self {
         let mut next = Self { rebalances: self.rebalances, ..Self::default() };
@@ -130,10 +136,12 @@ impl LagReport {
             let Some(committed) = committed_topics(&group.group_id) else { continue };
             let before = known.get(&*group.group_id);
             let topic_lag = |committed: &CommittedTopic| {
-                let (name, id) = find_topic(&committed.topic)?;
+                let (name, id, partition_count) = find_topic(&committed.topic)?;
                 let before = before.and_then(|group| group.partitions_of(&name, id)).unwrap_or_default();
                 let partitions = with_known_lag(&committed.offsets, before, now);
-                (!partitions.is_empty()).then_some(TopicLag { name, id, partitions })
+                let uncommitted = partition_count.saturating_sub(partitions.len());
+                let lacks_offset = uncommitted > 0;
+                (!partitions.is_empty()).then_some(TopicLag { name, id, partitions, uncommitted, lacks_offset })
             };
             let topics = committed.iter().filter_map(topic_lag).collect();
             next.groups.push(GroupLag { id: group.group_id, journal, members: group.members, topics });

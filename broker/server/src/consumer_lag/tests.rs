@@ -54,7 +54,7 @@ impl TestCluster {
         let committed = |id: &str| {
             Some(vec![CommittedTopic { topic: "t".into(), offsets: (0..).zip(offsets[id].iter().copied()).collect() }])
         };
-        let topic = |name: &str| Some((TopicName::new(name).ok()?, TopicId(Uuid::from_u128(self.topic_id))));
+        let topic = |name: &str| Some((TopicName::new(name).ok()?, TopicId(Uuid::from_u128(self.topic_id)), 1));
         let journals = vec![JournalGroups { journal: 0, rebalances: self.rebalances, groups }];
         let mut report = self.report.next(journals, committed, topic, now);
         let requests = requests(&report, |key| Some(BrokerId(key.partition % 2)));

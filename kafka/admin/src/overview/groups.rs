@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use odradek_client::{Subject, assigned_partitions};
-use odradek_model::{Offset, Timestamp};
+use odradek_model::{Offset, Timestamp, TopicId};
 use odradek_wire::messages::{
     DescribeGroupsRequest, DescribedGroup, EARLIEST_TIMESTAMP, ListGroupsRequest, MetadataResponseTopic,
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponseGroup,
@@ -277,8 +277,9 @@ impl Survey<'_> {
         let stable = self.stable_offsets(&topics).await;
         let mut ranges = HashMap::new();
         for ((topic, starts), stable) in topics.iter().zip(starts).zip(stable) {
+            let topic_id = Some(TopicId(topic.topic_id));
             let offsets = ends.get(name_of(topic)).into_iter().flatten().zip(starts).zip(stable);
-            let offsets = offsets.map(|((end, start), stable)| LogRange { start, stable, end: end.offset });
+            let offsets = offsets.map(|((end, start), stable)| LogRange { topic_id, start, stable, end: end.offset });
             ranges.insert(name_of(topic), offsets.collect());
         }
         set_ranges(groups, &ranges);
@@ -334,12 +335,13 @@ fn find_group<'a>(groups: &'a mut [Group], name: &str) -> Option<&'a mut Group> 
 /// What the leader of a partition has reported.
 #[derive(Clone, Copy)]
 struct LogRange {
+    topic_id: Option<TopicId>,
     start: Option<Offset>,
     stable: Option<Offset>,
     end: Option<Offset>,
 }
 
-/// Adds the partitions of the group's topics that have records, but neither an offset nor a member.
+/// Adds the partitions of the group's topics that may have records, but have neither an offset nor a member.
 fn add_unread_partitions(group: &mut Group, ranges: &HashMap<&str, Vec<LogRange>>, left: &mut usize) {
     let mut known: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for one in &group.partitions {
@@ -348,7 +350,8 @@ fn add_unread_partitions(group: &mut Group, ranges: &HashMap<&str, Vec<LogRange>
     let mut added = Vec::new();
     for (topic, indexes) in known {
         let all = (0..).zip(ranges.get(topic).into_iter().flatten());
-        let unread = all.filter(|(index, range)| range.start < range.end && !indexes.contains(index));
+        let unread =
+            all.filter(|(index, range)| (range.end.is_none() || range.start < range.end) && !indexes.contains(index));
         for (partition, _) in unread.take((*left).max(1)) {
             added.push(PartitionLag { topic: topic.to_owned(), partition, ..PartitionLag::default() });
             *left = left.saturating_sub(1);
@@ -369,7 +372,7 @@ fn set_ranges(groups: &mut [Group], ranges: &HashMap<&str, Vec<LogRange>>) {
         group.partitions.dedup_by(|one, other| (&one.topic, one.partition) == (&other.topic, other.partition));
         group.partitions.retain_mut(|partition| {
             let Some(found) = range(&partition.topic, partition.partition) else { return false };
-            partition.stable = found.stable;
+            (partition.topic_id, partition.stable) = (found.topic_id, found.stable);
             partition.set_range(found.start, found.end);
             true
         });
@@ -401,7 +404,7 @@ mod tests {
         let assigned = vec![PartitionName { topic: "secret".to_owned(), partition: 0 }];
         let members = Some(vec![GroupMember { partitions: assigned, ..GroupMember::default() }]);
         let mut groups = [Group { members, partitions, ..Group::default() }];
-        let ranges = vec![LogRange { start: Some(0), stable: Some(10), end: Some(10) }; 2];
+        let ranges = vec![LogRange { topic_id: None, start: Some(0), stable: Some(10), end: Some(10) }; 2];
         set_ranges(&mut groups, &HashMap::from([("orders", ranges), ("secret", vec![])]));
         let [group] = groups;
         assert_eq!(group.partitions.iter().map(|one| one.lag).collect::<Vec<_>>(), [Some(6), None]);

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The lag of a group in one partition, and in several together (docs/guides/console.md, "Lag").
 
-use odradek_model::{Offset, Timestamp};
-use odradek_records::{COUNTED_OFFSETS, UnreadRecords};
+use odradek_model::{Offset, Timestamp, TopicId};
+use odradek_records::{COUNTED_OFFSETS, UnreadRecords, record_age};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -37,6 +37,9 @@ pub struct PartitionLag {
     pub first_unread: Option<Offset>,
     /// For at least this many milliseconds the group has not advanced, although it lags. Only the console observes it.
     pub stalled_ms: Option<i64>,
+    /// Distinguishes the topic from a deleted one with the same name.
+    #[serde(skip)]
+    pub topic_id: Option<TopicId>,
 }
 
 /// The age of the first record that a group has not read.
@@ -98,9 +101,8 @@ impl PartitionLag {
     /// Corrects the lag by a count of the unread records.
     pub fn set_count(&mut self, count: UnreadRecords, now: Timestamp) {
         self.first_unread = count.first.map(|(offset, _)| offset);
-        // Records of old clients can lack a timestamp.
-        if let Some((_, timestamp @ 0..)) = count.first {
-            self.lag_time = Some(LagTime { ms: (now - timestamp).max(0), source: LagSource::Record });
+        if let Some(ms) = count.first.and_then(|(_, timestamp)| record_age(timestamp, now)) {
+            self.lag_time = Some(LagTime { ms, source: LagSource::Record });
         }
         self.set_lag(count.skipped, count.is_exact);
     }

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use odradek_model::{Offset, Timestamp};
+use odradek_model::{Offset, Timestamp, TopicId};
 use odradek_records::{Batch, BatchHeader, COUNTED_OFFSETS, Compression, ControlRecord, UnreadCounter, UnreadRecords};
 use odradek_wire::Records;
 use odradek_wire::messages::{FetchPartition, FetchRequest, FetchTopic};
@@ -18,8 +18,12 @@ use crate::rights::Rights;
 
 /// Committed offsets that one call looks up.
 const MAX_LOOKUPS: usize = 128;
-/// Bytes of one partition in a response: twice the producers' default `batch.size`. A call keeps at most 4 MiB.
+/// Bytes of one partition in the first response: twice the producers' default `batch.size`.
 const PARTITION_BYTES: i32 = 32 << 10;
+/// Bytes of all partitions in the responses of one attempt: 4 MiB.
+const ATTEMPT_BYTES: i32 = PARTITION_BYTES * MAX_LOOKUPS as i32;
+/// Bytes of one partition in a further response. Three of them have [`COUNTED_OFFSETS`] records of 1.5 KB.
+const MAX_PARTITION_BYTES: i32 = 512 << 10;
 /// Requests to each leader. Further ones are for large batches, long counts, and other offsets in a partition.
 const ATTEMPTS: usize = 4;
 
@@ -28,6 +32,8 @@ const ATTEMPTS: usize = 4;
 pub struct Unread {
     /// Name of the topic.
     pub topic: String,
+    /// See [`PartitionLag::topic_id`].
+    pub topic_id: Option<TopicId>,
     /// Index of the partition.
     pub partition: i32,
     /// See [`PartitionLag::position`].
@@ -38,7 +44,12 @@ impl Unread {
     /// `None` unless the group is before the end of the partition.
     pub fn of(partition: &PartitionLag) -> Option<Self> {
         let offset = partition.position().filter(|offset| Some(*offset) < partition.end)?;
-        Some(Self { topic: partition.topic.clone(), partition: partition.partition, offset })
+        Some(Self {
+            topic: partition.topic.clone(),
+            topic_id: partition.topic_id,
+            partition: partition.partition,
+            offset,
+        })
     }
 }
 
@@ -98,12 +109,15 @@ impl Survey<'_> {
             Some(Lookup { counter: UnreadCounter::new(unread.offset..end, COUNTED_OFFSETS), unread, leader })
         };
         let mut lookups: Vec<Lookup> = wanted.into_iter().filter_map(lookup).collect();
-        for _ in 0..ATTEMPTS {
+        for attempt in 0..ATTEMPTS {
             // An age matters more than an exact count. The batches for a low offset can also serve higher ones.
             lookups.sort_by_key(|lookup| (lookup.counter.result().first.is_some(), lookup.counter.next_offset()));
-            let (requests, asked) = requests(&lookups);
+            let unfinished = lookups.iter().filter(|lookup| lookup.counter.next_offset().is_some()).count();
+            let share = (ATTEMPT_BYTES / unfinished.max(1) as i32).min(MAX_PARTITION_BYTES);
+            let bytes = if attempt == 0 { PARTITION_BYTES } else { share };
+            let (requests, asked) = requests(&lookups, bytes);
             let requests = self.without_silent(requests);
-            let outcomes = self.client.fetch_starts_within(RESPONSE_TIMEOUT, PARTITION_BYTES as usize, requests).await;
+            let outcomes = self.client.fetch_starts_within(RESPONSE_TIMEOUT, bytes as usize, requests).await;
             for topic in self.note_failures(outcomes).into_values().flat_map(|response| response.responses) {
                 for data in topic.partitions {
                     let place = (topic.topic.to_string(), data.partition_index);
@@ -125,13 +139,16 @@ impl Survey<'_> {
 }
 
 /// A request for each leader, and the offset that is asked in each partition: a request can have a partition only once.
-fn requests(lookups: &[Lookup]) -> (BTreeMap<i32, FetchRequest>, BTreeMap<(String, i32), Offset>) {
+fn requests(
+    lookups: &[Lookup],
+    partition_max_bytes: i32,
+) -> (BTreeMap<i32, FetchRequest>, BTreeMap<(String, i32), Offset>) {
     let (mut requests, mut asked) = (BTreeMap::<i32, FetchRequest>::new(), BTreeMap::new());
     for Lookup { unread, leader, counter } in lookups {
         let place = (unread.topic.clone(), unread.partition);
         let Some(offset) = counter.next_offset().filter(|_| !asked.contains_key(&place)) else { continue };
         asked.insert(place, offset);
-        let new = || FetchRequest { max_bytes: PARTITION_BYTES * MAX_LOOKUPS as i32, ..FetchRequest::default() };
+        let new = || FetchRequest { max_bytes: ATTEMPT_BYTES, ..FetchRequest::default() };
         let topics = &mut requests.entry(*leader).or_insert_with(new).topics;
         let index = topics.iter().position(|topic| topic.topic == unread.topic).unwrap_or_else(|| {
             topics.push(FetchTopic { topic: unread.topic.as_str().into(), ..FetchTopic::default() });
@@ -140,7 +157,7 @@ fn requests(lookups: &[Lookup]) -> (BTreeMap<i32, FetchRequest>, BTreeMap<(Strin
         topics[index].partitions.push(FetchPartition {
             partition: unread.partition,
             fetch_offset: offset,
-            partition_max_bytes: PARTITION_BYTES,
+            partition_max_bytes,
             ..FetchPartition::default()
         });
     }

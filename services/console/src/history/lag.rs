@@ -18,7 +18,7 @@ pub(crate) const MAX_SERIES: usize = 2000;
 const MAX_NAME_BYTES: usize = 512;
 /// Partitions with arrival times, at most 330 bytes each: 3.3 MB.
 const MAX_ARRIVALS: usize = 10_000;
-/// Counts of unread records, about 190 bytes each: 1.9 MB.
+/// Counts of unread records, about 210 bytes each: 2.1 MB.
 const MAX_COUNTS: usize = 10_000;
 /// Compaction and aborted transactions change a count, so it is repeated after ten samples.
 const COUNT_LIFETIME_MS: i64 = 300_000;

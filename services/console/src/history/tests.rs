@@ -77,7 +77,7 @@ fn a_lag_from_before_the_first_sample_is_a_lower_bound_also_after_the_coordinato
 fn a_marker_is_no_lag_until_a_record_follows_it() {
     let history = History::default();
     let with_end = |end| vec![group("billing", &[("orders", 5, end)])];
-    let unread = Unread { topic: "orders".to_owned(), partition: 0, offset: 5 };
+    let unread = Unread { topic: "orders".to_owned(), topic_id: None, partition: 0, offset: 5 };
     let marker = UnreadRecords { skipped: 1, is_exact: true, first: None };
     history.samples().lags.complete(&mut with_end(6), &UnreadCounts::from([(unread, marker)]), START);
     assert_eq!([6, 7].map(|end| measure(&history, START, with_end(end))[0].lag), [Some(0), Some(1)]);
