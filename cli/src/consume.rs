@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use odradek_admin::records::{Filter, TopicMask};
+use odradek_admin::records::{Filter, Ranges, TopicMask};
 use odradek_client::{
     Client, ConsumedRecord, Consumer, HEARTBEAT_INTERVAL, Isolation, Membership, Position, Subject, must_rejoin,
 };
@@ -81,6 +81,9 @@ pub(crate) struct Arguments {
     /// End before this position, or at the records that exist now if they end earlier.
     #[arg(short, long, value_name = "POSITION", allow_hyphen_values = true, value_parser = position::parse)]
     until: Option<Position>,
+    /// Read only these offsets, as a page of the console has them. The ends are exclusive.
+    #[arg(long, value_name = "PARTITION:START-END,...", conflicts_with_all = ["from", "until", "partitions", "group"])]
+    ranges: Option<Ranges>,
     /// Read only this partition; may be repeated.
     #[arg(short, long = "partition", value_name = "N", value_parser = clap::value_parser!(i32).range(0..), conflicts_with = "group")]
     partitions: Vec<i32>,
@@ -131,7 +134,8 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let mut reader = Reader {
         topic: arguments.topic.clone(),
         from: arguments.from,
-        until: arguments.until.or(arguments.exit_at_end.then_some(Position::End)),
+        until: arguments.until.or((arguments.exit_at_end || arguments.ranges.is_some()).then_some(Position::End)),
+        ranges: arguments.ranges,
         left: arguments.max_messages,
         filter: arguments.filter.unwrap_or_default(),
         format: match arguments.output {
@@ -175,6 +179,7 @@ struct Reader {
     topic: TopicName,
     from: Position,
     until: Option<Position>,
+    ranges: Option<Ranges>,
     /// Number of records that are still to be printed.
     left: Option<u64>,
     filter: Filter,
@@ -205,8 +210,11 @@ impl Reader {
             return self.read_as_member(client, membership).await;
         }
         let name = |index: &i32| TopicPartition { topic: self.topic.clone(), partition: *index };
-        let partitions: BTreeSet<_> =
-            if partitions.is_empty() { all.into_keys().collect() } else { partitions.iter().map(name).collect() };
+        let partitions: BTreeSet<_> = match &self.ranges {
+            Some(ranges) => ranges.iter().map(|(index, _)| name(&index)).collect(),
+            None if partitions.is_empty() => all.into_keys().collect(),
+            None => partitions.iter().map(name).collect(),
+        };
         self.start(client, partitions, BTreeMap::new()).await?;
         while !self.is_done() {
             self.print_next(client).await?;
@@ -293,12 +301,22 @@ impl Reader {
         }
         let fresh = led.iter().filter(|partition| !self.committed.contains_key(partition)).cloned().collect();
         let mut positions = client.offsets(&fresh, self.from).await?;
-        if led.len() == fresh.len() && waiting.is_empty() {
-            let known = positions.values().chain(self.consumer.positions().values()).chain(self.finished.values());
-            position::check_offset(self.from, known).map_err(UsageError)?;
+        // The offset can be meant for a partition of another member, so all partitions count.
+        for position in self.until.into_iter().chain([self.from]) {
+            if matches!(position, Position::Offset(_)) {
+                let all = has_leader.iter().filter(|(_, is_led)| **is_led).map(|(one, _)| one.clone()).collect();
+                let ends = client.offsets(&all, Position::End).await?;
+                position::check_offset(position, ends.values()).map_err(UsageError)?;
+            }
         }
         if let Some(until) = self.until {
             self.ends.extend(client.offsets(&led, until).await?);
+        }
+        for (partition, start) in &mut positions {
+            if let Some(range) = self.ranges.as_ref().and_then(|ranges| ranges.get(partition.partition)) {
+                *start = range.start;
+                self.ends.entry(partition.clone()).and_modify(|end| *end = range.end.min(*end));
+            }
         }
         positions.extend(self.committed.clone().into_iter().filter(|(partition, _)| led.contains(partition)));
         positions.extend(self.consumer.positions().clone());

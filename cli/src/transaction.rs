@@ -11,7 +11,7 @@ use odradek_model::{Offset, TopicName, TopicPartition};
 use serde_json::json;
 
 use crate::connection::ClusterOptions;
-use crate::output::{self, Output, UsageError, or_dash};
+use crate::output::{self, Output, UsageError, escaped, or_dash};
 use crate::partition;
 
 const EXAMPLES: &str = "\
@@ -157,6 +157,7 @@ fn age(timestamp_ms: i64) -> String {
 
 fn description(described: &DescribedTransaction) -> String {
     let DescribedTransaction { transactional_id: id, state, producer_id, producer_epoch, coordinator, .. } = described;
+    let id = escaped(id);
     let mut text = format!(
         "transactional id {id}: {state}, producer {producer_id} in epoch {producer_epoch}, coordinated by broker \
          {coordinator}\n"
@@ -176,7 +177,7 @@ async fn abort(client: &mut Client, output: Output, id: &str, yes: bool) -> anyh
     let plan = transaction::plan_abort(client, id).await?;
     output::confirm(&format!("Abort the transaction of {id}, and stop its producer?"), yes)?;
     transaction::abort(client, &plan).await?;
-    output::print_result(output, &json!({"aborted": id}), |_| format!("aborted the transaction of {id}\n"))
+    output::print_result(output, &json!({"aborted": id}), |_| format!("aborted the transaction of {}\n", escaped(id)))
 }
 
 async fn abort_in_partition(

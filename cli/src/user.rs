@@ -91,13 +91,15 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         })?,
         Command::Create { user: name } => {
             let created = user::create(&mut client, &read_password(name)?).await?;
-            output::print_result(output, &created, |user| format!("created user {}\n", user.name))?;
+            output::print_result(output, &created, |user| format!("created user {}\n", output::escaped(&user.name)))?;
         }
         Command::Password { user: name } => {
             // A wrong name is reported before the prompt.
             user::describe(&mut client, &name).await?;
             let changed = user::set_password(&mut client, &read_password(name)?).await?;
-            output::print_result(output, &changed, |user| format!("changed the password of user {}\n", user.name))?;
+            output::print_result(output, &changed, |user| {
+                format!("changed the password of user {}\n", output::escaped(&user.name))
+            })?;
         }
         Command::Delete { users, yes } => delete(&mut client, output, &users, yes).await?,
         Command::Quotas => output::print_result(output, &quota::list(&mut client).await?, |all| quota_table(all))?,

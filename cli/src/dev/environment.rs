@@ -50,17 +50,20 @@ impl Environment {
         )
     }
 
-    /// The supported broker settings, except those of `overrides`.
+    /// The supported broker settings, except those of `overrides` and their synonyms in other units.
     pub(super) fn take_settings(&mut self, overrides: &[(String, String)]) -> Result<Vec<(String, String)>> {
-        let topic_defaults = TopicSettings::descriptions().iter().flat_map(|topic| topic.broker_settings);
+        let is_set = |name: &str| overrides.iter().any(|(set, _)| set == name);
+        let topic_defaults = TopicSettings::descriptions()
+            .iter()
+            .filter(|topic| !topic.broker_settings.iter().any(|synonym| is_set(synonym.name)))
+            .flat_map(|topic| topic.broker_settings);
         let names =
             BROKER_SETTINGS.iter().map(|setting| setting.name).chain(topic_defaults.map(|synonym| synonym.name));
         let take = |name: &str| {
             let variable = format!("{PREFIX}{}", name.to_uppercase().replace('.', "_"));
             Some((name.to_owned(), self.0.remove(&variable)?))
         };
-        let settings: Vec<_> =
-            names.filter(|name| overrides.iter().all(|(set, _)| set != name)).filter_map(take).collect();
+        let settings: Vec<_> = names.filter(|name| !is_set(name)).filter_map(take).collect();
         if !settings.is_empty() {
             let source = if overrides.is_empty() { "KAFKA_* variables" } else { "KAFKA_* variables and --set" };
             config::settings(settings.iter().chain(overrides).cloned()).context(source)?;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Changes that lose records ask first, searches are bounded, and text from the cluster is harmless.
+use odradek_client_tests::transactional::TransactionalProducer;
 use odradek_harness::wait_until;
 use serde_json::json;
 
@@ -20,6 +21,8 @@ fn a_reset_asks_before_it_skips_records_and_takes_no_time_for_an_offset() {
     for text in [
         dev.refusal(&["group", "reset", "g", "--to", &time, "--yes"]),
         dev.refusal(&["consume", "t", "-e", "--from", &time]),
+        dev.refusal(&["consume", "t", "--until", &time]),
+        dev.refusal(&["consume", "t", "-e", "--group", "g", "--from", &time]),
         preview(&time),
     ] {
         assert_has(&text, "far beyond the end, which is 3");
@@ -31,6 +34,22 @@ fn a_reset_asks_before_it_skips_records_and_takes_no_time_for_an_offset() {
     assert_eq!(committed(), 0);
     dev.ok(&["group", "reset", "g", "--to", &format!("@{time}"), "--yes"]);
     assert_eq!(committed(), 1);
+}
+
+#[test]
+fn a_reset_counts_the_records_that_exist_also_without_a_committed_offset() {
+    let dev = Dev::start(&[ONE_OFFSETS_PARTITION]);
+    dev.ok(&["topic", "create", "t", "--partitions", "2"]);
+    for partition in ["0", "1"] {
+        dev.ok_with(&["produce", "t", "-p", partition], b"0\n1\n2\n");
+    }
+    dev.ok(&["group", "reset", "g", "--offsets", "t:0=0"]);
+    dev.ok(&["topic", "trim", "t", "--before", "1", "--yes"]);
+    let preview = Console::of(&dev).get("/group/reset?name=g&topic=t&to=end", NOTHING).body;
+    for text in [dev.refusal(&["group", "reset", "g", "--topic", "t", "--to", "end"]), preview] {
+        assert_has(&text, "skips up to 4 unread records");
+    }
+    dev.ok(&["group", "reset", "g", "--topic", "t", "--to", "beginning"]);
 }
 
 #[test]
@@ -58,7 +77,10 @@ fn fewer_replicas_and_a_shorter_retention_need_a_confirmation() {
         assert_has(&question.body, warning);
         assert_has(&question.body, "name=\"confirmed\"");
         assert_eq!((question.status, state()), (409, before));
-        assert_eq!(console.post(&url, NOTHING, &format!("{form}&confirmed=true")).status, 303);
+        let confirm = |shown: &str| console.post(&url, NOTHING, &format!("{form}&confirmed=true&warning={shown}"));
+        assert_eq!(confirm("that of another change").status, 409);
+        let (_, rest) = question.body.split_once("name=\"warning\" value=\"").unwrap();
+        assert_eq!(confirm(rest.split_once('"').unwrap().0).status, 303);
         wait_until(command, || state() == changed);
     }
     dev.ok(&["topic", "alter", "t", "--set", "retention.ms=-1"]);
@@ -74,6 +96,7 @@ fn a_trim_deletes_only_what_was_confirmed() {
     dev.ok(&["topic", "trim", "t", "--before", "2", "--yes"]);
     dev.ok(&["topic", "alter", "t", "--set", "cleanup.policy=compact", "--yes"]);
     assert_has(&dev.error(&["topic", "trim", "t", "--before", "end", "--yes"]), "cleanup.policy");
+    assert_has(&dev.error(&["produce", "t", "--value", "no key"]), "1 invalid record in the batch: ");
     assert_eq!(dev.ok(&["consume", "t", "-e"]), "2\n");
 }
 
@@ -92,25 +115,36 @@ fn a_search_ends_before_a_record_that_exceeds_its_budget() {
 }
 
 #[test]
-fn the_name_of_a_group_neither_controls_a_terminal_nor_hides_in_a_page() {
-    const NAME: &str = "a\u{1b}[2J\u{1b}]0;x\u{7}\nforged\u{9b}\u{202e}";
+fn a_name_neither_controls_a_terminal_nor_hides_in_a_page() {
+    const NAME: &str = "a\u{1b}[2J\u{1b}]0;x\u{7}\nforged\u{9b}\u{202e}\u{115f}";
     let dev = Dev::start(&[ONE_OFFSETS_PARTITION]);
     dev.ok(&["topic", "create", "t"]);
     dev.ok(&["group", "reset", NAME, "--offsets", "t:0=0"]);
     assert_eq!(dev.json(&["group", "list"])[0]["name"], NAME);
     assert_has(&Console::of(&dev).get("/groups", NOTHING).body, "data-invisible=\"U+202E\"");
+    let producer = TransactionalProducer::start(dev.bootstrap(), NAME).unwrap();
+    producer.begin().unwrap();
+    producer.write("t", 0, "a").unwrap();
     for command in [
-        &["list"][..],
-        &["list", "-o", "json"],
-        &["lag"],
-        &["describe", NAME],
-        &["describe", &NAME[1..]],
-        &["delete", NAME],
-        &["delete", NAME, "--yes"],
+        &["group", "list"][..],
+        &["group", "list", "-o", "json"],
+        &["group", "lag"],
+        &["group", "describe", NAME],
+        &["group", "describe", &NAME[1..]],
+        &["group", "delete", NAME],
+        &["group", "delete", NAME, "--yes"],
+        &["transaction", "list"],
+        &["transaction", "list", "--topic", "t"],
+        &["transaction", "describe", NAME],
+        &["transaction", "abort", NAME],
+        &["transaction", "abort", NAME, "--yes"],
     ] {
-        let output = dev.run_with(&[&["group"], command].concat(), b"");
+        let output = dev.run_with(command, b"");
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert_has(&text, "forged");
-        assert!(!text.contains(['\u{1b}', '\u{7}', '\u{9b}', '\u{202e}']) && !text.contains("\nforged"), "{text:?}");
+        assert!(
+            !text.contains(['\u{1b}', '\u{7}', '\u{9b}', '\u{202e}', '\u{115f}']) && !text.contains("\nforged"),
+            "{text:?}"
+        );
     }
 }

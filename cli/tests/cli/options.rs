@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The options that users of kcat and rpk expect.
+use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
 
 use odradek_harness::wait_until;
 use serde_json::json;
 
-use crate::http::Console;
+use crate::http::{Console, NOTHING};
 use crate::process::{Dev, error_line, run};
 use crate::{ONE_OFFSETS_PARTITION, assert_has};
 
@@ -104,4 +105,52 @@ fn consume_starts_although_a_partition_has_no_leader() {
     let output = consumer.wait_with_output().unwrap();
     assert_has(&error_line(&output), "partition t-0 has no leader");
     assert!(output.status.success());
+}
+
+#[test]
+fn the_command_and_the_export_of_a_page_have_exactly_its_records() {
+    let dev = Dev::start(&[]);
+    dev.ok(&["topic", "create", "t", "--partitions", "3"]);
+    for partition in ["0", "1", "2", "0"] {
+        dev.ok_with(&["produce", "t", "-p", partition], "a\n".repeat(70).as_bytes());
+    }
+    let console = Console::of(&dev);
+    for query in ["", "?from=beginning", "?from=7&partition=0", "?unread=0:0-60,1:0-60"] {
+        let page = console.get(&format!("/topics/t{query}"), NOTHING).body;
+        let behind =
+            |start: &'static str| page.split(start).skip(1).map(|rest| rest.split(['"', ' ', '<']).next().unwrap());
+        let shown: BTreeSet<_> = behind("data-record=\"").collect();
+        let ranges = behind("odradek consume t --ranges ").next().expect(&page);
+        let printed = dev.ok(&["consume", "t", "--ranges", ranges, "--format", r"%p:%o\n"]);
+        assert_eq!((printed.lines().count(), printed.lines().collect::<BTreeSet<_>>()), (100, shown), "{query}");
+    }
+    let export = || console.get("/topics/t/export?unread=0:0-50", NOTHING).body;
+    assert_eq!(export().lines().count(), 50);
+    dev.ok(&["topic", "trim", "t", "--before", "40", "--yes"]);
+    assert_has(&export(), "have deleted 40 offsets");
+}
+
+#[test]
+fn a_trailing_slash_redirects_only_within_the_console() {
+    let dev = Dev::start(&[]);
+    let get = |path: &str| Console::of(&dev).get(path, NOTHING);
+    assert_eq!(get("/topics/orders/?from=1").header("location"), Some("/topics/orders?from=1"));
+    for path in ["/", "//example.com/", "/\\example.com/"] {
+        assert_eq!(get(path).header("location"), None, "{path}");
+    }
+}
+
+#[test]
+fn dev_logs_a_failed_login_to_its_console() {
+    let password = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&password, "secret").unwrap();
+    let dev = Dev::start(&[
+        "--security-protocol=SASL_PLAINTEXT",
+        "--user=alice",
+        "--password-file",
+        password.path().to_str().unwrap(),
+    ]);
+    Console::of(&dev).log_in("alice", "wrong", "/");
+    let log = || std::fs::read_to_string(dev.process.log()).unwrap();
+    wait_until("the log has the login", || log().contains("login with a password failed"));
 }

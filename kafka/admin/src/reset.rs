@@ -151,14 +151,14 @@ pub struct ResetPlan {
     pub members: Vec<Member>,
     /// A sentence about the requested offsets that are outside of their partitions; null if there are none.
     pub adjustment: Option<String>,
+    /// The existing offsets that the group skips in the topics in which it has committed offsets.
+    pub skipped: i64,
 }
 
 impl ResetPlan {
     /// A sentence about the records that the group will not read, if there are any.
     pub fn warning(&self) -> Option<String> {
-        let ahead =
-            self.partitions.iter().filter_map(|change| Some(change.after.saturating_sub(change.before?).max(0)));
-        let skipped = ahead.fold(0, i64::saturating_add);
+        let skipped = self.skipped;
         let noun = if skipped == 1 { "record" } else { "records" };
         (skipped > 0).then(|| format!("The group skips up to {} unread {noun}.", grouped_digits(skipped)))
     }
@@ -224,6 +224,8 @@ pub async fn plan(client: &mut Client, request: &ResetRequest) -> Result<ResetPl
         }
     };
     let adjustment = adjustment(&requested, &offsets);
+    let starts = client.offsets(&offsets.keys().cloned().collect(), Position::Beginning).await?;
+    let skipped = count_skipped(&committed, &starts, &offsets);
     let members = group::members(client, group).await?;
     let partitions = offsets.into_iter().map(|(partition, after)| OffsetChange {
         after,
@@ -231,7 +233,18 @@ pub async fn plan(client: &mut Client, request: &ResetRequest) -> Result<ResetPl
         partition: partition.partition,
         topic: partition.topic.to_string(),
     });
-    Ok(ResetPlan { group: group.clone(), partitions: partitions.collect(), members, adjustment })
+    Ok(ResetPlan { group: group.clone(), partitions: partitions.collect(), members, adjustment, skipped })
+}
+
+/// A partition without a committed offset is unread from its start. The first offsets in a topic skip nothing: they say
+/// where the group begins.
+fn count_skipped(committed: &Offsets, starts: &Offsets, new: &Offsets) -> i64 {
+    let topics: BTreeSet<&TopicName> = committed.keys().map(|partition| &partition.topic).collect();
+    let ahead = new.iter().filter(|(partition, _)| topics.contains(&partition.topic)).map(|(partition, offset)| {
+        let first_unread = committed.get(partition).max(starts.get(partition)).copied().unwrap_or(0);
+        offset.saturating_sub(first_unread).max(0)
+    });
+    ahead.fold(0, i64::saturating_add)
 }
 
 fn adjustment(requested: &Offsets, found: &Offsets) -> Option<String> {
@@ -338,7 +351,8 @@ mod tests {
     fn the_undo_command_has_the_offsets_that_existed() {
         let change = |partition, before| OffsetChange { after: 0, before, partition, topic: "orders".to_owned() };
         let partitions = vec![change(0, Some(7)), change(1, None), change(2, Some(9))];
-        let mut plan = ResetPlan { group: "a b".to_owned(), partitions, members: Vec::new(), adjustment: None };
+        let mut plan =
+            ResetPlan { group: "a b".to_owned(), partitions, members: Vec::new(), adjustment: None, skipped: 0 };
         assert_eq!(plan.command().to_string(), "odradek group reset 'a b' --offsets orders:0=0,orders:1=0,orders:2=0");
         assert_eq!(
             plan.undo_command().unwrap().to_string(),

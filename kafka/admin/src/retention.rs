@@ -9,7 +9,8 @@ use crate::error::{Error, topic_name};
 use crate::settings::topic_settings;
 use crate::topic::TopicChange;
 
-const SETTINGS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+const SETTINGS: [&str; 5] =
+    ["cleanup.policy", "delete.retention.ms", "min.compaction.lag.ms", "retention.bytes", "retention.ms"];
 
 /// A sentence for each such change. Changes nothing.
 pub async fn warnings(client: &mut Client, change: &TopicChange) -> Result<Vec<String>, Error> {
@@ -38,12 +39,17 @@ fn warning(name: &str, old: &str, new: &str) -> Option<String> {
     }
     let text = |limit: i64| match limit {
         ..0 => "unlimited".to_owned(),
-        _ if name == "retention.ms" => format_duration(limit),
+        _ if name != "retention.bytes" => format_duration(limit),
         _ => format!("{} per partition", format_bytes(limit)),
     };
     let (old, new): (i64, i64) = (old.parse().unwrap_or(-1), new.parse().ok()?);
+    let (subject, effect) = match name {
+        "delete.retention.ms" => ("The retention of tombstones", "compaction deletes older ones"),
+        "min.compaction.lag.ms" => ("The minimum compaction lag", "compaction deletes replaced records sooner"),
+        _ => ("The retention", "the brokers delete older records"),
+    };
     (new >= 0 && (old < 0 || new < old))
-        .then(|| format!("The retention falls from {} to {}: the brokers delete older records.", text(old), text(new)))
+        .then(|| format!("{subject} falls from {} to {}: {effect}.", text(old), text(new)))
 }
 
 #[cfg(test)]
@@ -54,6 +60,8 @@ mod tests {
     fn only_a_change_that_keeps_fewer_records_has_a_warning() {
         for (name, more, fewer) in [
             ("retention.ms", "8", "7"),
+            ("delete.retention.ms", "8", "7"),
+            ("min.compaction.lag.ms", "8", "0"),
             ("retention.bytes", "-1", "0"),
             ("cleanup.policy", "compact", "compact,delete"),
             ("cleanup.policy", "delete", "compact,delete"),

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Shows invisible characters in the rows that scripts build, as `render/invisible.rs` does in pages.
 
-const INVISIBLE =
-  /(?![\t\n\r])[\p{Cc}\u00ad\u061c\u200b\u200e\u200f\u3164\ufeff\u2028-\u202e\u2060-\u206f\u{e0000}-\u{e007f}]/gu;
+const CHARACTERS =
+  String.raw`\p{Cc}\u00ad\u061c\u200b\u200e\u200f\u3164\ufeff\u2028-\u202e\u2060-\u206f\u{e0000}-\u{e007f}` +
+  String.raw`\u034f\u115f\u1160\u17b4\u17b5\u180e\uffa0\ufff0-\ufffb\u{1bca0}-\u{1bca3}\u{1d173}-\u{1d17a}`;
+const INVISIBLE = new RegExp(`(?![\t\n\r])[${CHARACTERS}]`, "gu");
 /** Marks in one text, more than fit into a cell. Further invisible characters are replaced. */
 const MAX_MARKS = 20;
 

@@ -7,9 +7,10 @@ use std::mem::take;
 
 use axum::extract::{Request, State};
 use axum::handler::Handler;
+use axum::http::Method;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::{Next, from_fn_with_state};
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Router};
 use bytes::Bytes;
@@ -102,4 +103,17 @@ impl Routes {
 async fn require_changes(State(console): State<Console>, request: Request, next: Next) -> Result<Response, Problem> {
     console.require_changes()?;
     Ok(next.run(request).await)
+}
+
+/// Redirects `/topics/orders/` to `/topics/orders`.
+pub(crate) async fn remove_trailing_slash(request: Request, next: Next) -> Response {
+    // Browsers take `//host` and `/\host` for another site.
+    let is_local = |path: &&str| path.as_bytes().get(1).is_some_and(u8::is_ascii_alphabetic);
+    if request.method() == Method::GET
+        && let Some(path) = request.uri().path().strip_suffix('/').filter(is_local)
+    {
+        let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+        return Redirect::to(&format!("{path}{query}")).into_response();
+    }
+    next.run(request).await
 }

@@ -170,6 +170,7 @@ fn router(console: &Console, login: &Login, own_account: Option<watch::Receiver<
         .merge(login.routes().layer(read_up_to(MAX_HEAD)))
         .route(assets::PATH, get(assets::serve))
         .layer(DefaultBodyLimit::max(MAX_BODY))
+        .layer(from_fn(crate::routes::remove_trailing_slash))
         .layer(from_fn_with_state(console.clone(), guard::check_origin))
         .layer(from_fn_with_state((console.clone(), Arc::default()), render::render))
         .layer(from_fn_with_state(console.clone(), limit_response))

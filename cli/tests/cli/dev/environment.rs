@@ -56,8 +56,9 @@ fn variables_configure_the_broker_and_the_ignored_ones_are_named() {
 
 #[test]
 fn options_take_precedence() {
-    let options = ["--listen=127.0.0.1:0", "--set=num.partitions=2"];
-    let [out, log] = texts(&run(&[("KAFKA_NUM_PARTITIONS", "many")], &options, ":"));
+    let options = ["--listen=127.0.0.1:0", "--set=num.partitions=2", "--set=log.retention.hours=1000"];
+    let [out, log] = texts(&run(&[("KAFKA_NUM_PARTITIONS", "many"), ("KAFKA_LOG_RETENTION_MS", "1")], &options, ":"));
+    assert!(log.contains(" KAFKA_LOG_RETENTION_MS,"), "{log}");
     assert!(!out.contains("kafka:9093"), "{out}");
     assert!(log.contains(" KAFKA_LISTENERS,") && log.contains(" KAFKA_NUM_PARTITIONS,"), "{log}");
 }

@@ -34,11 +34,13 @@ impl Ranges {
         *range = range.start.min(offset)..range.end.max(offset.saturating_add(1));
     }
 
-    pub(super) fn get(&self, partition: i32) -> Option<Range<Offset>> {
+    /// The range of a partition.
+    pub fn get(&self, partition: i32) -> Option<Range<Offset>> {
         self.0.get(&partition).cloned()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (i32, Range<Offset>)> {
+    /// Each partition with its range, in order.
+    pub fn iter(&self) -> impl Iterator<Item = (i32, Range<Offset>)> {
         self.0.iter().map(|(partition, range)| (*partition, range.clone()))
     }
 

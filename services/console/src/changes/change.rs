@@ -25,6 +25,8 @@ use crate::{change_log, urls};
 
 /// The checkbox with which a visitor accepts the losses of a change.
 pub(super) const CONFIRMED: &str = "confirmed";
+/// The hidden field with the warning that [`CONFIRMED`] accepts.
+pub(super) const SHOWN_WARNING: &str = "warning";
 
 /// A change of the cluster.
 #[derive(Debug)]

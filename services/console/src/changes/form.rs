@@ -13,7 +13,7 @@ use odradek_admin::acl::Operation;
 use odradek_admin::{Command, Error, rights};
 use odradek_client::Client;
 
-use super::change::{CONFIRMED, Change, Failure};
+use super::change::{CONFIRMED, Change, Failure, SHOWN_WARNING};
 use super::input::Input;
 use super::object::{Object, Resource};
 use super::yaml;
@@ -226,6 +226,7 @@ impl Form {
                 }
                 @if !is_owned && failure.is_some_and(|failure| failure.fields.contains(&CONFIRMED)) {
                     (checkbox(CONFIRMED, "I have read the warning; make this change", false))
+                    input type="hidden" name=(SHOWN_WARNING) value=[detail];
                 }
                 div.actions {
                     button.primary[!is_deletion].danger[is_deletion] type="submit" formnovalidate[is_owned] { (label) }
@@ -258,8 +259,13 @@ async fn submit(
 ) -> Response {
     let result = async {
         let change = form.change(&input)?;
-        if input.get(CONFIRMED) != "true" {
-            change.check_losses(&caller).await?;
+        // The visitor can edit the fields below a warning, and has then confirmed another change.
+        let (is_confirmed, shown) = (input.get(CONFIRMED) == "true", input.get(SHOWN_WARNING));
+        if (!is_confirmed || !shown.is_empty())
+            && let Err(failure) = change.check_losses(&caller).await
+            && (!is_confirmed || failure.problem.detail != shown)
+        {
+            return Err(failure);
         }
         change.apply(console.clone(), caller.clone()).await
     };

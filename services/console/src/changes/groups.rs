@@ -101,9 +101,7 @@ fn preview(plan: &ResetPlan, input: &Input) -> Markup {
     let offsets = plan.partitions.iter().map(|change| {
         PartitionOffset { topic: change.topic.clone(), partition: change.partition, offset: change.after }.to_string()
     });
-    let total = |sign: i64| -> i128 {
-        plan.partitions.iter().filter_map(distance).map(|distance| i128::from((distance * sign).max(0))).sum()
-    };
+    let again: i128 = plan.partitions.iter().filter_map(distance).map(|distance| i128::from((-distance).max(0))).sum();
     let rows = plan.partitions.iter().take(MAX_PREVIEW_ROWS).map(|change| {
         let effect = match distance(change) {
             None => "new".to_owned(),
@@ -131,8 +129,8 @@ fn preview(plan: &ResetPlan, input: &Input) -> Markup {
             // Compacted topics and transactions have offsets without a record.
             (facts([
                 ("Partitions", html! { (number(plan.partitions.len())) }),
-                ("Read again", up_to(total(-1))),
-                ("Skipped", up_to(total(1))),
+                ("Read again", up_to(again)),
+                ("Skipped", up_to(plan.skipped.into())),
             ]))
             (table)
             @if plan.partitions.len() > MAX_PREVIEW_ROWS {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use odradek_admin::Error;
 
 /// Fields that only a submitted form has: a link must not confirm a deletion, or carry what the visitor cannot see.
-const ONLY_IN_BODY: [&str; 5] = ["confirm", "confirmed", "password", "before", "offsets"];
+const ONLY_IN_BODY: [&str; 6] = ["confirm", "confirmed", "warning", "password", "before", "offsets"];
 /// The field that a body has once for each checked box. Its values become a list.
 const CHECKBOXES: &str = "replicas";
 

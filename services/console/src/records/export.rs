@@ -66,6 +66,9 @@ async fn write_lines(reader: &mut Reader) -> Result<Vec<u8>, Problem> {
         if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     };
     reader.search(report).await?;
+    if let skipped @ 1.. = reader.progress().skipped {
+        outcome = Err(format!("the brokers have deleted {} of the selection", format::count(skipped, "offset")));
+    }
     outcome.map_err(|reason| {
         Problem::bad_request(format!(
             "nothing was exported: {reason}; select fewer records, or use `odradek consume --output json`"

@@ -11,7 +11,7 @@ use maud::{Markup, html};
 use odradek_admin::acl::Operation;
 use odradek_admin::overview::Survey;
 use odradek_admin::records::{Columns, Event, Progress, Query, Ranges, Reader, Record, Scope};
-use odradek_admin::{Error, topic_name};
+use odradek_admin::{Command, Error, topic_name};
 use odradek_model::TopicName;
 use serde::Deserialize;
 
@@ -257,6 +257,9 @@ impl View<'_> {
     fn render(&self) -> Markup {
         let stream = self.stream_url();
         let consume = match self.mode {
+            Mode::Newest | Mode::Oldest if !self.found.records.is_empty() => {
+                Command::new("consume").argument(self.topic).option("--ranges", self.shown_ranges())
+            }
             Mode::Tail => self.selection.command(self.topic, "end"),
             Mode::Newest => self.selection.command(self.topic, &format!("-{ROWS}")).flag("--exit-at-end"),
             Mode::Oldest | Mode::Search => self.selection.command(self.topic, "").flag("--exit-at-end"),
@@ -283,12 +286,17 @@ impl View<'_> {
         Some(urls::with_query(&url, &[("preview", &CELL_BYTES.to_string()), ("unread", &unread.unwrap_or_default())]))
     }
 
-    /// Selects the records of the table by their offsets. `records.js` does the same for the rows that it adds.
-    fn export_url(&self) -> String {
+    fn shown_ranges(&self) -> Ranges {
         let mut shown = Ranges::default();
         for record in &self.found.records {
             shown.include(record.partition, record.offset);
         }
+        shown
+    }
+
+    /// Selects the records of the table by their offsets. `records.js` does the same for the rows that it adds.
+    fn export_url(&self) -> String {
+        let shown = self.shown_ranges();
         let selection = Selection { all_partitions: true, ..self.selection.clone() };
         let url = selection.url(&urls::topic_page(self.topic, "export"));
         urls::with_query(&url, &[("unread", &unread_parameter(&shown).unwrap_or_default())])
