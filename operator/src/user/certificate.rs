@@ -37,7 +37,7 @@ pub(super) async fn determine(
     let has_reached_brokers = is_trusted_by_brokers(&identity, &published, now);
     // A certificate that is no longer trusted is not worth keeping.
     let is_locked_out = present.is_some_and(|present| certificate::is_distrusted(present, &published));
-    let signer = Signer { identity, has_reached_brokers: has_reached_brokers || is_locked_out };
+    let signer = Signer { identity, replaces_other_issuers: has_reached_brokers || is_locked_out };
     let signed =
         certificate::determine(user, authority, &signer, present, now).map_err(|error| refuse(&error.to_string()))?;
     let awaits_trust =

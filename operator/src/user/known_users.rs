@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{Api, Patch, PatchParams, PostParams};
+use kube::api::{Api, PostParams};
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, User};
@@ -188,9 +188,7 @@ async fn read(cluster: &Cluster, key: &ClusterKey, context: &Context) -> Result<
 /// Changes this Secret, and no later one with its name.
 async fn patch(live: &Secret, mut patch: Value, context: &Context) -> Result<Secret, CallError> {
     patch["metadata"] = json!({"uid": live.uid()});
-    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &live.namespace().unwrap_or_default());
-    let (name, params, patch) = (live.name_any(), PatchParams::default(), Patch::Merge(&patch));
-    with_timeout(format!("patch Secret {name}"), secrets.patch(&name, &params, &patch)).await
+    super::own_secret::merge_patch(live, &patch, context).await
 }
 
 fn secrets(cluster: &ClusterKey, context: &Context) -> Api<Secret> {

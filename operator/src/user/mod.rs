@@ -60,8 +60,8 @@ const CACHE_RETRY: Duration = Duration::from_secs(1);
 /// Reconciles a User. `cluster` may be outdated.
 pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -> Result<Action, ReconcileError> {
     let (name, key) = (user.name_any(), validate::cluster_key(user));
-    // Held until the status is written, which tells the next holder who owns the name.
-    let _name = match cluster {
+    // The lock of the name is held until the status is written, which tells the next holder who owns the name.
+    let _name_lock = match cluster {
         ClusterState::Exists(_) => Some(context.known_users.of(&key).lock_name(&name).await),
         ClusterState::NotFound | ClusterState::Deleting => None,
     };

@@ -99,7 +99,7 @@ fn sign(
     let signing = context.certificates.read(&authority.secret).map_err(unusable)?;
     let identity = signing.as_ref().and_then(authority_identity).context("the clients CA is missing");
     // The brokers have read it at their start.
-    let signer = Signer { identity: identity.map_err(unusable)?, has_reached_brokers: true };
+    let signer = Signer { identity: identity.map_err(unusable)?, replaces_other_issuers: true };
     let signed = certificate::determine(user, authority, &signer, present, Timestamp::now());
     signed.map_err(|error| unusable(error.into()))
 }

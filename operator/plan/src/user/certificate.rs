@@ -21,8 +21,8 @@ use crate::cluster::client_access::ClientsAuthority;
 pub struct Signer {
     /// Its certificate and key.
     pub identity: Identity,
-    /// Whether all brokers trust it by now.
-    pub has_reached_brokers: bool,
+    /// Whether a certificate of another CA is replaced: all brokers trust this one by now, or the other one no longer.
+    pub replaces_other_issuers: bool,
 }
 
 /// The certificate of a User.
@@ -66,7 +66,7 @@ pub fn determine(
     let identity = match present {
         Some(present) if !is_due => present,
         // Brokers would refuse a certificate of a CA that they do not trust yet.
-        Some(present) if !signer.has_reached_brokers && has_other_issuer(&present, &signer.identity) => {
+        Some(present) if !signer.replaces_other_issuers && has_other_issuer(&present, &signer.identity) => {
             return Ok(UserCertificate { expires_at: end(&present)?, identity: present, rotation: rotated });
         }
         _ => sign(&signer.identity, &request, now)?,
@@ -126,7 +126,7 @@ mod tests {
             replacement: KeyReplacement::Finish,
         };
         let identity = GeneratedAuthority::update(None, &settings, START).unwrap().current;
-        Signer { identity, has_reached_brokers: true }
+        Signer { identity, replaces_other_issuers: true }
     }
 
     fn authority() -> ClientsAuthority {
@@ -195,10 +195,10 @@ mod tests {
     fn another_key_of_the_ca_signs_once_all_brokers_trust_it() {
         let (old, mut new, user) = (signer(), signer(), user("", None));
         let first = determine(&user, &authority(), &old, None, START).unwrap();
-        new.has_reached_brokers = false;
+        new.replaces_other_issuers = false;
         let present = secret(&first);
         assert_eq!(determine(&user, &authority(), &new, Some(&present), START).unwrap(), first);
-        new.has_reached_brokers = true;
+        new.replaces_other_issuers = true;
         assert_ne!(determine(&user, &authority(), &new, Some(&present), START).unwrap(), first);
     }
 }

@@ -144,7 +144,7 @@ async fn a_user_writes_with_the_files_in_its_secret(
     let day = Duration::from_hours(24);
     let authority = ClientsAuthority { validity: day * 9, renewal: day, ..ClientsAuthority::default() };
     let identity = authority_identity(&secrets["events-clients-ca"]).unwrap();
-    let signer = Signer { identity, has_reached_brokers: true };
+    let signer = Signer { identity, replaces_other_issuers: true };
     let signed = user::certificate::determine(&user, &authority, &signer, None, Timestamp::now()).unwrap();
     let listener = ClientListener {
         name: "machines".into(),
