@@ -19,7 +19,7 @@ RUN --mount=type=cache,id=odradek-crates,target=/usr/local/cargo/registry,sharin
     --mount=type=cache,id=odradek-target,target=/source/target,sharing=locked \
     CARGO_INCREMENTAL=0 cargo build --locked --profile "$PROFILE" --features odradek/jemalloc \
       -p odradek -p odradek-broker -p odradek-operator && \
-    ODRADEK_PROFILE="$(echo "$PROFILE" | sed 's/^dev$/debug/')" ODRADEK_ROOT_FOLDERS=/images tools/release/dist
+    ODRADEK_BUILD_PROFILE="$(echo "$PROFILE" | sed 's/^dev$/debug/')" ODRADEK_ROOT_FOLDERS=/images tools/release/dist
 
 FROM scratch AS odradek-broker
 LABEL org.opencontainers.image.title="odradek-broker" \

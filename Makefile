@@ -75,10 +75,10 @@ kind-down: ## Removes the cluster of `make kind` with its records.
 e2e-images: setup-images
 	for version in $(LATER_VERSIONS); do \
 		ODRADEK_VERSION=$$version tools/checks/test-programs; \
-		ODRADEK_VERSION=$$version ODRADEK_PROFILE=debug tools/release/images $(SERVER_IMAGES); \
+		ODRADEK_VERSION=$$version ODRADEK_BUILD_PROFILE=debug tools/release/images $(SERVER_IMAGES); \
 	done
 	tools/checks/test-programs
-	ODRADEK_PROFILE=debug tools/release/images $(E2E_IMAGES)
+	ODRADEK_BUILD_PROFILE=debug tools/release/images $(E2E_IMAGES)
 
 .PHONY: e2e
 e2e: setup-e2e e2e-images ## Scenarios on a real multi-node Kubernetes with real pods; ARGS=name, or --include-ignored for the long ones too.
@@ -104,7 +104,7 @@ check-outages: setup-test ## Brokers, API server and network fail in every way w
 .PHONY: demo
 demo: $(SETUP_CLUSTER) ## Three brokers on a real Kubernetes are changed, killed and drained under load; KEEP=1 leaves it up; E2E_CLUSTER=kind.
 	tools/checks/test-programs
-	ODRADEK_PROFILE=debug tools/release/images $(SERVER_IMAGES)
+	ODRADEK_BUILD_PROFILE=debug tools/release/images $(SERVER_IMAGES)
 	tools/setup/tool pause-image >/dev/null
 	$(AS_ROOT) $(CARGO_TARGET_DIR)/debug/odradek-demo
 
