@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Counts the records that a consumer has not read.
 
+use odradek_model::Offset;
 use odradek_records::{UnreadCounter, UnreadRecords};
 
 use crate::error::ReadError;
@@ -9,12 +10,31 @@ use crate::scan::{BatchScanner, ScanError};
 
 impl LogReader {
     /// Gives the counter the batches that it needs. Reads only indexes, batch headers and markers, and may block on the
-    /// disk.
+    /// disk. If the count stops within an aborted transaction without a record, `first` is the record behind its marker.
     ///
     /// # Errors
     /// A file cannot be read, or the log is truncated or closed meanwhile.
     pub fn count_unread(&self, counter: &UnreadCounter) -> Result<UnreadRecords, ReadError> {
-        let Some(from) = counter.next_offset() else { return Ok(counter.result()) };
+        let (counted, marker) = self.count_without_aborted(counter)?;
+        let (None, Some(marker)) = (counted.first, marker) else { return Ok(counted) };
+        let (rest, _) = self.count_without_aborted(&counter.rest_from(marker + 1))?;
+        Ok(UnreadRecords { first: rest.first, ..counted })
+    }
+
+    /// Also returns the offset of the last marker of the aborted transactions within which the count has stopped.
+    fn count_without_aborted(&self, counter: &UnreadCounter) -> Result<(UnreadRecords, Option<Offset>), ReadError> {
+        let (mut counter, mut marker) = (self.add_batches(counter)?, None);
+        if let Some(offset) = counter.stopped_in_transaction() {
+            for aborted in self.aborted_transactions(offset, offset + 1)? {
+                counter.add_aborted(aborted.producer_id, aborted.first_offset);
+                marker = marker.max(Some(aborted.last_offset));
+            }
+        }
+        Ok((counter.result(), marker))
+    }
+
+    fn add_batches(&self, counter: &UnreadCounter) -> Result<UnreadCounter, ReadError> {
+        let Some(from) = counter.next_offset() else { return Ok(counter.clone()) };
         let counted = self.search(self.log_end_offset(), |segments, _| {
             let mut counter = counter.clone();
             let first = segments.partition_point(|segment| segment.base_offset <= from).saturating_sub(1);
@@ -37,8 +57,8 @@ impl LogReader {
                 };
                 scan().map_err(|error| segment.damaged(scanner.position(), error))?;
             }
-            Ok(Some(counter.result()))
+            Ok(Some(counter))
         })?;
-        Ok(counted.unwrap_or_else(|| counter.result()))
+        Ok(counted.unwrap_or_else(|| counter.clone()))
     }
 }

@@ -285,6 +285,26 @@ fn a_count_covers_a_large_transaction_and_ends_with_its_topic() {
 }
 
 #[test]
+fn an_aborted_transaction_that_is_larger_than_a_count_has_no_age() {
+    let dev = start();
+    dev.ok(&["topic", "create", "t"]);
+    let producer = TransactionalProducer::start(dev.bootstrap(), "a").unwrap();
+    producer.begin().unwrap();
+    for _ in 0..1010 {
+        producer.write("t", 0, "x").unwrap();
+    }
+    producer.abort().unwrap();
+    commit(&dev, "g", "t", 0, 0);
+    // An upper bound: the last ten records and the marker are not read.
+    wait_until("the transaction has ended", || agreed_lag(&dev, "g", "t") == (Some(11), None));
+    write(&dev, "t", "0", 0..1, now_ms() - 3_600_000);
+    wait_until("alerts get the age of the record behind it", || {
+        let metrics = http::get(dev.ready["http"].as_str().unwrap().parse().unwrap(), "/metrics").unwrap().body;
+        metrics.contains("lag_seconds{consumergroup=\"g\",topic=\"t\"} 360")
+    });
+}
+
+#[test]
 fn the_metrics_follow_a_compaction() {
     let dev = start();
     dev.ok(&["topic", "create", "t", "--set=segment.ms=1", "--set=min.cleanable.dirty.ratio=0"]);

@@ -103,6 +103,24 @@ impl UnreadCounter {
         }
     }
 
+    /// The offset at which the count has stopped, if that is within a transaction whose marker may follow.
+    pub fn stopped_in_transaction(&self) -> Option<Offset> {
+        (self.next < self.range.end && !self.open.is_empty()).then_some(self.next)
+    }
+
+    /// Leaves out an aborted transaction whose marker is at or after [`Self::stopped_in_transaction`].
+    pub fn add_aborted(&mut self, producer_id: ProducerId, first_offset: Offset) {
+        if first_offset < self.next {
+            self.open.remove(&producer_id);
+        }
+    }
+
+    /// The part of the range from this offset on, to look for its first record.
+    #[must_use]
+    pub fn rest_from(&self, offset: Offset) -> Self {
+        Self::new(offset..self.range.end, 0)
+    }
+
     /// What the batches so far tell. A transaction whose marker was not among them counts as open.
     pub fn result(&self) -> UnreadRecords {
         let Count { records, first } = self.open.values().copied().fold(self.committed, Count::plus);

@@ -4,10 +4,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use odradek_client::Isolation;
 use odradek_model::{Offset, Timestamp, TopicId};
 use odradek_records::{Batch, BatchHeader, COUNTED_OFFSETS, Compression, ControlRecord, UnreadCounter, UnreadRecords};
 use odradek_wire::Records;
-use odradek_wire::messages::{FetchPartition, FetchRequest, FetchTopic};
+use odradek_wire::messages::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 
 use super::groups::Group;
 use super::lag::PartitionLag;
@@ -115,40 +116,78 @@ impl Survey<'_> {
             let unfinished = lookups.iter().filter(|lookup| lookup.counter.next_offset().is_some()).count();
             let share = (ATTEMPT_BYTES / unfinished.max(1) as i32).min(MAX_PARTITION_BYTES);
             let bytes = if attempt == 0 { PARTITION_BYTES } else { share };
-            let (requests, asked) = requests(&lookups, bytes);
-            let requests = self.without_silent(requests);
-            let outcomes = self.client.fetch_starts_within(RESPONSE_TIMEOUT, bytes as usize, requests).await;
-            for topic in self.note_failures(outcomes).into_values().flat_map(|response| response.responses) {
-                for data in topic.partitions {
-                    let place = (topic.topic.to_string(), data.partition_index);
-                    let Some(&offset) = asked.get(&place).filter(|_| data.error_code == 0) else { continue };
-                    let batches = data.records.and_then(Records::into_bytes).unwrap_or_default();
-                    for Lookup { unread, counter, .. } in &mut lookups {
-                        if (&unread.topic, unread.partition) == (&place.0, place.1)
-                            && counter.next_offset() >= Some(offset)
-                        {
-                            add_batches(counter, &batches);
-                        }
+            let fetched = self.fetch(&lookups, UnreadCounter::next_offset, Isolation::ReadUncommitted, bytes).await;
+            for (topic, offset, data) in fetched {
+                let batches = data.records.and_then(Records::into_bytes).unwrap_or_default();
+                for counter in counters_of(&mut lookups, &topic, data.partition_index) {
+                    if counter.next_offset() >= Some(offset) {
+                        add_batches(counter, &batches);
                     }
                 }
             }
         }
         lookups.retain(|lookup| lookup.counter.next_offset() != Some(lookup.unread.offset));
+        // Only the leader's index tells the outcome of a transaction that is larger than the count.
+        let stop = UnreadCounter::stopped_in_transaction;
+        for (topic, offset, data) in self.fetch(&lookups, stop, Isolation::ReadCommitted, PARTITION_BYTES).await {
+            for counter in counters_of(&mut lookups, &topic, data.partition_index) {
+                if stop(counter) == Some(offset) {
+                    for aborted in data.aborted_transactions.iter().flatten() {
+                        counter.add_aborted(aborted.producer_id, aborted.first_offset);
+                    }
+                }
+            }
+        }
         lookups.into_iter().map(|lookup| (lookup.unread, lookup.counter.result())).collect()
     }
+
+    /// Fetches at one offset in each partition. Returns the topic, that offset and the data of those without an error.
+    async fn fetch(
+        &mut self,
+        lookups: &[Lookup],
+        offset_of: fn(&UnreadCounter) -> Option<Offset>,
+        isolation: Isolation,
+        partition_max_bytes: i32,
+    ) -> Vec<(String, Offset, PartitionData)> {
+        let (requests, asked) = requests(lookups, offset_of, isolation, partition_max_bytes);
+        let requests = self.without_silent(requests);
+        let outcomes = self.client.fetch_starts_within(RESPONSE_TIMEOUT, partition_max_bytes as usize, requests).await;
+        let mut fetched = Vec::new();
+        for topic in self.note_failures(outcomes).into_values().flat_map(|response| response.responses) {
+            for data in topic.partitions.into_iter().filter(|data| data.error_code == 0) {
+                let place = (topic.topic.to_string(), data.partition_index);
+                if let Some(&offset) = asked.get(&place) {
+                    fetched.push((place.0, offset, data));
+                }
+            }
+        }
+        fetched
+    }
+}
+
+fn counters_of<'a>(
+    lookups: &'a mut [Lookup],
+    topic: &str,
+    partition: i32,
+) -> impl Iterator<Item = &'a mut UnreadCounter> {
+    let is_there = move |unread: &Unread| unread.topic == topic && unread.partition == partition;
+    lookups.iter_mut().filter(move |lookup| is_there(&lookup.unread)).map(|lookup| &mut lookup.counter)
 }
 
 /// A request for each leader, and the offset that is asked in each partition: a request can have a partition only once.
 fn requests(
     lookups: &[Lookup],
+    offset_of: fn(&UnreadCounter) -> Option<Offset>,
+    isolation: Isolation,
     partition_max_bytes: i32,
 ) -> (BTreeMap<i32, FetchRequest>, BTreeMap<(String, i32), Offset>) {
     let (mut requests, mut asked) = (BTreeMap::<i32, FetchRequest>::new(), BTreeMap::new());
     for Lookup { unread, leader, counter } in lookups {
         let place = (unread.topic.clone(), unread.partition);
-        let Some(offset) = counter.next_offset().filter(|_| !asked.contains_key(&place)) else { continue };
+        let Some(offset) = offset_of(counter).filter(|_| !asked.contains_key(&place)) else { continue };
         asked.insert(place, offset);
-        let new = || FetchRequest { max_bytes: ATTEMPT_BYTES, ..FetchRequest::default() };
+        let new =
+            || FetchRequest { max_bytes: ATTEMPT_BYTES, isolation_level: isolation.level(), ..FetchRequest::default() };
         let topics = &mut requests.entry(*leader).or_insert_with(new).topics;
         let index = topics.iter().position(|topic| topic.topic == unread.topic).unwrap_or_else(|| {
             topics.push(FetchTopic { topic: unread.topic.as_str().into(), ..FetchTopic::default() });
