@@ -176,7 +176,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               authorization:
-                description: What clients may do. Without it, every client may do everything.
+                description: What clients may do. Without it, all clients have full access.
                 properties:
                   superUsers:
                     description: >-

@@ -119,7 +119,7 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rebalance: Option<Rebalance>,
 
-    /// What clients may do. Without it, every client may do everything.
+    /// What clients may do. Without it, all clients have full access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorization: Option<Authorization>,
 

@@ -97,7 +97,7 @@ impl BrokerSettings {
         Duration::from_millis(self.number(name).max(0) as u64)
     }
 
-    /// How requests are authorized; `None` if every client may do everything (`authorizer.class.name` is empty).
+    /// How requests are authorized; `None` if all clients have full access (`authorizer.class.name` is empty).
     pub fn authorizer(&self) -> Option<&AuthorizerSettings> {
         self.authorizer.as_ref()
     }

@@ -143,7 +143,7 @@ pub const BROKER_SETTINGS: &[BrokerSetting] = &[
         SettingKind::OneOf(&["", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"]),
         "",
         "org.apache.kafka.metadata.authorizer.StandardAuthorizer checks each request against the ACLs of the cluster; \
-         if empty, every client may do everything.",
+         if empty, all clients have full access.",
     ),
     obeyed(
         "auto.create.topics.enable",
@@ -606,7 +606,7 @@ pub const BROKER_SETTINGS: &[BrokerSetting] = &[
         "super.users",
         SettingKind::Principals,
         "",
-        "Principals that may do everything, whatever the ACLs say, separated by semicolons: User:admin;User:operator.",
+        "Principals with full access, whatever the ACLs say, separated by semicolons: User:admin;User:operator.",
     ),
     obeyed(
         "transaction.abort.timed.out.transaction.cleanup.interval.ms",

@@ -76,7 +76,7 @@ pub fn no_authorization(desired: &DesiredUser, has_authorization: bool) -> Optio
     (!desired.acls.is_empty() && !has_authorization).then(|| ValidationError {
         reason: "NoAuthorization",
         message:
-            "the brokers check no access control lists, so every client may do everything; set spec.authorization \
+            "the brokers check no access control lists, so all clients have full access; set spec.authorization \
                   of the Cluster"
                 .into(),
     })
