@@ -114,7 +114,7 @@ fn the_brokers_allow_what_the_acls_are_shown_to_allow() {
     assert!(alice.ok("topic describe shop.orders", "").contains("needs the DescribeConfigs permission"));
     let health = alice.ok("health", "");
     assert!(
-        health.starts_with("All 2 partitions are available") && health.contains("Describe on the cluster"),
+        health.starts_with("All 2 partitions are available") && health.contains("Describe permission on the cluster"),
         "{health}"
     );
     assert_eq!(alice.json("broker list")["brokers"][0]["volumes"], json!([]));

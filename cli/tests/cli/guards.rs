@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Changes that lose records ask first, searches are bounded, and text from the cluster is harmless.
+use std::io::{BufRead as _, BufReader};
+
 use odradek_client_tests::transactional::TransactionalProducer;
-use odradek_harness::wait_until;
+use odradek_harness::{Random, wait_until};
 use serde_json::json;
 
 use crate::http::{Console, NOTHING};
@@ -112,6 +114,27 @@ fn a_search_ends_before_a_record_that_exceeds_its_budget() {
         assert_has(&search("%5Bab%5D*a%5Bab%5D%7B3000%7D%5Bcd%5D"), "too long for the large record at offset 0");
     }
     assert_has(&search("a.a"), r#""matched":1"#);
+}
+
+#[test]
+fn a_search_ends_with_its_request() {
+    let dev = Dev::start(&[]);
+    // Each record is within the budget, and all of them take many minutes.
+    let mut random = Random::new(7);
+    let line: String = (0..5000).map(|_| if random.between(0, 99) < 50 { 'a' } else { 'b' }).collect();
+    dev.ok_with(&["produce", "t", "--create"], (line + "\n").repeat(4000).as_bytes());
+    let (console, path) = (Console::of(&dev), "/api/v1/topics/t/records?limit=1&filter=value~");
+    let start = |_| {
+        let stream = console.open(&format!("GET {path}%5Bab%5D*a%5Bab%5D%7B3000%7D%5Bcd%5D"), &[], "");
+        let mut lines = BufReader::new(stream).lines();
+        assert!(lines.any(|line| line.unwrap().starts_with(r#"{"type":"start""#)));
+        lines
+    };
+    let searches = [0, 1].map(start);
+    let status = || console.get(&format!("{path}a"), NOTHING).status;
+    assert_eq!(status(), 429);
+    drop(searches);
+    wait_until("the address may search again", || status() == 200);
 }
 
 #[test]

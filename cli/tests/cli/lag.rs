@@ -34,7 +34,10 @@ fn start() -> Dev {
 fn commit(dev: &Dev, group: &str, topic: &str, partition: i32, offset: i64) {
     let offsets = BTreeMap::from([(TopicPartition { topic: TopicName::new(topic).unwrap(), partition }, offset)]);
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-        let mut client = Client::connect(ClientConfig::plaintext(vec![dev.bootstrap().to_owned()])).await.unwrap();
+        let mut client =
+            Client::connect(ClientConfig::plaintext(dev.bootstrap().split(',').map(str::to_owned).collect()))
+                .await
+                .unwrap();
         client.reset_offsets(group, &offsets).await.unwrap();
     });
 }

@@ -75,10 +75,9 @@ pub fn no_listener(proof: &Proof<'_>) -> ValidationError {
 pub fn no_authorization(desired: &DesiredUser, has_authorization: bool) -> Option<ValidationError> {
     (!desired.acls.is_empty() && !has_authorization).then(|| ValidationError {
         reason: "NoAuthorization",
-        message:
-            "the brokers check no access control lists, so all clients have full access; set spec.authorization \
+        message: "the brokers check no access control lists, so all clients have full access; set spec.authorization \
                   of the Cluster"
-                .into(),
+            .into(),
     })
 }
 
