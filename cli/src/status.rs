@@ -134,7 +134,7 @@ impl Display {
             }
             Self::Changes { output, printed } => {
                 match (error, *output) {
-                    (Some(error), _) => writeln!(io::stderr(), "odradek: {}", output::escaped(&error.to_string()))?,
+                    (Some(error), _) => writeln!(io::stderr(), "odradek: {}", output::escaped(error))?,
                     (None, Output::Json) => output::print_json(summary)?,
                     (None, Output::Text) => {
                         let time = Timestamp::from_second(read_at.as_second())?;
