@@ -74,6 +74,8 @@ impl DocumentedCommands {
         command.args(["-euo", "pipefail", "-c", commands]).current_dir(self.folder.path());
         command.env("PATH", env::join_paths(folders.flat_map(|path| env::split_paths(&path).collect::<Vec<_>>()))?);
         command.env("KUBECONFIG", self.folder.path().join("kubeconfig"));
+        // Cargo's library path has another librdkafka, without TLS, which kcat would load.
+        command.env_remove("LD_LIBRARY_PATH");
         output(command, TIMEOUT).await
     }
 }
