@@ -132,7 +132,15 @@ impl<'a> Load<'a> {
         .await?;
         self.consumer.stop().await?;
         let events = std::mem::take(&mut *lock(&self.events));
-        ensure!(events.errors.is_empty(), "{} client errors: {:?}", events.errors.len(), events.errors.first());
+        ensure!(
+            events.errors.is_empty(),
+            "{} client errors: {:?}\nthe topic has {} records, and {} were acknowledged; the producer's log:\n{}",
+            events.errors.len(),
+            events.errors.first(),
+            log.len(),
+            events.acknowledged.len(),
+            self.producer.log_tail()
+        );
         history::check_log(&log, &events.acknowledged)?;
         Ok(CheckedLoad { acknowledged: events.acknowledged, log })
     }
