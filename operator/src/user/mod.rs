@@ -60,7 +60,7 @@ const CACHE_RETRY: Duration = Duration::from_secs(1);
 /// Reconciles a User. `cluster` may be outdated.
 pub async fn reconcile(user: &User, cluster: &ClusterState, context: &Context) -> Result<Action, ReconcileError> {
     let (name, key) = (user.name_any(), validate::cluster_key(user));
-    // The lock of the name is held until the status is written, which tells the next holder who owns the name.
+    // Locks the username until the status is written: the next reconciliation reads its owner from that status.
     let _name_lock = match cluster {
         ClusterState::Exists(_) => Some(context.known_users.of(&key).lock_name(&name).await),
         ClusterState::NotFound | ClusterState::Deleting => None,
