@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use futures::StreamExt;
+use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use odradek_crds::{Cluster, Topic, names};
@@ -315,15 +316,15 @@ async fn a_deletion_waits_for_unavailable_brokers(test: &TestEnvironment) {
     assert!(message.contains("set spec.deletionPolicy to Retain"), "{message}");
 
     // If no broker is ready, the brokers are not queried.
-    let away = json!({"apiVersion": "odradek.dev/v1alpha1", "kind": "Cluster", "metadata": {"name": "c"}, "status": {"readyReplicas": 0}});
-    let params = PatchParams::apply("test").force();
-    test.api::<Cluster>().patch_status("c", &params, &Patch::Apply(&away)).await.unwrap();
+    let pod = names::pod("c", 0);
+    let not_ready = json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}});
+    test.api::<Pod>().patch_status(&pod, &PatchParams::default(), &Patch::Merge(&not_ready)).await.unwrap();
     wait(test, "waits", "Reconciling", "True/ClusterNotAvailable").await;
     // One may follow when the status of the Cluster changes, which names its brokers' outage within seconds.
     assert_idle(test, "Topic", Duration::from_secs(3), 2).await;
 
     test.kafka.serve(&test.namespace, "c");
-    test.reconcile("c").await;
+    test.report_fake_pod_ready(&pod).await.unwrap();
     until_deleted(test, "waits").await;
     assert!(test.kafka.topic_of(&test.namespace, "c", "waits").is_none());
 }
