@@ -300,11 +300,39 @@ fn an_aborted_transaction_that_is_larger_than_a_count_has_no_age() {
     commit(&dev, "g", "t", 0, 0);
     // An upper bound: the last ten records and the marker are not read.
     wait_until("the transaction has ended", || agreed_lag(&dev, "g", "t") == (Some(11), None));
+    // More groups than requests, and each count stops at another offset.
+    for offset in 1..7 {
+        commit(&dev, &format!("g{offset}"), "t", 0, offset);
+    }
+    let list = dev.json(&["group", "lag", "--topic", "t"]);
+    for offset in 1..7 {
+        let partition = &named(&list, &format!("g{offset}"))["partitions"][0];
+        assert!(partition["committed"] == offset && partition["lagTime"].is_null(), "{partition}");
+    }
     write(&dev, "t", "0", 0..1, now_ms() - 3_600_000);
     wait_until("alerts get the age of the record behind it", || {
         let metrics = http::get(dev.ready["http"].as_str().unwrap().parse().unwrap(), "/metrics").unwrap().body;
         metrics.contains("lag_seconds{consumergroup=\"g\",topic=\"t\"} 360")
     });
+}
+
+#[test]
+fn a_large_aborted_transaction_behind_an_open_one_has_no_age() {
+    let dev = start();
+    dev.ok(&["topic", "create", "t"]);
+    let [open, aborted] = ["open", "aborted"].map(|id| TransactionalProducer::start(dev.bootstrap(), id).unwrap());
+    for (producer, records) in [(&open, 1), (&aborted, 1010)] {
+        producer.begin().unwrap();
+        for _ in 0..records {
+            producer.write("t", 0, "x").unwrap();
+        }
+    }
+    aborted.abort().unwrap();
+    for (group, offset, has_age) in [("at-open", 0, true), ("at-aborted", 1, false)] {
+        commit(&dev, group, "t", 0, offset);
+        let partition = &dev.json(&["group", "describe", group])["partitions"][0];
+        assert!(partition["committed"] == offset && partition["lagTime"].is_object() == has_age, "{partition}");
+    }
 }
 
 #[test]

@@ -115,6 +115,11 @@ impl UnreadCounter {
         }
     }
 
+    /// Whether the first record belongs to a transaction whose marker may follow the counted batches.
+    pub fn is_first_undecided(&self) -> bool {
+        self.stopped_in_transaction().is_some() && self.result().first != self.committed.first
+    }
+
     /// The part of the range from this offset on, to look for its first record.
     #[must_use]
     pub fn rest_from(&self, offset: Offset) -> Self {

@@ -63,6 +63,12 @@ struct Lookup {
     counter: UnreadCounter,
 }
 
+impl Lookup {
+    fn is_in(&self, topic: &str, partition: i32) -> bool {
+        self.unread.topic == topic && self.unread.partition == partition
+    }
+}
+
 impl Survey<'_> {
     /// Corrects the lag of the partitions for which `is_wanted` is true, sets their lag in time, and adds up each group.
     /// Needs the Read permission on the topics. Looks up at most 128 offsets, the largest lag of each group first.
@@ -119,7 +125,7 @@ impl Survey<'_> {
             let fetched = self.fetch(&lookups, UnreadCounter::next_offset, Isolation::ReadUncommitted, bytes).await;
             for (topic, offset, data) in fetched {
                 let batches = data.records.and_then(Records::into_bytes).unwrap_or_default();
-                for counter in counters_of(&mut lookups, &topic, data.partition_index) {
+                for Lookup { counter, .. } in lookups.iter_mut().filter(|one| one.is_in(&topic, data.partition_index)) {
                     if counter.next_offset() >= Some(offset) {
                         add_batches(counter, &batches);
                     }
@@ -127,18 +133,37 @@ impl Survey<'_> {
             }
         }
         lookups.retain(|lookup| lookup.counter.next_offset() != Some(lookup.unread.offset));
-        // Only the leader's index tells the outcome of a transaction that is larger than the count.
+        self.leave_out_aborted(lookups).await
+    }
+
+    /// Only the leader's index tells the outcome of a transaction that is larger than the count. A record whose outcome
+    /// remains unknown gives no age.
+    async fn leave_out_aborted(&mut self, mut lookups: Vec<Lookup>) -> UnreadCounts {
         let stop = UnreadCounter::stopped_in_transaction;
-        for (topic, offset, data) in self.fetch(&lookups, stop, Isolation::ReadCommitted, PARTITION_BYTES).await {
-            for counter in counters_of(&mut lookups, &topic, data.partition_index) {
-                if stop(counter) == Some(offset) {
+        let mut counts = UnreadCounts::new();
+        lookups.sort_by_key(|lookup| !lookup.counter.is_first_undecided());
+        for _ in 0..ATTEMPTS {
+            let fetched = self.fetch(&lookups, stop, Isolation::ReadCommitted, PARTITION_BYTES).await;
+            if fetched.is_empty() {
+                break;
+            }
+            for (topic, offset, data) in fetched {
+                let is_answered = |lookup: &mut Lookup| {
+                    lookup.is_in(&topic, data.partition_index) && stop(&lookup.counter) == Some(offset)
+                };
+                for Lookup { unread, mut counter, .. } in lookups.extract_if(.., is_answered) {
                     for aborted in data.aborted_transactions.iter().flatten() {
                         counter.add_aborted(aborted.producer_id, aborted.first_offset);
                     }
+                    // The list is empty from the last stable offset on, where an open transaction begins.
+                    let is_open = counter.result().first.is_some_and(|(first, _)| first == data.last_stable_offset);
+                    let is_known = offset < data.last_stable_offset || is_open;
+                    counts.insert(unread, if is_known { counter.result() } else { without_undecided(&counter) });
                 }
             }
         }
-        lookups.into_iter().map(|lookup| (lookup.unread, lookup.counter.result())).collect()
+        counts.extend(lookups.into_iter().map(|lookup| (lookup.unread, without_undecided(&lookup.counter))));
+        counts
     }
 
     /// Fetches at one offset in each partition. Returns the topic, that offset and the data of those without an error.
@@ -165,13 +190,9 @@ impl Survey<'_> {
     }
 }
 
-fn counters_of<'a>(
-    lookups: &'a mut [Lookup],
-    topic: &str,
-    partition: i32,
-) -> impl Iterator<Item = &'a mut UnreadCounter> {
-    let is_there = move |unread: &Unread| unread.topic == topic && unread.partition == partition;
-    lookups.iter_mut().filter(move |lookup| is_there(&lookup.unread)).map(|lookup| &mut lookup.counter)
+fn without_undecided(counter: &UnreadCounter) -> UnreadRecords {
+    let result = counter.result();
+    UnreadRecords { first: result.first.filter(|_| !counter.is_first_undecided()), ..result }
 }
 
 /// A request for each leader, and the offset that is asked in each partition: a request can have a partition only once.
