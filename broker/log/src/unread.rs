@@ -8,21 +8,32 @@ use crate::error::ReadError;
 use crate::reader::LogReader;
 use crate::scan::{BatchScanner, ScanError};
 
+/// Further counts that look for a record, of 1,000 batch headers each: about a millisecond in the page cache.
+const MAX_SEARCHES: usize = 7;
+/// Later searches skip to the marker of an aborted transaction, and so miss the records of other producers before it.
+const GAPLESS_SEARCHES: usize = 4;
+
 impl LogReader {
     /// Gives the counter the batches that it needs. Reads only indexes, batch headers and markers, and may block on the
-    /// disk. If the count stops within an aborted transaction without a record, `first` is the record behind its marker.
+    /// disk. If the count stops without a record, a bounded search for `first` follows.
     ///
     /// # Errors
     /// A file cannot be read, or the log is truncated or closed meanwhile.
     pub fn count_unread(&self, counter: &UnreadCounter) -> Result<UnreadRecords, ReadError> {
-        let (counted, marker) = self.count_without_aborted(counter)?;
-        let (None, Some(marker)) = (counted.first, marker) else { return Ok(counted) };
-        let (rest, _) = self.count_without_aborted(&counter.rest_from(marker + 1))?;
-        Ok(UnreadRecords { first: rest.first, ..counted })
+        let (mut counter, mut marker) = self.count_without_aborted(counter)?;
+        let mut counted = counter.result();
+        for search in 0..MAX_SEARCHES {
+            let Some(stop) = counter.stopped_at().filter(|_| counted.first.is_none()) else { break };
+            let from = marker.filter(|_| search >= GAPLESS_SEARCHES).unwrap_or(stop);
+            (counter, marker) = self.count_without_aborted(&counter.rest_from(from))?;
+            counted.first = counter.result().first;
+            counted.may_have_earlier |= from > stop;
+        }
+        Ok(counted)
     }
 
     /// Also returns the offset of the last marker of the aborted transactions within which the count has stopped.
-    fn count_without_aborted(&self, counter: &UnreadCounter) -> Result<(UnreadRecords, Option<Offset>), ReadError> {
+    fn count_without_aborted(&self, counter: &UnreadCounter) -> Result<(UnreadCounter, Option<Offset>), ReadError> {
         let (mut counter, mut marker) = (self.add_batches(counter)?, None);
         if let Some(offset) = counter.stopped_in_transaction() {
             for aborted in self.aborted_transactions(offset, offset + 1)? {
@@ -30,7 +41,7 @@ impl LogReader {
                 marker = marker.max(Some(aborted.last_offset));
             }
         }
-        Ok((counter.result(), marker))
+        Ok((counter, marker))
     }
 
     fn add_batches(&self, counter: &UnreadCounter) -> Result<UnreadCounter, ReadError> {

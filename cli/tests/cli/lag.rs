@@ -330,9 +330,25 @@ fn a_large_aborted_transaction_behind_an_open_one_has_no_age() {
     aborted.abort().unwrap();
     for (group, offset, has_age) in [("at-open", 0, true), ("at-aborted", 1, false)] {
         commit(&dev, group, "t", 0, offset);
-        let partition = &dev.json(&["group", "describe", group])["partitions"][0];
+        let partition = &named(&dev.json(&["group", "lag"]), group)["partitions"][0];
         assert!(partition["committed"] == offset && partition["lagTime"].is_object() == has_age, "{partition}");
     }
+}
+
+#[test]
+fn an_aborted_transaction_with_large_batches_has_no_age() {
+    let dev = start();
+    dev.ok(&["topic", "create", "t", "--partitions", "2"]);
+    let producer = TransactionalProducer::start(dev.bootstrap(), "a").unwrap();
+    producer.begin().unwrap();
+    for index in 0..100 {
+        producer.write("t", index % 2, &"x".repeat(40_000)).unwrap();
+    }
+    producer.abort().unwrap();
+    (0..2).for_each(|partition| commit(&dev, "g", "t", partition, 0));
+    wait_until("the transaction has ended", || has_lag_sum(&dev, 0));
+    let group = named(&dev.json(&["group", "lag"]), "g");
+    assert!(group["lag"].as_i64() > Some(0) && group["lagTime"].is_null(), "{group}");
 }
 
 #[test]

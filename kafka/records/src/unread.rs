@@ -32,6 +32,8 @@ pub struct UnreadRecords {
     pub is_exact: bool,
     /// The offset of the first record, and the largest timestamp of its batch, which is negative if it has none.
     pub first: Option<(Offset, Timestamp)>,
+    /// Whether there may be records before `first`, so that its age is a lower bound.
+    pub may_have_earlier: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -103,9 +105,14 @@ impl UnreadCounter {
         }
     }
 
+    /// The offset at which the count has stopped, if that is before the end of the range.
+    pub fn stopped_at(&self) -> Option<Offset> {
+        (self.next < self.range.end).then_some(self.next)
+    }
+
     /// The offset at which the count has stopped, if that is within a transaction whose marker may follow.
     pub fn stopped_in_transaction(&self) -> Option<Offset> {
-        (self.next < self.range.end && !self.open.is_empty()).then_some(self.next)
+        self.stopped_at().filter(|_| !self.open.is_empty())
     }
 
     /// Leaves out an aborted transaction whose marker is at or after [`Self::stopped_in_transaction`].
@@ -130,7 +137,16 @@ impl UnreadCounter {
     pub fn result(&self) -> UnreadRecords {
         let Count { records, first } = self.open.values().copied().fold(self.committed, Count::plus);
         let is_exact = self.next >= self.range.end && !self.has_unknown_gaps;
-        UnreadRecords { skipped: self.next - self.range.start - records, is_exact, first }
+        UnreadRecords { skipped: self.next - self.range.start - records, is_exact, first, may_have_earlier: false }
+    }
+
+    /// The result if it is unknown whether the transactions within which the count has stopped are aborted.
+    pub fn undecided_result(&self) -> UnreadRecords {
+        if self.is_first_undecided() {
+            UnreadRecords { first: self.committed.first, may_have_earlier: true, ..self.result() }
+        } else {
+            self.result()
+        }
     }
 }
 
@@ -148,7 +164,7 @@ mod tests {
         for (base_offset, record_count) in batches {
             counter.add(&BatchHeader { base_offset, record_count, last_offset_delta: 9, ..header }, None);
         }
-        let UnreadRecords { skipped, is_exact, first } = counter.result();
+        let UnreadRecords { skipped, is_exact, first, .. } = counter.result();
         (skipped, is_exact, first.map(|(offset, _)| offset))
     }
 

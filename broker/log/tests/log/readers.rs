@@ -116,6 +116,35 @@ fn the_first_timestamp_is_found_in_any_segment_and_is_never_that_of_a_marker() {
     assert_eq!(first(5, 11), Some(50));
 }
 
+#[test]
+fn the_first_record_is_found_within_and_behind_a_large_aborted_transaction() {
+    // The record of another producer before the marker, or the one behind it.
+    for (batches, first, may_have_earlier) in [(1_005, 1_005, false), (4_900, 4_900, false), (9_000, 9_002, true)] {
+        let mut log = three_batches(&new_disk(1));
+        let (start, producer) = (log.reader().log_end_offset(), ProducerIdAndEpoch { id: 1, epoch: 0 });
+        for base_sequence in 0..batches {
+            let options = BatchOptions {
+                producer_id: 1,
+                producer_epoch: 0,
+                base_sequence,
+                transactional: true,
+                ..BatchOptions::default()
+            };
+            let mut aborted = BatchBuilder::new(options);
+            aborted.append(NOW_MS, None, None, &[]);
+            log.append(aborted.build_validated(), 0, NOW_MS).expect("appended");
+        }
+        let marker =
+            TransactionMarker { producer, coordinator_epoch: 0, is_commit: false, version: TransactionVersion::V1 };
+        for batch in [batch(NOW_MS, b"x"), BatchBuilder::marker(marker, NOW_MS), batch(NOW_MS, b"x")] {
+            log.append(batch, 0, NOW_MS).expect("appended");
+        }
+        let counter = odradek_records::UnreadCounter::new(start..log.reader().log_end_offset(), 100);
+        let found = log.reader().count_unread(&counter).expect("read");
+        assert_eq!((found.first, found.may_have_earlier), (Some((start + first, NOW_MS)), may_have_earlier));
+    }
+}
+
 /// The rest of a region; shorter if it is revoked.
 fn rest(mut region: FileRegion) -> Vec<u8> {
     region.read(usize::MAX).expect("read")

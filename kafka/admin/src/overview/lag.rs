@@ -60,7 +60,7 @@ pub enum LagSource {
     Record,
     /// From the times at which the console saw the end of the partition before and behind the record.
     Estimate,
-    /// The record existed already when the console first saw the partition, so it is at least this old.
+    /// The record is at least this old: it existed when the console first saw the partition, or a later one has this age.
     LowerBound,
 }
 
@@ -100,8 +100,12 @@ impl PartitionLag {
 
     /// Corrects the lag by a count of the unread records.
     pub fn set_count(&mut self, count: UnreadRecords, now: Timestamp) {
-        self.first_unread = count.first.map(|(offset, _)| offset);
-        if let Some(ms) = count.first.and_then(|(_, timestamp)| record_age(timestamp, now)) {
+        self.first_unread = count.first.filter(|_| !count.may_have_earlier).map(|(offset, _)| offset);
+        let age = count.first.and_then(|(_, timestamp)| record_age(timestamp, now));
+        if self.first_unread.is_none() {
+            // An estimate may be that of an aborted record, and a small lower bound would hide a lag.
+            self.lag_time = age.filter(|ms| *ms >= LAGGING_MS).map(|ms| LagTime { ms, source: LagSource::LowerBound });
+        } else if let Some(ms) = age {
             self.lag_time = Some(LagTime { ms, source: LagSource::Record });
         }
         self.set_lag(count.skipped, count.is_exact);

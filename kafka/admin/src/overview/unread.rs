@@ -120,8 +120,7 @@ impl Survey<'_> {
             // An age matters more than an exact count. The batches for a low offset can also serve higher ones.
             lookups.sort_by_key(|lookup| (lookup.counter.result().first.is_some(), lookup.counter.next_offset()));
             let unfinished = lookups.iter().filter(|lookup| lookup.counter.next_offset().is_some()).count();
-            let share = (ATTEMPT_BYTES / unfinished.max(1) as i32).min(MAX_PARTITION_BYTES);
-            let bytes = if attempt == 0 { PARTITION_BYTES } else { share };
+            let bytes = partition_bytes(attempt, unfinished);
             let fetched = self.fetch(&lookups, UnreadCounter::next_offset, Isolation::ReadUncommitted, bytes).await;
             for (topic, offset, data) in fetched {
                 let batches = data.records.and_then(Records::into_bytes).unwrap_or_default();
@@ -142,12 +141,18 @@ impl Survey<'_> {
         let stop = UnreadCounter::stopped_in_transaction;
         let mut counts = UnreadCounts::new();
         lookups.sort_by_key(|lookup| !lookup.counter.is_first_undecided());
-        for _ in 0..ATTEMPTS {
-            let fetched = self.fetch(&lookups, stop, Isolation::ReadCommitted, PARTITION_BYTES).await;
+        for attempt in 0..ATTEMPTS {
+            let bytes = partition_bytes(attempt, lookups.iter().filter_map(|lookup| stop(&lookup.counter)).count());
+            let fetched = self.fetch(&lookups, stop, Isolation::ReadCommitted, bytes).await;
             if fetched.is_empty() {
                 break;
             }
             for (topic, offset, data) in fetched {
+                // A batch that is too large for the response comes without its aborted transactions.
+                let batches = data.records.and_then(Records::into_bytes).unwrap_or_default();
+                if batches.is_empty() && offset < data.last_stable_offset {
+                    continue;
+                }
                 let is_answered = |lookup: &mut Lookup| {
                     lookup.is_in(&topic, data.partition_index) && stop(&lookup.counter) == Some(offset)
                 };
@@ -158,11 +163,11 @@ impl Survey<'_> {
                     // The list is empty from the last stable offset on, where an open transaction begins.
                     let is_open = counter.result().first.is_some_and(|(first, _)| first == data.last_stable_offset);
                     let is_known = offset < data.last_stable_offset || is_open;
-                    counts.insert(unread, if is_known { counter.result() } else { without_undecided(&counter) });
+                    counts.insert(unread, if is_known { counter.result() } else { counter.undecided_result() });
                 }
             }
         }
-        counts.extend(lookups.into_iter().map(|lookup| (lookup.unread, without_undecided(&lookup.counter))));
+        counts.extend(lookups.into_iter().map(|lookup| (lookup.unread, lookup.counter.undecided_result())));
         counts
     }
 
@@ -190,9 +195,9 @@ impl Survey<'_> {
     }
 }
 
-fn without_undecided(counter: &UnreadCounter) -> UnreadRecords {
-    let result = counter.result();
-    UnreadRecords { first: result.first.filter(|_| !counter.is_first_undecided()), ..result }
+/// The bytes to ask for in each partition.
+fn partition_bytes(attempt: usize, unfinished: usize) -> i32 {
+    if attempt == 0 { PARTITION_BYTES } else { (ATTEMPT_BYTES / unfinished.max(1) as i32).min(MAX_PARTITION_BYTES) }
 }
 
 /// A request for each leader, and the offset that is asked in each partition: a request can have a partition only once.

@@ -38,6 +38,8 @@ pub(super) struct Lags {
 #[derive(Debug)]
 struct Count {
     records: UnreadRecords,
+    /// Whether the first record was at or behind the last stable offset.
+    may_abort: bool,
     /// The end of the partition at `time`.
     end: Option<Offset>,
     time: i64,
@@ -76,14 +78,18 @@ impl Lags {
                 .counts
                 .get(&unread)
                 .filter(|count| count.end <= partition.end && now - count.time < COUNT_LIFETIME_MS);
-            let skipped = count.filter(|count| count.records.first.is_none()).map_or(0, |count| count.records.skipped);
-            partition.lag_time =
-                arrivals.and_then(|arrivals| arrivals.age(unread.offset + skipped, now, partition.end?));
+            // The marker of an open transaction moves the end.
+            let count = count.filter(|count| !count.may_abort || count.end == partition.end);
+            let end = partition.end;
+            let age = |offset| arrivals?.age(offset, now, end?);
+            partition.lag_time = age(unread.offset);
             let Some(count) = count else { continue };
             let is_current = count.end == partition.end;
             partition.set_count(UnreadRecords { is_exact: count.records.is_exact && is_current, ..count.records }, now);
             if is_current {
                 counted.insert(unread);
+            } else if count.records.is_exact && count.records.first.is_none() {
+                partition.lag_time = age(unread.offset + count.records.skipped);
             }
         }
         counted
@@ -98,7 +104,10 @@ impl Lags {
                 if let Some((unread, records)) = Unread::of(partition).and_then(|unread| counts.get_key_value(&unread))
                     && (self.counts.len() < MAX_COUNTS || self.counts.contains_key(unread))
                 {
-                    self.counts.insert(unread.clone(), Count { records: *records, end: partition.end, time: now });
+                    let may_abort =
+                        records.first.zip(partition.stable).is_some_and(|((first, _), stable)| first >= stable);
+                    self.counts
+                        .insert(unread.clone(), Count { records: *records, may_abort, end: partition.end, time: now });
                 }
                 if partition.is_lagging() {
                     let stalled = topics.and_then(|topics| topics.get(&partition.topic)?.stalled_since(partition));

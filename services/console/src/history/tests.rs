@@ -78,11 +78,30 @@ fn a_marker_is_no_lag_until_a_record_follows_it() {
     let history = History::default();
     let with_end = |end| vec![group("billing", &[("orders", 5, end)])];
     let unread = Unread { topic: "orders".to_owned(), topic_id: None, partition: 0, offset: 5 };
-    let marker = UnreadRecords { skipped: 1, is_exact: true, first: None };
+    let marker = UnreadRecords { skipped: 1, is_exact: true, first: None, may_have_earlier: false };
     history.samples().lags.complete(&mut with_end(6), &UnreadCounts::from([(unread, marker)]), START);
     assert_eq!([6, 7].map(|end| measure(&history, START, with_end(end))[0].lag), [Some(0), Some(1)]);
     assert_eq!(measure(&history, START, with_end(6))[0].lag_time.map(|time| time.ms), Some(0));
     assert_eq!(measure(&history, START, with_end(7))[0].lag_time, None);
+}
+
+#[test]
+fn a_record_that_may_be_aborted_gives_no_age() {
+    let unread = Unread { topic: "orders".to_owned(), topic_id: None, partition: 0, offset: 5 };
+    let age_after = |first, may_have_earlier, end| {
+        let history = History::default();
+        let mut counted = vec![group("billing", &[("orders", 5, 2000)])];
+        counted[0].partitions[0].stable = Some(5);
+        let count = UnreadRecords { skipped: 10, is_exact: false, first, may_have_earlier };
+        history.samples().lags.add(START - 1000, &counted);
+        history.samples().lags.complete(&mut counted, &UnreadCounts::from([(unread.clone(), count)]), START);
+        measure(&history, START, vec![group("billing", &[("orders", 5, end)])])[0].lag_time.map(|time| time.ms)
+    };
+    let (old, new) = (Some((5, START - 90_000)), Some((5, START)));
+    assert_eq!([None, new, old].map(|first| age_after(first, true, 2000)), [None, None, Some(90_000)]);
+    assert_eq!(age_after(None, false, 2000), None);
+    // After a marker only the sample remains, until the next count.
+    assert_eq!([2000, 2001].map(|end| age_after(old, false, end)), [Some(90_000), Some(1000)]);
 }
 
 #[test]
