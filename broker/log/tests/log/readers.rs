@@ -5,7 +5,7 @@ use crate::harness::{DIR, NOW_MS, batch, new_disk, options, read_all, small_sett
 use odradek_disk::{Disk, DiskCall, OpenMode, Outage, SimulatedDisk};
 use odradek_log::{FileRegion, Log, LogOptions, LogSettings, ReadError, SegmentCache};
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};
-use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker};
+use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker, ValidatedBatch};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
@@ -121,22 +121,9 @@ fn the_first_record_is_found_within_and_behind_a_large_aborted_transaction() {
     // The record of another producer before the marker, or the one behind it.
     for (batches, first, may_have_earlier) in [(1_005, 1_005, false), (4_900, 4_900, false), (9_000, 9_002, true)] {
         let mut log = three_batches(&new_disk(1));
-        let (start, producer) = (log.reader().log_end_offset(), ProducerIdAndEpoch { id: 1, epoch: 0 });
-        for base_sequence in 0..batches {
-            let options = BatchOptions {
-                producer_id: 1,
-                producer_epoch: 0,
-                base_sequence,
-                transactional: true,
-                ..BatchOptions::default()
-            };
-            let mut aborted = BatchBuilder::new(options);
-            aborted.append(NOW_MS, None, None, &[]);
-            log.append(aborted.build_validated(), 0, NOW_MS).expect("appended");
-        }
-        let marker =
-            TransactionMarker { producer, coordinator_epoch: 0, is_commit: false, version: TransactionVersion::V1 };
-        for batch in [batch(NOW_MS, b"x"), BatchBuilder::marker(marker, NOW_MS), batch(NOW_MS, b"x")] {
+        let start = log.reader().log_end_offset();
+        let aborted = (0..batches).map(|sequence| transactional_batch(sequence, None));
+        for batch in aborted.chain([batch(NOW_MS, b"x"), abort_marker(), batch(NOW_MS, b"x")]) {
             log.append(batch, 0, NOW_MS).expect("appended");
         }
         let counter = odradek_records::UnreadCounter::new(start..log.reader().log_end_offset(), 100);
@@ -213,18 +200,27 @@ fn a_truncation_without_space_for_a_copy_revokes_the_regions_of_consumers() {
     assert_eq!((rest(region), read_all(&log.reader()).len()), (Vec::new(), 3));
 }
 
-/// A log with an aborted transaction in its active segment.
-fn with_aborted_transaction(disk: &SimulatedDisk) -> Log {
-    let mut log = open(disk, &Arc::default(), options(small_settings(), false, 0, 0));
+fn transactional_batch(base_sequence: i32, value: Option<&[u8]>) -> ValidatedBatch {
     let options =
-        BatchOptions { producer_id: 1, producer_epoch: 0, base_sequence: 0, transactional: true, ..Default::default() };
+        BatchOptions { producer_id: 1, producer_epoch: 0, base_sequence, transactional: true, ..Default::default() };
     let mut records = BatchBuilder::new(options);
-    records.append(NOW_MS, None, Some(&[b'x'; 600]), &[]);
-    log.append(records.build_validated(), 0, NOW_MS).expect("appended");
+    records.append(NOW_MS, None, value, &[]);
+    records.build_validated()
+}
+
+/// For the producer of [`transactional_batch`].
+fn abort_marker() -> ValidatedBatch {
     let producer = ProducerIdAndEpoch { id: 1, epoch: 0 };
     let marker =
         TransactionMarker { producer, coordinator_epoch: 0, is_commit: false, version: TransactionVersion::V1 };
-    log.append(BatchBuilder::marker(marker, NOW_MS), 0, NOW_MS).expect("appended");
+    BatchBuilder::marker(marker, NOW_MS)
+}
+
+/// A log with an aborted transaction in its active segment.
+fn with_aborted_transaction(disk: &SimulatedDisk) -> Log {
+    let mut log = open(disk, &Arc::default(), options(small_settings(), false, 0, 0));
+    log.append(transactional_batch(0, Some(&[b'x'; 600])), 0, NOW_MS).expect("appended");
+    log.append(abort_marker(), 0, NOW_MS).expect("appended");
     log
 }
 
