@@ -33,8 +33,9 @@ log-model: setup-base ## Compares 100,000 random histories of a log with its mod
 	$(BUILD) ODRADEK_LOG_SEEDS=$(or $(SEEDS),0..100000) cargo_test_optimised --test log -- --nocapture model:: --skip cleaner::
 
 .PHONY: sim
-sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every planted mistake; 10,000 of whole clusters.
+sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every planted mistake; the same for consumer groups; 10,000 of whole clusters.
 	$(BUILD) ODRADEK_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --include-ignored --nocapture quorum::
+	$(BUILD) ODRADEK_GROUP_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture groups::
 	$(BUILD) ODRADEK_CLUSTER_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture cluster::
 
 .PHONY: sim-mistakes
@@ -129,6 +130,10 @@ check-clients-failover: setup-clients ## Five clients with default settings, 20 
 	$(BUILD) use_programs dist && \
 	ODRADEK_FAILOVER_WRITERS="$$(tools/setup/failover-writers)" $(CARGO_TARGET_DIR)/dist/odradek-failover $(ARGS)
 
+.PHONY: check-groups
+check-groups: setup-frameworks ## Consumer groups (KIP-848): each client, migration, then twice ten minutes of faults (ODRADEK_CHECK_KILLS=30); ARGS=name.
+	tools/checks/run groups $(ARGS)
+
 .PHONY: check-tools
 check-tools: setup-clients ## Kafka's administration tools against three brokers and three of Kafka's, outputs compared.
 	tools/checks/run tools $(ARGS)
@@ -189,6 +194,11 @@ bench: setup-bench ## Measures Odradek beside Apache Kafka in one run and prints
 	$(BUILD) use_programs dist && \
 	ODRADEK_BROKER_LOSS_BIN=$(or $(ODRADEK_BROKER_LOSS_BIN),$(CARGO_TARGET_DIR)/dist/odradek-broker-loss) \
 	$(CARGO_TARGET_DIR)/dist/odradek-bench $(ARGS)
+	$(if $(ARGS),,$(MAKE) bench-coordinator)
+
+.PHONY: bench-coordinator
+bench-coordinator: setup-base ## The last part of `make bench`: a large assignment, and a new topic among many regexes, in one process.
+	$(BUILD) cargo_test_optimised --test sim -- --ignored --nocapture --test-threads=1 group_speed::
 
 ##@ Images and releases
 

@@ -30,6 +30,7 @@ jobs:
           - check-exactly-once-frameworks
           - check-failover
           - check-gitops
+          - check-groups
           - check-operator
           - check-isolation
           - check-monitoring

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek group`: lists, describes, resets and deletes consumer groups.
+mod describe;
 mod lag;
 
-use std::fmt::Write as _;
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Args, Subcommand};
-use odradek_admin::group::{self, DescribedGroup};
+use odradek_admin::group;
 use odradek_admin::position;
 use odradek_admin::reset::{self, PartitionOffset, ResetRequest, Selection, Target};
 use odradek_client::Client;
@@ -16,7 +16,7 @@ use serde_json::json;
 
 use crate::connection::ClusterOptions;
 use crate::next_steps::suggest_name;
-use crate::output::{self, Output, count, escaped, or_dash};
+use crate::output::{self, Output, escaped, or_dash};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -60,7 +60,7 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List all groups with their states and coordinators.
+    /// List all groups with their states, types and coordinators.
     #[command(after_help = "Example:\n  odradek group list --output json")]
     #[command(alias = "ls")]
     List,
@@ -71,7 +71,7 @@ enum Command {
         #[arg(long, value_parser = TopicName::new)]
         topic: Option<TopicName>,
     },
-    /// Describe a group: members, committed offsets, and how many records each partition has behind them (lag).
+    /// Describe a group: members, committed offsets, unread records (lag), and what a rebalance waits for.
     #[command(after_help = "Example:\n  odradek group describe billing")]
     Describe {
         /// Name of the group.
@@ -132,7 +132,7 @@ async fn execute(client: &mut Client, output: Output, command: Command) -> anyho
         Command::List => list(client, output).await?,
         Command::Lag { topic } => lag::run(client, output, topic.as_ref()).await?,
         Command::Describe { group } => {
-            output::print_result(output, &group::describe(client, &group).await?, description)?;
+            output::print_result(output, &group::describe(client, &group).await?, describe::text)?;
         }
         Command::Reset(reset) => self::reset(client, output, reset).await?,
         Command::Delete { groups, yes } => delete(client, output, &groups, yes).await?,
@@ -144,36 +144,16 @@ async fn list(client: &mut Client, output: Output) -> anyhow::Result<()> {
     output::print_result(output, &group::list(client).await?, |groups| {
         let text = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
         let rows = groups.iter().map(|group| {
-            [text(&group.name), text(&group.state), text(&group.protocol_type), group.coordinator.to_string()]
-        });
-        output::table(["GROUP", "STATE", "PROTOCOL", "COORDINATOR"], rows)
-    })
-}
-
-fn description(group: &DescribedGroup) -> String {
-    let DescribedGroup { name, state, coordinator, members, partitions, verdicts, missing } = group;
-    let (name, state) = (escaped(name), escaped(state));
-    let members = count(members.len(), "member");
-    let mut text = format!("group {name}: {state}, {members}, coordinated by broker {coordinator}\n");
-    for verdict in verdicts {
-        let _ = writeln!(text, "\n{}\n  {}", escaped(&verdict.summary), verdict.explanation);
-    }
-    if !partitions.is_empty() {
-        let rows = partitions.iter().map(|row| {
             [
-                row.topic.clone(),
-                row.partition.to_string(),
-                or_dash(row.committed),
-                or_dash(row.end),
-                lag::records(row.lag, row.lag_accuracy),
-                or_dash(row.client.as_ref()),
-                or_dash(row.host.as_ref()),
+                text(&group.name),
+                text(&group.state),
+                text(&group.group_type),
+                text(&group.protocol_type),
+                group.coordinator.to_string(),
             ]
         });
-        let header = ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "CLIENT", "HOST"];
-        let _ = write!(text, "\n{}", output::table(header, rows));
-    }
-    text + &output::notes(missing)
+        output::table(["GROUP", "STATE", "TYPE", "PROTOCOL", "COORDINATOR"], rows)
+    })
 }
 
 async fn reset(client: &mut Client, output: Output, arguments: Reset) -> anyhow::Result<()> {

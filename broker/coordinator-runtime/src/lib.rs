@@ -11,9 +11,9 @@
 //!    leads the journal. If it returns false, call [`Coordinator::unload`], and start a new coordinator if the broker
 //!    leads.
 //! 2. Load: wait until the journal is committed up to its present end, since the previous leader may have acknowledged
-//!    records above the high watermark. Then call [`load`] and [`Coordinator::start`], and pass the topics of the
-//!    metadata to [`CoordinatorMachine::forget_missing_topics`]. If the journal cannot be read, unload the coordinator, so
-//!    that nothing is appended to it, and retry if [`LoadError::is_transient`].
+//!    records above the high watermark. Then call [`load`] and [`Coordinator::start`], and pass the metadata and
+//!    each change of its topics or group configs to [`CoordinatorMachine::set_metadata`]. If the journal cannot be read,
+//!    unload the coordinator, so that nothing is appended to it, and retry if [`LoadError::is_transient`].
 //! 3. After each call of a coordinator carry out its [`Output`]s in order ([`Coordinator::next_output`]). Report the outcome
 //!    of each append by [`Coordinator::appended`], in any order.
 //! 4. Call [`Coordinator::tick`] at [`Coordinator::next_deadline`], which may change with every call.
@@ -22,6 +22,7 @@
 //! Must not depend on tokio, clocks, the wire protocol or a certain coordinator.
 
 mod append_error;
+mod cluster_metadata;
 mod coordinator;
 mod journal_value;
 mod limits;
@@ -33,6 +34,7 @@ mod record_codec;
 mod timers;
 
 pub use append_error::{AppendError, append_outcome};
+pub use cluster_metadata::ClusterMetadata;
 pub use coordinator::{Coordinator, Output};
 pub use journal_value::JournalValue;
 pub use limits::{BytesInFlight, RewriteLimit};

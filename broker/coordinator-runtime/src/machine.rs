@@ -3,12 +3,13 @@
 
 use std::convert::Infallible;
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch, Timestamp, TopicId};
+use odradek_model::{MonotonicTime, ProducerId, ProducerIdAndEpoch, Timestamp};
 use odradek_records::TransactionMarker;
 
-use crate::AppendError;
+use crate::{AppendError, ClusterMetadata};
 
 /// The decisions of one kind of coordinator, for one journal. Requests, records and time in, [`Effect`]s out.
 ///
@@ -48,11 +49,15 @@ pub trait CoordinatorMachine: Debug + Sized + Send + 'static {
     /// Starts to serve, after the last [`Self::replay`].
     fn loaded(&mut self, now: MonotonicTime, wall_ms: Timestamp) -> Vec<Effect<Self::Response, Self::Action>>;
 
-    /// Deletes what belongs to topics that were deleted while the journal had no coordinator. Called right after
-    /// [`Self::loaded`]. `id_of` returns the id of a topic in metadata that is at least as new as the journal's leader epoch.
-    fn forget_missing_topics(
+    /// Replaces the metadata. The first call comes right after [`Self::loaded`], with metadata that is at least as new as the
+    /// journal's leader epoch; the machine then deletes what belongs to topics that were deleted while it had no coordinator.
+    ///
+    /// `changed_topics` has at least the topics that were created, deleted or got partitions since the last call. `None` if
+    /// they are unknown.
+    fn set_metadata(
         &mut self,
-        _id_of: &dyn Fn(&str) -> Option<TopicId>,
+        _metadata: Arc<dyn ClusterMetadata>,
+        _changed_topics: Option<&[Arc<str>]>,
     ) -> Vec<Effect<Self::Response, Self::Action>> {
         Vec::new()
     }

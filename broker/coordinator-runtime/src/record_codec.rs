@@ -34,7 +34,8 @@ impl<'a> RecordReader<'a> {
         MalformedRecord { what: self.what, position: self.position }
     }
 
-    fn take(&mut self, len: usize) -> Result<&'a [u8], MalformedRecord> {
+    /// Bytes without a length.
+    pub fn take(&mut self, len: usize) -> Result<&'a [u8], MalformedRecord> {
         let end = self.position.checked_add(len).ok_or_else(|| self.malformed())?;
         let taken = self.bytes.get(self.position..end).ok_or_else(|| self.malformed())?;
         self.position = end;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_coordinator_runtime::{CoordinatorMachine, MemoryBudget};
+use odradek_coordinator_runtime::MemoryBudget;
 use odradek_groups::{
-    GroupCoordinator, GroupDescription, GroupError, GroupRequest, GroupResponse, GroupSettings, GroupSummary,
-    TypedRequest,
+    Assignor, ConsumerGroupDescription, ConsumerSettings, GroupCoordinator, GroupDefault, GroupDescription, GroupError,
+    GroupRequest, GroupResponse, GroupSettings, GroupSummary, GroupType, MigrationPolicy, Refusal, TypedRequest,
 };
 use odradek_metadata::BrokerSettings;
-use odradek_model::TopicId;
+use odradek_model::{GroupSetting, TopicId};
 use odradek_records::TransactionMarker;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -32,7 +32,37 @@ pub fn group_settings(settings: &BrokerSettings, memory_bytes: usize) -> GroupSe
         offsets_retention_ms: number("offsets.retention.minutes") * 60_000,
         offsets_retention_check_interval_ms: number("offsets.retention.check.interval.ms"),
         memory: MemoryBudget::new(memory_bytes),
+        consumer: consumer_settings(settings),
         ..GroupSettings::default()
+    }
+}
+
+fn consumer_settings(settings: &BrokerSettings) -> ConsumerSettings {
+    let bounded = |setting: &GroupSetting| GroupDefault {
+        value: settings.number(setting.default.name) as i32,
+        min: settings.number(setting.min.name) as i32,
+        max: settings.number(setting.max.name) as i32,
+    };
+    let assignor = |name| match name {
+        "uniform" => Assignor::Uniform,
+        "range" => Assignor::Range,
+        other => unreachable!("the table of broker settings has no assignor {other}"),
+    };
+    ConsumerSettings {
+        session_timeout_ms: bounded(&GroupSetting::SESSION_TIMEOUT),
+        heartbeat_interval_ms: bounded(&GroupSetting::HEARTBEAT_INTERVAL),
+        assignment_interval_ms: bounded(&GroupSetting::ASSIGNMENT_INTERVAL),
+        max_size: settings.number("group.consumer.max.size") as usize,
+        assignors: settings.text("group.consumer.assignors").split(',').map(assignor).collect(),
+        migration_policy: match settings.text("group.consumer.migration.policy") {
+            "bidirectional" => MigrationPolicy::Bidirectional,
+            "upgrade" => MigrationPolicy::Upgrade,
+            "downgrade" => MigrationPolicy::Downgrade,
+            "disabled" => MigrationPolicy::Disabled,
+            other => unreachable!("the table of broker settings has no migration policy {other}"),
+        },
+        regex_refresh_interval_ms: settings.number("group.consumer.regex.refresh.interval.ms"),
+        ..ConsumerSettings::default()
     }
 }
 
@@ -141,17 +171,16 @@ impl GroupCoordinators {
             GroupRequest::Join(join) => {
                 join.member_id.is_empty() && join.requires_known_member_id && join.group_instance_id.is_none()
             }
-            GroupRequest::Sync(_) | GroupRequest::Heartbeat(_) | GroupRequest::Fetch(_) => false,
+            GroupRequest::Sync(_)
+            | GroupRequest::Heartbeat(_)
+            | GroupRequest::ConsumerHeartbeat(_)
+            | GroupRequest::Fetch(_) => false,
         };
         is_write.then(|| Instant::now() + Duration::from_millis(self.settings.offsets_commit_timeout_ms.max(0) as u64))
     }
 
-    /// Deletes the committed offsets of deleted topics. If `__consumer_offsets` itself is deleted, all groups are deleted
-    /// with it, and the next FindCoordinator request creates it again.
+    /// Deletes the committed offsets of deleted topics.
     pub fn topics_deleted(self: &Arc<Self>, topics: &[(&str, TopicId)]) {
-        if let Some((_, id)) = topics.iter().find(|(name, _)| *name == GroupCoordinator::TOPIC) {
-            self.unload_topic(*id);
-        }
         for hosted in self.all() {
             let mut state = self.lock(&hosted);
             let (now, wall_ms) = (self.clock.monotonic(), self.clock.now_ms());
@@ -178,7 +207,7 @@ impl GroupCoordinators {
         Ok(groups)
     }
 
-    /// Describes one group.
+    /// Describes one classic group.
     ///
     /// # Errors
     /// As `GroupCoordinator::describe`, and [`GroupError::NotCoordinator`] if this broker does not coordinate the
@@ -186,5 +215,19 @@ impl GroupCoordinators {
     pub fn describe(&self, group_id: &str) -> Result<GroupDescription, GroupError> {
         let hosted = self.coordinator_of(group_id).ok_or(GroupError::NotCoordinator)?;
         hosted.lock().coordinator.machine().describe(group_id)
+    }
+
+    /// Describes one consumer group.
+    ///
+    /// # Errors
+    /// As [`Self::describe`].
+    pub fn describe_consumer_group(&self, group_id: &str) -> Result<ConsumerGroupDescription, Refusal> {
+        let hosted = self.coordinator_of(group_id).ok_or(GroupError::NotCoordinator)?;
+        hosted.lock().coordinator.machine().describe_consumer_group(group_id)
+    }
+
+    /// `None` unless this broker has the group.
+    pub fn group_type(&self, group_id: &str) -> Option<GroupType> {
+        self.coordinator_of(group_id)?.lock().coordinator.machine().group_type(group_id)
     }
 }

@@ -4,13 +4,12 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use odradek_coordinator_runtime::{Coordinator, CoordinatorMachine, load};
-use odradek_metadata::Image;
 use odradek_model::{LeaderEpoch, MonotonicTime};
 use odradek_partition::ProduceOutcome;
 use odradek_replicas::Replica;
 use odradek_replicas::folder::ReplicaOffsets;
 
-use super::{Coordinators, HostedCoordinator, State};
+use super::{Coordinators, HostedCoordinator, MetadataChange, State};
 
 /// Pause after the first failed read of a journal. It doubles with each failure.
 const MIN_LOAD_BACKOFF_MS: i64 = 500;
@@ -28,10 +27,17 @@ pub enum LoadMode {
 }
 
 impl<M: CoordinatorMachine> Coordinators<M> {
-    /// Sets the metadata with which a loaded journal is compared. Call it before [`Self::apply_leadership`] and before
-    /// deleted topics are reported: a coordinator then learns of each deletion in one of the two ways.
-    pub fn set_image(&self, image: &Arc<Image>) {
-        *self.image.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(image));
+    /// Passes new metadata to the coordinators. Call it before [`Self::apply_leadership`] and before deleted topics are
+    /// reported: a coordinator then learns of each deletion in one of the two ways.
+    pub(super) fn set_metadata(self: &Arc<Self>, change: &MetadataChange) {
+        // Stored first: a coordinator that still loads in the loop below reads it when it starts to serve.
+        *self.metadata.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&change.metadata));
+        for hosted in self.all() {
+            let mut state = self.lock(&hosted);
+            let set = |machine: &mut M| machine.set_metadata(Arc::clone(&change.metadata), Some(&change.topics));
+            state.coordinator.change(self.clock.monotonic(), self.clock.now_ms(), set);
+            self.carry_out(&hosted, &mut state);
+        }
     }
 
     /// Applies a change of leadership. `replicas` are this broker's replicas of the topic by partition. Unloads the
@@ -186,11 +192,10 @@ impl<M: CoordinatorMachine> Coordinators<M> {
         let (now, wall_ms) = (self.clock.monotonic(), self.clock.now_ms());
         state.coordinator.start(machine, now, wall_ms);
         drop(partitions);
-        // Read under the lock: a later deletion is reported to the coordinator that serves.
-        let image = self.image.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if let Some(image) = image {
-            let id_of = |name: &str| image.topic(name).map(|topic| topic.id);
-            state.coordinator.change(now, wall_ms, |machine| machine.forget_missing_topics(&id_of));
+        // Read under the lock: a later change is reported to the coordinator that serves.
+        let metadata = self.metadata.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some(metadata) = metadata {
+            state.coordinator.change(now, wall_ms, |machine| machine.set_metadata(metadata, None));
         }
         self.carry_out(hosted, &mut state);
     }

@@ -6,11 +6,14 @@
 //! - [`OffsetRead`]: reads of committed offsets.
 //!
 //! Must not depend on the wire protocol.
+mod any_kind;
 mod commits;
+mod group_jobs;
 mod group_statistics;
 mod groups;
 mod leadership;
 mod load_times;
+mod metadata;
 mod offset_read;
 mod transactions;
 
@@ -20,9 +23,11 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
-use odradek_coordinator_runtime::{AppendToken, Coordinator, CoordinatorMachine, Output, journal_partition};
+use odradek_coordinator_runtime::{
+    AppendToken, ClusterMetadata, Coordinator, CoordinatorMachine, Output, journal_partition,
+};
 use odradek_metadata::Image;
-use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, TopicId};
+use odradek_model::{BrokerId, CoordinatorKind, LeaderEpoch, MonotonicTime, TopicId};
 use odradek_partition::Acks;
 use odradek_process::clock::Clock;
 use odradek_replicas::{PendingAppend, Replica};
@@ -30,10 +35,13 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
+pub use self::any_kind::AnyCoordinators;
+pub use self::group_jobs::GroupJobs;
 pub use self::group_statistics::JournalGroups;
 pub use self::groups::{GroupCoordinators, GroupResponseFuture, group_settings};
 pub use self::leadership::LoadMode;
 use self::load_times::LoadTimes;
+pub use self::metadata::MetadataChange;
 pub use self::offset_read::{BarrierRead, LeadershipUnconfirmed, OffsetRead};
 pub use self::transactions::{TransactionCoordinators, transaction_settings};
 
@@ -54,8 +62,8 @@ pub struct Coordinators<M: CoordinatorMachine> {
     /// By partition of the topic; empty if the topic does not exist. `None` if another broker leads the partition or its
     /// journal is damaged.
     partitions: RwLock<Vec<Option<Arc<HostedCoordinator<M>>>>>,
-    /// See [`Self::set_image`].
-    image: Mutex<Option<Arc<Image>>>,
+    /// See [`Self::set_metadata`]. All coordinators share it, so they keep at most one old image in memory.
+    metadata: Mutex<Option<Arc<dyn ClusterMetadata>>>,
     /// The next wake-up of the timer task, a [`MonotonicTime`].
     next_wakeup: AtomicI64,
     wakeup_changed: Notify,
@@ -85,8 +93,8 @@ struct State<M: CoordinatorMachine> {
 }
 
 /// The coordinator of a key, according to an image.
-pub fn leader_of<M: CoordinatorMachine>(image: &Image, key: &str) -> Option<BrokerId> {
-    let topic = image.topic(M::TOPIC)?;
+pub fn leader_of(image: &Image, kind: CoordinatorKind, key: &str) -> Option<BrokerId> {
+    let topic = image.topic(kind.topic())?;
     let partition = journal_partition(key, i32::try_from(topic.partitions.len()).ok()?);
     topic.partitions.get(partition as usize)?.leader
 }
@@ -105,7 +113,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
             clock,
             runtime,
             partitions: RwLock::default(),
-            image: Mutex::default(),
+            metadata: Mutex::default(),
             next_wakeup: AtomicI64::new(i64::MAX),
             wakeup_changed: Notify::new(),
             load_times: LoadTimes::default(),
@@ -144,7 +152,7 @@ impl<M: CoordinatorMachine> Coordinators<M> {
     }
 
     /// Unloads the coordinators whose journal is in the topic with this id. As in Kafka, clients may delete an internal
-    /// topic.
+    /// topic. The next FindCoordinator request creates it again.
     fn unload_topic(self: &Arc<Self>, id: TopicId) {
         let unloaded = {
             let mut partitions = self.partitions.write().unwrap_or_else(PoisonError::into_inner);

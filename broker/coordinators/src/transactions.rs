@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_coordinator_runtime::{CoordinatorMachine, MemoryBudget};
+use odradek_coordinator_runtime::MemoryBudget;
 use odradek_metadata::BrokerSettings;
-use odradek_model::{ProducerId, TopicId};
+use odradek_model::ProducerId;
 use odradek_replication::LeadershipCheck;
 use odradek_transactions::{
     EndedTransaction, TopicPartitions, TransactionCoordinator, TransactionDescription, TransactionError,
@@ -67,13 +67,6 @@ impl TransactionCoordinators {
     /// Whether this broker coordinates the transactional id, as far as it knows.
     pub fn coordinates(&self, transactional_id: &str) -> bool {
         self.coordinator_of(transactional_id).is_some()
-    }
-
-    /// Unloads the coordinators if `__transaction_state` is among the deleted topics.
-    pub fn topics_deleted(self: &Arc<Self>, topics: &[(&str, TopicId)]) {
-        if let Some((_, id)) = topics.iter().find(|(name, _)| *name == TransactionCoordinator::TOPIC) {
-            self.unload_topic(*id);
-        }
     }
 
     /// Reports partitions that need no marker of an ended transaction any more.

@@ -4,8 +4,11 @@
 //! Decisions use the newest state, committed or not. A response that depends on an append is sent once the append is
 //! committed. OffsetFetch reads committed offsets only. A failed append is reverted alone: members and generations
 //! live in memory, and the journal has whole generations only. The end of a transaction counts only once it is committed.
+//!
+//! Consumer groups differ: each of their records builds on the last, so they change only when a batch is committed.
 
 mod commit;
+mod consumer_groups;
 mod deletion;
 mod describing;
 mod expiry;
@@ -23,30 +26,35 @@ mod transactions;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::convert::Infallible;
 use std::sync::Arc;
 
 pub use describing::{GroupDescription, GroupSummary, MemberDescription};
 use expiry::Cleanups;
 use journalling::InFlightAppend;
 use odradek_coordinator_runtime::{
-    AppendError, AppendToken, BytesInFlight, CoordinatorMachine, JournalValue, RequestToken, RewriteLimit, StateMemory,
-    Timers,
+    AppendError, AppendToken, BytesInFlight, ClusterMetadata, CoordinatorMachine, Effect, JournalValue, RequestToken,
+    RewriteLimit, StateMemory, Timers,
 };
-use odradek_model::{MonotonicTime, OFFSETS_TOPIC, ProducerId, Timestamp, TopicId};
+use odradek_model::{MonotonicTime, OFFSETS_TOPIC, ProducerId, Timestamp};
 use offset_value::OffsetValue;
 pub use statistics::{CommittedTopic, GroupSize};
 use tracing::debug;
 use waiting::WaitingRequest;
 
-use crate::group::{Group, GroupState};
+use crate::classic::ClassicGroup;
+use crate::consumer::Job;
+use crate::group::Group;
 use crate::messages::{
-    GroupEffect, GroupRequest, GroupResponse, JoinGroupResponse, LeaveGroupResponse, OffsetCommitResponse,
-    OffsetDeleteResponse, OffsetFetchResponse, SyncGroupResponse,
+    DeleteGroup, GroupRequest, GroupResponse, Heartbeat, LeaveGroup, SyncGroup, join_error, sync_error,
 };
 use crate::planted::Planted;
 use crate::records::RecordKey;
+use crate::status::ClassicState;
+use crate::topic_changes::TopicChanges;
 use crate::{GroupError, GroupSettings, RecordError};
+
+/// An action that the coordinator wants.
+pub type GroupEffect = Effect<GroupResponse, Job>;
 
 /// The coordinator's lifecycle (`CoordinatorRuntime.CoordinatorState`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,6 +73,10 @@ pub(crate) enum Timer {
     Sync(Arc<str>),
     /// Remove the member from the group: its session expired.
     Session(Arc<str>, Arc<str>),
+    /// Remove the member from the consumer group: it has not revoked its partitions, joined or synced in time.
+    Rebalance(Arc<str>, Arc<str>),
+    /// Append the next batch of the consumer group, or fail its overdue requests.
+    ConsumerGroup(Arc<str>),
     /// Delete expired offsets.
     Expiry,
     /// Repeat the deletions of a failed append.
@@ -91,9 +103,12 @@ pub struct GroupCoordinator {
     now: MonotonicTime,
     /// The time of day of the current call, for timestamps in records and the retention of offsets.
     wall_ms: Timestamp,
+    /// `None` until the journal is loaded.
+    metadata: Option<Arc<dyn ClusterMetadata>>,
+    topic_changes: TopicChanges,
     /// Each group that has members, a record or a committed offset.
-    groups: BTreeMap<Arc<str>, Box<Group>>,
-    /// The encoded record of each group.
+    groups: BTreeMap<Arc<str>, Group>,
+    /// The encoded record of each classic group.
     values: BTreeMap<Arc<str>, JournalValue<bytes::Bytes>>,
     offsets: BTreeMap<Arc<str>, TopicOffsetValues>,
     /// The keys of the committed records in each open transaction, without its end. A key stays if a tombstone deletes its
@@ -124,7 +139,7 @@ impl CoordinatorMachine for GroupCoordinator {
     type Settings = GroupSettings;
     type Request = GroupRequest;
     type Response = GroupResponse;
-    type Action = Infallible;
+    type Action = Job;
     type RecordError = RecordError;
 
     fn new(settings: GroupSettings) -> Self {
@@ -134,6 +149,8 @@ impl CoordinatorMachine for GroupCoordinator {
             phase: Phase::Loading,
             now: MonotonicTime(0),
             wall_ms: 0,
+            metadata: None,
+            topic_changes: TopicChanges::default(),
             groups: BTreeMap::new(),
             values: BTreeMap::new(),
             offsets: BTreeMap::new(),
@@ -167,8 +184,18 @@ impl CoordinatorMachine for GroupCoordinator {
         self.take_effects()
     }
 
-    fn forget_missing_topics(&mut self, id_of: &dyn Fn(&str) -> Option<TopicId>) -> Vec<GroupEffect> {
-        self.delete_offsets_of_missing_topics(id_of);
+    fn set_metadata(
+        &mut self,
+        metadata: Arc<dyn ClusterMetadata>,
+        changed_topics: Option<&[Arc<str>]>,
+    ) -> Vec<GroupEffect> {
+        if self.phase == Phase::Active {
+            self.topic_changes.add(changed_topics);
+            if self.metadata.replace(Arc::clone(&metadata)).is_none() {
+                self.start_consumer_groups();
+                self.delete_offsets_of_missing_topics(&*metadata);
+            }
+        }
         self.take_effects()
     }
 
@@ -236,11 +263,16 @@ impl CoordinatorMachine for GroupCoordinator {
                 match timer {
                     Timer::Join(group) => self.handle_join_timeout(&group),
                     Timer::Sync(group) => self.handle_sync_timeout(&group),
+                    Timer::Session(group, member) if self.is_consumer_group(&group) => {
+                        self.expire_member(&group, member, Timer::Session);
+                    }
                     Timer::Session(group, member) => self.handle_session_timeout(&group, &member),
+                    Timer::Rebalance(group, member) => self.expire_member(&group, member, Timer::Rebalance),
+                    Timer::ConsumerGroup(group) => self.with_consumer_group(&group, |_, _| {}),
                     Timer::Expiry => self.expire_offsets(),
                     Timer::CleanupRetry => self.retry_cleanups(),
-                    Timer::Rewrite(group) => _ = self.with_group(&group, Self::store_group),
-                    Timer::Record(group) => _ = self.with_group(&group, Self::handle_record_timeout),
+                    Timer::Rewrite(group) => _ = self.with_classic_group(&group, Self::store_group),
+                    Timer::Record(group) => _ = self.with_classic_group(&group, Self::handle_record_timeout),
                     Timer::Waiting => self.handle_waiting_timeout(),
                     Timer::Measurement => self.measure_memory(),
                 }
@@ -259,12 +291,20 @@ impl CoordinatorMachine for GroupCoordinator {
         for waiting in std::mem::take(&mut self.waiting) {
             self.reply(waiting.token, waiting.request.error_response(error));
         }
-        for (_, mut group) in std::mem::take(&mut self.groups) {
-            for (token, response) in fail_waiting_requests(&mut group, error) {
+        for group in std::mem::take(&mut self.groups).into_values() {
+            let responses = match group {
+                Group::Classic(mut group) => fail_waiting_requests(&mut group, error),
+                Group::Consumer(group) => group
+                    .waiting_requests()
+                    .map(|queued| (queued.token, queued.request.error_response(error)))
+                    .collect(),
+            };
+            for (token, response) in responses {
                 self.reply(token, response);
             }
         }
         self.phase = Phase::Unloaded;
+        self.metadata = None;
         self.timers.clear();
         self.values.clear();
         self.offsets.clear();
@@ -283,6 +323,15 @@ impl GroupCoordinator {
             GroupRequest::Join(_) | GroupRequest::EndTransaction(_) if !self.bytes_in_flight.admits(0) => {
                 self.reply(token, request.error_response(GroupError::JournalBusy));
             }
+            GroupRequest::Sync(SyncGroup { ref group_id, .. })
+            | GroupRequest::Heartbeat(Heartbeat { ref group_id, .. })
+            | GroupRequest::Leave(LeaveGroup { ref group_id, .. })
+            | GroupRequest::DeleteGroup(DeleteGroup { ref group_id })
+                if self.is_consumer_group(group_id) =>
+            {
+                self.submit_to_consumer_group(&Arc::clone(group_id), token, request);
+            }
+            GroupRequest::ConsumerHeartbeat(request) => self.consumer_heartbeat(token, request),
             GroupRequest::Join(request) => self.join(token, request),
             GroupRequest::Sync(request) => self.sync(token, request),
             GroupRequest::Heartbeat(request) => self.heartbeat(token, &request),
@@ -304,18 +353,22 @@ impl GroupCoordinator {
         std::mem::take(&mut self.effects)
     }
 
-    /// Calls `f` with the coordinator and the group; `None` if there is no such group.
-    fn with_group<R>(&mut self, id: &str, f: impl FnOnce(&mut Self, &mut Group) -> R) -> Option<R> {
+    /// Calls `f` with the coordinator and the group; `None` if there is no such classic group.
+    fn with_classic_group<R>(&mut self, id: &str, f: impl FnOnce(&mut Self, &mut ClassicGroup) -> R) -> Option<R> {
         let (key, mut group) = self.groups.remove_entry(id)?;
-        let result = f(self, &mut group);
+        let result = if let Group::Classic(group) = &mut group { Some(f(self, group)) } else { None };
         self.groups.insert(key, group);
-        Some(result)
+        result
+    }
+
+    fn classic_group(&self, id: &str) -> Option<&ClassicGroup> {
+        self.groups.get(id)?.as_classic()
     }
 
     /// Removes a group without members, record and offsets, committed or in flight.
     fn remove_group_if_unused(&mut self, id: &str) {
-        let has_no_members = self.groups.get(id).is_some_and(|group| {
-            group.state == GroupState::Empty && group.members.is_empty() && group.pending_join.is_empty()
+        let has_no_members = self.classic_group(id).is_some_and(|group| {
+            group.state == ClassicState::Empty && group.members.is_empty() && group.pending_join.is_empty()
         });
         if has_no_members && !self.values.contains_key(id) && !self.offsets.contains_key(id) {
             debug!(group = id, "removed group without members, record and offsets");
@@ -335,25 +388,25 @@ impl GroupCoordinator {
         self.timers.schedule(timer, MonotonicTime(self.now.0.saturating_add(after_ms)));
     }
 
-    fn schedule_session_timeout(&mut self, group: &Group, member_id: &Arc<str>, timeout_ms: i64) {
+    fn schedule_session_timeout(&mut self, group: &ClassicGroup, member_id: &Arc<str>, timeout_ms: i64) {
         self.schedule(Timer::Session(Arc::clone(&group.id), Arc::clone(member_id)), timeout_ms);
     }
 
     /// Restarts the member's session timeout.
-    fn renew_session(&mut self, group: &Group, member_id: &str) {
+    fn renew_session(&mut self, group: &ClassicGroup, member_id: &str) {
         if let Some(member) = group.members.get(member_id) {
             let (id, timeout) = (Arc::clone(&member.id), i64::from(member.session_timeout_ms));
             self.schedule_session_timeout(group, &id, timeout);
         }
     }
 
-    fn cancel_session_timeout(&mut self, group: &Group, member_id: &str) {
+    fn cancel_session_timeout(&mut self, group: &ClassicGroup, member_id: &str) {
         self.timers.cancel(&Timer::Session(Arc::clone(&group.id), Arc::from(member_id)));
     }
 }
 
 /// Error responses to all JoinGroup and SyncGroup requests that wait in the group.
-fn fail_waiting_requests(group: &mut Group, error: GroupError) -> Vec<(RequestToken, GroupResponse)> {
+fn fail_waiting_requests(group: &mut ClassicGroup, error: GroupError) -> Vec<(RequestToken, GroupResponse)> {
     let mut responses = Vec::new();
     for member in group.members.values_mut() {
         if let Some(token) = member.awaiting_join.take() {
@@ -364,78 +417,6 @@ fn fail_waiting_requests(group: &mut Group, error: GroupError) -> Vec<(RequestTo
         }
     }
     responses
-}
-
-fn join_error(error: GroupError, member_id: &Arc<str>) -> JoinGroupResponse {
-    JoinGroupResponse {
-        error: Some(error),
-        generation_id: -1,
-        protocol_type: None,
-        protocol_name: None,
-        leader: Arc::from(""),
-        skip_assignment: false,
-        member_id: Arc::clone(member_id),
-        members: Vec::new(),
-    }
-}
-
-fn sync_error(error: GroupError) -> SyncGroupResponse {
-    SyncGroupResponse { error: Some(error), protocol_type: None, protocol_name: None, assignment: bytes::Bytes::new() }
-}
-
-fn commit_error(mut response: OffsetCommitResponse, error: GroupError) -> OffsetCommitResponse {
-    for topic in &mut response.topics {
-        for partition in &mut topic.partitions {
-            partition.1 = Some(error);
-        }
-    }
-    response
-}
-
-fn fetch_error(error: GroupError) -> OffsetFetchResponse {
-    OffsetFetchResponse { error: Some(error), topics: Vec::new() }
-}
-
-fn offset_delete_error(error: GroupError) -> OffsetDeleteResponse {
-    OffsetDeleteResponse { error: Some(error), topics: Vec::new() }
-}
-
-impl GroupRequest {
-    /// The response with this error for the whole request.
-    pub fn error_response(&self, error: GroupError) -> GroupResponse {
-        match self {
-            Self::Join(request) => GroupResponse::Join(join_error(error, &request.member_id)),
-            Self::Sync(_) => GroupResponse::Sync(sync_error(error)),
-            Self::Heartbeat(_) => GroupResponse::Heartbeat(Some(error)),
-            Self::Leave(_) => GroupResponse::Leave(LeaveGroupResponse { error: Some(error), members: Vec::new() }),
-            Self::Commit(request) => GroupResponse::Commit(commit::error_response(&request.topics, error)),
-            Self::CommitInTransaction(request) => {
-                GroupResponse::CommitInTransaction(commit::error_response(&request.topics, error))
-            }
-            Self::EndTransaction(_) => GroupResponse::EndTransaction(Some(error)),
-            Self::Fetch(_) => GroupResponse::Fetch(fetch_error(error)),
-            Self::DeleteGroup(_) => GroupResponse::DeleteGroup(Some(error)),
-            Self::DeleteOffsets(_) => GroupResponse::DeleteOffsets(offset_delete_error(error)),
-        }
-    }
-}
-
-/// Replaces a prepared response after its append failed.
-fn with_error(response: GroupResponse, error: GroupError) -> GroupResponse {
-    match response {
-        GroupResponse::Join(response) => GroupResponse::Join(join_error(error, &response.member_id)),
-        GroupResponse::Sync(_) => GroupResponse::Sync(sync_error(error)),
-        GroupResponse::Heartbeat(_) => GroupResponse::Heartbeat(Some(error)),
-        GroupResponse::Leave(_) => GroupResponse::Leave(LeaveGroupResponse { error: Some(error), members: Vec::new() }),
-        GroupResponse::Commit(response) => GroupResponse::Commit(commit_error(response, error)),
-        GroupResponse::CommitInTransaction(response) => {
-            GroupResponse::CommitInTransaction(commit_error(response, error))
-        }
-        GroupResponse::EndTransaction(_) => GroupResponse::EndTransaction(Some(error)),
-        GroupResponse::Fetch(_) => GroupResponse::Fetch(fetch_error(error)),
-        GroupResponse::DeleteGroup(_) => GroupResponse::DeleteGroup(Some(error)),
-        GroupResponse::DeleteOffsets(_) => GroupResponse::DeleteOffsets(offset_delete_error(error)),
-    }
 }
 
 #[cfg(test)]

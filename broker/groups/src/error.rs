@@ -33,6 +33,27 @@ pub enum GroupError {
     /// The group has its maximum number of members (KIP-389), or of bytes (`GROUP_MAX_SIZE_REACHED`).
     #[error("the group has its maximum size")]
     GroupMaxSizeReached,
+    /// The member has to give up its partitions and join again (`FENCED_MEMBER_EPOCH`, KIP-848).
+    #[error("the member epoch is fenced")]
+    FencedMemberEpoch,
+    /// The member retries with the epoch of its next heartbeat (`STALE_MEMBER_EPOCH`).
+    #[error("the member epoch is stale")]
+    StaleMemberEpoch,
+    /// A member that has not left has the instance id (`UNRELEASED_INSTANCE_ID`).
+    #[error("the instance id is still in use")]
+    UnreleasedInstanceId,
+    /// The assignor is not in `group.consumer.assignors` (`UNSUPPORTED_ASSIGNOR`).
+    #[error("the assignor is not supported")]
+    UnsupportedAssignor,
+    /// The regex has a syntax error or exceeds a limit (`INVALID_REGULAR_EXPRESSION`).
+    #[error("the regular expression is invalid")]
+    InvalidRegularExpression,
+    /// A field is missing, or exceeds its limit (`INVALID_REQUEST`).
+    #[error("the request is invalid")]
+    InvalidRequest,
+    /// The version of the request cannot carry a member epoch (`UNSUPPORTED_VERSION`).
+    #[error("the version of the request is too old for the consumer protocol")]
+    UnsupportedVersion,
     /// The group id is empty or too long (`INVALID_GROUP_ID`).
     #[error("the group id is invalid")]
     InvalidGroupId,

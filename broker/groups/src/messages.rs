@@ -2,17 +2,18 @@
 //! Requests, responses and effects of a coordinator. The server translates Kafka's messages to these; the differences
 //! between their versions are described at the fields.
 
+mod consumer;
+mod errors;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_coordinator_runtime::Effect;
-use odradek_model::{LeaderEpoch, Offset, ProducerIdAndEpoch, TopicId};
+pub use consumer::{ConsumerHeartbeat, ConsumerHeartbeatResponse, Refusal, Requester, TopicPermissions};
+pub(crate) use errors::{fetch_error, join_error, offset_delete_error, refused_commit, sync_error, with_error};
+use odradek_model::{LeaderEpoch, Offset, ProducerIdAndEpoch, TopicId, TopicIdPartition};
 use odradek_records::TransactionMarker;
 
 use crate::GroupError;
-
-/// An action that the coordinator wants.
-pub type GroupEffect = Effect<GroupResponse>;
 
 /// A request for one group. Its type determines that of the response.
 pub trait TypedRequest: Into<GroupRequest> {
@@ -64,6 +65,8 @@ requests! {
     Heartbeat(Heartbeat) -> Option<GroupError>,
     /// LeaveGroup.
     Leave(LeaveGroup) -> LeaveGroupResponse,
+    /// ConsumerGroupHeartbeat.
+    ConsumerHeartbeat(ConsumerHeartbeat) -> Result<ConsumerHeartbeatResponse, Refusal>,
     /// OffsetCommit.
     Commit(OffsetCommit) -> OffsetCommitResponse,
     /// TxnOffsetCommit.
@@ -88,6 +91,39 @@ impl TypedRequest for GroupRequest {
     }
 }
 
+impl GroupRequest {
+    /// The member that sends a request about its own membership.
+    pub(crate) fn member_id(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Join(JoinGroup { member_id, .. })
+            | Self::Sync(SyncGroup { member_id, .. })
+            | Self::Heartbeat(Heartbeat { member_id, .. })
+            | Self::ConsumerHeartbeat(ConsumerHeartbeat { member_id, .. }) => Some(member_id),
+            _ => None,
+        }
+    }
+
+    /// The memory of the lists in a request about members.
+    pub(crate) fn approximate_bytes(&self) -> usize {
+        let text = |text: &Arc<str>| 2 * size_of_val(text) + text.len();
+        match self {
+            Self::Join(request) => protocols_bytes(&request.protocols),
+            Self::Sync(request) => request.assignments.iter().map(|(id, assignment)| text(id) + assignment.len()).sum(),
+            Self::Leave(request) => request
+                .members
+                .iter()
+                .flat_map(|one| one.group_instance_id.iter().chain([&one.member_id]))
+                .map(text)
+                .sum(),
+            Self::ConsumerHeartbeat(request) => {
+                let owned = request.owned.iter().map(|owned| owned.len() * size_of::<TopicIdPartition>());
+                request.topic_names.iter().flatten().map(text).chain(owned).sum()
+            }
+            _ => 0,
+        }
+    }
+}
+
 /// A group protocol that a member supports.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Protocol {
@@ -95,6 +131,10 @@ pub struct Protocol {
     pub name: Arc<str>,
     /// The member's metadata, e.g. its subscription. Opaque, except for the topics of protocol type `consumer`.
     pub metadata: Bytes,
+}
+
+pub(crate) fn protocols_bytes(protocols: &[Protocol]) -> usize {
+    protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len()).sum()
 }
 
 /// Joins the next generation, or rejoins it. The response comes when that generation begins.
@@ -125,6 +165,13 @@ pub struct JoinGroup {
     /// A random string that is never used again, e.g. a UUID. A new member's id is the client or instance id, `-` and
     /// this suffix.
     pub new_member_suffix: Arc<str>,
+}
+
+impl JoinGroup {
+    pub(crate) fn new_member_id(&self) -> Arc<str> {
+        let owner = self.group_instance_id.as_ref().unwrap_or(&self.client_id);
+        Arc::from(format!("{owner}-{}", self.new_member_suffix))
+    }
 }
 
 /// A member in the response to the group leader.
@@ -258,7 +305,7 @@ pub struct TopicCommit {
 pub struct OffsetCommit {
     /// The group. May be empty.
     pub group_id: Arc<str>,
-    /// -1 without group management.
+    /// The member epoch in a consumer group; -1 without group management.
     pub generation_id: i32,
     /// Empty without group management.
     pub member_id: Arc<str>,
@@ -266,7 +313,8 @@ pub struct OffsetCommit {
     pub group_instance_id: Option<Arc<str>>,
     /// Retention of these offsets, in versions 2 to 4. -1, as in all other versions, is the coordinator's retention.
     pub retention_time_ms: i64,
-    /// Version 9 and above: the error for an unknown group is `GROUP_ID_NOT_FOUND`, not `ILLEGAL_GENERATION`.
+    /// Version 9 and above: the error for an unknown group is `GROUP_ID_NOT_FOUND`, not `ILLEGAL_GENERATION`. Members with
+    /// the consumer protocol need this version.
     pub knows_group_id_not_found: bool,
     /// The offsets.
     pub topics: Vec<TopicCommit>,
@@ -287,7 +335,7 @@ pub struct TxnOffsetCommit {
     pub member_id: Arc<str>,
     /// Of a static member.
     pub group_instance_id: Option<Arc<str>>,
-    /// Version 6 and above: the error for an unknown group is `GROUP_ID_NOT_FOUND`, not `ILLEGAL_GENERATION`.
+    /// Version 6 and above: `GROUP_ID_NOT_FOUND` and `STALE_MEMBER_EPOCH` are not reported as `ILLEGAL_GENERATION`.
     pub knows_group_id_not_found: bool,
     /// The offsets.
     pub topics: Vec<TopicCommit>,
@@ -326,6 +374,8 @@ pub struct TopicFetch {
 pub struct OffsetFetch {
     /// The group.
     pub group_id: Arc<str>,
+    /// Version 9 and above: the id and epoch of a consumer group's member. `None` for a null id with a negative epoch.
+    pub member: Option<(Arc<str>, i32)>,
     /// `None` stands for all topics.
     pub topics: Option<Vec<TopicFetch>>,
     /// Whether to wait for offset commits in flight, and to refuse partitions with offsets in open transactions (KIP-447).

@@ -15,6 +15,24 @@ pub enum PlantedBug {
     RewritesUnlimited,
     /// A repeated SyncGroup of the leader appends its assignments too.
     SecondAssignmentAppended,
+    /// A partition that a member has to revoke counts as free.
+    RevokingNotOwned,
+    /// A member gets the target epoch before it has revoked its partitions.
+    EpochRaisedBeforeRevocation,
+    /// The previous member epoch is accepted whatever partitions the member owns.
+    PreviousEpochWithForeignPartitions,
+    /// Each response has the assignment.
+    UnchangedAssignmentSent,
+    /// A heartbeat that repeats all fields after a lost response gets no assignment.
+    FullHeartbeatWithoutAssignment,
+    /// The members of a loaded consumer group have no session timers.
+    SessionsNotRestarted,
+    /// A consumer group becomes a classic group with generation 0.
+    GenerationFallsOnDowngrade,
+    /// An offset with an old member epoch is accepted for any partition.
+    RevokedPartitionCommitted,
+    /// A regex is resolved with the permissions of a member that does not use it.
+    RegexOfOtherMemberResolved,
 }
 
 /// The planted bug, if any.

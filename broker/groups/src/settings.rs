@@ -3,6 +3,9 @@
 
 use odradek_coordinator_runtime::MemoryBudget;
 
+use crate::assignors::Assignor;
+use crate::heartbeat_interval::MemberCount;
+
 /// Settings of a [`GroupCoordinator`](crate::GroupCoordinator).
 #[derive(Clone, Debug)]
 pub struct GroupSettings {
@@ -30,6 +33,9 @@ pub struct GroupSettings {
     pub new_member_join_timeout_ms: i64,
     /// The memory for groups and offsets, which all group coordinators of a broker share.
     pub memory: MemoryBudget,
+    /// The members of consumer groups, which all group coordinators of a broker count together.
+    pub members: MemberCount,
+    pub consumer: ConsumerSettings,
 }
 
 impl Default for GroupSettings {
@@ -45,6 +51,71 @@ impl Default for GroupSettings {
             offsets_retention_check_interval_ms: 600_000,
             new_member_join_timeout_ms: 5 * 60_000,
             memory: MemoryBudget::default(),
+            members: MemberCount::default(),
+            consumer: ConsumerSettings::default(),
         }
     }
+}
+
+/// The settings `group.consumer.*` (KIP-848).
+#[derive(Clone, Debug)]
+pub struct ConsumerSettings {
+    /// A member without a heartbeat for this time is removed.
+    pub session_timeout_ms: GroupDefault,
+    /// The longest interval that a response sets.
+    pub heartbeat_interval_ms: GroupDefault,
+    /// The shortest time between two target assignments of a group.
+    pub assignment_interval_ms: GroupDefault,
+    /// Maximum number of members of a group.
+    pub max_size: usize,
+    /// At least one. The first is for groups whose members name none.
+    pub assignors: Vec<Assignor>,
+    pub migration_policy: MigrationPolicy,
+    /// After this time a regex is matched against all topics again, so that changes of ACLs take effect.
+    pub regex_refresh_interval_ms: i64,
+    /// Maximum size of the records of a target assignment. Not configurable: with those of members it fits into a batch.
+    pub max_assignment_bytes: usize,
+}
+
+impl Default for ConsumerSettings {
+    fn default() -> Self {
+        Self {
+            session_timeout_ms: GroupDefault { value: 45_000, min: 45_000, max: 60_000 },
+            heartbeat_interval_ms: GroupDefault { value: 5_000, min: 5_000, max: 15_000 },
+            assignment_interval_ms: GroupDefault { value: 1_000, min: 0, max: 15_000 },
+            max_size: i32::MAX as usize,
+            assignors: vec![Assignor::Uniform, Assignor::Range],
+            migration_policy: MigrationPolicy::Bidirectional,
+            regex_refresh_interval_ms: 600_000,
+            max_assignment_bytes: 4 << 20,
+        }
+    }
+}
+
+/// A broker setting that a group config can override within bounds (`GroupConfig`).
+#[derive(Clone, Copy, Debug)]
+pub struct GroupDefault {
+    /// For groups without the config.
+    pub value: i32,
+    pub min: i32,
+    pub max: i32,
+}
+
+impl GroupDefault {
+    /// The value for a group with this config. The bounds may have changed since the config was set.
+    pub(crate) fn with(self, config: Option<&str>) -> i32 {
+        let config = config.and_then(|text| text.trim().parse::<i32>().ok());
+        config.map_or(self.value, |config| config.min(self.max).max(self.min))
+    }
+}
+
+/// In which directions a group with members may change its type (`ConsumerGroupMigrationPolicy`).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MigrationPolicy {
+    Bidirectional,
+    /// From a classic group to a consumer group.
+    Upgrade,
+    /// From a consumer group to a classic group.
+    Downgrade,
+    Disabled,
 }

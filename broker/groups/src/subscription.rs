@@ -11,7 +11,7 @@ use odradek_coordinator_runtime::RecordReader;
 /// More topics than the metadata of a cluster can have.
 const MAX_TOPICS: usize = 150_000;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Subscription {
     /// The sorted names, without separators.
     names: Box<str>,
@@ -36,12 +36,25 @@ impl Subscription {
                 }
             }
         }
+        Some(Self::new(topics))
+    }
+
+    pub(crate) fn new(topics: BTreeSet<&str>) -> Self {
         let (mut names, mut ends) = (String::new(), Vec::with_capacity(topics.len()));
         for topic in topics {
             names.push_str(topic);
-            ends.push(u32::try_from(names.len()).ok()?);
+            ends.push(u32::try_from(names.len()).expect("requests and records are far below 4 GiB"));
         }
-        Some(Self { names: names.into(), ends: ends.into() })
+        Self { names: names.into(), ends: ends.into() }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.ends.len()
+    }
+
+    /// In ascending order.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
+        (0..self.len()).map(|index| &self.names[self.range(index)])
     }
 
     pub(crate) fn contains(&self, topic: &str) -> bool {

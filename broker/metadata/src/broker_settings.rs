@@ -49,6 +49,7 @@ pub struct BrokerSettings {
     pub configured: BTreeMap<String, String>,
     /// Broker-wide defaults of topic settings, e.g. from `log.*`.
     pub topic_defaults: TopicDefaults,
+    values: BTreeMap<&'static str, String>,
     numbers: BTreeMap<&'static str, i64>,
     authorizer: Option<AuthorizerSettings>,
 }
@@ -76,7 +77,7 @@ impl BrokerSettings {
             .and_then(|defaults| defaults.check_consistency())
             .map_err(|error| SettingsError::Topic { name: "log.cleaner.*".to_owned(), error: error.to_string() })?;
         let authorizer = authorizer(&values);
-        Ok(Self { configured, topic_defaults, numbers, authorizer })
+        Ok(Self { configured, topic_defaults, values, numbers, authorizer })
     }
 
     /// The value of a number setting.
@@ -85,6 +86,14 @@ impl BrokerSettings {
     /// If the table has no such setting.
     pub fn number(&self, name: &str) -> i64 {
         *self.numbers.get(name).unwrap_or_else(|| panic!("{name} is not in the table of broker settings"))
+    }
+
+    /// The value of a setting as Kafka writes it.
+    ///
+    /// # Panics
+    /// If the table has no such setting.
+    pub fn text(&self, name: &str) -> &str {
+        &self.values[name]
     }
 
     /// The value of a number setting, if it is configured.

@@ -47,6 +47,9 @@ mod typed_command;
 mod unclean_elections;
 mod unclean_recovery;
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 pub use acls::{AclError, CreateAcls, DeleteAcls};
 pub use active::{ActiveController, ControllerEffect, ControllerEvent, CorrelationId, MAX_PENDING_REPLIES};
 pub use allocate_producer_ids::{
@@ -85,7 +88,7 @@ pub use transition::BrokerStateReason;
 pub use typed_command::{FeatureLevelTooLow, TypedCommand, typed_reply};
 pub use unclean_recovery::{RecoveredPartition, UNCLEAN_RECOVERY_TIMEOUT_MS, leaderless_logs};
 
-use crate::{Image, REPLICATION_FEATURE_LEVEL, Record, SECURITY_FEATURE_LEVEL, SUPPORTED_FEATURE_LEVEL};
+use crate::{Feature, Image, Record, SUPPORTED_FEATURE_LEVEL};
 
 /// Monotonic time in milliseconds, with an arbitrary origin.
 pub type MonotonicMs = i64;
@@ -104,6 +107,8 @@ pub struct ControllerSettings {
     /// Defaults for topic settings in the configuration; [`decide`] applies the dynamic ones. `min.insync.replicas`
     /// must be the same on all brokers, because partition leaders apply it too ([`effective_min_isr`]).
     pub topic_defaults: TopicDefaults,
+    /// The broker settings in the configuration. They have the defaults and bounds of the settings of groups.
+    pub configured: Arc<BTreeMap<String, String>>,
     /// `unclean.recovery.timeout.ms`: how long to wait for all replicas of a partition after a loss of power.
     pub unclean_recovery_timeout_ms: i64,
     /// A bug that tests switch on.
@@ -117,6 +122,7 @@ impl Default for ControllerSettings {
             default_partitions: 1,
             default_replication_factor: None,
             topic_defaults: TopicDefaults { overrides: TopicOverrides::new() },
+            configured: Arc::default(),
             unclean_recovery_timeout_ms: UNCLEAN_RECOVERY_TIMEOUT_MS,
             #[cfg(any(test, feature = "planted-bugs"))]
             planted: None,
@@ -192,9 +198,9 @@ impl ControllerCommand {
             | Self::AlterReassignments(_)
             | Self::ElectLeaderless
             | Self::BalanceLeaders
-            | Self::ResizeInternalTopics { .. } => REPLICATION_FEATURE_LEVEL,
+            | Self::ResizeInternalTopics { .. } => Feature::Replication.level(),
             Self::AlterScramCredentials(_) | Self::AlterClientQuotas(_) | Self::CreateAcls(_) | Self::DeleteAcls(_) => {
-                SECURITY_FEATURE_LEVEL
+                Feature::Security.level()
             }
         }
     }

@@ -6,6 +6,7 @@
 
 mod apply;
 mod client_quotas;
+mod group_settings;
 mod indexes;
 mod recent_changes;
 mod scram_credentials;
@@ -14,6 +15,7 @@ mod snapshot;
 mod voter_exclusion;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 pub use apply::{ApplyError, apply};
@@ -34,29 +36,8 @@ pub(crate) use scram_credentials::scram_credential_record;
 pub(crate) use snapshot::{acl_record, last_known_record, partition_record};
 use uuid::Uuid;
 
+use crate::Feature;
 use crate::records::BrokerSettingRecord;
-
-/// The highest feature level that this version supports. Level 1: one broker, which registers unfenced and has no
-/// session. Level 2 ([`REPLICATION_FEATURE_LEVEL`]): several brokers. Level 3 ([`COMPACTION_FEATURE_LEVEL`]): compacted
-/// topics, and all settings of topics. Level 4 ([`SECURITY_FEATURE_LEVEL`]): ACLs, credentials and quotas. Level 5
-/// ([`TRANSACTIONS_FEATURE_LEVEL`]): transactions.
-pub const SUPPORTED_FEATURE_LEVEL: u32 = 5;
-
-/// From this level on, brokers register fenced and have sessions, and partitions have an ELR.
-pub const REPLICATION_FEATURE_LEVEL: u32 = 2;
-
-/// From this level on, all brokers know compacted logs, all settings of topics, and dynamic defaults of these. An older
-/// broker would not complete an interrupted replacement of segments, and truncate the log; and it would apply defaults
-/// to a topic with an unknown setting, and delete its records after a week.
-pub const COMPACTION_FEATURE_LEVEL: u32 = 3;
-
-/// From this level on, all brokers know ACLs, SCRAM credentials and client quotas. An older broker would accept all
-/// requests.
-pub const SECURITY_FEATURE_LEVEL: u32 = 4;
-
-/// From this level on, all brokers know transactions. An older broker would take records of open transactions, also
-/// offsets of consumer groups, for committed.
-pub const TRANSACTIONS_FEATURE_LEVEL: u32 = 5;
 
 /// An advertised address of a broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -287,6 +268,7 @@ pub struct Image {
     indexes: Indexes,
     recent_changes: RecentChanges,
     broker_settings: RedBlackTreeMapSync<BrokerSettingsScope, Arc<BTreeMap<String, String>>>,
+    group_settings: RedBlackTreeMapSync<String, BTreeMap<String, String>>,
     acls: AclIndex,
     scram_credentials: RedBlackTreeMapSync<String, UserCredentials>,
     client_quotas: QuotaIndex,
@@ -321,6 +303,11 @@ impl Image {
         self.feature_level
     }
 
+    /// Whether the feature level includes the feature.
+    pub fn has_feature(&self, feature: Feature) -> bool {
+        self.feature_level >= feature.level()
+    }
+
     /// The newest controller.
     pub fn controller(&self) -> Option<&ControllerImage> {
         self.controller.as_deref()
@@ -344,6 +331,11 @@ impl Image {
     /// The topics in the order of their names.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topic_ids.values().filter_map(|id| self.topics.get(id))
+    }
+
+    /// The names of topics above `after`, in ascending order.
+    pub fn topic_names_after<'a>(&'a self, after: &'a str) -> impl Iterator<Item = &'a str> {
+        self.topic_ids.range::<str, _>((Bound::Excluded(after), Bound::Unbounded)).map(|(name, _)| name.as_str())
     }
 
     /// The topics that have been created, changed or deleted since an earlier image. The cost is proportional to their

@@ -13,6 +13,7 @@
 
 mod broker_settings;
 mod controller;
+mod feature;
 mod image;
 mod log;
 pub mod records;
@@ -38,10 +39,10 @@ pub use controller::{
     default_min_isr, default_min_isr_for_replicas, default_replication_factor, effective_min_isr,
     is_topic_setting_supported, leaderless_logs, may_stop, ongoing_reassignments, typed_reply,
 };
+pub use feature::{Feature, SUPPORTED_FEATURE_LEVEL};
 pub use image::{
-    ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, COMPACTION_FEATURE_LEVEL, ControllerImage, Endpoint,
-    Image, LastKnownReplica, PartitionImage, REPLICATION_FEATURE_LEVEL, SECURITY_FEATURE_LEVEL,
-    SUPPORTED_FEATURE_LEVEL, ScramUsers, TRANSACTIONS_FEATURE_LEVEL, TopicImage, apply,
+    ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, ControllerImage, Endpoint, Image, LastKnownReplica,
+    PartitionImage, ScramUsers, TopicImage, apply,
 };
 pub use log::{
     MAX_BATCH_BYTES, MAX_VOTERS_BYTES, MetadataBatch, MetadataLog, MetadataLogError, MetadataRecoveryReport,

@@ -15,6 +15,7 @@ mod client_quota;
 mod cluster;
 mod controller_change;
 mod feature_level;
+mod group_setting;
 mod partition;
 mod producer_ids;
 mod register_broker;
@@ -32,6 +33,7 @@ pub use client_quota::{ClientQuotaRecord, QuotaEntityRecord};
 pub use cluster::ClusterRecord;
 pub use controller_change::ControllerChangeRecord;
 pub use feature_level::FeatureLevelRecord;
+pub use group_setting::GroupSettingRecord;
 pub use partition::{LastKnownReplicaRecord, PartitionRecord};
 pub use producer_ids::ProducerIdsRecord;
 use prost::Message;
@@ -131,6 +133,7 @@ kinds! {
     ScramCredential(ScramCredentialRecord) = 20, fields [1, 2, 3, 4, 5, 6];
     RemoveScramCredential(RemoveScramCredentialRecord) = 21, fields [1, 2];
     ClientQuota(ClientQuotaRecord) = 22, fields [1, 2, 3];
+    GroupSetting(GroupSettingRecord) = 23, fields [1, 2, 3];
 }
 
 /// One record, with the fields that this version does not know.

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use odradek_model::{
-    BROKER_SETTINGS, BrokerId, SettingDescription, SettingKind, TopicOverrides, TopicSettings, dynamic_broker_setting,
+    BROKER_SETTINGS, BrokerId, GroupSetting, SettingDescription, SettingKind, TopicOverrides, TopicSettings,
+    dynamic_broker_setting,
 };
 
 use crate::{BrokerSettings, BrokerSettingsScope, Image};
@@ -14,6 +15,8 @@ use crate::{BrokerSettings, BrokerSettingsScope, Image};
 pub enum Source {
     /// The topic itself.
     Topic,
+    /// The group itself.
+    Group,
     /// Dynamic settings of the broker.
     Broker,
     /// Dynamic settings of all brokers.
@@ -129,6 +132,17 @@ impl<'a> BrokerLayers<'a> {
             })
         };
         SettingValue { value: Some(own.or_else(of_brokers).unwrap_or_else(|| default.to_owned())), synonyms }
+    }
+
+    /// A group's setting. `own` is the value that is set for the group.
+    pub fn group_setting(&self, setting: &GroupSetting, own: Option<&String>) -> SettingValue {
+        let broker = &setting.default;
+        let mut value = self.broker_setting(broker.name, broker.kind, &[(broker.name, Some(broker.default))]);
+        if let Some(own) = own {
+            value.value = Some(own.clone());
+            value.synonyms.insert(0, Synonym { name: setting.name, value: own.clone(), source: Source::Group });
+        }
+        value
     }
 
     /// All settings of brokers, ordered by name.

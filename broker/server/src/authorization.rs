@@ -5,8 +5,10 @@
 //!
 //! Brokers may do everything, with a connection that has proved the cluster secret, or in requests that another broker
 //! sends on its own behalf. So may the operator, which the private listener knows by its public key.
-use std::sync::Arc;
+use std::net::IpAddr;
+use std::sync::{Arc, Weak};
 
+use odradek_groups::{Requester, TopicPermissions};
 use odradek_metadata::Image;
 use odradek_model::{Principal, TopicId};
 use odradek_net::ConnectionContext;
@@ -139,6 +141,18 @@ impl Access {
         Some(&topic.name)
     }
 
+    /// The client's permissions for a group coordinator, which may keep them after the request.
+    pub(crate) fn requester(&self) -> Requester {
+        Requester(Arc::new(match self.0.as_deref() {
+            None => MemberAccess::Unlimited,
+            Some(Client { broker, connection, .. }) => MemberAccess::Limited {
+                broker: Arc::downgrade(broker),
+                principal: connection.principal().clone(),
+                host: connection.address.ip(),
+            },
+        }))
+    }
+
     /// Whether the client may use a group this way.
     pub(crate) fn group(&self, operation: Operation, name: &str) -> bool {
         self.allows(operation, ResourceType::Group, name)
@@ -158,6 +172,23 @@ impl Access {
     pub(crate) fn operations(&self, resource: ResourceType, name: &str) -> i32 {
         let allowed = resource.operations().iter().filter(|operation| self.is_visible(**operation, resource, name));
         allowed.fold(0, |bits, operation| bits | 1 << operation.id())
+    }
+}
+
+/// Unlike [`Access`], it follows changes of ACLs, and keeps no broker, image or connection in memory.
+#[derive(Debug)]
+enum MemberAccess {
+    Unlimited,
+    Limited { broker: Weak<Broker>, principal: Principal, host: IpAddr },
+}
+
+impl TopicPermissions for MemberAccess {
+    fn may_describe(&self, name: &str) -> bool {
+        let Self::Limited { broker, principal, host } = self else { return true };
+        let Some(broker) = broker.upgrade() else { return false };
+        let action =
+            Action { principal, host: *host, operation: Operation::Describe, resource: ResourceType::Topic, name };
+        broker.settings.authorizer().is_none_or(|settings| settings.allows(broker.image().acls(), &action))
     }
 }
 

@@ -2,10 +2,12 @@
 //! The state that requests work on: identity, metadata, replicas, coordinators, controller, budgets. Must not depend on
 //! the wire protocol.
 //!
+//! - `coordinator_kinds`: the table of the kinds of coordinators.
 //! - `metadata_publisher`: applies new metadata to all parts.
 //! - `lost_leaders`: delays responses that name leaders until these can serve.
 //! - `reconnections`: lets clients connect again after a broker has become silent.
 //! - `partition_health`: how many partitions lack a leader or replicas.
+mod coordinator_kinds;
 mod lost_leaders;
 mod metadata_publisher;
 mod partition_health;
@@ -15,10 +17,10 @@ mod transactions;
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use odradek_coordinators::{GroupCoordinators, group_settings};
-use odradek_metadata::{BrokerImage, BrokerSettings, Image, TRANSACTIONS_FEATURE_LEVEL, TypedCommand};
+use odradek_coordinators::{GroupCoordinators, GroupJobs, group_settings};
+use odradek_metadata::{BrokerImage, BrokerSettings, Feature, Image, TypedCommand};
 use odradek_model::{BrokerId, ClusterId, TopicId};
 use odradek_net::Flow;
 use odradek_net::budget::Budget;
@@ -47,6 +49,7 @@ use crate::refused_batches::RefusedBatches;
 use crate::request_memory::RequestMemory;
 use crate::request_threads::RequestThreads;
 
+pub(crate) use self::coordinator_kinds::CoordinatorDescription;
 pub(crate) use self::lost_leaders::TopicSelection;
 use self::partition_health::HealthCache;
 use self::reconnections::Reconnections;
@@ -112,6 +115,8 @@ pub struct Broker {
     /// The topics that are being created automatically.
     pub(crate) auto_creations: Mutex<HashSet<String>>,
     partition_health: HealthCache,
+    /// Until the task that runs them starts.
+    group_jobs: Mutex<Option<GroupJobs>>,
     runtime: Handle,
     /// Held while an image is applied, so that images are applied one after another.
     publishing: Mutex<()>,
@@ -160,7 +165,8 @@ impl Broker {
     /// A broker with an empty image.
     pub fn new(parts: BrokerParts) -> Arc<Self> {
         let group_settings = group_settings(&parts.settings, parts.coordinator_memory);
-        let (coordinators, _) = GroupCoordinators::new(group_settings, Arc::clone(&parts.clock), parts.runtime.clone());
+        let (coordinators, group_jobs) =
+            GroupCoordinators::new(group_settings, Arc::clone(&parts.clock), parts.runtime.clone());
         let (transactions, verifications) = Transactions::new(
             &parts.settings,
             parts.coordinator_memory,
@@ -219,6 +225,7 @@ impl Broker {
             refused_batches: RefusedBatches::default(),
             auto_creations: Mutex::default(),
             partition_health: HealthCache::default(),
+            group_jobs: Mutex::new(Some(group_jobs)),
             runtime: parts.runtime,
             publishing: Mutex::default(),
         })
@@ -229,9 +236,9 @@ impl Broker {
         self.metadata.image()
     }
 
-    /// Whether the cluster has transactions: all brokers know them.
-    pub(crate) fn has_transactions(&self) -> bool {
-        self.image().feature_level() >= TRANSACTIONS_FEATURE_LEVEL
+    /// Whether the cluster's feature level includes the feature.
+    pub(crate) fn has_feature(&self, feature: Feature) -> bool {
+        self.image().has_feature(feature)
     }
 
     /// Executes a command on the controller in this process. Returns when the reply is committed and this broker has
@@ -273,7 +280,7 @@ impl Broker {
         }
     }
 
-    /// Starts the periodic tasks: replication, timers of groups, compaction, retention, checkpoints.
+    /// Starts the periodic tasks: replication, timers and jobs of coordinators, compaction, retention, checkpoints.
     pub fn spawn_tasks(self: &Arc<Self>, tasks: &TaskTracker, stopping: &CancellationToken) {
         self.start_replication(tasks, stopping);
         self.replica_manager.spawn_tasks(tasks, stopping);
@@ -281,9 +288,14 @@ impl Broker {
         self.failure.spawn(&self.runtime, "readiness", ready);
         let isolation = tasks.track_future(Arc::clone(self).refuse_clients_when_isolated(stopping.clone()));
         self.failure.spawn(&self.runtime, "check for isolation", isolation);
-        let (broker, stop) = (Arc::clone(self), stopping.clone());
-        let timers = tasks.track_future(async move { broker.coordinators.run_timers(stop).await });
-        self.failure.spawn(&self.runtime, "group timers", timers);
+        for (_, coordinators) in self.all_coordinators() {
+            let timers = tasks.track_future(coordinators.run_timers(stopping.clone()));
+            self.failure.spawn(&self.runtime, "coordinator timers", timers);
+        }
+        if let Some(jobs) = self.group_jobs.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            let run = Arc::clone(&self.coordinators).run_jobs(jobs, stopping.clone());
+            self.failure.spawn(&self.runtime, "group jobs", tasks.track_future(run));
+        }
         // Twice per `replica.lag.time.max.ms` (`ReplicaManager.startup`).
         let (broker, pause) = (Arc::clone(self), self.settings.time("replica.lag.time.max.ms") / 2);
         let check_replicas = run_periodically(pause, stopping.clone(), move || {

@@ -2,9 +2,11 @@
 //! Dispatches requests to their handlers: reads the header, checks the version, decodes the request, calls the
 //! handler of its API key and encodes the response.
 //!
+//! - `api_table`: the handler and the properties of each API.
 //! - `forwarding`: requests that only the controller can answer.
 //! - `private`: requests of other brokers and of the operator.
 //! - `sasl`: the authentication of clients.
+mod api_table;
 mod forwarding;
 mod private;
 mod refused_request;
@@ -30,11 +32,12 @@ use odradek_wire::{
 };
 use tokio::net::TcpListener;
 
+use self::api_table::{AnsweredBy, Api};
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::metrics::{Metrics, TimedRequest};
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
-use crate::{api, request_threads};
+use crate::request_threads;
 
 type Handler<R> = fn(&Arc<Broker>, &RequestContext<'_>, R) -> HandlerOutcome<<R as Request>::Response>;
 
@@ -90,6 +93,7 @@ impl Dispatcher {
     ) -> StartedRequest {
         let header = &request.header;
         let (key, version) = (header.key, header.version);
+        let requires_controller = Api::of(key).answered_by == AnsweredBy::Controller;
         let access = Access::of(&self.broker, connection);
         let timed = TimedRequest::of(key, connection.authenticated_peer().is_some());
         let reply = ReplyTo { timed: timed.map(|timed| (timed, request.received)), ..ReplyTo::new(header) };
@@ -100,7 +104,7 @@ impl Dispatcher {
             match body.authorize(&access, version) {
                 Authorization::Granted => None,
                 // The controller would do nothing.
-                Authorization::Partly(refusals) if !refusals.has_rest() && forwarding::requires_controller(key) => {
+                Authorization::Partly(refusals) if !refusals.has_rest() && requires_controller => {
                     let mut response = R::Response::default();
                     refusals.complete(&mut response);
                     return StartedRequest::Complete(reply.encode(response.into(), metrics));
@@ -111,9 +115,8 @@ impl Dispatcher {
                 }
             }
         };
-        let forwards = forwarding::requires_controller(key)
-            && !request.is_answered_here
-            && !self.broker.controller_client.is_controller();
+        let forwards =
+            requires_controller && !request.is_answered_here && !self.broker.controller_client.is_controller();
         if forwards {
             return forwarding::forward(self, request, connection);
         }
@@ -328,7 +331,7 @@ impl Dispatcher {
     /// Starts the request, on another thread if it is expensive.
     pub(crate) fn begin(&self, mut request: ParsedRequest, connection: &ConnectionContext) -> StartedRequest {
         if connection.authenticated_peer().is_some()
-            || !request_threads::is_expensive(request.header.key, request.bytes.len())
+            || !Api::of(request.header.key).cost.is_expensive(request.bytes.len())
         {
             return self.execute(request, connection);
         }
@@ -339,70 +342,7 @@ impl Dispatcher {
 
     /// Handles the request on this broker, or forwards it to the controller.
     pub(crate) fn execute(&self, request: ParsedRequest, connection: &ConnectionContext) -> StartedRequest {
-        match request.header.key {
-            ApiKey::Produce => self.run(api::produce::handle, request, connection),
-            ApiKey::Fetch => self.run(api::fetch::handle, request, connection),
-            ApiKey::ListOffsets => self.run(api::list_offsets::handle, request, connection),
-            ApiKey::Metadata => self.run(api::metadata::handle, request, connection),
-            ApiKey::OffsetCommit => self.run(api::offset_commit::handle, request, connection),
-            ApiKey::OffsetFetch => self.run(api::offset_fetch::handle, request, connection),
-            ApiKey::FindCoordinator => self.run(api::find_coordinator::handle, request, connection),
-            ApiKey::JoinGroup => self.run(api::join_group::handle, request, connection),
-            ApiKey::Heartbeat => self.run(api::heartbeat::handle, request, connection),
-            ApiKey::LeaveGroup => self.run(api::leave_group::handle, request, connection),
-            ApiKey::SyncGroup => self.run(api::sync_group::handle, request, connection),
-            ApiKey::DescribeGroups => self.run(api::describe_groups::handle, request, connection),
-            ApiKey::ListGroups => self.run(api::list_groups::handle, request, connection),
-            ApiKey::ApiVersions => self.run(api::api_versions::handle, request, connection),
-            ApiKey::SaslHandshake => self.run(api::sasl::handshake, request, connection),
-            ApiKey::SaslAuthenticate => self.run(api::sasl::authenticate, request, connection),
-            ApiKey::CreateTopics => self.run(api::create_topics::handle, request, connection),
-            ApiKey::DeleteTopics => self.run(api::delete_topics::handle, request, connection),
-            ApiKey::DeleteRecords => self.run(api::delete_records::handle, request, connection),
-            ApiKey::InitProducerId => self.run(api::init_producer_id::handle, request, connection),
-            ApiKey::OffsetForLeaderEpoch => self.run(api::offset_for_leader_epoch::handle, request, connection),
-            ApiKey::DescribeAcls => self.run(api::describe_acls::handle, request, connection),
-            ApiKey::CreateAcls => self.run(api::create_acls::handle, request, connection),
-            ApiKey::DeleteAcls => self.run(api::delete_acls::handle, request, connection),
-            ApiKey::DescribeConfigs => self.run(api::describe_configs::handle, request, connection),
-            ApiKey::AlterConfigs => self.run(api::alter_configs::handle, request, connection),
-            ApiKey::AlterReplicaLogDirs => self.run(api::alter_replica_log_dirs::handle, request, connection),
-            ApiKey::DescribeLogDirs => self.run(api::describe_log_dirs::handle, request, connection),
-            ApiKey::CreatePartitions => self.run(api::create_partitions::handle, request, connection),
-            ApiKey::DeleteGroups => self.run(api::delete_groups::handle, request, connection),
-            ApiKey::ElectLeaders => self.run(api::elect_leaders::handle, request, connection),
-            ApiKey::IncrementalAlterConfigs => self.run(api::incremental_alter_configs::handle, request, connection),
-            ApiKey::AlterPartitionReassignments => {
-                self.run(api::alter_partition_reassignments::handle, request, connection)
-            }
-            ApiKey::ListPartitionReassignments => {
-                self.run(api::list_partition_reassignments::handle, request, connection)
-            }
-            ApiKey::OffsetDelete => self.run(api::offset_delete::handle, request, connection),
-            ApiKey::DescribeClientQuotas => self.run(api::describe_client_quotas::handle, request, connection),
-            ApiKey::AlterClientQuotas => self.run(api::alter_client_quotas::handle, request, connection),
-            ApiKey::DescribeUserScramCredentials => {
-                self.run(api::describe_user_scram_credentials::handle, request, connection)
-            }
-            ApiKey::AlterUserScramCredentials => {
-                self.run(api::alter_user_scram_credentials::handle, request, connection)
-            }
-            ApiKey::UpdateFeatures => self.run(api::update_features::handle, request, connection),
-            ApiKey::DescribeCluster => self.run(api::describe_cluster::handle, request, connection),
-            ApiKey::UnregisterBroker => self.run(api::unregister_broker::handle, request, connection),
-            ApiKey::ListConfigResources => self.run(api::list_config_resources::handle, request, connection),
-            ApiKey::DescribeTopicPartitions => self.run(api::describe_topic_partitions::handle, request, connection),
-            ApiKey::ConsumerGroupHeartbeat => self.run(api::group_protocols::consumer, request, connection),
-            ApiKey::ShareGroupHeartbeat => self.run(api::group_protocols::share, request, connection),
-            ApiKey::AddPartitionsToTxn => self.run(api::add_partitions_to_txn::handle, request, connection),
-            ApiKey::AddOffsetsToTxn => self.run(api::add_offsets_to_txn::handle, request, connection),
-            ApiKey::EndTxn => self.run(api::end_txn::handle, request, connection),
-            ApiKey::WriteTxnMarkers => self.run(api::write_txn_markers::handle, request, connection),
-            ApiKey::TxnOffsetCommit => self.run(api::txn_offset_commit::handle, request, connection),
-            ApiKey::DescribeProducers => self.run(api::describe_producers::handle, request, connection),
-            ApiKey::DescribeTransactions => self.run(api::describe_transactions::handle, request, connection),
-            ApiKey::ListTransactions => self.run(api::list_transactions::handle, request, connection),
-        }
+        (Api::of(request.header.key).run)(self, request, connection)
     }
 }
 

@@ -28,6 +28,13 @@ pub(crate) fn group_code(error: Option<GroupError>) -> i16 {
         Some(GroupError::MemberIdRequired) => ErrorCode::MemberIdRequired,
         Some(GroupError::FencedInstanceId) => ErrorCode::FencedInstanceId,
         Some(GroupError::GroupMaxSizeReached) => ErrorCode::GroupMaxSizeReached,
+        Some(GroupError::FencedMemberEpoch) => ErrorCode::FencedMemberEpoch,
+        Some(GroupError::StaleMemberEpoch) => ErrorCode::StaleMemberEpoch,
+        Some(GroupError::UnreleasedInstanceId) => ErrorCode::UnreleasedInstanceId,
+        Some(GroupError::UnsupportedAssignor) => ErrorCode::UnsupportedAssignor,
+        Some(GroupError::InvalidRegularExpression) => ErrorCode::InvalidRegularExpression,
+        Some(GroupError::InvalidRequest) => ErrorCode::InvalidRequest,
+        Some(GroupError::UnsupportedVersion) => ErrorCode::UnsupportedVersion,
         Some(GroupError::InvalidGroupId) => ErrorCode::InvalidGroupId,
         Some(GroupError::GroupIdNotFound) => ErrorCode::GroupIdNotFound,
         Some(GroupError::NonEmptyGroup) => ErrorCode::NonEmptyGroup,
@@ -99,9 +106,12 @@ pub(crate) fn alter_settings_code(resource: &SettingsResource, error: &AlterSett
         (AlterSettingsError::UnknownTopic, _) => ErrorCode::UnknownTopicOrPartition,
         (AlterSettingsError::UnknownBroker(_), _) => ErrorCode::BrokerIdNotRegistered,
         (AlterSettingsError::InvalidSetting(_) | AlterSettingsError::NotAList(_), _)
-        | (AlterSettingsError::InvalidChange(_), SettingsResource::Topic(_)) => ErrorCode::InvalidConfig,
+        | (AlterSettingsError::InvalidChange(_), SettingsResource::Topic(_) | SettingsResource::Group(_)) => {
+            ErrorCode::InvalidConfig
+        }
         (AlterSettingsError::InvalidChange(_), SettingsResource::Broker(_))
         | (AlterSettingsError::Duplicate(_) | AlterSettingsError::TooMany, _) => ErrorCode::InvalidRequest,
+        (AlterSettingsError::MissingFeature(_), _) => ErrorCode::UnsupportedVersion,
         (AlterSettingsError::Capacity(_), _) => ErrorCode::PolicyViolation,
     }
 }

@@ -6,7 +6,7 @@
 //! At most half of the processors do this work, and fewer if that would need too much memory. A client that does not read
 //! its responses has to wait, since each of them may be large.
 //!
-//! [`is_expensive`] knows the requests that are expensive whatever they contain. The others are moved to such a thread if
+//! [`Cost`] marks the requests that are expensive whatever they contain. The others are moved to such a thread if
 //! they have long lists ([`has_long_lists`]), or by their handler ([`crate::request::HandlerOutcome::Expensive`]).
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,6 @@ use odradek_net::Flow;
 use odradek_net::budget::Budget;
 use odradek_net::turns::Turns;
 use odradek_process::threads::{ThreadPool, finished};
-use odradek_wire::ApiKey;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
@@ -73,23 +72,25 @@ impl RequestThreads {
     }
 }
 
-/// Whether a request is handled on such a thread from its beginning.
-pub(crate) fn is_expensive(key: ApiKey, request_bytes: usize) -> bool {
-    match key {
-        ApiKey::Produce => false,
-        // The response can be a thousand times as large as the request, or depends on the size of the cluster.
-        ApiKey::DescribeConfigs
-        | ApiKey::DescribeGroups
-        | ApiKey::DescribeTopicPartitions
-        | ApiKey::DescribeTransactions
-        | ApiKey::ListGroups
-        | ApiKey::ListConfigResources
-        | ApiKey::ListPartitionReassignments
-        | ApiKey::ListTransactions
-        | ApiKey::DescribeAcls
-        | ApiKey::DescribeClientQuotas
-        | ApiKey::DescribeUserScramCredentials => true,
-        _ => request_bytes > SMALL_REQUEST,
+/// What the requests of an API cost.
+#[derive(Clone, Copy)]
+pub(crate) enum Cost {
+    /// Even a large request is decoded quickly, and its handler decides.
+    ByHandler,
+    /// In proportion to the size of the request.
+    BySize,
+    /// The response can be a thousand times as large as the request, or depends on the size of the cluster.
+    High,
+}
+
+impl Cost {
+    /// Whether a request is handled on such a thread from its beginning.
+    pub(crate) fn is_expensive(self, request_bytes: usize) -> bool {
+        match self {
+            Self::ByHandler => false,
+            Self::BySize => request_bytes > SMALL_REQUEST,
+            Self::High => true,
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use odradek_metadata::{CreateTopics, NewTopic};
-use odradek_model::{MANAGED_TOPICS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use odradek_model::{CoordinatorKind, MANAGED_TOPICS};
 use odradek_net::ConnectionContext;
 use odradek_peers::PRIVATE_LISTENER;
 use odradek_process::failure::catch_panic;
@@ -14,7 +14,7 @@ use odradek_wire::messages::{CreatableTopic, CreatableTopicConfig, CreateTopicsR
 use tokio_util::sync::CancellationToken;
 
 use crate::authorization::broker_principal;
-use crate::broker::Broker;
+use crate::broker::{Broker, CoordinatorDescription};
 
 /// Maximum number of concurrent automatic topic creations, so that clients with random topic names cannot queue up
 /// work. A topic beyond the limit is created when it is requested again.
@@ -40,43 +40,19 @@ pub(crate) fn auto_create_topic(broker: &Arc<Broker>, name: &str) {
     });
 }
 
-/// A topic with the journals of coordinators.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum InternalTopic {
-    /// Groups and their offsets.
-    Offsets,
-    Transactions,
-}
-
-impl InternalTopic {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Offsets => OFFSETS_TOPIC,
-            Self::Transactions => TRANSACTIONS_TOPIC,
-        }
-    }
-}
-
-/// Creates the topic if it does not exist.
-pub(crate) async fn create_internal_topic(broker: &Broker, topic: InternalTopic) {
-    let (partitions, segment, min_isr) = match topic {
-        InternalTopic::Offsets => ("offsets.topic.num.partitions", "offsets.topic.segment.bytes", None),
-        InternalTopic::Transactions => (
-            "transaction.state.log.num.partitions",
-            "transaction.state.log.segment.bytes",
-            Some("transaction.state.log.min.isr"),
-        ),
-    };
-    let mut settings =
-        vec![("cleanup.policy", "compact".to_owned()), ("segment.bytes", broker.settings.number(segment).to_string())];
-    if let Some(min_isr) = min_isr {
+/// Creates the topic of the coordinators if it does not exist.
+pub(crate) async fn create_internal_topic(broker: &Broker, kind: CoordinatorKind) {
+    let description = CoordinatorDescription::of(kind);
+    let segment_bytes = broker.settings.number(description.segment_bytes_setting);
+    let mut settings = vec![("cleanup.policy", "compact".to_owned()), ("segment.bytes", segment_bytes.to_string())];
+    if let Some(min_isr) = description.min_isr_setting {
         // The effective minimum is never above the number of replicas.
         settings.push(("min.insync.replicas", broker.settings.number(min_isr).to_string()));
         settings.push(("unclean.leader.election.enable", "false".to_owned()));
     }
     let settings = settings.into_iter().map(|(name, value)| (name.to_owned(), Some(value))).collect();
-    let partitions = broker.settings.number(partitions) as i32;
-    create_topic(broker, topic.name(), partitions, -1, settings).await;
+    let partitions = broker.settings.number(description.partitions_setting) as i32;
+    create_topic(broker, kind.topic(), partitions, -1, settings).await;
 }
 
 async fn create_topic(

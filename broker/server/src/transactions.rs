@@ -28,9 +28,6 @@ use crate::broker::{Broker, TransactionInbox};
 /// Starts the tasks of a broker's transactions, until `stopping`. Further calls have no effect.
 pub fn spawn_tasks(broker: &Arc<Broker>, runtime: &Handle, tasks: &TaskTracker, stopping: &CancellationToken) {
     let Some(TransactionInbox { markers, verifications }) = broker.transactions.take_inbox() else { return };
-    let (coordinators, stop) = (Arc::clone(&broker.transactions.coordinators), stopping.clone());
-    let timers = tasks.track_future(async move { coordinators.run_timers(stop).await });
-    broker.failure.spawn(runtime, "transaction timers", timers);
     let send = markers::run(Arc::clone(broker), markers, stopping.clone());
     broker.failure.spawn(runtime, "transaction markers", tasks.track_future(send));
     let ask = verification_sender::run(Arc::clone(broker), runtime.clone(), verifications, stopping.clone());

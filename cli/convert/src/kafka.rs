@@ -13,7 +13,7 @@ use odradek_admin::quota::Quota;
 use odradek_admin::settings::Setting;
 use odradek_admin::topic::ListedTopic;
 use odradek_admin::user::User;
-use odradek_model::{BROKER_SETTINGS, SettingSupport};
+use odradek_model::{BROKER_SETTINGS, GROUP_SETTINGS, SettingSupport};
 use serde_json::{Map, Value, json};
 
 use crate::resource::{self, Target};
@@ -33,6 +33,8 @@ pub struct Source {
     pub broker_settings: Option<Vec<Setting>>,
     /// The topics, without those that the brokers mark as internal.
     pub topics: Vec<SourceTopic>,
+    /// The own settings of each group that has some.
+    pub group_settings: BTreeMap<String, Option<BTreeMap<String, String>>>,
     /// The users with a SCRAM credential.
     pub users: Option<Vec<User>>,
     /// Whether the brokers check ACLs.
@@ -80,6 +82,9 @@ pub fn convert(source: &Source, options: &Options) -> Conversion {
     let has_mirror_maker = source.topics.iter().any(|topic| is_mirror_maker_topic(&topic.listed.name));
     for topic in &source.topics {
         convert_topic(topic, has_mirror_maker, options, &mut conversion);
+    }
+    for (group, settings) in &source.group_settings {
+        report_group(group, settings.as_ref(), &mut conversion);
     }
     users::convert(source, options, &mut conversion);
     conversion
@@ -130,6 +135,24 @@ fn report_cluster(source: &Source, options: &Options, conversion: &mut Conversio
             others.join(", ")
         );
         conversion.report(Severity::Note, CLUSTER, "", message);
+    }
+}
+
+/// No resource has the settings of a group, and MirrorMaker does not copy them.
+fn report_group(group: &str, settings: Option<&BTreeMap<String, String>>, conversion: &mut Conversion) {
+    let object = format!("group {group}");
+    let Some(settings) = settings else {
+        let message = "has settings that the account may not describe; allow it DescribeConfigs on the group, and \
+                       convert again";
+        return conversion.report(Severity::Lost, &object, "", message);
+    };
+    for (name, value) in settings {
+        let advice = if GROUP_SETTINGS.iter().any(|setting| setting.name == name) {
+            "set it in the new cluster with kafka-configs --entity-type groups"
+        } else {
+            "Odradek does not have this setting"
+        };
+        conversion.report(Severity::Lost, &object, name, format!("is {value}; {advice}"));
     }
 }
 

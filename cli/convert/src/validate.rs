@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 
 use odradek_crds::{Cluster, Topic, User};
-use odradek_plan::cluster::ObservedCluster;
 use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::reference::ClusterState;
 use odradek_plan::cluster::validate::{self as clusters, OperatorSettings, ValidatedCluster, ValidationError};
+use odradek_plan::cluster::{ObservedCluster, settings};
 use odradek_plan::{topic, user};
 use serde_json::{Map, Value, json};
 
@@ -107,10 +107,9 @@ fn first_refusal(resource: &Value, path: &str) -> Result<(), String> {
 }
 
 /// Checks one setting of a Cluster with this number of brokers. The error has the value only if the brokers know the
-/// setting, and they know none with a secret.
+/// setting, and they know none with a secret. Only [`refused_broker_settings`] compares it with other settings.
 pub(crate) fn broker_setting(name: &str, value: &Value, brokers: i64) -> Result<(), String> {
-    let cluster = cluster_with(&[("config", json!({name: value})), ("replicas", json!(brokers))]);
-    first_refusal(&cluster, &format!("spec.config[{name:?}]"))
+    settings::broker_setting(name, value, i32::try_from(brokers).unwrap_or(i32::MAX)).map(drop)
 }
 
 /// The names of the settings that the operator refuses together.

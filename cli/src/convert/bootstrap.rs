@@ -87,10 +87,20 @@ async fn read(config: ClientConfig) -> Result<Source, Error> {
     };
     let users = unless_denied(user::list(client).await)?;
     let quotas = unless_denied(quota::list(client).await)?;
-    Ok(Source { brokers: brokers.len(), broker_settings, topics, users, has_authorizer, acls, quotas })
+    let groups = match client.groups_with_settings().await.map_err(Error::from) {
+        // The finding about the settings of brokers asks for the same permission.
+        Err(error) if error.is_unsupported() || error.is_denied() => Vec::new(),
+        listed => listed?,
+    };
+    let mut group_settings = BTreeMap::new();
+    for group in groups {
+        let settings = unless_denied(settings::group_settings(client, &group).await)?;
+        group_settings.insert(group, settings.map(own_settings));
+    }
+    Ok(Source { brokers: brokers.len(), broker_settings, group_settings, topics, users, has_authorizer, acls, quotas })
 }
 
-/// The settings that a topic has itself.
+/// The settings that a topic or a group has itself.
 fn own_settings(all: Vec<Setting>) -> BTreeMap<String, String> {
     let own = all.into_iter().filter(|setting| setting.changed);
     own.map(|setting| (setting.name, setting.value.unwrap_or_default())).collect()

@@ -3,17 +3,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_client::{Client, Subject, assigned_partitions};
+use odradek_client::{Client, GroupDescription, Subject};
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
-use odradek_wire::messages::DescribedGroupMember;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::command::Command;
 use crate::error::Error;
-use crate::overview::{Group, LagAccuracy, PartitionLag, Survey, Verdict};
+use crate::overview::{
+    ConsumerGroup, ConsumerMember, Group, GroupMember, LagAccuracy, MemberReader, PartitionLag, PartitionName, Survey,
+    Verdict,
+};
 use crate::position::now_ms;
+use crate::settings::Setting;
 
 /// A group in the list.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -27,7 +30,7 @@ pub struct ListedGroup {
     pub protocol_type: String,
     /// Kafka's name of the state, such as `Stable` or `Empty`.
     pub state: String,
-    /// The rebalance protocol, such as `classic`.
+    /// The rebalance protocol, such as `classic` or `consumer`. Empty before Kafka 3.8.
     #[serde(rename = "type")]
     pub group_type: String,
 }
@@ -49,8 +52,8 @@ pub async fn list(client: &mut Client) -> Result<Vec<ListedGroup>, Error> {
 pub struct DescribedGroup {
     /// Id of the broker that coordinates the group.
     pub coordinator: i32,
-    /// The members; none for groups with another protocol than the classic one.
-    pub members: Vec<Member>,
+    /// Null if they are unknown, as for share groups and streams groups.
+    pub members: Option<Vec<DescribedMember>>,
     /// Name of the group.
     pub name: String,
     /// The partitions with a committed offset, a member or records, as far as the account may describe their topics.
@@ -61,6 +64,15 @@ pub struct DescribedGroup {
     pub verdicts: Vec<Verdict>,
     /// What this result lacks, and why.
     pub missing: Vec<String>,
+    /// See [`Group::group_type`].
+    #[serde(rename = "type")]
+    pub group_type: String,
+    /// See [`Group::assignor`].
+    pub assignor: Option<String>,
+    /// See [`Group::consumer`].
+    pub consumer: Option<ConsumerGroup>,
+    /// Empty unless the type is `consumer`.
+    pub settings: Vec<Setting>,
 }
 
 /// A running member of a group.
@@ -74,13 +86,19 @@ pub struct Member {
     pub id: String,
 }
 
-impl From<&DescribedGroupMember> for Member {
-    fn from(member: &DescribedGroupMember) -> Self {
-        Self {
-            client: member.client_id.to_string(),
-            host: member.client_host.to_string(),
-            id: member.member_id.to_string(),
-        }
+/// A [`GroupMember`] whose JSON begins with the fields of a [`Member`].
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct DescribedMember {
+    #[serde(flatten)]
+    pub member: Member,
+    pub instance: Option<String>,
+    pub partitions: Vec<PartitionName>,
+    pub consumer: Option<ConsumerMember>,
+}
+
+impl From<GroupMember> for DescribedMember {
+    fn from(GroupMember { id, instance, client, host, partitions, consumer }: GroupMember) -> Self {
+        Self { member: Member { client, host, id }, instance, partitions, consumer }
     }
 }
 
@@ -107,54 +125,61 @@ pub struct GroupPartition {
 }
 
 /// Describes a group. Waits for its coordinator, but not for leaders.
-pub async fn describe(client: &mut Client, group: &str) -> Result<DescribedGroup, Error> {
-    let described = client.describe_group(group).await?;
-    let committed = client.committed_offsets(group).await?;
-    let (state, members) = if let Some(described) = described {
-        (described.group_state.into(), described.members)
-    } else {
-        // Groups with another protocol than the classic one, such as KIP-848, cannot be described by this API.
-        let listed = list(client).await?.into_iter().find(|listed| listed.name == group);
+pub async fn describe(client: &mut Client, name: &str) -> Result<DescribedGroup, Error> {
+    let described = client.describe_group(name).await?;
+    let partitions = client.committed_offsets(name).await?.into_iter().map(|(one, offset)| PartitionLag {
+        topic: one.topic.to_string(),
+        partition: one.partition,
+        committed: Some(offset),
+        ..PartitionLag::default()
+    });
+    let mut group =
+        Group { name: name.to_owned(), partitions: partitions.collect(), are_offsets_known: true, ..Group::default() };
+    if described.as_ref().is_none_or(|one| matches!(one, GroupDescription::Consumer(one) if one.error_code != 0)) {
+        let listed = client.groups().await?.into_iter().find(|(listed, _)| listed.group_id == name);
         let unknown = || odradek_client::Error::Refused {
-            subject: Subject::Group(group.to_owned()),
+            subject: Subject::Group(name.to_owned()),
             code: ErrorCode::GroupIdNotFound.code(),
             message: None,
         };
-        (listed.ok_or_else(unknown)?.state, Vec::new())
-    };
-    let mut owners = BTreeMap::new();
-    for member in &members {
-        owners.extend(assigned_partitions(member).into_iter().map(|partition| (partition, member)));
+        group.set_listed(&listed.ok_or_else(unknown)?.0);
     }
-    let partitions: BTreeSet<TopicPartition> = committed.keys().chain(owners.keys()).cloned().collect();
-    let coordinator = client.coordinator(group).await?;
-    let partitions = partitions.iter().map(|one| PartitionLag {
-        topic: one.topic.to_string(),
-        partition: one.partition,
-        committed: committed.get(one).copied(),
-        ..PartitionLag::default()
-    });
-    let mut groups = [Group { state, partitions: partitions.collect(), are_offsets_known: true, ..Group::default() }];
+    let coordinator = client.coordinator(name).await?;
     let (mut survey, now) = (Survey::new(client), now_ms());
+    if let Some(described) = &described {
+        survey.add_description(&mut group, described, &mut MemberReader::default());
+    }
+    let settings = survey.group_settings(&group).await?;
+    let mut groups = [group];
     survey.read_lag(&mut groups).await?;
     survey.count_unread(&mut groups, now, |_, _| true).await;
     survey.add_verdicts(&mut groups, now).await;
-    let [Group { state, partitions, verdicts, .. }] = groups;
+    let [Group { name, state, members, partitions, verdicts, group_type, assignor, consumer, .. }] = groups;
+    let mut owners = BTreeMap::new();
+    for member in members.iter().flatten() {
+        owners.extend(member.partitions.iter().map(|one| ((one.topic.as_str(), one.partition), member)));
+    }
     let partitions = partitions.into_iter().map(|one| {
         let lag_accuracy = one.accuracy();
         let PartitionLag { topic, partition, committed, end, lag, .. } = one;
-        let owner = TopicName::new(&topic).ok().and_then(|topic| owners.get(&TopicPartition { topic, partition }));
-        let (client, host) = owner.map(|member| (member.client_id.to_string(), member.client_host.to_string())).unzip();
+        let owner = owners.get(&(topic.as_str(), partition));
+        let (client, host) = owner.map(|member| (member.client.clone(), member.host.clone())).unzip();
         GroupPartition { client, committed, end, host, lag, partition, topic, lag_accuracy }
     });
+    let (partitions, missing) = (partitions.collect(), survey.missing().to_vec());
+    let members = members.map(|members| members.into_iter().map(DescribedMember::from).collect());
     Ok(DescribedGroup {
         coordinator,
-        members: members.iter().map(Member::from).collect(),
-        name: group.to_owned(),
-        partitions: partitions.collect(),
+        members,
+        name,
+        partitions,
         state,
         verdicts,
-        missing: survey.missing().to_vec(),
+        missing,
+        group_type,
+        assignor,
+        consumer,
+        settings,
     })
 }
 
@@ -176,10 +201,11 @@ pub(crate) async fn existing_partitions(
     Ok(partitions)
 }
 
-/// The running members of a group of the classic protocol; none if there is no such group.
+/// The running members of a group; none if there is no such group, or if they are unknown.
 pub async fn members(client: &mut Client, group: &str) -> Result<Vec<Member>, Error> {
     let described = client.describe_group(group).await?;
-    Ok(described.iter().flat_map(|described| &described.members).map(Member::from).collect())
+    let members = described.iter().flat_map(|described| MemberReader::default().read(described));
+    Ok(members.map(|member| DescribedMember::from(member).member).collect())
 }
 
 /// Deletes a group without members, and its committed offsets.

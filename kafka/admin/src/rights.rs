@@ -54,11 +54,11 @@ pub async fn of_topic(client: &mut Client, topic: &TopicName) -> Result<Rights, 
     Rights::from_response(client.topic_operations(topic).await)
 }
 
-/// The permissions on a group; none without Describe on it. Not reported for a group that does not exist, or that has
-/// another protocol than the classic one.
+/// The permissions on a group; none without Describe on it. Not reported for a group that does not exist, or whose
+/// members are unknown.
 pub async fn of_group(client: &mut Client, group: &str) -> Result<Rights, Error> {
     let described = client.describe_group(group).await;
-    Rights::from_response(described.map(|found| found.map_or(i32::MIN, |found| found.authorized_operations)))
+    Rights::from_response(described.map(|found| found.map_or(i32::MIN, |found| found.authorized_operations())))
 }
 
 #[cfg(test)]

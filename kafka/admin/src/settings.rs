@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! All settings of a topic or a broker, with their sources and descriptions.
+//! All settings of a topic, a group or a broker, with their sources and descriptions.
 
 use std::fmt;
 
@@ -17,6 +17,8 @@ use crate::error::Error;
 pub enum SettingSource {
     /// Set for this topic.
     Topic,
+    /// Set for this group.
+    Group,
     /// Set for this broker while it runs.
     Broker,
     /// Set for all brokers while they run.
@@ -33,6 +35,7 @@ impl fmt::Display for SettingSource {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::Topic => "topic",
+            Self::Group => "group",
             Self::Broker => "broker",
             Self::AllBrokers => "all brokers",
             Self::File => "broker's file",
@@ -52,7 +55,7 @@ pub struct Setting {
     pub value: Option<String>,
     /// Where the value comes from.
     pub source: SettingSource,
-    /// Whether a topic has a value of its own, or a broker another source than the built-in default.
+    /// Whether a topic or a group has a value of its own, or a broker another source than the built-in default.
     pub changed: bool,
     /// Whether the brokers hide the value.
     pub sensitive: bool,
@@ -67,15 +70,24 @@ pub async fn topic_settings(client: &mut Client, topic: &TopicName) -> Result<Ve
     Ok(convert(client.topic_settings(topic).await?, |source| source == SettingSource::Topic))
 }
 
+/// All settings of a group: the changed ones first, then by name. Needs DescribeConfigs on the group.
+pub async fn group_settings(client: &mut Client, group: &str) -> Result<Vec<Setting>, Error> {
+    Ok(convert(client.group_settings(group).await?, |source| source == SettingSource::Group))
+}
+
 /// All settings of a running broker: the changed ones first, then by name. Needs DescribeConfigs on the cluster.
 pub async fn broker_settings(client: &mut Client, broker: i32) -> Result<Vec<Setting>, Error> {
     Ok(convert(client.broker_settings(broker).await?, |source| source != SettingSource::Default))
 }
 
-fn convert(described: Vec<DescribeConfigsResourceResult>, is_changed: fn(SettingSource) -> bool) -> Vec<Setting> {
+pub(crate) fn convert(
+    described: Vec<DescribeConfigsResourceResult>,
+    is_changed: fn(SettingSource) -> bool,
+) -> Vec<Setting> {
     let setting = |described: DescribeConfigsResourceResult| {
         let source = match ConfigSource::try_from(described.config_source) {
             Ok(ConfigSource::Topic) => SettingSource::Topic,
+            Ok(ConfigSource::Group) => SettingSource::Group,
             Ok(ConfigSource::DynamicBroker) => SettingSource::Broker,
             Ok(ConfigSource::DynamicDefaultBroker) => SettingSource::AllBrokers,
             Ok(ConfigSource::StaticBroker) => SettingSource::File,

@@ -7,9 +7,9 @@ use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
 use odradek_wire::consumer_protocol::{self, Assignment};
 use odradek_wire::messages::{
-    DeleteGroupsRequest, DescribeGroupsRequest, DescribedGroup, DescribedGroupMember, ListGroupsRequest, ListedGroup,
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetFetchRequest,
-    OffsetFetchRequestGroup,
+    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, DescribedConsumerGroup, DescribedGroup,
+    DescribedGroupMember, ListGroupsRequest, ListedGroup, OffsetCommitRequest, OffsetCommitRequestPartition,
+    OffsetCommitRequestTopic, OffsetFetchRequest, OffsetFetchRequestGroup,
 };
 
 use crate::cluster::{Client, REQUEST_TIMEOUT};
@@ -22,6 +22,24 @@ pub(crate) struct Committer {
     pub(crate) generation: i32,
     /// Id of the member; empty for a group without members.
     pub(crate) member_id: String,
+}
+
+/// What a coordinator reports about a group.
+#[derive(Clone, Debug)]
+pub enum GroupDescription {
+    Classic(DescribedGroup),
+    /// KIP-848. Has only the error `TOPIC_AUTHORIZATION_FAILED` unless the account may describe all assigned topics.
+    Consumer(DescribedConsumerGroup),
+}
+
+impl GroupDescription {
+    /// One bit for each operation that the account may do with the group, or `i32::MIN` if they are not reported.
+    pub fn authorized_operations(&self) -> i32 {
+        match self {
+            Self::Classic(group) => group.authorized_operations,
+            Self::Consumer(group) => group.authorized_operations,
+        }
+    }
 }
 
 impl Client {
@@ -40,8 +58,37 @@ impl Client {
         Ok(groups)
     }
 
-    /// State and members of a group of the classic protocol; `None` if there is no such group.
-    pub async fn describe_group(&mut self, group: &str) -> Result<Option<DescribedGroup>, Error> {
+    /// State and members of a group; `None` if there is no such group, or if it has another type, such as `share`.
+    pub async fn describe_group(&mut self, group: &str) -> Result<Option<GroupDescription>, Error> {
+        if let Some(classic) = self.describe_classic_group(group).await? {
+            return Ok(Some(GroupDescription::Classic(classic)));
+        }
+        match self.describe_consumer_group(group).await {
+            Err(Error::Unsupported { .. }) => Ok(None),
+            described => Ok(described?.map(GroupDescription::Consumer)),
+        }
+    }
+
+    async fn describe_consumer_group(&mut self, group: &str) -> Result<Option<DescribedConsumerGroup>, Error> {
+        let response = self
+            .call_coordinator(
+                group,
+                REQUEST_TIMEOUT,
+                |_| ConsumerGroupDescribeRequest { group_ids: vec![group.into()], include_authorized_operations: true },
+                |response| response.groups.first().map_or(0, |described| described.error_code),
+            )
+            .await?;
+        let Some(described) = response.groups.into_iter().next() else { return Ok(None) };
+        match ErrorCode::from_code(described.error_code) {
+            // Kafka also advertises the API while the protocol is disabled.
+            Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) => return Ok(None),
+            Some(ErrorCode::TopicAuthorizationFailed) => {}
+            _ => check(|| Subject::Group(group.to_owned()), described.error_code, described.error_message.as_deref())?,
+        }
+        Ok(Some(described))
+    }
+
+    async fn describe_classic_group(&mut self, group: &str) -> Result<Option<DescribedGroup>, Error> {
         let response = self
             .call_coordinator(
                 group,

@@ -38,7 +38,7 @@ pub use cluster::Client;
 pub use connection::ClientConfig;
 pub use consumer::{ConsumedRecord, Consumer, Fetched, LargeBatch, Skipped};
 pub use error::{Error, Subject};
-pub use groups::assigned_partitions;
+pub use groups::{GroupDescription, assigned_partitions};
 pub use isolation::Isolation;
 pub use membership::{HEARTBEAT_INTERVAL, Membership, must_rejoin};
 pub use memory::{RecordMemory, Reservation};

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Membership in a consumer group with the classic protocol. Supports the range assignor, which all of Kafka's clients
-//! offer by default, so that they can share a group with this one.
+//! offer by default, so that they can share a group with this one. In a group with members of KIP-848 the coordinator
+//! assigns the partitions, and no member is the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -8,8 +8,8 @@ use odradek_wire::messages::{
     AlterPartitionReassignmentsRequest, ConfigResourceType, ConfigSource, CreatableTopicResult,
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
     DeleteTopicState, DeleteTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,
-    DescribeConfigsResourceResult, DescribeConfigsResponse, IncrementalAlterConfigsRequest, MetadataResponse,
-    MetadataResponseTopic, ReassignablePartition, ReassignableTopic,
+    DescribeConfigsResourceResult, DescribeConfigsResponse, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
+    MetadataResponse, MetadataResponseTopic, ReassignablePartition, ReassignableTopic,
 };
 use odradek_wire::{ErrorCode, Text, requests};
 
@@ -83,6 +83,23 @@ impl Client {
         }
         let request = |version| settings_request(ConfigResourceType::Broker, &broker.to_string(), version);
         settings_of(self.call_broker(broker, REQUEST_TIMEOUT, request).await?, &Subject::Broker(broker))
+    }
+
+    /// Settings of a group, which need not exist, with their sources and descriptions.
+    pub async fn group_settings(&mut self, group: &str) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
+        let response = self.call(|version| settings_request(ConfigResourceType::Group, group, version)).await?;
+        settings_of(response, &Subject::Group(group.into()))
+    }
+
+    /// The groups that have settings of their own. Kafka lists them from 4.1 on (KIP-1142).
+    pub async fn groups_with_settings(&mut self) -> Result<Vec<String>, Error> {
+        let group = ConfigResourceType::Group.into();
+        let request =
+            |version| ListConfigResourcesRequest { resource_types: if version > 0 { vec![group] } else { Vec::new() } };
+        let response = self.call(request).await?;
+        check(|| Subject::Cluster, response.error_code, None)?;
+        let groups = response.config_resources.into_iter().filter(|resource| resource.resource_type == group);
+        Ok(groups.map(|resource| resource.resource_name.into()).collect())
     }
 
     /// Creates a topic, or only checks whether that is possible.

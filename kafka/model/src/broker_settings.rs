@@ -2,8 +2,11 @@
 //! The table of broker settings, by Kafka's names. [`TopicSettings::descriptions`] has those that are defaults of topic
 //! settings.
 
+mod groups;
+
 use std::collections::BTreeMap;
 
+pub use self::groups::{GROUP_SETTINGS, GroupSetting, check_group_settings};
 use crate::{SettingKind, SettingSupport, TopicSettings};
 
 /// A setting of brokers.
@@ -125,7 +128,7 @@ pub fn check_broker_settings(settings: &BTreeMap<String, String>) -> Result<(), 
     match (value(wait), value(lag)) {
         // A follower without new records would leave the ISR (`KafkaConfig.validateValues`).
         (Some(waits), Some(lags)) if waits > lags => Err(format!("{wait} ({waits}) must not be above {lag} ({lags})")),
-        _ => Ok(()),
+        _ => groups::check(settings),
     }
 }
 
@@ -226,24 +229,39 @@ pub const BROKER_SETTINGS: &[BrokerSetting] = &[
          reassignment adds.",
     )
     .dynamic(),
+    GroupSetting::ASSIGNMENT_INTERVAL.default,
+    groups::ASSIGNOR_OFFLOAD,
+    groups::ASSIGNORS,
+    GroupSetting::HEARTBEAT_INTERVAL.default,
+    GroupSetting::ASSIGNMENT_INTERVAL.max,
+    GroupSetting::HEARTBEAT_INTERVAL.max,
+    GroupSetting::SESSION_TIMEOUT.max,
+    groups::MAX_SIZE,
+    groups::MIGRATION_POLICY,
+    GroupSetting::ASSIGNMENT_INTERVAL.min,
+    GroupSetting::HEARTBEAT_INTERVAL.min,
+    GroupSetting::SESSION_TIMEOUT.min,
+    groups::REGEX_REFRESH_INTERVAL,
+    GroupSetting::SESSION_TIMEOUT.default,
+    groups::REBALANCE_PROTOCOLS,
     obeyed(
         "group.initial.rebalance.delay.ms",
         SettingKind::int_from(0),
         "3000",
-        "Wait for members in a group's first rebalance.",
+        "Wait for members in a classic group's first rebalance.",
     ),
     obeyed(
         "group.max.session.timeout.ms",
         SettingKind::int_from(1),
         "1800000",
-        "Maximum session timeout of group members.",
+        "Maximum session timeout of members with the classic protocol.",
     ),
-    obeyed("group.max.size", SettingKind::int_from(1), "2147483647", "Maximum number of members of a group."),
+    obeyed("group.max.size", SettingKind::int_from(1), "2147483647", "Maximum number of members of a classic group."),
     obeyed(
         "group.min.session.timeout.ms",
         SettingKind::int_from(1),
         "6000",
-        "Minimum session timeout of group members.",
+        "Minimum session timeout of members with the classic protocol.",
     ),
     no_effect(
         "leader.imbalance.check.interval.seconds",

@@ -5,6 +5,7 @@
 //! of the workspace.
 
 mod broker_settings;
+mod coordinator_kind;
 mod identity;
 mod operator_settings;
 mod principal;
@@ -17,8 +18,10 @@ mod topic_name;
 mod topic_settings;
 
 pub use broker_settings::{
-    BROKER_SETTINGS, BrokerSetting, CORDONED_LOG_DIRS, DynamicScope, check_broker_settings, dynamic_broker_setting,
+    BROKER_SETTINGS, BrokerSetting, CORDONED_LOG_DIRS, DynamicScope, GROUP_SETTINGS, GroupSetting,
+    check_broker_settings, check_group_settings, dynamic_broker_setting,
 };
+pub use coordinator_kind::{CoordinatorKind, MANAGED_TOPICS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use identity::{
     BrokerId, ClusterId, ClusterIdError, DirectoryId, NamedPartition, TopicId, TopicIdPartition, TopicPartition,
 };
@@ -31,9 +34,7 @@ pub use quorum::{BrokerIncarnation, LogPosition, ProbeOutcome, Promise, QuorumId
 pub use setting_kind::{SettingKind, SettingSupport};
 pub use throttled_replicas::ThrottledReplicas;
 pub use time::MonotonicTime;
-pub use topic_name::{
-    MANAGED_TOPICS, MAX_TOPIC_NAME_LENGTH, METADATA_TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicName, TopicNameError,
-};
+pub use topic_name::{MAX_TOPIC_NAME_LENGTH, METADATA_TOPIC, TopicName, TopicNameError};
 pub use topic_settings::{
     BrokerSynonym, CleanupPolicy, SettingDescription, SettingError, StoredCompression, TimestampType, TopicDefaults,
     TopicOverrides, TopicSettings,

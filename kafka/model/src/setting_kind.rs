@@ -31,6 +31,8 @@ pub enum SettingKind {
     Text,
     /// One of these strings.
     OneOf(&'static [&'static str]),
+    /// One of these lower-case strings, in any case.
+    OneOfAnyCase(&'static [&'static str]),
     /// A comma-separated list of these strings, without duplicates. It may be empty.
     ListOf(&'static [&'static str]),
     /// Throttled replicas ([`ThrottledReplicas`]).
@@ -114,6 +116,7 @@ impl SettingKind {
             Self::OneOf(choices) if choices.contains(&value) => Ok(value.to_owned()),
             Self::OneOf(["", choices @ ..]) => Err(format!("must be empty or {}", choices.join(", "))),
             Self::OneOf(choices) => Err(format!("must be one of {}", choices.join(", "))),
+            Self::OneOfAnyCase(choices) => Self::OneOf(choices).normalize(&value.to_ascii_lowercase()),
             Self::ListOf(choices) => {
                 let items: Vec<_> = value.split(',').map(str::trim).filter(|_| !value.is_empty()).collect();
                 let is_valid = |(at, item): (usize, &&str)| choices.contains(item) && !items[..at].contains(item);
@@ -177,6 +180,7 @@ mod tests {
             (SettingKind::Text, " any ", Some("any")),
             (SettingKind::OneOf(&["gzip"]), "gzip", Some("gzip")),
             (SettingKind::OneOf(&["gzip"]), "GZIP", None),
+            (SettingKind::OneOfAnyCase(&["upgrade"]), "UPGRADE", Some("upgrade")),
             (list, "delete , compact", Some("delete,compact")),
             (list, "", Some("")),
             (list, "delete,delete", None),

@@ -7,17 +7,13 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
+use crate::coordinator_kind::MANAGED_TOPICS;
+
 /// Maximum length of a topic name (`org.apache.kafka.common.internals.Topic`). With the suffixes `-<partition>`,
 /// `.<32 hex digits>` and `-delete`, the directory name has at most 255 bytes.
 pub const MAX_TOPIC_NAME_LENGTH: usize = 249;
-/// Internal topic with group metadata and committed offsets.
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// Internal topic with the state of transactions.
-pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// Kafka's name for the metadata log, whose only partition is 0. No topic has this name.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
-/// The internal topics whose replication factor the controller decides.
-pub const MANAGED_TOPICS: [&str; 2] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC];
 
 /// A valid topic name: 1 to 249 characters of `[a-zA-Z0-9._-]`, but not `.` or `..`. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

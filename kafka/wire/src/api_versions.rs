@@ -4,18 +4,6 @@
 use crate::error_code::ErrorCode;
 use crate::messages::{ApiKey, ApiVersion, ApiVersionsResponse};
 
-/// APIs that exist only in clusters with transactions.
-const OF_TRANSACTIONS: &[ApiKey] = &[
-    ApiKey::AddPartitionsToTxn,
-    ApiKey::AddOffsetsToTxn,
-    ApiKey::EndTxn,
-    ApiKey::WriteTxnMarkers,
-    ApiKey::TxnOffsetCommit,
-    ApiKey::DescribeProducers,
-    ApiKey::DescribeTransactions,
-    ApiKey::ListTransactions,
-];
-
 /// APIs with messages, but without a handler yet. Brokers refuse their requests like those of an unknown API.
 const NOT_ADVERTISED: &[ApiKey] = &[];
 
@@ -41,9 +29,9 @@ pub fn is_supported(key: ApiKey, version: i16) -> bool {
     key.has_version(version) && !NOT_ADVERTISED.contains(&key)
 }
 
-/// The response to ApiVersions, without features.
-pub fn response(has_transactions: bool) -> ApiVersionsResponse {
-    let keys = advertised().filter(|key| has_transactions || !OF_TRANSACTIONS.contains(key));
+/// The response to ApiVersions, without features. `is_enabled` selects the APIs that the cluster has.
+pub fn response(is_enabled: impl Fn(ApiKey) -> bool) -> ApiVersionsResponse {
+    let keys = advertised().filter(|key| is_enabled(*key));
     ApiVersionsResponse { api_keys: keys.map(api_version).collect(), ..ApiVersionsResponse::default() }
 }
 

@@ -135,7 +135,7 @@ fn table(groups: &[Group], page: Option<usize>, url: &str, has_topics: bool) -> 
     let paging = Paging::new(page, PAGE_GROUPS, groups.len());
     let mut columns = vec![Column::long("Group"), Column::long("Progress")];
     columns.extend(["Lag in time", "Lag in records", "Members"].map(Column::number));
-    columns.push(Column::text("State"));
+    columns.extend(["State", "Type"].map(Column::text));
     columns.extend(has_topics.then(|| Column::long("Topics")));
     let rows = groups[paging.range()].iter().map(|group| {
         let cells = [
@@ -145,6 +145,7 @@ fn table(groups: &[Group], page: Option<usize>, url: &str, has_topics: bool) -> 
             lag_records(group.lag, group.lag_accuracy),
             optional(group.members.as_ref().map(|members| format::number(members.len()))),
             group.state.render(),
+            group.group_type.render(),
         ];
         cells.into_iter().chain(has_topics.then(|| topics(group)))
     });

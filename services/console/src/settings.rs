@@ -50,7 +50,7 @@ pub(crate) fn list(settings: &[Setting], url: &str, query: &SettingsQuery, owner
     }
 }
 
-fn table<'a>(caption: &'a str, settings: &[&Setting]) -> Table<'a> {
+pub(crate) fn table<'a>(caption: &'a str, settings: &[&Setting]) -> Table<'a> {
     let columns = [Column::long("Setting"), Column::long("Value"), Column::text("Source"), Column::long("Description")];
     Table::new(caption, columns).rows(settings.iter().map(|setting| {
         [

@@ -6,6 +6,7 @@ mod cleaner;
 mod cluster;
 mod figures;
 mod floor;
+mod groups;
 mod load;
 mod machine;
 mod report;
@@ -56,11 +57,13 @@ enum Part {
     Cleaner,
     /// One broker: TLS and SCRAM; about 10 minutes.
     Secured,
+    /// One broker: rebalances and idle members of consumer groups (KIP-848); about 10 minutes.
+    Groups,
 }
 
 const EXAMPLES: &str = "\
 Examples:
-  make bench                                    all parts, about 90 minutes on 2 cores
+  make bench                                    all parts, about 100 minutes on 2 cores
   make bench ARGS='--only failover,catch-up'    some parts
   make bench ARGS=--quick                       a short test of the benchmark itself
   make bench ARGS='--only single --runs 9'      more runs, for a busy machine
@@ -83,8 +86,8 @@ struct Arguments {
     /// Parts to measure, separated by commas [default: all].
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
-    /// Runs of the parts `single`, `replication`, `stall`, `transactions`, `cleaner` and `secured` [default: 5, 3, 3, 3, 3 and 1; 1 with
-    /// --quick].
+    /// Runs of the parts `single`, `replication`, `stall`, `transactions`, `cleaner`, `secured` and `groups` [default: 5, 3, 3, 3,
+    /// 3, 1 and 1; 1 with --quick].
     #[arg(long)]
     runs: Option<u32>,
     /// Megabytes (10^6 bytes) that the part `single` writes and reads in each run [default: 2000; 200 with --quick].
@@ -171,6 +174,11 @@ impl Arguments {
                 let mut plan = secured::SecuredPlan::new(quick);
                 plan.runs = self.runs.unwrap_or(plan.runs).max(1);
                 (secured::settings(&plan), secured::measure(&plan, self.alone)?)
+            }
+            Part::Groups => {
+                let mut plan = groups::GroupsPlan::new(quick);
+                plan.runs = self.runs.unwrap_or(plan.runs).max(1);
+                (groups::settings(&plan), groups::measure(&plan, self.alone)?)
             }
         })
     }

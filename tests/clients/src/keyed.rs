@@ -107,20 +107,22 @@ const TIMEOUTS: &[(&str, &str)] = &[
 
 /// A thread that runs until it is stopped.
 #[derive(Debug)]
-struct Worker<T> {
+pub struct Worker<T> {
     thread: Option<JoinHandle<T>>,
     stop: Arc<AtomicBool>,
 }
 
 impl<T: Send + 'static> Worker<T> {
-    fn start(name: &str, work: impl FnOnce(&AtomicBool) -> T + Send + 'static) -> Result<Self> {
+    /// `work` has to return soon after its argument is set.
+    pub fn start(name: &str, work: impl FnOnce(&AtomicBool) -> T + Send + 'static) -> Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let is_stopped = Arc::clone(&stop);
         let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || work(&is_stopped))?;
         Ok(Self { thread: Some(thread), stop })
     }
 
-    fn finish(mut self) -> Result<T> {
+    /// Stops the thread, and waits for its result.
+    pub fn finish(mut self) -> Result<T> {
         self.stop.store(true, Ordering::Relaxed);
         let thread = self.thread.take().context("the thread was joined already")?;
         thread.join().map_err(|_| anyhow!("a thread of the workload panicked"))
@@ -161,6 +163,16 @@ impl KeyedWriter {
     /// # Errors
     /// The producer cannot be created.
     pub fn start(topic: &KeyedTopic, per_second: u32, delivery_timeout: Duration) -> Result<Self> {
+        Self::start_with(topic, per_second, delivery_timeout, &[])
+    }
+
+    /// As [`Self::start`], with further settings of the producer.
+    pub fn start_with(
+        topic: &KeyedTopic,
+        per_second: u32,
+        delivery_timeout: Duration,
+        more: &[(&str, &str)],
+    ) -> Result<Self> {
         let delivery_timeout = delivery_timeout.as_millis().to_string();
         let mut settings = TIMEOUTS.to_vec();
         settings.extend([
@@ -168,6 +180,7 @@ impl KeyedWriter {
             ("delivery.timeout.ms", &delivery_timeout),
             ("request.timeout.ms", "3000"),
         ]);
+        settings.extend(more);
         let producer = Arc::new(RecordingProducer::new(&topic.bootstrap, &settings)?);
         let (writer, topic) = (Arc::clone(&producer), topic.clone());
         let burst = (per_second / 100).max(1);

@@ -25,7 +25,12 @@ const SETTINGS: [(&str, &str); 3] = [
 /// # Errors
 /// As [`BrokerProcesses::start_local`].
 pub fn start_brokers() -> Result<BrokerProcesses> {
-    let options = ClusterOptions { settings: &SETTINGS, has_small_heap: true, ..ClusterOptions::default() };
+    start_brokers_with(&SETTINGS)
+}
+
+/// As [`start_brokers`], with other settings.
+pub fn start_brokers_with(settings: &'static [(&str, &str)]) -> Result<BrokerProcesses> {
+    let options = ClusterOptions { settings, has_small_heap: true, ..ClusterOptions::default() };
     BrokerProcesses::start_local(Flavor::from_environment()?, options)
 }
 
@@ -34,7 +39,12 @@ pub fn start_brokers() -> Result<BrokerProcesses> {
 /// # Errors
 /// The variable is not a number.
 pub fn count() -> Result<u32> {
-    std::env::var("ODRADEK_CHECK_KILLS").map_or(Ok(6), |text| text.parse()).context("ODRADEK_CHECK_KILLS")
+    count_or(6)
+}
+
+/// As [`count`], with another default.
+pub fn count_or(default: u32) -> Result<u32> {
+    std::env::var("ODRADEK_CHECK_KILLS").map_or(Ok(default), |text| text.parse()).context("ODRADEK_CHECK_KILLS")
 }
 
 /// Kills one broker after another, one every 20 s, and starts it again. Calls `check` after each round.

@@ -5,7 +5,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use rdkafka::consumer::Consumer;
+use rdkafka::consumer::{Consumer, ConsumerGroupMetadata};
 use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::topic_partition_list::Offset;
@@ -65,8 +65,16 @@ impl TransactionalProducer {
     /// # Errors
     /// The coordinator refuses, or does not respond within a minute.
     pub fn start(bootstrap: &str, transactional_id: &str) -> Result<Self> {
+        Self::start_with(bootstrap, transactional_id, &[])
+    }
+
+    /// As [`Self::start`], with further settings.
+    pub fn start_with(bootstrap: &str, transactional_id: &str, settings: &[(&str, &str)]) -> Result<Self> {
         let mut configuration = native::configuration(bootstrap);
         configuration.set("transactional.id", transactional_id).set("linger.ms", "0");
+        for (name, value) in settings {
+            configuration.set(*name, *value);
+        }
         let unacknowledged = Unacknowledged::default();
         let client: ThreadedProducer<_> = configuration.create_with_context(unacknowledged.clone())?;
         client.init_transactions(TIMEOUT)?;
@@ -102,6 +110,14 @@ impl TransactionalProducer {
     pub fn write(&self, topic: &str, partition: i32, value: &str) -> Result<()> {
         self.send(topic, partition, value)?;
         self.unacknowledged.wait()
+    }
+
+    /// Adds the offsets of a member to the transaction.
+    ///
+    /// # Errors
+    /// The member or the producer was fenced.
+    pub fn send_offsets(&self, offsets: &TopicPartitionList, member: &ConsumerGroupMetadata) -> Result<()> {
+        Ok(self.client.send_offsets_to_transaction(offsets, member, TIMEOUT)?)
     }
 
     /// Aborts the transaction.

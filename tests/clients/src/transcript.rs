@@ -64,8 +64,8 @@ impl ClusterNames {
             if ports.contains(&words[at].as_str()) {
                 "<port>".clone_into(&mut words[at]);
             }
-            // The member id of a consumer on librdkafka.
-            if words[at].starts_with("rdkafka-") {
+            // The member id of a consumer on librdkafka. With KIP-848 it has no prefix, but its host and client id follow.
+            if words[at].starts_with("rdkafka-") || words.get(at + 2).is_some_and(|word| word == "rdkafka") {
                 "<member>".clone_into(&mut words[at]);
             }
             if at > 0 && words[at - 1] == "TopicId:" || at > 1 && words[at - 2..at] == ["Cluster", "ID:"] {

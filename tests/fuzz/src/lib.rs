@@ -8,6 +8,7 @@
 pub mod batches;
 mod edits;
 pub mod frames;
+pub mod group_journal;
 pub mod log_files;
 pub mod metadata_log;
 pub mod requests;
@@ -19,9 +20,10 @@ use arbitrary::Unstructured;
 pub type Target = fn(&mut Unstructured<'_>) -> arbitrary::Result<()>;
 
 /// The targets, by the names of their programs and of their folders in `tests/fuzz/corpus`.
-pub const TARGETS: [(&str, Target); 6] = [
+pub const TARGETS: [(&str, Target); 7] = [
     ("batches", batches::check),
     ("frames", frames::check),
+    ("group_journal", group_journal::check),
     ("log_files", log_files::check),
     ("metadata_log", metadata_log::check),
     ("requests", requests::check),

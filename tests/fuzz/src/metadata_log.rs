@@ -10,8 +10,8 @@ use bytes::Bytes;
 use odradek_disk::{Outage, SimulatedDisk};
 use odradek_metadata::records::{
     AclRecord, BrokerChangeRecord, BrokerSettingRecord, ClientQuotaRecord, ControllerChangeRecord, EndpointRecord,
-    FeatureLevelRecord, LastKnownReplicaRecord, PartitionRecord, ProducerIdsRecord, QuotaEntityRecord,
-    RegisterBrokerRecord, RemoveTopicRecord, ScramCredentialRecord, TopicRecord, TopicSettingRecord,
+    FeatureLevelRecord, GroupSettingRecord, LastKnownReplicaRecord, PartitionRecord, ProducerIdsRecord,
+    QuotaEntityRecord, RegisterBrokerRecord, RemoveTopicRecord, ScramCredentialRecord, TopicRecord, TopicSettingRecord,
     UnregisterBrokerRecord,
 };
 use odradek_metadata::{Image, MetadataBatch, MetadataLog, Record, SUPPORTED_FEATURE_LEVEL, bootstrap};
@@ -104,6 +104,12 @@ fn records(epoch: u8) -> Vec<Record> {
         BrokerSettingRecord { broker_id: -1, name: "log.retention.ms".into(), value: Some("5".into()) }.into(),
         TopicRecord { id: id.clone(), name: name.clone(), ..Default::default() }.into(),
         TopicSettingRecord { topic_id: id, name: "retention.ms".into(), value: Some("5".into()) }.into(),
+        GroupSettingRecord {
+            group_id: name.clone(),
+            name: "consumer.session.timeout.ms".into(),
+            value: Some("50000".into()),
+        }
+        .into(),
         partition.clone().into(),
         PartitionRecord { partition: 1, leader: -1, isr: Vec::new(), elr: vec![9], last_known_isr, ..partition }.into(),
         ProducerIdsRecord { broker_id, broker_epoch, next_producer_id: 1_000 * broker_epoch }.into(),

@@ -6,6 +6,7 @@
 //! [`Endpoints`] as a line of JSON, attacks, and writes `started` as soon as the attack has its full effect. It ends by
 //! itself after its time, and with its caller.
 
+mod consumer_groups;
 mod controller;
 mod held_connections;
 mod large_state;
@@ -16,6 +17,7 @@ use crate::accounts::{Account, Endpoints};
 use crate::cluster::ending_with_this_process;
 use crate::requests::encoded_requests;
 use anyhow::{Context, Result, ensure};
+pub(crate) use consumer_groups::ConsumerGroupAttack;
 pub(crate) use controller::ControllerAttack;
 pub(crate) use large_state::LargeState;
 use odradek_harness::launched_by;
@@ -53,6 +55,8 @@ pub(crate) enum Attack {
     UnreadResponses { account: Account },
     /// Builds large state in a coordinator, and repeats small requests about it.
     LargeState(LargeState),
+    /// Joins consumer groups, and repeats valid requests that are expensive for their coordinator.
+    ConsumerGroups(ConsumerGroupAttack),
     /// Builds large metadata, and repeats small requests to the controller on many connections.
     Controller(ControllerAttack),
     /// Opens more connections than the broker accepts.
@@ -67,6 +71,19 @@ pub(crate) enum Attack {
     HttpConnections,
     /// Requests the metrics, each time on another connection.
     HttpRequests,
+}
+
+impl Attack {
+    /// What the journals may grow by in an attack of this duration: a few copies of the state, and a constant rate.
+    /// `None` if the attacker sends as much as the broker writes, or builds no state.
+    pub(crate) fn max_journal_bytes(&self, seconds: u64) -> Option<u64> {
+        let is_limited = match self {
+            Self::LargeState(state) => *state != LargeState::RepeatedPartitions,
+            Self::ConsumerGroups(attack) => *attack != ConsumerGroupAttack::LargeSubscriptions,
+            _ => false,
+        };
+        is_limited.then_some((24 << 20) + seconds * (3 << 20))
+    }
 }
 
 /// The command line of an attacker, as JSON.
@@ -163,6 +180,7 @@ fn prepare(order: &Order) -> Result<Start> {
             logged_in::leave_responses_unread(sources, account, requests)
         }
         Attack::LargeState(state) => large_state::build_and_repeat(sources, state),
+        Attack::ConsumerGroups(attack) => consumer_groups::build_and_repeat(sources, attack),
         Attack::Controller(attack) => controller::build_and_repeat(sources, attack),
         Attack::WrongPasswords => wrong_passwords::send(sources),
         attack => held_connections::hold(sources, attack),

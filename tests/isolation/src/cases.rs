@@ -2,7 +2,7 @@
 //! The cases of a check: each has an attack, and clients that must not notice it.
 
 use crate::accounts::Account;
-use crate::attack::{Attack, ControllerAttack, LargeState};
+use crate::attack::{Attack, ConsumerGroupAttack, ControllerAttack, LargeState};
 use crate::requests::request_names;
 use crate::victim::Operation;
 use odradek_wire::api_versions;
@@ -78,6 +78,10 @@ pub(crate) fn all(separately: bool) -> Vec<Case> {
     }
     for (name, state) in LargeState::ALL {
         cases.push(Case::new(format!("large-state/{name}"), Some(Attack::LargeState(state)), Operation::WITH_GROUP));
+    }
+    for (name, attack) in ConsumerGroupAttack::ALL {
+        let attack = Some(Attack::ConsumerGroups(attack));
+        cases.push(Case::new(format!("consumer-groups/{name}"), attack, Operation::WITH_GROUP));
     }
     for (name, attack) in ControllerAttack::ALL {
         cases.push(Case::new(

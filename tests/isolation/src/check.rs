@@ -63,8 +63,7 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64, lat
     if memory_mib > limit_mib {
         failures.push(format!("memory: {memory_mib} MiB, at most {limit_mib}"));
     }
-    if let Some(Attack::LargeState(state)) = case.attack
-        && let Some(limit) = state.max_journal_bytes(seconds)
+    if let Some(limit) = case.attack.as_ref().and_then(|attack| attack.max_journal_bytes(seconds))
         && let written = cluster.journal_bytes()
         && written > limit
     {

@@ -84,6 +84,7 @@ fn contents(key: ApiKey) -> Vec<Content> {
         ApiKey::DescribeCluster => administration::describe_cluster(),
         ApiKey::UnregisterBroker => administration::unregister_broker(),
         ApiKey::ConsumerGroupHeartbeat => groups::consumer_group_heartbeat(),
+        ApiKey::ConsumerGroupDescribe => groups::consumer_group_describe(),
         ApiKey::ListConfigResources => administration::list_config_resources(),
         ApiKey::DescribeTopicPartitions => records::describe_topic_partitions(),
         ApiKey::ShareGroupHeartbeat => groups::share_group_heartbeat(),

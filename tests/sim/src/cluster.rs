@@ -42,8 +42,8 @@
 //! # What is not the product's own code
 //!
 //! `process.rs` and its modules connect the state machines as the runtime and the server do, whose own connections
-//! need tasks and sockets. The data folder and the clients are simulated too. Groups have at most one live member. Each
-//! client reads only the offsets that it has committed itself.
+//! need tasks and sockets. The data folder and the clients are simulated too. One group has the members and the checker of
+//! [`crate::groups`]. The others have at most one live member, which reads only the offsets that it has committed itself.
 
 mod faults;
 mod folder;

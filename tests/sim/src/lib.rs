@@ -5,8 +5,9 @@
 //! - [`model`]: the coordination protocol as a model, of which every reachable state is visited.
 //! - [`quorum`]: the quorum of the metadata log, [`odradek_quorum::quorum::QuorumMember`] on simulated disks.
 //! - [`cluster`]: whole clusters, with replicated topics and clients.
+//! - [`groups`]: a consumer group on one group coordinator.
 //!
-//! Both simulations have the same surroundings: `simulation` is time, events and processes, with their messages and
+//! The simulations have the same surroundings: `simulation` is time, events and processes, with their messages and
 //! their requests to the API server; `network` is the state of the links, `lease` that of the controller Lease. A seed
 //! decides everything; the same seed gives the same history.
 //!
@@ -14,6 +15,7 @@
 //! protocol, tokio or a real clock.
 
 pub mod cluster;
+pub mod groups;
 mod lease;
 pub mod model;
 mod network;

@@ -20,7 +20,7 @@ macro_rules! happenings {
 }
 
 happenings! {
-    /// In both simulations.
+    /// In the simulations of the quorum and of whole clusters.
     BOTH {
         /// A process was killed; its machine lived on.
         ProcessKilled,
@@ -165,6 +165,27 @@ happenings! {
         /// A partition had no leader at the end, as a log that it needs was lost.
         LeaderlessAtEnd,
     }
+    /// To the members of a consumer group.
+    MEMBERS {
+        MemberCrashed,
+        MemberPaused,
+        MemberLeft,
+        MemberFenced,
+        SubscriptionChanged,
+        /// The new owner of a partition fetched a committed offset.
+        MemberResumedAtOffset,
+        /// A commit or a late heartbeat had a partition that its member had lost.
+        FormerOwnerRefused,
+    }
+    /// Besides those, in the simulation of one group coordinator.
+    COORDINATOR {
+        AppendFailed,
+        /// A classic group with members became a consumer group.
+        GroupUpgraded,
+        GroupDowngraded,
+        /// A consumer group was loaded from a compacted journal, and compared with the running one.
+        LoadedGroupCompared,
+    }
 }
 
 /// Counts.
@@ -183,7 +204,7 @@ impl Tally {
     }
 
     /// Those of the lists that never happened.
-    pub fn missing(&self, lists: [&[Happening]; 2]) -> Vec<Happening> {
+    pub fn missing(&self, lists: &[&[Happening]]) -> Vec<Happening> {
         lists.concat().into_iter().filter(|happening| self.count(*happening) == 0).collect()
     }
 

@@ -106,10 +106,10 @@ rows:
     queries:
     - expr: sum by (consumergroup) (kafka_consumergroup_lag_sum{$scope,consumergroup=~"$group",topic=~"$topic"}) and on (consumergroup) kafka_consumergroup_members{$scope} == 0
   - title: Groups by state
-    description: All groups of the cluster.
+    description: All groups of the cluster, by rebalance protocol. Only Stable and Empty groups are not in a rebalance.
     queries:
-    - legend: "{{state}}"
-      expr: sum by (state) (odradek_groups{$scope})
+    - legend: "{{type}} {{state}}"
+      expr: sum by (type, state) (odradek_groups{$scope})
   - title: Rebalances
     description: Of all groups of the cluster. A steady rate means that a group never settles.
     unit: ops

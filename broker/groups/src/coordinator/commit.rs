@@ -7,17 +7,19 @@ use std::sync::Arc;
 use odradek_coordinator_runtime::RequestToken;
 use odradek_model::{ProducerIdAndEpoch, Timestamp, TopicId};
 
+use super::GroupCoordinator;
 use super::journal_change::JournalChange;
 use super::journalling::Completion;
 use super::offset_value::OffsetValue;
-use super::{GroupCoordinator, fetch_error};
 use crate::GroupError;
-use crate::group::{Group, GroupState};
+use crate::classic::ClassicGroup;
+use crate::group::Group;
 use crate::messages::{
     FetchedOffset, GroupRequest, GroupResponse, OffsetCommit, OffsetCommitResponse, OffsetFetch, OffsetFetchResponse,
-    PartitionCommit, TopicCommit, TopicCommitResult, TopicOffsets,
+    PartitionCommit, TopicCommit, TopicCommitResult, TopicOffsets, fetch_error, refused_commit,
 };
 use crate::records::{CommittedOffset, MAX_KEY_TEXT};
+use crate::status::ClassicState;
 
 /// Maximum size of the records of a commit, which are one batch: 50,000 partitions with short names. Each record repeats
 /// the name of the group, so a small request could become a batch that followers cannot fetch.
@@ -35,23 +37,10 @@ pub(super) struct NewOffsets<'a> {
     pub(super) producer: Option<ProducerIdAndEpoch>,
 }
 
-/// The response to a refused commit, with the error on each partition.
-pub(super) fn error_response(topics: &[TopicCommit], error: GroupError) -> OffsetCommitResponse {
-    let topics = topics
-        .iter()
-        .map(|topic| TopicCommitResult {
-            topic: Arc::clone(&topic.topic),
-            topic_id: topic.topic_id,
-            partitions: topic.partitions.iter().map(|p| (p.partition, Some(error))).collect(),
-        })
-        .collect();
-    OffsetCommitResponse { topics }
-}
-
 impl GroupCoordinator {
     pub(super) fn commit(&mut self, token: RequestToken, request: &OffsetCommit) {
         if let Err(error) = self.check_commit(request) {
-            return self.reply(token, GroupResponse::Commit(error_response(&request.topics, error)));
+            return self.reply(token, GroupResponse::Commit(refused_commit(&request.topics, error)));
         }
         let expire_timestamp =
             (request.retention_time_ms != -1).then(|| self.wall_ms.saturating_add(request.retention_time_ms));
@@ -106,18 +95,18 @@ impl GroupCoordinator {
             bytes = size(&changes);
         }
         if bytes > MAX_COMMIT_BYTES {
-            return self.reply(token, response_of(error_response(request.topics, GroupError::UnknownServerError)));
+            return self.reply(token, response_of(refused_commit(request.topics, GroupError::UnknownServerError)));
         }
         if !self.bytes_in_flight.admits(bytes) {
-            return self.reply(token, response_of(error_response(request.topics, GroupError::JournalBusy)));
+            return self.reply(token, response_of(refused_commit(request.topics, GroupError::JournalBusy)));
         }
         if !self.reserve_for_offsets(request.group_id, &changes, request.producer.is_some()) {
-            return self.reply(token, response_of(error_response(request.topics, GroupError::MemoryLimitReached)));
+            return self.reply(token, response_of(refused_commit(request.topics, GroupError::MemoryLimitReached)));
         }
         if !self.groups.contains_key(request.group_id) {
             // A consumer without group management: its first offset creates the group.
-            let group = Group::new(Arc::clone(request.group_id), self.wall_ms);
-            self.groups.insert(Arc::clone(request.group_id), Box::new(group));
+            let group = ClassicGroup::new(Arc::clone(request.group_id), self.wall_ms);
+            self.groups.insert(Arc::clone(request.group_id), group.into());
         }
         self.append_for(request.producer, changes, Completion::Reply(token, response_of(response)));
     }
@@ -126,9 +115,12 @@ impl GroupCoordinator {
         if request.group_id.len() > MAX_KEY_TEXT {
             return Err(GroupError::InvalidGroupId);
         }
-        let checked = self.with_group(&request.group_id, |this, group| {
+        if let Some(Group::Consumer(group)) = self.groups.get(&request.group_id) {
+            return group.latest().check_commit(request, self.planted);
+        }
+        let checked = self.with_classic_group(&request.group_id, |this, group| {
             check_member_commit(group, request)?;
-            if matches!(group.state, GroupState::Stable | GroupState::PreparingRebalance) {
+            if matches!(group.state, ClassicState::Stable | ClassicState::PreparingRebalance) {
                 // As in Kafka, a commit also renews the session.
                 this.renew_session(group, &request.member_id);
             }
@@ -150,6 +142,12 @@ impl GroupCoordinator {
     pub(super) fn fetch(&mut self, token: RequestToken, request: OffsetFetch) {
         if request.group_id.len() > MAX_KEY_TEXT {
             return self.reply(token, GroupResponse::Fetch(fetch_error(GroupError::InvalidGroupId)));
+        }
+        if let (Some(Group::Consumer(group)), Some((member, epoch))) =
+            (self.groups.get(&request.group_id), &request.member)
+            && let Err(error) = group.committed.check_member_epoch(member, *epoch)
+        {
+            return self.reply(token, GroupResponse::Fetch(fetch_error(error)));
         }
         if request.require_stable && !self.in_flight.is_empty() {
             return self.wait_for_appends(token, GroupRequest::Fetch(request));
@@ -205,7 +203,7 @@ fn keep_last_of_each_partition(changes: &mut Vec<JournalChange>) {
     changes.reverse();
     changes.retain(|change| match change {
         JournalChange::Offset { topic, partition, .. } => seen.insert((*partition, Arc::clone(topic))),
-        JournalChange::Group { .. } => true,
+        JournalChange::Group { .. } | JournalChange::ConsumerGroup(_) => true,
     });
     changes.reverse();
 }
@@ -247,8 +245,8 @@ pub(super) fn check_unknown_group(generation_id: i32, knows_group_id_not_found: 
     }
 }
 
-fn check_member_commit(group: &Group, request: &OffsetCommit) -> Result<(), GroupError> {
-    if request.generation_id < 0 && group.state == GroupState::Empty {
+fn check_member_commit(group: &ClassicGroup, request: &OffsetCommit) -> Result<(), GroupError> {
+    if request.generation_id < 0 && group.state == ClassicState::Empty {
         // An administrator, or a consumer without group management.
         return Ok(());
     }
@@ -260,7 +258,7 @@ fn check_member_commit(group: &Group, request: &OffsetCommit) -> Result<(), Grou
     if request.generation_id != group.generation {
         return Err(GroupError::IllegalGeneration);
     }
-    if group.state == GroupState::CompletingRebalance {
+    if group.state == ClassicState::CompletingRebalance {
         return Err(GroupError::RebalanceInProgress);
     }
     Ok(())

@@ -13,14 +13,17 @@ use std::sync::Arc;
 use odradek_coordinator_runtime::{JournalValue, RequestToken};
 use tracing::info;
 
+use super::GroupCoordinator;
 use super::journalling::Completion;
 use super::offset_value::OffsetValue;
 use super::tombstones::Tombstones;
-use super::{GroupCoordinator, offset_delete_error};
 use crate::GroupError;
-use crate::group::{Group, GroupState};
-use crate::messages::{DeleteGroup, GroupRequest, GroupResponse, OffsetDelete, OffsetDeleteResponse};
+use crate::group::Group;
+use crate::messages::{
+    DeleteGroup, GroupRequest, GroupResponse, OffsetDelete, OffsetDeleteResponse, offset_delete_error,
+};
 use crate::planted::PlantedBug;
+use crate::status::ClassicState;
 
 /// The next step of a deletion.
 enum Step {
@@ -53,9 +56,9 @@ impl GroupCoordinator {
     pub(super) fn delete_group(&mut self, token: RequestToken, request: &DeleteGroup) {
         let id = Arc::clone(&request.group_id);
         let (offsets, record) = (self.offsets.get(&id), self.values.get(&id));
-        let error = match self.groups.get(&id).map(|group| group.state) {
+        let error = match self.classic_group(&id).map(|group| group.state) {
             None if offsets.is_none() && record.is_none() => Some(GroupError::GroupIdNotFound),
-            None | Some(GroupState::Empty) => None,
+            None | Some(ClassicState::Empty) => None,
             Some(_) => Some(GroupError::NonEmptyGroup),
         };
         if error.is_some() {
@@ -111,7 +114,7 @@ impl GroupCoordinator {
         match self.groups.get(id) {
             _ if id.is_empty() => Err(GroupError::InvalidGroupId),
             None => Err(GroupError::GroupIdNotFound),
-            Some(group) if group.state != GroupState::Empty && !group.is_of_consumers() => {
+            Some(Group::Classic(group)) if group.state != ClassicState::Empty && !group.is_of_consumers() => {
                 Err(GroupError::NonEmptyGroup)
             }
             Some(group) => Ok(group),

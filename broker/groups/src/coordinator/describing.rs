@@ -7,7 +7,11 @@ use bytes::Bytes;
 
 use super::{GroupCoordinator, Phase};
 use crate::GroupError;
-use crate::group::{Group, GroupState, Member};
+use crate::classic::Member;
+use crate::consumer::ConsumerGroupDescription;
+use crate::group::Group;
+use crate::messages::Refusal;
+use crate::status::{ClassicState, GroupState, GroupType};
 
 /// A group in a listing.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -17,16 +21,17 @@ pub struct GroupSummary {
     pub state: GroupState,
     /// Empty for a group that only has offsets.
     pub protocol_type: Arc<str>,
+    /// The group epoch of a consumer group.
     pub generation: i32,
     /// Ids of its members.
     pub members: Vec<Arc<str>>,
 }
 
-/// A group with its members.
+/// A classic group with its members.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupDescription {
     /// The group's state.
-    pub state: GroupState,
+    pub state: ClassicState,
     /// Empty for a group that only has offsets.
     pub protocol_type: Arc<str>,
     /// The selected protocol; empty unless the group is stable.
@@ -66,24 +71,50 @@ impl GroupCoordinator {
 
     /// All groups, ordered by id.
     pub fn groups(&self) -> impl Iterator<Item = GroupSummary> {
-        self.groups.values().map(|group| GroupSummary {
-            group_id: Arc::clone(&group.id),
-            state: group.state,
-            protocol_type: protocol_type(group),
-            generation: group.generation,
-            members: group.members.keys().cloned().collect(),
+        self.groups.iter().map(|(id, group)| {
+            let (generation, members) = match group {
+                Group::Classic(group) => (group.generation, group.members.keys().cloned().collect()),
+                Group::Consumer(group) => (
+                    group.committed.group_epoch().epoch,
+                    group.committed.members().map(|(id, _)| Arc::clone(id)).collect(),
+                ),
+            };
+            GroupSummary {
+                group_id: Arc::clone(id),
+                state: group.state(),
+                protocol_type: group.protocol_type(),
+                generation,
+                members,
+            }
         })
     }
 
-    /// Describes one group.
+    /// `None` if there is no such group.
+    pub fn group_type(&self, group_id: &str) -> Option<GroupType> {
+        Some(self.groups.get(group_id)?.state().group_type())
+    }
+
+    /// Describes one consumer group.
+    ///
+    /// # Errors
+    /// As [`Self::describe`].
+    pub fn describe_consumer_group(&self, group_id: &str) -> Result<ConsumerGroupDescription, Refusal> {
+        self.check_serving()?;
+        match self.groups.get(group_id) {
+            Some(Group::Consumer(group)) => Ok(group.describe(&self.settings)),
+            _ => Err(self.no_consumer_group(group_id)),
+        }
+    }
+
+    /// Describes one classic group.
     ///
     /// # Errors
     /// [`GroupError::GroupIdNotFound`], or as [`Self::check_serving`].
     pub fn describe(&self, group_id: &str) -> Result<GroupDescription, GroupError> {
         self.check_serving()?;
-        let group = self.groups.get(group_id).ok_or(GroupError::GroupIdNotFound)?;
+        let group = self.classic_group(group_id).ok_or(GroupError::GroupIdNotFound)?;
         // During a rebalance no protocol is selected.
-        let protocol = group.protocol.clone().filter(|_| group.state == GroupState::Stable);
+        let protocol = group.protocol.clone().filter(|_| group.state == ClassicState::Stable);
         let member = |member: &Member| MemberDescription {
             member_id: Arc::clone(&member.id),
             group_instance_id: member.instance.clone(),
@@ -94,13 +125,9 @@ impl GroupCoordinator {
         };
         Ok(GroupDescription {
             state: group.state,
-            protocol_type: protocol_type(group),
+            protocol_type: group.protocol_type.clone().unwrap_or_default(),
             members: group.members.values().map(member).collect(),
             protocol: protocol.unwrap_or_else(|| Arc::from("")),
         })
     }
-}
-
-fn protocol_type(group: &Group) -> Arc<str> {
-    group.protocol_type.clone().unwrap_or_else(|| Arc::from(""))
 }

@@ -8,6 +8,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use odradek_coordinator_runtime::ClusterMetadata;
 use odradek_model::TopicId;
 use tracing::info;
 
@@ -15,7 +16,7 @@ use super::journalling::Completion;
 use super::offset_value::OffsetValue;
 use super::tombstones::Tombstones;
 use super::{GroupCoordinator, GroupEffect, Phase, Timer};
-use crate::group::{Group, GroupState};
+use crate::group::Group;
 use crate::records::CommittedOffset;
 
 /// Pause after a failed append. Its cause, such as a missing replica, lasts for seconds, and each failure is logged.
@@ -56,10 +57,10 @@ impl GroupCoordinator {
     }
 
     /// Deletes the offsets of topics that do not exist, or exist with another id.
-    pub(super) fn delete_offsets_of_missing_topics(&mut self, id_of: &dyn Fn(&str) -> Option<TopicId>) {
+    pub(super) fn delete_offsets_of_missing_topics(&mut self, metadata: &dyn ClusterMetadata) {
         for (group, stored) in &self.offsets {
             for (topic, partitions) in stored {
-                let current = id_of(topic);
+                let current = metadata.topic(topic).map(|(id, _)| id);
                 let ids = partitions.values().flat_map(OffsetValue::offsets).map(|offset| offset.topic_id);
                 let is_deleted = |id: &TopicId| current.is_none_or(|current| !id.is_zero() && *id != current);
                 for id in ids.filter(is_deleted).collect::<BTreeSet<_>>() {
@@ -149,7 +150,16 @@ impl GroupCoordinator {
 
     fn collect_expired(&mut self, id: &Arc<str>, batch: &mut Tombstones) {
         let Some(group) = self.groups.get(id) else { return };
-        if self.collect_expired_offsets(group, batch) && group.state == GroupState::Empty {
+        if self.collect_expired_offsets(id, group, batch) && group.state().is_empty() {
+            if let Group::Consumer(group) = group {
+                // A member that was only paused must find its group: `GROUP_ID_NOT_FOUND` ends its client.
+                let empty_ms = self.wall_ms.saturating_sub(group.committed.target_epoch().timestamp);
+                if empty_ms >= self.settings.offsets_retention_check_interval_ms {
+                    info!(group = %id, "deleting consumer group without members and offsets");
+                    self.with_consumer_group(id, |_, group| group.is_expired = true);
+                }
+                return;
+            }
             info!(group = %id, "deleting group without members and offsets");
             self.remove_group(id);
             if self.values.get(id).is_some_and(|value| value.latest().is_some()) {
@@ -159,9 +169,9 @@ impl GroupCoordinator {
     }
 
     /// Adds tombstones of the group's expired offsets. Returns whether no offset remains after the batch.
-    fn collect_expired_offsets(&self, group: &Group, batch: &mut Tombstones) -> bool {
+    fn collect_expired_offsets(&self, id: &Arc<str>, group: &Group, batch: &mut Tombstones) -> bool {
         let mut have_all_expired = true;
-        for (topic, partitions) in self.offsets.get(&group.id).into_iter().flatten() {
+        for (topic, partitions) in self.offsets.get(id).into_iter().flatten() {
             for (partition, value) in partitions {
                 if batch.is_full() {
                     return false;
@@ -173,7 +183,7 @@ impl GroupCoordinator {
                 }
                 let Some(offset) = value.latest() else { continue };
                 if !group.is_subscribed(topic) && self.is_expired(group, offset) {
-                    batch.add_offset(&group.id, topic, *partition);
+                    batch.add_offset(id, topic, *partition);
                 } else {
                     have_all_expired = false;
                 }

@@ -13,19 +13,20 @@ use tracing::warn;
 
 use super::journal_change::JournalChange;
 use super::journalling::Completion;
-use super::{GroupCoordinator, Timer, join_error, sync_error};
+use super::{GroupCoordinator, Timer};
 use crate::GroupError;
-use crate::group::{Group, GroupState};
-use crate::messages::GroupResponse;
+use crate::classic::ClassicGroup;
+use crate::messages::{GroupResponse, join_error, sync_error};
 use crate::planted::PlantedBug;
 use crate::records::{GroupValue, encode_group_value};
+use crate::status::ClassicState;
 use crate::unstored::{Proposal, StaticMemberReplacement};
 
 /// Maximum size of a group's record: a thousand members with 8 KB each. Kafka refuses more than `max.message.bytes`, 1 MB.
 const MAX_GROUP_RECORD_BYTES: usize = 8 << 20;
 
 /// Whether the journal accepts the record. Logs a refusal.
-pub(super) fn has_allowed_size(group: &Group, value: &GroupValue) -> bool {
+pub(super) fn has_allowed_size(group: &ClassicGroup, value: &GroupValue) -> bool {
     let bytes = value.encoded_len();
     if bytes > MAX_GROUP_RECORD_BYTES {
         let limit_bytes = MAX_GROUP_RECORD_BYTES;
@@ -36,24 +37,24 @@ pub(super) fn has_allowed_size(group: &Group, value: &GroupValue) -> bool {
 
 impl GroupCoordinator {
     /// The time until which the group must not cause work of its own size, if that is in the future.
-    pub(super) fn rewrite_delay(&self, group: &Group) -> Option<MonotonicTime> {
+    pub(super) fn rewrite_delay(&self, group: &ClassicGroup) -> Option<MonotonicTime> {
         let is_unlimited =
             self.planted.has(PlantedBug::RewritesUnlimited) || self.planted.has(PlantedBug::RecordForEachStaticJoin);
         Some(group.next_rewrite).filter(|next| *next > self.now && !is_unlimited)
     }
 
     /// Counts work on `bytes` of the group, as far as the joins since the last call did not contain them.
-    pub(super) fn charge_rewrite(&mut self, group: &mut Group, bytes: usize) {
+    pub(super) fn charge_rewrite(&mut self, group: &mut ClassicGroup, bytes: usize) {
         let repeated = bytes.saturating_sub(std::mem::take(&mut group.received_bytes));
         group.next_rewrite = self.rewrite_limit.charge(repeated, self.now);
     }
 
     /// Appends the record for the group's unstored changes, now or when it is the group's turn.
-    pub(super) fn store_group(&mut self, group: &mut Group) {
+    pub(super) fn store_group(&mut self, group: &mut ClassicGroup) {
         if !group.unstored.needs_record() {
             return;
         }
-        let is_stable = group.state == GroupState::Stable;
+        let is_stable = group.state == ClassicState::Stable;
         // A generation was charged when it began.
         if is_stable && let Some(next) = self.rewrite_delay(group) {
             return self.timers.schedule(Timer::Rewrite(Arc::clone(&group.id)), next);
@@ -85,14 +86,14 @@ impl GroupCoordinator {
                 return;
             }
             let Some(id) = self.queued_groups.pop_front() else { return };
-            self.with_group(&id, |this, group| {
+            self.with_classic_group(&id, |this, group| {
                 group.is_queued = false;
                 this.store_group(group);
             });
         }
     }
 
-    fn append_replacements(&mut self, group: &mut Group) {
+    fn append_replacements(&mut self, group: &mut ClassicGroup) {
         let replacements = std::mem::take(&mut group.unstored.replacements).into_values().collect();
         let value = group.to_value(|member| member.assignment.clone());
         if !has_allowed_size(group, &value) {
@@ -102,20 +103,20 @@ impl GroupCoordinator {
         self.append_group(group, &value, Completion::StaticMembers { group: Arc::clone(&group.id), replacements });
     }
 
-    pub(super) fn append_group(&mut self, group: &Group, value: &GroupValue, completion: Completion) {
+    pub(super) fn append_group(&mut self, group: &ClassicGroup, value: &GroupValue, completion: Completion) {
         let change = JournalChange::Group { group: Arc::clone(&group.id), value: Some(encode_group_value(value)) };
         self.append(vec![change], completion);
         self.timers.schedule(Timer::Record(Arc::clone(&group.id)), self.journal_deadline());
     }
 
     /// Fails the requests that wait for the group's record. A record in flight may still be committed, as in Kafka.
-    pub(super) fn handle_record_timeout(&mut self, group: &mut Group) {
+    pub(super) fn handle_record_timeout(&mut self, group: &mut ClassicGroup) {
         let error = GroupError::CoordinatorNotAvailable;
         if !matches!(group.unstored.proposal, Proposal::Missing) {
             warn!(group = %group.id, "assignments were not committed in time; rebalancing");
             return self.fail_assignment(group, error);
         }
-        if group.state != GroupState::Stable {
+        if group.state != ClassicState::Stable {
             return;
         }
         let unwritten = std::mem::take(&mut group.unstored.replacements).into_values().collect();
@@ -133,13 +134,13 @@ impl GroupCoordinator {
     /// Responds to the static members of a record, or reverts their replacements after an error.
     pub(super) fn complete_replacements(
         &mut self,
-        group: &mut Group,
+        group: &mut ClassicGroup,
         replacements: Vec<StaticMemberReplacement>,
         error: Option<GroupError>,
     ) {
         for change in replacements {
             // Otherwise the request has had its response, or a rebalance sends it.
-            let is_stable = group.state == GroupState::Stable;
+            let is_stable = group.state == ClassicState::Stable;
             let member = group.members.get_mut(&change.new_id).filter(|_| is_stable);
             if member.and_then(|member| member.awaiting_join.take_if(|token| *token == change.token)).is_none() {
                 continue;
@@ -151,7 +152,7 @@ impl GroupCoordinator {
         }
     }
 
-    fn confirm_replacement(&mut self, group: &Group, change: StaticMemberReplacement) {
+    fn confirm_replacement(&mut self, group: &ClassicGroup, change: StaticMemberReplacement) {
         let mut response = group.join_response(&change.new_id);
         if change.supports_skipping_assignment {
             response.skip_assignment = group.is_leader(&change.new_id);
@@ -164,7 +165,7 @@ impl GroupCoordinator {
         self.reply(change.token, GroupResponse::Join(response));
     }
 
-    fn revert_replacement(&mut self, group: &mut Group, change: &StaticMemberReplacement, error: GroupError) {
+    fn revert_replacement(&mut self, group: &mut ClassicGroup, change: &StaticMemberReplacement, error: GroupError) {
         let StaticMemberReplacement { new_id, old_id, old_protocols, .. } = change;
         group.update_member(new_id, old_protocols, change.old_rebalance_timeout_ms, change.old_session_timeout_ms);
         let (_, sync) = group.replace_static(&change.instance, new_id, old_id);

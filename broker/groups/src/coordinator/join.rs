@@ -9,11 +9,12 @@ use tracing::warn;
 
 use super::journal_change::JournalChange;
 use super::journalling::Completion;
-use super::{GroupCoordinator, join_error};
+use super::{GroupCoordinator, GroupEffect};
 use crate::GroupError;
-use crate::group::{Group, GroupState, Member, member_bytes};
-use crate::messages::{GroupEffect, GroupResponse, JoinGroup};
+use crate::classic::{ClassicGroup, Member, member_bytes};
+use crate::messages::{GroupResponse, JoinGroup, join_error, sync_error};
 use crate::records::{MAX_KEY_TEXT, encode_group_value};
+use crate::status::ClassicState;
 use crate::unstored::StaticMemberReplacement;
 
 /// Maximum length of a string in a JoinGroup request: the group's record has int16 lengths, and a new member id is 37
@@ -45,6 +46,9 @@ impl GroupCoordinator {
         // The member keeps the list.
         request.protocols.shrink_to_fit();
         let id = Arc::clone(&request.group_id);
+        if self.is_consumer_group(&id) {
+            return self.submit_to_consumer_group(&id, token, request.into());
+        }
         let is_new_group = !self.groups.contains_key(&id);
         if is_new_group {
             if !request.member_id.is_empty() {
@@ -53,10 +57,10 @@ impl GroupCoordinator {
             if !self.reserve_for_group(&id) {
                 return self.refuse_join(token, GroupError::MemoryLimitReached, &request.member_id);
             }
-            self.groups.insert(Arc::clone(&id), Box::new(Group::new(Arc::clone(&id), self.wall_ms)));
+            self.groups.insert(Arc::clone(&id), ClassicGroup::new(Arc::clone(&id), self.wall_ms).into());
         }
         let first_append = self.next_append;
-        self.with_group(&id, |this, group| this.join_group(token, request, group));
+        self.with_classic_group(&id, |this, group| this.join_group(token, request, group));
         if is_new_group && self.next_append == first_append {
             self.append_new_group(&id);
             // A member that got its id before the group is stored would try again without a pause if that fails.
@@ -72,12 +76,12 @@ impl GroupCoordinator {
 
     /// Appends the first record of a new group, or removes the group if the join was refused.
     fn append_new_group(&mut self, id: &Arc<str>) {
-        let Some(group) = self.groups.get(id) else { return };
+        let Some(group) = self.classic_group(id) else { return };
         if group.members.is_empty() && group.pending_join.is_empty() {
             self.remove_group_if_unused(id);
             return;
         }
-        let empty = Group::new(Arc::clone(id), self.wall_ms);
+        let empty = ClassicGroup::new(Arc::clone(id), self.wall_ms);
         let value = encode_group_value(&empty.to_value(|member| member.assignment.clone()));
         let change = JournalChange::Group { group: Arc::clone(id), value: Some(value) };
         self.append(vec![change], Completion::NewGroup(Arc::clone(id)));
@@ -87,7 +91,7 @@ impl GroupCoordinator {
         self.reply(token, GroupResponse::Join(join_error(error, member_id)));
     }
 
-    fn join_group(&mut self, token: RequestToken, request: JoinGroup, group: &mut Group) {
+    fn join_group(&mut self, token: RequestToken, request: JoinGroup, group: &mut ClassicGroup) {
         let returning = request.group_instance_id.as_ref().and_then(|instance| group.static_members.get(instance));
         let known_id = if request.member_id.is_empty() { returning.cloned() } else { None };
         if !self.may_join(group, known_id.as_ref().unwrap_or(&request.member_id)) {
@@ -118,8 +122,7 @@ impl GroupCoordinator {
         if !request.member_id.is_empty() {
             return self.join_existing(token, request, group);
         }
-        let owner = request.group_instance_id.as_ref().unwrap_or(&request.client_id);
-        let new_id: Arc<str> = Arc::from(format!("{owner}-{}", request.new_member_suffix));
+        let new_id = request.new_member_id();
         if let Some(instance) = &request.group_instance_id {
             match group.static_members.get(instance).cloned() {
                 Some(old_id) => self.join_returning_static(token, &request, group, &old_id, &new_id),
@@ -136,21 +139,21 @@ impl GroupCoordinator {
 
     /// Whether the member can join without exceeding `group.max.size` (KIP-389). During a rebalance only members
     /// that have rejoined count, so the last ones are refused if the group is above the limit.
-    fn may_join(&self, group: &Group, member_id: &str) -> bool {
+    fn may_join(&self, group: &ClassicGroup, member_id: &str) -> bool {
         let member = group.members.get(member_id);
         match group.state {
-            GroupState::Empty => true,
-            GroupState::PreparingRebalance => {
+            ClassicState::Empty => true,
+            ClassicState::PreparingRebalance => {
                 member.is_some_and(|member| member.awaiting_join.is_some())
                     || group.awaiting_join_count() < self.settings.max_size
             }
-            GroupState::CompletingRebalance | GroupState::Stable => {
+            ClassicState::CompletingRebalance | ClassicState::Stable => {
                 member.is_some() || group.members.len() < self.settings.max_size
             }
         }
     }
 
-    fn join_existing(&mut self, token: RequestToken, request: JoinGroup, group: &mut Group) {
+    fn join_existing(&mut self, token: RequestToken, request: JoinGroup, group: &mut ClassicGroup) {
         let id = Arc::clone(&request.member_id);
         if group.pending_join.contains(&id) {
             if request.group_instance_id.is_some() {
@@ -164,26 +167,26 @@ impl GroupCoordinator {
         }
         let unchanged = group.members.get(&id).is_some_and(|member| member.protocols == request.protocols);
         let rejoins = match group.state {
-            GroupState::PreparingRebalance => true,
+            ClassicState::PreparingRebalance => true,
             // With the same metadata it repeats its join, whose response may have been lost.
-            GroupState::CompletingRebalance => !unchanged,
+            ClassicState::CompletingRebalance => !unchanged,
             // The leader can trigger a rebalance at any time, e.g. because of new partitions.
-            GroupState::Stable => group.is_leader(&id) || !unchanged,
-            GroupState::Empty => return self.refuse_join(token, GroupError::UnknownMemberId, &id),
+            ClassicState::Stable => group.is_leader(&id) || !unchanged,
+            ClassicState::Empty => return self.refuse_join(token, GroupError::UnknownMemberId, &id),
         };
         if rejoins {
             self.update_member(token, &request, group, &id);
             return self.rebalance_or_complete(group);
         }
         let mut response = group.join_response(&id);
-        if group.state == GroupState::Stable {
+        if group.state == ClassicState::Stable {
             response.members = Vec::new();
         }
         self.reply(token, GroupResponse::Join(response));
     }
 
     /// Updates the member from its JoinGroup request, which then waits for the next generation.
-    fn update_member(&mut self, token: RequestToken, request: &JoinGroup, group: &mut Group, id: &Arc<str>) {
+    fn update_member(&mut self, token: RequestToken, request: &JoinGroup, group: &mut ClassicGroup, id: &Arc<str>) {
         group.update_member(id, &request.protocols, request.rebalance_timeout_ms, request.session_timeout_ms);
         let replaced = group.members.get_mut(id).and_then(|member| member.awaiting_join.replace(token));
         if let Some(replaced) = replaced {
@@ -192,8 +195,8 @@ impl GroupCoordinator {
         }
     }
 
-    fn add_member(&mut self, token: RequestToken, request: JoinGroup, group: &mut Group, id: &Arc<str>) {
-        if group.state == GroupState::PreparingRebalance && group.previous_state == GroupState::Empty {
+    fn add_member(&mut self, token: RequestToken, request: JoinGroup, group: &mut ClassicGroup, id: &Arc<str>) {
+        if group.state == ClassicState::PreparingRebalance && group.previous_state == ClassicState::Empty {
             group.new_member_added = true;
         }
         if group.members.is_empty() {
@@ -222,7 +225,7 @@ impl GroupCoordinator {
         &mut self,
         token: RequestToken,
         request: &JoinGroup,
-        group: &mut Group,
+        group: &mut ClassicGroup,
         old_id: &Arc<str>,
         new_id: &Arc<str>,
     ) {
@@ -233,7 +236,7 @@ impl GroupCoordinator {
             self.refuse_join(fenced, GroupError::FencedInstanceId, old_id);
         }
         if let Some(fenced) = sync {
-            self.reply(fenced, GroupResponse::Sync(super::sync_error(GroupError::FencedInstanceId)));
+            self.reply(fenced, GroupResponse::Sync(sync_error(GroupError::FencedInstanceId)));
         }
         self.cancel_session_timeout(group, old_id);
         let Some(member) = group.members.get(new_id) else { return };
@@ -244,7 +247,7 @@ impl GroupCoordinator {
         self.update_member(token, request, group, new_id);
         self.renew_session(group, new_id);
         match group.state {
-            GroupState::Stable if group.select_protocol() == group.protocol => {
+            ClassicState::Stable if group.select_protocol() == group.protocol => {
                 let change = StaticMemberReplacement {
                     instance,
                     old_id: Arc::clone(old_id),
@@ -259,9 +262,9 @@ impl GroupCoordinator {
                 group.unstored.add_replacement(change);
                 self.store_group(group);
             }
-            GroupState::Stable | GroupState::CompletingRebalance => self.prepare_rebalance(group),
-            GroupState::PreparingRebalance => self.maybe_complete_join(group),
-            GroupState::Empty => unreachable!("an empty group has no static members"),
+            ClassicState::Stable | ClassicState::CompletingRebalance => self.prepare_rebalance(group),
+            ClassicState::PreparingRebalance => self.maybe_complete_join(group),
+            ClassicState::Empty => unreachable!("an empty group has no static members"),
         }
     }
 }

@@ -14,13 +14,13 @@ use tracing::{debug, info, warn};
 use super::expiry::Cleanup;
 use super::journal_change::JournalChange;
 use super::offset_value::OffsetValue;
-use super::{GroupCoordinator, GroupEffect, GroupError, Phase, Timer, fail_waiting_requests, with_error};
+use super::{GroupCoordinator, GroupEffect, GroupError, Phase, Timer, fail_waiting_requests};
 use crate::RecordError;
-use crate::group::Group;
+use crate::classic::ClassicGroup;
+use crate::messages::{GroupRequest, GroupResponse, with_error};
+use crate::records::{ConsumerRecord, RecordKey, decode_group_value, decode_offset_value};
 #[cfg(test)]
-use crate::group::GroupState;
-use crate::messages::{GroupRequest, GroupResponse};
-use crate::records::{RecordKey, decode_group_value, decode_offset_value};
+use crate::status::ClassicState;
 use crate::unstored::{Assignments, StaticMemberReplacement};
 
 /// What follows the outcome of an append.
@@ -38,6 +38,8 @@ pub(super) enum Completion {
     Assignment { group: Arc<str>, assignments: Assignments },
     /// The new ids of static members in a stable group.
     StaticMembers { group: Arc<str>, replacements: Vec<StaticMemberReplacement> },
+    /// The batch of a consumer group.
+    ConsumerGroup(Arc<str>),
     /// A batch of tombstones that completes these cleanups.
     Cleanups(Vec<Cleanup>),
 }
@@ -90,6 +92,10 @@ impl GroupCoordinator {
     ) -> Result<(), RecordError> {
         assert_eq!(self.phase, Phase::Loading, "records are replayed before the coordinator serves");
         let position = self.take_append_token();
+        if let Some((group, record)) = ConsumerRecord::decode(key, value)? {
+            self.replay_consumer_record(group, record);
+            return Ok(());
+        }
         let key = match RecordKey::decode(key) {
             Err(RecordError::UnknownType(kind)) => {
                 debug!(record_type = kind, "ignoring record of unknown type");
@@ -132,34 +138,29 @@ impl GroupCoordinator {
         for id in ids {
             self.restore_group(&id);
         }
-        let too_large: Vec<Arc<str>> = self
-            .groups
-            .values()
-            .filter(|group| group.members.len() > self.settings.max_size)
-            .map(|group| Arc::clone(&group.id))
-            .collect();
-        for id in too_large {
-            // `group.max.size` was lowered. A rebalance shrinks the group, as not all members can rejoin.
-            self.with_group(&id, Self::prepare_rebalance);
-        }
         self.schedule(Timer::Expiry, self.settings.offsets_retention_check_interval_ms);
         info!(groups = self.groups.len(), "group coordinator loaded");
     }
 
     /// Restores a group from its record, or an empty group for its offsets.
-    fn restore_group(&mut self, id: &Arc<str>) {
+    pub(super) fn restore_group(&mut self, id: &Arc<str>) {
         if self.groups.contains_key(id) {
             return;
         }
         let value = self.values.get(id).and_then(JournalValue::latest).and_then(|bytes| decode_group_value(bytes).ok());
-        let group = match value {
-            Some(value) => Group::from_value(Arc::clone(id), &value),
-            None => Group::new(Arc::clone(id), self.wall_ms),
+        let mut group = match &value {
+            Some(value) => ClassicGroup::from_value(Arc::clone(id), value),
+            None => ClassicGroup::new(Arc::clone(id), self.wall_ms),
         };
         for member_id in group.members.keys() {
             self.renew_session(&group, member_id);
         }
-        self.groups.insert(Arc::clone(id), Box::new(group));
+        let was_downgraded = value.is_some_and(|value| value.leader.is_none() && !value.members.is_empty());
+        // If `group.max.size` was lowered, a rebalance shrinks the group, as not all members can rejoin.
+        if was_downgraded || group.members.len() > self.settings.max_size {
+            self.prepare_rebalance(&mut group);
+        }
+        self.groups.insert(Arc::clone(id), group.into());
     }
 
     /// Appends the changes. They count for decisions at once.
@@ -192,6 +193,7 @@ impl GroupCoordinator {
                     self.values.entry(Arc::clone(&group)).or_default().write(token, value);
                     RecordKey::Group { group }
                 }
+                JournalChange::ConsumerGroup(_) => continue,
             });
         }
         self.add_in_flight(token, Appended::Records { transaction, keys }, bytes, completion);
@@ -314,40 +316,44 @@ impl GroupCoordinator {
                 if let Some(error) = error
                     && !self.values.contains_key(&id)
                 {
-                    self.drop_new_group(&id, error);
+                    self.drop_classic_group(&id, error);
+                    if self.offsets.contains_key(&id) {
+                        self.restore_group(&id);
+                    }
                 }
             }
             Completion::Assignment { group, assignments } => {
                 self.timers.cancel(&Timer::Record(Arc::clone(&group)));
-                self.with_group(&group, |this, group| {
+                self.with_classic_group(&group, |this, group| {
                     this.complete_assignment(group, &assignments, error);
                     this.store_group(group);
                 });
             }
             Completion::StaticMembers { group, replacements } => {
                 self.timers.cancel(&Timer::Record(Arc::clone(&group)));
-                self.with_group(&group, |this, group| {
+                self.with_classic_group(&group, |this, group| {
                     this.complete_replacements(group, replacements, error);
                     this.store_group(group);
                 });
             }
+            Completion::ConsumerGroup(id) => self.complete_batch(&id, error),
             Completion::Cleanups(cleanups) => self.complete_cleanups(cleanups, error.is_none()),
         }
     }
 
-    /// Removes a new group whose first record could not be stored. Its members have to join again.
-    fn drop_new_group(&mut self, id: &Arc<str>, error: GroupError) {
-        let Some(mut group) = self.groups.remove(id) else { return };
-        for member_id in group.members.keys().chain(&group.pending_join) {
-            self.timers.cancel(&Timer::Session(Arc::clone(id), Arc::clone(member_id)));
-        }
-        self.timers.cancel(&Timer::Join(Arc::clone(id)));
-        self.timers.cancel(&Timer::Sync(Arc::clone(id)));
-        for (token, response) in fail_waiting_requests(&mut group, error) {
-            self.reply(token, response);
-        }
-        if self.offsets.contains_key(id) {
-            self.restore_group(id);
+    /// Removes a classic group from memory, with its timers. Its waiting requests fail.
+    pub(super) fn drop_classic_group(&mut self, id: &Arc<str>, error: GroupError) {
+        let dropped = self.with_classic_group(id, |this, group| {
+            for member_id in group.members.keys().chain(&group.pending_join) {
+                this.cancel_session_timeout(group, member_id);
+            }
+            for (token, response) in fail_waiting_requests(group, error) {
+                this.reply(token, response);
+            }
+        });
+        if dropped.is_some() {
+            self.timers.cancel(&Timer::Record(Arc::clone(id)));
+            self.remove_group(id);
         }
     }
 
@@ -418,12 +424,20 @@ impl GroupCoordinator {
             }
         }
         for group in self.groups.values() {
+            let crate::group::Group::Consumer(group) = group else { continue };
+            let mut rebuilt = crate::consumer::Snapshot::default();
+            for record in group.latest().records().map(|record| record.encode(&group.id)) {
+                rebuilt.apply(ConsumerRecord::decode(&record.key, record.value.as_deref()).unwrap().unwrap().1);
+            }
+            assert_eq!(rebuilt, *group.latest(), "the indexes follow from the records");
+        }
+        for group in self.groups.values().filter_map(crate::group::Group::as_classic) {
             match group.state {
-                GroupState::Empty => assert!(group.members.is_empty(), "{group:?}"),
-                GroupState::Stable | GroupState::CompletingRebalance => {
+                ClassicState::Empty => assert!(group.members.is_empty(), "{group:?}"),
+                ClassicState::Stable | ClassicState::CompletingRebalance => {
                     assert!(!group.members.is_empty(), "{group:?}");
                 }
-                GroupState::PreparingRebalance => {}
+                ClassicState::PreparingRebalance => {}
             }
             assert_eq!(group.bytes, group.members.values().map(|member| member.bytes(&group.id)).sum::<usize>());
             for id in group.static_members.values() {

@@ -8,21 +8,22 @@ use tracing::info;
 
 use super::{GroupCoordinator, Timer};
 use crate::GroupError;
-use crate::group::{Group, GroupState};
+use crate::classic::ClassicGroup;
 use crate::messages::{GroupResponse, Heartbeat, LeaveGroup, LeaveGroupResponse, MemberIdentity};
+use crate::status::ClassicState;
 
 impl GroupCoordinator {
     pub(super) fn heartbeat(&mut self, token: RequestToken, request: &Heartbeat) {
         let error = if request.group_id.is_empty() {
             Some(GroupError::InvalidGroupId)
         } else {
-            self.with_group(&request.group_id, |this, group| this.check_heartbeat(group, request))
+            self.with_classic_group(&request.group_id, |this, group| this.check_heartbeat(group, request))
                 .unwrap_or(Some(GroupError::UnknownMemberId))
         };
         self.reply(token, GroupResponse::Heartbeat(error));
     }
 
-    fn check_heartbeat(&mut self, group: &mut Group, request: &Heartbeat) -> Option<GroupError> {
+    fn check_heartbeat(&mut self, group: &mut ClassicGroup, request: &Heartbeat) -> Option<GroupError> {
         if let Err(error) = group.check_member(&request.member_id, request.group_instance_id.as_deref()) {
             return Some(error);
         }
@@ -30,12 +31,12 @@ impl GroupCoordinator {
             return Some(GroupError::IllegalGeneration);
         }
         match group.state {
-            GroupState::Empty => Some(GroupError::UnknownMemberId),
-            GroupState::PreparingRebalance => {
+            ClassicState::Empty => Some(GroupError::UnknownMemberId),
+            ClassicState::PreparingRebalance => {
                 self.renew_session(group, &request.member_id);
                 Some(GroupError::RebalanceInProgress)
             }
-            GroupState::CompletingRebalance | GroupState::Stable => {
+            ClassicState::CompletingRebalance | ClassicState::Stable => {
                 self.renew_session(group, &request.member_id);
                 None
             }
@@ -49,13 +50,13 @@ impl GroupCoordinator {
         }
         let first_append = self.next_append;
         let LeaveGroup { group_id, members } = request;
-        let outcomes = self.with_group(&group_id, |this, group| {
+        let outcomes = self.with_classic_group(&group_id, |this, group| {
             let outcomes: Vec<_> = members.iter().map(|member| this.remove_leaving_member(group, member)).collect();
             if outcomes.contains(&None) {
                 match group.state {
-                    GroupState::Stable | GroupState::CompletingRebalance => this.prepare_rebalance(group),
-                    GroupState::PreparingRebalance => this.maybe_complete_join(group),
-                    GroupState::Empty => {}
+                    ClassicState::Stable | ClassicState::CompletingRebalance => this.prepare_rebalance(group),
+                    ClassicState::PreparingRebalance => this.maybe_complete_join(group),
+                    ClassicState::Empty => {}
                 }
             }
             outcomes
@@ -65,7 +66,7 @@ impl GroupCoordinator {
         self.reply_once_committed(first_append, token, GroupResponse::Leave(response));
     }
 
-    fn remove_leaving_member(&mut self, group: &mut Group, member: &MemberIdentity) -> Option<GroupError> {
+    fn remove_leaving_member(&mut self, group: &mut ClassicGroup, member: &MemberIdentity) -> Option<GroupError> {
         let id = if member.member_id.is_empty() {
             // An administrator removes a static member by its instance id alone.
             let instance = member.group_instance_id.as_ref();
@@ -91,10 +92,10 @@ impl GroupCoordinator {
 
     /// Removes a member, or a pending one, whose session has expired.
     pub(super) fn handle_session_timeout(&mut self, group_id: &Arc<str>, member_id: &Arc<str>) {
-        self.with_group(group_id, |this, group| {
+        self.with_classic_group(group_id, |this, group| {
             if group.pending_join.contains(member_id) {
                 group.remove(member_id);
-                if group.state == GroupState::PreparingRebalance && group.have_all_joined() {
+                if group.state == ClassicState::PreparingRebalance && group.have_all_joined() {
                     this.complete_join(group);
                 }
                 return;
@@ -108,9 +109,9 @@ impl GroupCoordinator {
                 this.fail_requests_of_removed(group, &removed);
             }
             match group.state {
-                GroupState::Stable | GroupState::CompletingRebalance => this.prepare_rebalance(group),
-                GroupState::PreparingRebalance if group.have_all_joined() => this.complete_join(group),
-                GroupState::PreparingRebalance | GroupState::Empty => {}
+                ClassicState::Stable | ClassicState::CompletingRebalance => this.prepare_rebalance(group),
+                ClassicState::PreparingRebalance if group.have_all_joined() => this.complete_join(group),
+                ClassicState::PreparingRebalance | ClassicState::Empty => {}
             }
         });
         self.timers.cancel(&Timer::Session(Arc::clone(group_id), Arc::clone(member_id)));

@@ -11,8 +11,10 @@ use odradek_coordinator_runtime::Growth;
 use super::journal_change::JournalChange;
 use super::offset_value::OffsetValue;
 use super::{GroupCoordinator, Timer};
-use crate::group::{Group, GroupState};
+use crate::classic::ClassicGroup;
+use crate::group::Group;
 use crate::records::RecordKey;
+use crate::status::ClassicState;
 use crate::subscription::Subscription;
 use crate::unstored::Proposal;
 
@@ -64,7 +66,7 @@ impl GroupCoordinator {
     }
 
     /// Reserves memory for a protocol type, which stays with the group when its members have left.
-    pub(super) fn reserve_for_protocol_type(&mut self, group: &Group, protocol_type: &str) -> bool {
+    pub(super) fn reserve_for_protocol_type(&mut self, group: &ClassicGroup, protocol_type: &str) -> bool {
         let present = group.protocol_type.as_deref().map_or(0, protocol_type_bytes);
         self.memory.reserve(Growth::ExistingKey(protocol_type_bytes(protocol_type).saturating_sub(present)), self.now)
     }
@@ -85,10 +87,15 @@ impl GroupCoordinator {
     /// Takes time in proportion to the number of groups and offsets.
     pub(super) fn measure_memory(&mut self) {
         let (mut groups, mut transient) = (0, 0);
-        for group in self.groups.values() {
-            let bytes = group_bytes(group) + COPIES_OF_RECORD * self.record_bytes(&group.id);
+        for (id, group) in &self.groups {
+            let (bytes, is_joining) = match group {
+                Group::Classic(group) => {
+                    (group_bytes(group) + COPIES_OF_RECORD * self.record_bytes(id), !group.pending_join.is_empty())
+                }
+                Group::Consumer(group) => (BYTES_PER_GROUP + id.len() + group.bytes(), group.in_flight.is_some()),
+            };
             groups += bytes;
-            if !group.members.is_empty() || !group.pending_join.is_empty() {
+            if group.size() > 0 || is_joining {
                 transient += bytes - BYTES_PER_GROUP;
             }
         }
@@ -98,7 +105,7 @@ impl GroupCoordinator {
         self.memory.set_measured(bytes, transient);
     }
 
-    fn record_bytes(&self, id: &str) -> usize {
+    pub(super) fn record_bytes(&self, id: &str) -> usize {
         self.values.get(id).and_then(|value| value.latest()).map_or(0, Bytes::len)
     }
 }
@@ -112,13 +119,13 @@ fn protocol_type_bytes(protocol_type: &str) -> usize {
     COPIES_OF_RECORD * protocol_type.len().saturating_sub(32)
 }
 
-fn group_bytes(group: &Group) -> usize {
+fn group_bytes(group: &ClassicGroup) -> usize {
     let protocols: usize = group.members.values().map(|member| BYTES_PER_PROTOCOL * member.protocols.len()).sum();
     let protocol_type = group.protocol_type.as_deref().map_or(0, protocol_type_bytes);
     let members = group.bytes + BYTES_PER_MEMBER * group.members.len() + protocols;
     let pending: usize = group.pending_join.iter().map(|id| BYTES_PER_MEMBER + id.len()).sum();
     // The end of the join phase builds the subscription from the members' metadata, and is never refused.
-    let will_subscribe = group.state == GroupState::PreparingRebalance && group.is_of_consumers();
+    let will_subscribe = group.state == ClassicState::PreparingRebalance && group.is_of_consumers();
     let expected = if will_subscribe { group.bytes } else { 0 };
     let subscribed = group.subscribed.as_ref().map_or(0, Subscription::bytes).max(expected);
     let proposed = match &group.unstored.proposal {

@@ -11,17 +11,18 @@ use tracing::{debug, info};
 use super::group_record::has_allowed_size;
 use super::journal_change::JournalChange;
 use super::journalling::Completion;
-use super::{GroupCoordinator, Timer, join_error, sync_error};
+use super::{GroupCoordinator, Timer};
 use crate::GroupError;
-use crate::group::{Group, GroupState, Member};
-use crate::messages::{GroupResponse, SyncGroup, SyncGroupResponse};
+use crate::classic::{ClassicGroup, Member};
+use crate::messages::{GroupResponse, SyncGroup, SyncGroupResponse, join_error, sync_error};
 use crate::planted::PlantedBug;
 use crate::records::encode_group_value;
+use crate::status::ClassicState;
 use crate::unstored::{Assignments, Proposal};
 
 impl GroupCoordinator {
-    pub(super) fn rebalance_or_complete(&mut self, group: &mut Group) {
-        if group.state == GroupState::PreparingRebalance {
+    pub(super) fn rebalance_or_complete(&mut self, group: &mut ClassicGroup) {
+        if group.state == ClassicState::PreparingRebalance {
             self.maybe_complete_join(group);
         } else {
             self.prepare_rebalance(group);
@@ -29,23 +30,23 @@ impl GroupCoordinator {
     }
 
     /// Completes the join phase if all members have joined. The first rebalance always lasts for its initial delay.
-    pub(super) fn maybe_complete_join(&mut self, group: &mut Group) {
-        if group.state == GroupState::PreparingRebalance
-            && group.previous_state != GroupState::Empty
+    pub(super) fn maybe_complete_join(&mut self, group: &mut ClassicGroup) {
+        if group.state == ClassicState::PreparingRebalance
+            && group.previous_state != ClassicState::Empty
             && group.have_all_joined()
         {
             self.complete_join(group);
         }
     }
 
-    pub(super) fn prepare_rebalance(&mut self, group: &mut Group) {
-        if group.state == GroupState::CompletingRebalance {
+    pub(super) fn prepare_rebalance(&mut self, group: &mut ClassicGroup) {
+        if group.state == ClassicState::CompletingRebalance {
             self.reset_assignments(group, GroupError::RebalanceInProgress);
         }
         group.pending_sync.clear();
         self.timers.cancel(&Timer::Sync(Arc::clone(&group.id)));
-        let initial = group.state == GroupState::Empty;
-        group.transition(GroupState::PreparingRebalance, self.wall_ms);
+        let initial = group.state == ClassicState::Empty;
+        group.transition(ClassicState::PreparingRebalance, self.wall_ms);
         self.rebalances += 1;
         info!(group = %group.id, generation = group.generation, members = group.members.len(), "rebalance started");
         if initial {
@@ -60,14 +61,14 @@ impl GroupCoordinator {
         }
     }
 
-    fn wait_for_joins(&mut self, group: &mut Group) {
+    fn wait_for_joins(&mut self, group: &mut ClassicGroup) {
         group.initial_wait = None;
         self.schedule(Timer::Join(Arc::clone(&group.id)), group.rebalance_timeout_ms());
     }
 
     pub(super) fn handle_join_timeout(&mut self, id: &Arc<str>) {
-        self.with_group(id, |this, group| {
-            if group.state != GroupState::PreparingRebalance {
+        self.with_classic_group(id, |this, group| {
+            if group.state != ClassicState::PreparingRebalance {
                 return;
             }
             let initial = this.settings.initial_rebalance_delay_ms;
@@ -85,7 +86,7 @@ impl GroupCoordinator {
     }
 
     /// Ends the join phase with the members that have joined.
-    pub(super) fn complete_join(&mut self, group: &mut Group) {
+    pub(super) fn complete_join(&mut self, group: &mut ClassicGroup) {
         self.timers.cancel(&Timer::Join(Arc::clone(&group.id)));
         group.initial_wait = None;
         // One small request can begin a generation, whose leader gets all members and whose record has them.
@@ -110,7 +111,7 @@ impl GroupCoordinator {
         }
         group.begin_next_generation(self.wall_ms);
         self.charge_rewrite(group, group.bytes);
-        if group.state == GroupState::Empty {
+        if group.state == ClassicState::Empty {
             info!(group = %group.id, generation = group.generation, "group is empty");
             let value = encode_group_value(&group.to_value(|_| Bytes::new()));
             self.append(
@@ -137,7 +138,7 @@ impl GroupCoordinator {
     }
 
     /// Ends the session of a removed member and fails its waiting requests.
-    pub(super) fn fail_requests_of_removed(&mut self, group: &Group, member: &Member) {
+    pub(super) fn fail_requests_of_removed(&mut self, group: &ClassicGroup, member: &Member) {
         self.cancel_session_timeout(group, &member.id);
         if let Some(token) = member.awaiting_join {
             self.reply(token, GroupResponse::Join(join_error(GroupError::UnknownMemberId, &Arc::from(""))));
@@ -153,10 +154,10 @@ impl GroupCoordinator {
             return refuse(self, GroupError::InvalidGroupId);
         }
         let id = Arc::clone(&request.group_id);
-        let found = self.with_group(&id, |this, group| {
-            let error = check_sync(group, &request)
-                .err()
-                .or_else(|| (group.state == GroupState::PreparingRebalance).then_some(GroupError::RebalanceInProgress));
+        let found = self.with_classic_group(&id, |this, group| {
+            let error = check_sync(group, &request).err().or_else(|| {
+                (group.state == ClassicState::PreparingRebalance).then_some(GroupError::RebalanceInProgress)
+            });
             match error {
                 Some(error) => refuse(this, error),
                 None => this.sync_group(token, request, group),
@@ -167,14 +168,14 @@ impl GroupCoordinator {
         }
     }
 
-    fn sync_group(&mut self, token: RequestToken, request: SyncGroup, group: &mut Group) {
+    fn sync_group(&mut self, token: RequestToken, request: SyncGroup, group: &mut ClassicGroup) {
         let id = request.member_id;
         group.pending_sync.remove(&id);
         if group.pending_sync.is_empty() {
             self.timers.cancel(&Timer::Sync(Arc::clone(&group.id)));
         }
         let Some(member) = group.members.get_mut(&id) else { return };
-        if group.state == GroupState::Stable {
+        if group.state == ClassicState::Stable {
             let response = SyncGroupResponse {
                 error: None,
                 protocol_type: group.protocol_type.clone(),
@@ -193,7 +194,7 @@ impl GroupCoordinator {
 
     /// Stores the first assignments of a generation. A repeated request waits for those: with a second record, members
     /// would get other assignments than the next coordinator reads.
-    fn propose_assignments(&mut self, group: &mut Group, given: Vec<(Arc<str>, Bytes)>) {
+    fn propose_assignments(&mut self, group: &mut ClassicGroup, given: Vec<(Arc<str>, Bytes)>) {
         let is_first = matches!(group.unstored.proposal, Proposal::Missing);
         if !is_first && !self.planted.has(PlantedBug::SecondAssignmentAppended) {
             return;
@@ -215,7 +216,7 @@ impl GroupCoordinator {
     /// Distributes the leader's assignments after their append, or rebalances again if it failed.
     pub(super) fn complete_assignment(
         &mut self,
-        group: &mut Group,
+        group: &mut ClassicGroup,
         assignments: &Assignments,
         error: Option<GroupError>,
     ) {
@@ -230,23 +231,23 @@ impl GroupCoordinator {
             member.assignment = assignments.get(&member.id).cloned().unwrap_or_default();
         }
         self.complete_syncs(group, None);
-        group.transition(GroupState::Stable, self.wall_ms);
+        group.transition(ClassicState::Stable, self.wall_ms);
     }
 
     /// Ends a generation whose assignments were not stored.
-    pub(super) fn fail_assignment(&mut self, group: &mut Group, error: GroupError) {
+    pub(super) fn fail_assignment(&mut self, group: &mut ClassicGroup, error: GroupError) {
         self.reset_assignments(group, error);
         self.prepare_rebalance(group);
     }
 
-    fn reset_assignments(&mut self, group: &mut Group, error: GroupError) {
+    fn reset_assignments(&mut self, group: &mut ClassicGroup, error: GroupError) {
         for member in group.members.values_mut() {
             member.assignment = Bytes::new();
         }
         self.complete_syncs(group, Some(error));
     }
 
-    fn complete_syncs(&mut self, group: &mut Group, error: Option<GroupError>) {
+    fn complete_syncs(&mut self, group: &mut ClassicGroup, error: Option<GroupError>) {
         let ids: Vec<Arc<str>> = group.members.keys().cloned().collect();
         for id in ids {
             let Some(member) = group.members.get_mut(&id) else { continue };
@@ -267,8 +268,8 @@ impl GroupCoordinator {
     }
 
     pub(super) fn handle_sync_timeout(&mut self, id: &Arc<str>) {
-        self.with_group(id, |this, group| {
-            let may_sync = matches!(group.state, GroupState::CompletingRebalance | GroupState::Stable);
+        self.with_classic_group(id, |this, group| {
+            let may_sync = matches!(group.state, ClassicState::CompletingRebalance | ClassicState::Stable);
             if group.generation != group.sync_generation || !may_sync || group.pending_sync.is_empty() {
                 return;
             }
@@ -283,8 +284,8 @@ impl GroupCoordinator {
     }
 }
 
-fn check_sync(group: &Group, request: &SyncGroup) -> Result<(), GroupError> {
-    if group.state == GroupState::Empty {
+fn check_sync(group: &ClassicGroup, request: &SyncGroup) -> Result<(), GroupError> {
+    if group.state == ClassicState::Empty {
         return Err(GroupError::UnknownMemberId);
     }
     group.check_member(&request.member_id, request.group_instance_id.as_deref())?;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use odradek_model::Offset;
 
 use super::GroupCoordinator;
-use crate::group::GroupState;
+use crate::status::GroupState;
 
 /// A group without its members and offsets.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,12 +41,12 @@ impl GroupCoordinator {
 
     /// All groups, ordered by id.
     pub fn group_sizes(&self) -> impl Iterator<Item = GroupSize> {
-        self.groups.values().map(|group| {
-            let topics = || self.offsets.get(&group.id).into_iter().flat_map(|topics| topics.values());
+        self.groups.iter().map(|(id, group)| {
+            let topics = || self.offsets.get(id).into_iter().flat_map(|topics| topics.values());
             GroupSize {
-                group_id: Arc::clone(&group.id),
-                state: group.state,
-                members: group.members.len(),
+                group_id: Arc::clone(id),
+                state: group.state(),
+                members: group.size(),
                 topics: topics().count(),
                 offsets: topics().map(BTreeMap::len).sum(),
             }

@@ -6,6 +6,7 @@
 //! files: review the difference.
 
 mod checker;
+mod consumer_script;
 mod journal;
 mod large_state;
 mod limits;
@@ -59,6 +60,11 @@ scenarios! {
     open_transactions
     one_record_at_a_time
     stalled_journal
+    consumer_rebalancing
+    consumer_static_members
+    consumer_regexes
+    consumer_journal
+    consumer_migration
 }
 
 #[test]

@@ -8,20 +8,21 @@ use odradek_model::ProducerId;
 use odradek_records::TransactionMarker;
 
 use super::GroupCoordinator;
-use super::commit::{NewOffsets, check_unknown_group, error_response};
+use super::commit::{NewOffsets, check_unknown_group};
 use super::journalling::Completion;
 use crate::GroupError;
-use crate::group::GroupState;
-use crate::messages::{GroupResponse, TxnOffsetCommit};
+use crate::group::Group;
+use crate::messages::{GroupResponse, TxnOffsetCommit, refused_commit};
 #[cfg(any(test, feature = "planted-bugs"))]
 use crate::planted::Planted;
 use crate::planted::PlantedBug;
 use crate::records::{MAX_KEY_TEXT, RecordKey};
+use crate::status::ClassicState;
 
 impl GroupCoordinator {
     pub(super) fn commit_in_transaction(&mut self, token: RequestToken, request: &TxnOffsetCommit) {
         if let Err(error) = self.check_transactional_commit(request) {
-            let refused = error_response(&request.topics, error);
+            let refused = refused_commit(&request.topics, error);
             return self.reply(token, GroupResponse::CommitInTransaction(refused));
         }
         let offsets = NewOffsets {
@@ -39,11 +40,13 @@ impl GroupCoordinator {
         if request.group_id.is_empty() || request.group_id.len() > MAX_KEY_TEXT {
             return Err(GroupError::InvalidGroupId);
         }
-        let Some(group) = self.groups.get(&request.group_id) else {
-            return check_unknown_group(request.generation_id, request.knows_group_id_not_found);
+        let group = match self.groups.get(&request.group_id) {
+            Some(Group::Classic(group)) => group,
+            Some(Group::Consumer(group)) => return group.latest().check_transactional_commit(request, self.planted),
+            None => return check_unknown_group(request.generation_id, request.knows_group_id_not_found),
         };
         let names_member = !request.member_id.is_empty() || request.group_instance_id.is_some();
-        if request.generation_id < 0 && (group.state == GroupState::Empty || !names_member) {
+        if request.generation_id < 0 && (group.state == ClassicState::Empty || !names_member) {
             return Ok(());
         }
         group.check_member(&request.member_id, request.group_instance_id.as_deref())?;

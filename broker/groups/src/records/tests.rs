@@ -137,3 +137,55 @@ fn truncated_records_and_invalid_lengths_are_errors() {
     assert!(decode_group_value(&hex("0004 ffffffff7f")).is_err());
     assert!(decode_offset_value(&hex("0004 0000000000000005 00000007 ffffffff0f")).is_err());
 }
+
+#[test]
+fn records_of_consumer_groups_have_kafkas_format() {
+    let topic = "00000000000000000000000000000001";
+    let partition = odradek_model::TopicIdPartition { topic: TopicId(uuid::Uuid::from_u128(1)), partition: 2 };
+    let topics = Arc::new(crate::subscription::Subscription::new(["t"].into()));
+    let protocols = vec![crate::Protocol { name: "p".into(), metadata: Bytes::from_static(&[7]) }];
+    let member = MemberMetadata {
+        instance_id: Some("i".into()),
+        client_id: "c".into(),
+        topic_names: Arc::clone(&topics),
+        rebalance_timeout_ms: 9,
+        classic: Some(ClassicMetadata { session_timeout_ms: 8, protocols }),
+        ..MemberMetadata::default()
+    };
+    let (assigned, revoking) = (Vec::new(), vec![(partition, 3)]);
+    let current = CurrentAssignment { epoch: 5, previous_epoch: 4, state: MemberState::Unrevoked, assigned, revoking };
+    let cases = [
+        (
+            ConsumerRecord::GroupEpoch(Some(GroupEpoch { epoch: 5, metadata_hash: 6 })),
+            "0003 0001 67",
+            "0000 00000005 01 00 08 0000000000000006",
+        ),
+        (
+            ConsumerRecord::Member("m".into(), Some(member.into())),
+            "0005 0001 67 0001 6d",
+            "0000 0269 00 0263 01 02 0274 00 00000009 00 01 00 0c 01 00000008 02 0270 0207 00 00",
+        ),
+        (ConsumerRecord::TargetEpoch(Some(TargetEpoch { epoch: 5, timestamp: 0 })), "0006 0001 67", "0000 00000005 00"),
+        (
+            ConsumerRecord::Target("m".into(), Some([partition].into_iter().collect())),
+            "0007 0001 67 0001 6d",
+            &format!("0000 02 {topic} 02 00000002 00 00"),
+        ),
+        (
+            ConsumerRecord::Current("m".into(), Some(current.into())),
+            "0008 0001 67 0001 6d",
+            &format!("0000 00000005 00000004 01 01 02 {topic} 02 00000002 01 00 05 02 00000003 00"),
+        ),
+        (
+            ConsumerRecord::Regex("r".into(), Some(ResolvedRegex { topics, timestamp: 6 })),
+            "0010 0001 67 0001 72",
+            "0000 02 0274 0000000000000000 0000000000000006 00",
+        ),
+    ];
+    for (record, key, value) in cases {
+        let (encoded, key, value) = (record.encode("g"), hex(key), hex(value));
+        assert_eq!((&*encoded.key, encoded.value.as_deref()), (&*key, Some(&*value)));
+        assert!((0..value.len()).all(|end| ConsumerRecord::decode(&key, Some(&value[..end])).is_err()));
+        assert_eq!(ConsumerRecord::decode(&key, Some(&value)), Ok(Some(("g", record))));
+    }
+}

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Changes of the settings of topics and brokers (`IncrementalAlterConfigs` and `AlterConfigs`;
+//! Changes of the settings of topics, brokers and groups (`IncrementalAlterConfigs` and `AlterConfigs`;
 //! `ConfigurationControlManager` in Kafka).
 //!
 //! A change of `min.insync.replicas` clears the ELR, as in Kafka, because the ELR is based on the old value.
@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_model::{
-    BrokerId, CORDONED_LOG_DIRS, DynamicScope, LOG_LEVEL, SettingError, SettingKind, TopicDefaults, TopicOverrides,
-    TopicSettings, dynamic_broker_setting, operator_setting,
+    BrokerId, CORDONED_LOG_DIRS, DynamicScope, GROUP_SETTINGS, LOG_LEVEL, SettingError, SettingKind, TopicDefaults,
+    TopicOverrides, TopicSettings, check_group_settings, dynamic_broker_setting, operator_setting,
 };
 use thiserror::Error;
 
@@ -23,14 +23,16 @@ use super::partition_change::leave_elr;
 use super::topic_settings::{MAX_VALUE_BYTES, is_replica_list, stored_value, validate_topic_settings};
 use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, cordoning};
 use crate::image::partition_record;
-use crate::records::TopicSettingRecord;
-use crate::{BrokerSettingsScope, COMPACTION_FEATURE_LEVEL, Image, PartitionImage, Record, TopicImage};
+use crate::records::{GroupSettingRecord, TopicSettingRecord};
+use crate::{BrokerSettingsScope, Feature, Image, PartitionImage, Record, TopicImage};
 
 /// Maximum number of changes per request. More than all settings of a thousand topics.
 const MAX_SETTING_CHANGES: usize = 20_000;
 /// Maximum length of all values of the operator's settings, which are part of `/cluster`. 32 loggers need less than 5 KiB,
 /// and 50 numbers 1 KiB.
 const MAX_OPERATOR_BYTES: usize = 16 * 1024;
+/// Each record repeats the id. Twice the longest name of a topic, from which applications often derive it.
+const MAX_GROUP_ID_BYTES: usize = 512;
 
 /// The resource that settings belong to.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -39,6 +41,8 @@ pub enum SettingsResource {
     Topic(String),
     /// One broker, the default for all brokers, or the operator's settings.
     Broker(BrokerSettingsScope),
+    /// A group by its id. It need not exist.
+    Group(String),
 }
 
 /// The change of one setting.
@@ -99,6 +103,9 @@ pub enum AlterSettingsError {
         "more than {MAX_SETTING_CHANGES} changes, or records of more than {MAX_RECORDS_BYTES} bytes, in one request"
     )]
     TooMany,
+    /// `UNSUPPORTED_VERSION`, 35.
+    #[error("these settings need feature level {}", .0.level())]
+    MissingFeature(Feature),
     /// `POLICY_VIOLATION`, 44.
     #[error(transparent)]
     Capacity(#[from] CapacityError),
@@ -132,9 +139,10 @@ pub(super) fn decide(
                 alter(image, settings, &defaults, changes).and_then(|new| {
                     let bytes = new.iter().map(Record::encoded_len).sum();
                     let rest = bytes_left.checked_sub(bytes).ok_or(AlterSettingsError::TooMany)?;
-                    match changes.resource {
+                    match &changes.resource {
                         SettingsResource::Topic(_) => headroom.take_for_topics(&new)?,
                         SettingsResource::Broker(_) => headroom.take_with_reserve(&new)?,
+                        SettingsResource::Group(id) => headroom.take_for_group(id, &new)?,
                     }
                     bytes_left = rest;
                     records.extend(new);
@@ -172,6 +180,7 @@ fn alter(
             alter_topic(image, defaults, topic, &with_deletions(Some(topic.overrides.as_ref())))
         }
         SettingsResource::Broker(of) => alter_broker(image, settings, *of, &with_deletions(image.broker_settings(*of))),
+        SettingsResource::Group(id) => alter_group(image, settings, id, &with_deletions(image.group_settings(id))),
     }
 }
 
@@ -242,8 +251,8 @@ fn alter_broker(
             continue;
         }
         let is_rate = name.ends_with(".replication.throttled.rate");
-        if value.is_some() && !is_rate && image.feature_level() < COMPACTION_FEATURE_LEVEL {
-            return refuse(format!("broker setting {name} needs feature level {COMPACTION_FEATURE_LEVEL}"));
+        if value.is_some() && !is_rate && !image.has_feature(Feature::Compaction) {
+            return refuse(format!("broker setting {name} needs feature level {}", Feature::Compaction.level()));
         }
         match &value {
             Some(value) => {
@@ -277,6 +286,45 @@ fn alter_broker(
     let defaults = layers.fold(settings.topic_defaults.clone(), TopicDefaults::with_broker_settings);
     validate_topic_settings(image, &defaults, &TopicOverrides::new())?;
     Ok(records)
+}
+
+fn alter_group(
+    image: &Image,
+    settings: &ControllerSettings,
+    group_id: &str,
+    changes: &[(String, SettingOperation)],
+) -> Result<Vec<Record>, AlterSettingsError> {
+    use AlterSettingsError::InvalidChange;
+    if !image.has_feature(Feature::ConsumerGroups) {
+        return Err(AlterSettingsError::MissingFeature(Feature::ConsumerGroups));
+    }
+    if group_id.len() > MAX_GROUP_ID_BYTES {
+        return Err(InvalidChange(format!("the id of a group with settings has at most {MAX_GROUP_ID_BYTES} bytes")));
+    }
+    let mut records = Vec::new();
+    let mut new_settings = image.group_settings(group_id).cloned().unwrap_or_default();
+    for (name, operation) in changes {
+        let value = apply_operation(name, operation, None, false, "")?;
+        let value = value.map(|value| group_value(name, &value)).transpose().map_err(InvalidChange)?;
+        let present = match &value {
+            Some(value) => new_settings.insert(name.clone(), value.clone()),
+            None => new_settings.remove(name),
+        };
+        if value != present {
+            records.push(GroupSettingRecord { group_id: group_id.to_owned(), name: name.clone(), value }.into());
+        }
+    }
+    check_group_settings(&new_settings, &settings.configured).map_err(InvalidChange)?;
+    Ok(records)
+}
+
+/// The value of a group's setting as it is stored, or why it is invalid.
+fn group_value(name: &str, value: &str) -> Result<String, String> {
+    let Some(setting) = GROUP_SETTINGS.iter().find(|setting| setting.name == name) else {
+        let known: Vec<_> = GROUP_SETTINGS.iter().map(|setting| setting.name).collect();
+        return Err(format!("unknown group setting \"{name:.100}\"; supported: {}", known.join(", ")));
+    };
+    setting.default.kind.normalize(value).map_err(|allowed| format!("{name} {allowed}"))
 }
 
 /// The type of a broker setting, or why it cannot be changed in this scope.

@@ -24,6 +24,8 @@ const RESERVE_FRACTION: usize = 16;
 /// An internal topic may exceed the capacity of a broker if it needs at most this part of it. Two such topics and the
 /// capacity itself, five eighths of the open files, are fifteen sixteenths of them.
 const INTERNAL_FRACTION: usize = 4;
+/// Their settings take 3 to 24 MB, depending on the ids, and ListConfigResources returns all ids at once.
+const MAX_GROUPS_WITH_SETTINGS: usize = 10_000;
 
 /// Why the cluster cannot take a change (`POLICY_VIOLATION`, 44).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
@@ -40,6 +42,9 @@ pub enum CapacityError {
         /// Its capacity.
         limit: usize,
     },
+    /// Too many groups would have settings.
+    #[error("at most {MAX_GROUPS_WITH_SETTINGS} groups can have settings; delete the settings of unused groups")]
+    Groups,
     /// The metadata would be too large.
     #[error(
         "the metadata of the cluster would have {wanted} bytes, and the limit for this change is {limit}; delete topics, \
@@ -62,13 +67,15 @@ pub(super) struct Headroom<'a> {
     size: usize,
     /// The replicas that these changes add.
     new_replicas: BTreeMap<BrokerId, usize>,
+    /// The groups that get their first settings by these changes.
+    new_groups: usize,
 }
 
 impl<'a> Headroom<'a> {
     pub(super) fn new(image: &'a Image, settings: &'a ControllerSettings) -> Self {
         let reported = image.brokers().map(|broker| broker.capacity.max_metadata_bytes as usize);
         let max_size = reported.filter(|bytes| *bytes > 0).fold(MAX_METADATA_BYTES, usize::min);
-        Self { image, settings, max_size, size: image.size(), new_replicas: BTreeMap::new() }
+        Self { image, settings, max_size, size: image.size(), new_replicas: BTreeMap::new(), new_groups: 0 }
     }
 
     /// The number of further replicas that the broker can take.
@@ -79,6 +86,17 @@ impl<'a> Headroom<'a> {
     /// Takes the capacity for the records of a change of topics or partitions; all of it or none.
     pub(super) fn take_for_topics(&mut self, records: &[Record]) -> Result<(), CapacityError> {
         self.take(records, self.max_size - self.max_size / RESERVE_FRACTION, |_| 0)
+    }
+
+    /// Takes the capacity for the changed settings of one group. Like topics, groups leave the reserve free.
+    pub(super) fn take_for_group(&mut self, group_id: &str, records: &[Record]) -> Result<(), CapacityError> {
+        let is_new = !records.is_empty() && self.image.group_settings(group_id).is_none();
+        if is_new && self.image.groups_with_settings().len() + self.new_groups >= MAX_GROUPS_WITH_SETTINGS {
+            return Err(CapacityError::Groups);
+        }
+        self.take_for_topics(records)?;
+        self.new_groups += usize::from(is_new);
+        Ok(())
     }
 
     /// Takes the capacity for a new internal topic. A full cluster needs its coordinators too. The size is bounded, since

@@ -25,7 +25,7 @@ use super::partition_updates::{self, MAX_CHANGES, PartitionUpdates};
 use super::previous_process::PreviousProcess;
 use super::{ControllerSettings, Decision, cordoning};
 use crate::records::{EndpointRecord, RegisterBrokerRecord};
-use crate::{BrokerCapacity, BrokerImage, Endpoint, Image, REPLICATION_FEATURE_LEVEL};
+use crate::{BrokerCapacity, BrokerImage, Endpoint, Feature, Image};
 
 /// Registers a broker that started.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -116,7 +116,7 @@ pub(super) fn decide(
     }
     let before = image.broker(command.broker_id).map(AsRef::as_ref);
     let same_process = before.filter(|before| before.incarnation == command.incarnation);
-    let several = image.feature_level() >= REPLICATION_FEATURE_LEVEL;
+    let several = image.has_feature(Feature::Replication);
     if let Some(registered) = same_process
         && registered.endpoints == command.endpoints
         && registered.rack == command.rack
@@ -203,7 +203,7 @@ fn check(image: &Image, command: &RegisterBroker) -> Result<(), RegisterBrokerEr
     if supported < present {
         return Err(RegisterBrokerError::FeatureLevel { supported, present });
     }
-    if present < REPLICATION_FEATURE_LEVEL {
+    if present < Feature::Replication.level() {
         return Ok(());
     }
     let owner = image.brokers().find(|broker| broker.directory_id == command.directory_id);

@@ -4,7 +4,7 @@
 
 use odradek_model::{SettingError, SettingKind, TopicDefaults, TopicOverrides, TopicSettings};
 
-use crate::{COMPACTION_FEATURE_LEVEL, Image, REPLICATION_FEATURE_LEVEL};
+use crate::{Feature, Image};
 
 /// Settings that brokers know at each feature level.
 const LEVEL_1_SETTINGS: [&str; 12] = [
@@ -57,9 +57,9 @@ pub(super) fn stored_value<'a>(name: &str, value: &'a str) -> Result<&'a str, Se
 /// Whether all brokers know a topic setting at the cluster's feature level.
 pub fn is_topic_setting_supported(image: &Image, name: &str) -> bool {
     let level = image.feature_level();
-    level >= COMPACTION_FEATURE_LEVEL
+    level >= Feature::Compaction.level()
         || LEVEL_1_SETTINGS.contains(&name)
-        || (level >= REPLICATION_FEATURE_LEVEL && LEVEL_2_SETTINGS.contains(&name))
+        || (level >= Feature::Replication.level() && LEVEL_2_SETTINGS.contains(&name))
 }
 
 /// Refuses settings, and values, that brokers do not know at the cluster's feature level.
@@ -70,10 +70,11 @@ fn check_feature_level(image: &Image, name: &str, value: &str) -> Result<(), Set
         _ => false,
     };
     let level = image.feature_level();
-    let is_supported = is_topic_setting_supported(image, name) && (!is_new_value || level >= COMPACTION_FEATURE_LEVEL);
+    let is_supported =
+        is_topic_setting_supported(image, name) && (!is_new_value || level >= Feature::Compaction.level());
     match TopicSettings::description(name) {
         Some(description) if !is_supported => {
-            let reason = if level < REPLICATION_FEATURE_LEVEL && LEVEL_2_SETTINGS.contains(&name) {
+            let reason = if level < Feature::Replication.level() && LEVEL_2_SETTINGS.contains(&name) {
                 "it needs feature level 2"
             } else {
                 "it needs feature level 3"
@@ -122,13 +123,13 @@ mod tests {
         };
         for (name, value, needed) in [
             ("retention.ms", "5", 1),
-            ("unclean.leader.election.enable", "true", REPLICATION_FEATURE_LEVEL),
-            ("segment.jitter.ms", "5", COMPACTION_FEATURE_LEVEL),
+            ("unclean.leader.election.enable", "true", Feature::Replication.level()),
+            ("segment.jitter.ms", "5", Feature::Compaction.level()),
             ("compression.type", "producer", 1),
-            ("compression.type", "zstd", COMPACTION_FEATURE_LEVEL),
-            ("cleanup.policy", "", COMPACTION_FEATURE_LEVEL),
+            ("compression.type", "zstd", Feature::Compaction.level()),
+            ("cleanup.policy", "", Feature::Compaction.level()),
         ] {
-            for level in 1..=COMPACTION_FEATURE_LEVEL {
+            for level in 1..=Feature::Compaction.level() {
                 match validate(level, name, value) {
                     Ok(_) => assert!(level >= needed, "{name}={value} at level {level}"),
                     Err(error) => {

@@ -14,8 +14,9 @@ use uuid::Uuid;
 
 use super::{
     BrokerCapacity, BrokerImage, BrokerSettingsScope, ControllerImage, Endpoint, FLUSH_EACH, FLUSH_MESSAGES, Image,
-    LastKnownReplica, PartitionImage, SUPPORTED_FEATURE_LEVEL, TopicImage,
+    LastKnownReplica, PartitionImage, TopicImage,
 };
+use crate::SUPPORTED_FEATURE_LEVEL;
 use crate::records::{
     AclRecord, BrokerChangeRecord, BrokerSettingRecord, ClusterRecord, ControllerChangeRecord, LastKnownReplicaRecord,
     PartitionRecord, ProducerIdsRecord, Record, RecordBody, RegisterBrokerRecord, TopicRecord, TopicSettingRecord,
@@ -75,6 +76,10 @@ impl Image {
             RecordBody::UnregisterBroker(r) => self.unregister_broker(r),
             RecordBody::BrokerChange(r) => self.change_broker(r),
             RecordBody::BrokerSetting(r) => self.broker_setting(r, unknown),
+            RecordBody::GroupSetting(r) => {
+                self.change_group_setting(r, unknown);
+                Ok(())
+            }
             RecordBody::Acl(r) => self.change_acl(r, unknown),
             RecordBody::ScramCredential(r) => self.set_scram_credential(r, unknown),
             RecordBody::RemoveScramCredential(r) => self.remove_scram_credential(r),

@@ -76,6 +76,11 @@ impl Image {
                     .and_then(|(scope, name)| self.broker_settings(scope)?.get(name));
                 SizeChange::of_setting(&record.name, before, record.value.as_ref())
             }
+            RecordBody::GroupSetting(record) => {
+                let before = self.group_settings(&record.group_id).and_then(|settings| settings.get(&record.name));
+                let size = |value: &String| record.group_id.len() + setting_size(&record.name, value);
+                SizeChange { added: record.value.as_ref().map_or(0, size), removed: before.map_or(0, size) }
+            }
             RecordBody::Acl(record) => SizeChange::of_item(acl_size(record), self.has_acl(record), !record.deleted),
             RecordBody::ScramCredential(record) => SizeChange {
                 added: credential_size(&record.user, record.salt.len()),

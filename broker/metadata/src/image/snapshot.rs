@@ -40,6 +40,7 @@ impl Image {
         records.extend(self.acls.iter().map(|acl| self.with_unknown("Acl", acl_key(acl), acl_record(acl, false))));
         self.scram_credential_records(&mut records);
         self.client_quota_records(&mut records);
+        self.group_setting_records(&mut records);
         for topic in self.topics() {
             self.topic_records(topic, &mut records);
         }

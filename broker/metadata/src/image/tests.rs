@@ -6,11 +6,12 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::Record;
+use crate::SUPPORTED_FEATURE_LEVEL;
 use crate::records::{
     AclRecord, BrokerChangeRecord, BrokerSettingRecord, ClientQuotaRecord, ClusterRecord, ControllerChangeRecord,
-    EndpointRecord, FeatureLevelRecord, LastKnownReplicaRecord, PartitionRecord, ProducerIdsRecord, QuotaEntityRecord,
-    RegisterBrokerRecord, RemoveScramCredentialRecord, RemoveTopicRecord, ScramCredentialRecord, TopicRecord,
-    TopicSettingRecord, UnregisterBrokerRecord,
+    EndpointRecord, FeatureLevelRecord, GroupSettingRecord, LastKnownReplicaRecord, PartitionRecord, ProducerIdsRecord,
+    QuotaEntityRecord, RegisterBrokerRecord, RemoveScramCredentialRecord, RemoveTopicRecord, ScramCredentialRecord,
+    TopicRecord, TopicSettingRecord, UnregisterBrokerRecord,
 };
 
 fn id(byte: u8) -> Bytes {
@@ -365,6 +366,12 @@ fn record() -> impl Strategy<Value = Record> {
             ScramCredentialRecord { user, mechanism, salt, iterations, ..ScramCredentialRecord::default() }.into()
         }),
         ("[a-c]", 1..3i32).prop_map(|(user, mechanism)| RemoveScramCredentialRecord { user, mechanism }.into()),
+        ("[a-c]", "[a-b]", prop::option::of("[0-9]{1,3}")).prop_map(|(group_id, name, value)| GroupSettingRecord {
+            group_id,
+            name,
+            value
+        }
+        .into()),
         (prop::option::of("[a-c]"), prop::option::of(1..3i32)).prop_map(|(user, value)| quota(
             user.as_deref(),
             "producer_byte_rate",

@@ -100,6 +100,7 @@ fn one_of_each() -> Vec<Record> {
             value: Some(0.5),
         }
         .into(),
+        GroupSettingRecord { group_id: "g".into(), name: "n".into(), value: Some("v".into()) }.into(),
     ]
 }
 

@@ -41,6 +41,7 @@ fn controller_settings(config: &Config) -> ControllerSettings {
         default_partitions: config.settings.number("num.partitions") as i32,
         default_replication_factor: config.settings.configured_number("default.replication.factor").map(|n| n as i16),
         topic_defaults: config.settings.topic_defaults.clone(),
+        configured: Arc::new(config.settings.configured.clone()),
         unclean_recovery_timeout_ms: config.settings.number("unclean.recovery.timeout.ms"),
         ..ControllerSettings::default()
     }

@@ -36,8 +36,7 @@ impl RunningBroker {
         let broker = Arc::clone(&self.broker);
         if clean {
             let _ = blocking(move || {
-                broker.coordinators.unload();
-                broker.transactions.coordinators.unload();
+                broker.all_coordinators().for_each(|(_, coordinators)| coordinators.unload());
             })
             .await;
         }

@@ -173,7 +173,7 @@ async fn each_series_has_one_owner_also_after_the_coordinator_is_killed() {
     assert_eq!(series.counts("kafka_topic_partition_oldest_offset", r#"topic="t""#), [0, 0, 0]);
     assert_eq!(series.counts("kafka_topic_partitions", r#"topic="t""#), [3]);
     assert_eq!(series.counts("kafka_controller_kafkacontroller_activecontrollercount", ""), [0, 0, 1]);
-    assert_eq!(series.counts("odradek_groups", "Empty"), [0, 0, 1]);
+    assert_eq!(series.counts("odradek_groups", r#"type="classic",state="Empty""#), [0, 0, 1]);
     assert_eq!(series.counts("kafka_brokers", ""), [3]);
     assert_eq!(series.sum("kafka_server_brokertopicmetrics_messagesin_total", r#"topic="t""#) as i64, 9);
     assert!(series.values("kafka_server_brokertopicmetrics_messagesin_total", r#"topic="single""#).is_empty());

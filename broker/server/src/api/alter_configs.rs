@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! AlterConfigs (33): replaces all settings of topics and brokers. A setting that the request does not name gets its
+//! AlterConfigs (33): replaces all settings of topics, brokers and groups. A setting that the request does not name gets its
 //! default.
 use std::sync::Arc;
 

@@ -3,19 +3,21 @@
 //! feature level.
 use std::sync::Arc;
 
-use odradek_metadata::SUPPORTED_FEATURE_LEVEL;
+use odradek_metadata::{Feature, SUPPORTED_FEATURE_LEVEL};
 use odradek_wire::messages::{ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey};
-use odradek_wire::{ErrorCode, api_versions as table};
+use odradek_wire::{ApiKey, ErrorCode, api_versions as table};
 
 use super::FEATURE_LEVEL;
 use crate::authorization::Authorize;
 use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
 
-/// Kafka's feature that tells clients which protocol of transactions to use. It follows from the feature level.
-const TRANSACTION_VERSION: &str = "transaction.version";
-/// Its level at which each transaction has its own producer epoch.
-const EPOCH_PER_TRANSACTION: i16 = 2;
+/// Kafka's features that follow from the feature level, with their levels in Kafka.
+const KAFKA_FEATURES: [(Feature, &str, i16); 2] = [
+    // Each transaction has its own producer epoch. Java clients start to use that at their next transaction (KIP-890).
+    (Feature::Transactions, "transaction.version", 2),
+    (Feature::ConsumerGroups, "group.version", 1),
+];
 
 /// Clients send it before they authenticate.
 impl Authorize for ApiVersionsRequest {}
@@ -24,10 +26,10 @@ pub(crate) fn handle(
     broker: &Arc<Broker>,
     context: &RequestContext<'_>,
     request: ApiVersionsRequest,
+    feature_of: fn(ApiKey) -> Option<Feature>,
 ) -> HandlerOutcome<ApiVersionsResponse> {
-    let has_transactions = broker.has_transactions();
-    let mut response = table::response(has_transactions);
     let image = broker.image();
+    let mut response = table::response(|key| feature_of(key).is_none_or(|feature| image.has_feature(feature)));
     if context.version >= 3 && image.feature_level() > 0 {
         let level = |level: u32| i16::try_from(level).unwrap_or(i16::MAX);
         response.supported_features = vec![SupportedFeatureKey {
@@ -41,17 +43,16 @@ pub(crate) fn handle(
             max_version_level: level(image.feature_level()),
             min_version_level: level(image.feature_level()),
         }];
-        if has_transactions {
+        for (_, name, level) in KAFKA_FEATURES.into_iter().filter(|(feature, ..)| image.has_feature(*feature)) {
             response.supported_features.push(SupportedFeatureKey {
-                name: TRANSACTION_VERSION.into(),
+                name: name.into(),
                 min_version: 0,
-                max_version: EPOCH_PER_TRANSACTION,
+                max_version: level,
             });
-            // Java clients start to use it at their next transaction (KIP-890).
             response.finalized_features.push(FinalizedFeatureKey {
-                name: TRANSACTION_VERSION.into(),
-                max_version_level: EPOCH_PER_TRANSACTION,
-                min_version_level: EPOCH_PER_TRANSACTION,
+                name: name.into(),
+                max_version_level: level,
+                min_version_level: level,
             });
         }
     }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! DescribeConfigs (32): the settings of topics, of this broker and of all brokers, with the source of each value
+//! DescribeConfigs (32): the settings of topics, of groups, of this broker and of all brokers, with the source of each value
 //! and its defaults (synonyms).
 mod effective;
 
@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use odradek_metadata::setting_values::{BrokerLayers, SettingValue, Source, is_read_only};
 use odradek_metadata::{TopicImage, default_min_isr, is_topic_setting_supported};
-use odradek_model::{SettingKind, TopicName, TopicSettings};
+use odradek_model::{GROUP_SETTINGS, SettingKind, TopicName, TopicSettings};
 use odradek_security::acl::Operation;
 use odradek_wire::messages::{
     ConfigResourceType, ConfigSource, DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
@@ -64,6 +64,7 @@ pub(crate) fn handle(
             _ if space.is_full() => Err((ErrorCode::InvalidRequest, ASK_FOR_FEWER.to_owned())),
             Ok(ConfigResourceType::Topic) => topic(broker, &resource.resource_name),
             Ok(ConfigResourceType::Broker) => this_broker(broker, &resource.resource_name),
+            Ok(ConfigResourceType::Group) => group(broker, &resource.resource_name),
             _ => {
                 let message = format!("resource type {} is not supported", resource.resource_type);
                 Err((ErrorCode::InvalidRequest, message))
@@ -124,6 +125,20 @@ fn topic(broker: &Broker, name: &str) -> Outcome {
         let default = if setting.name == "min.insync.replicas" { &*min_in_sync } else { setting.default };
         let value = layers.topic_setting(setting, &topic.overrides, default);
         describe(setting.name, value, setting.kind, setting.documentation(), false)
+    });
+    Ok(configs.collect())
+}
+
+/// The group need not exist.
+fn group(broker: &Broker, id: &str) -> Outcome {
+    if id.is_empty() {
+        return Err((ErrorCode::InvalidRequest, "the id of a group must not be empty".to_owned()));
+    }
+    let image = broker.image();
+    let layers = BrokerLayers::new(&image, broker.id, &broker.settings.configured);
+    let configs = GROUP_SETTINGS.iter().map(|setting| {
+        let value = layers.group_setting(setting, image.group_settings(id).and_then(|own| own.get(setting.name)));
+        describe(setting.name, value, setting.default.kind, setting.default.meaning.to_owned(), false)
     });
     Ok(configs.collect())
 }
@@ -208,6 +223,7 @@ fn describe(
 pub(super) fn config_source(source: Source) -> ConfigSource {
     match source {
         Source::Topic => ConfigSource::Topic,
+        Source::Group => ConfigSource::Group,
         Source::Broker => ConfigSource::DynamicBroker,
         Source::AllBrokers => ConfigSource::DynamicDefaultBroker,
         Source::Static => ConfigSource::StaticBroker,
@@ -222,7 +238,7 @@ fn config_type(kind: SettingKind) -> i8 {
         SettingKind::Long { .. } => LONG,
         SettingKind::OrNegative(kind) => config_type(*kind),
         SettingKind::Ratio => DOUBLE,
-        SettingKind::Text | SettingKind::OneOf(_) | SettingKind::Principals => STRING,
+        SettingKind::Text | SettingKind::OneOf(_) | SettingKind::OneOfAnyCase(_) | SettingKind::Principals => STRING,
         SettingKind::ListOf(_) | SettingKind::Replicas | SettingKind::LogDirs => LIST,
     }
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! DescribeGroups (15): the state and members of groups that this broker coordinates.
+//! DescribeGroups (15): the state and members of classic groups that this broker coordinates.
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ pub(crate) fn handle(
         }
         let mut described = match broker.coordinators.describe(id) {
             Ok(group) => describe(group),
-            Err(error) => failed(version, id, error),
+            Err(error) => failed(broker, version, id, error),
         };
         if version >= 3 && request.include_authorized_operations && described.error_code == 0 {
             described.authorized_operations = context.access.operations(ResourceType::Group, id);
@@ -86,8 +86,8 @@ fn describe(group: GroupDescription) -> DescribedGroup {
     }
 }
 
-/// A group that does not exist has the state `Dead`, and from version 6 on also an error (KIP-1043).
-fn failed(version: i16, id: &str, error: GroupError) -> DescribedGroup {
+/// A group that does not exist, or has another type, has the state `Dead`, and from version 6 on also an error (KIP-1043).
+fn failed(broker: &Broker, version: i16, id: &str, error: GroupError) -> DescribedGroup {
     if error != GroupError::GroupIdNotFound {
         return DescribedGroup { error_code: group_code(Some(error)), ..DescribedGroup::default() };
     }
@@ -95,6 +95,9 @@ fn failed(version: i16, id: &str, error: GroupError) -> DescribedGroup {
     if version < 6 {
         return dead;
     }
-    let message = format!("group {id} not found");
+    let message = match broker.coordinators.group_type(id) {
+        Some(other) => format!("group {id} is a {} group", other.name()),
+        None => format!("group {id} not found"),
+    };
     DescribedGroup { error_code: group_code(Some(error)), error_message: Some(message.into()), ..dead }
 }

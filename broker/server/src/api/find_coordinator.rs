@@ -9,40 +9,33 @@ use std::slice;
 use std::sync::Arc;
 
 use odradek_coordinators::leader_of;
-use odradek_groups::GroupCoordinator;
 use odradek_metadata::BrokerImage;
-use odradek_security::acl::{Operation, ResourceType};
-use odradek_transactions::TransactionCoordinator;
+use odradek_model::CoordinatorKind;
+use odradek_security::acl::Operation;
 use odradek_wire::messages::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
 use odradek_wire::{ErrorCode, Text};
 
 use crate::authorization::{Access, Authorization, Authorize, refuse};
-use crate::broker::Broker;
+use crate::broker::{Broker, CoordinatorDescription};
 use crate::request::{HandlerOutcome, RequestContext};
-use crate::topic_creation::{InternalTopic, create_internal_topic};
+use crate::topic_creation::create_internal_topic;
 
-/// Coordinator types (`FindCoordinatorRequest.CoordinatorType`); 2 stands for share groups.
-const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
+fn kind_of(key_type: i8) -> Option<CoordinatorKind> {
+    CoordinatorKind::ALL.into_iter().find(|kind| CoordinatorDescription::of(*kind).key_type == key_type)
+}
 
 impl Authorize for FindCoordinatorRequest {
     fn authorize(&mut self, access: &Access, version: i16) -> Authorization<FindCoordinatorResponse> {
-        let (resource, code, message) = match self.key_type {
-            GROUP => (ResourceType::Group, ErrorCode::GroupAuthorizationFailed, "Group authorization failed."),
-            TRANSACTION => (
-                ResourceType::TransactionalId,
-                ErrorCode::TransactionalIdAuthorizationFailed,
-                "Transactional Id authorization failed.",
-            ),
-            _ => return Authorization::Granted,
-        };
+        let Some(kind) = kind_of(self.key_type) else { return Authorization::Granted };
+        let CoordinatorDescription { resource, denial: (code, message), .. } = CoordinatorDescription::of(kind);
         let is_allowed = |key: &str| access.allows(Operation::Describe, resource, key);
         if version < 4 {
             return Authorization::all_or(is_allowed(&self.key), || {
-                respond(version, slice::from_ref(&self.key), |_| Err((code, message)))
+                respond(version, slice::from_ref(&self.key), |_| Err((code, Text::from_static(message))))
             });
         }
-        let refused = refuse(&mut self.coordinator_keys, |key| is_allowed(key), |key| failed(&key, code, ""));
+        let refused =
+            refuse(&mut self.coordinator_keys, |key| is_allowed(key), |key| failed(&key, code, Text::default()));
         Authorization::without(refused, |response| &mut response.coordinators)
     }
 }
@@ -54,21 +47,18 @@ pub(crate) fn handle(
 ) -> HandlerOutcome<FindCoordinatorResponse> {
     let version = context.version;
     let keys = if version < 4 { vec![request.key] } else { request.coordinator_keys };
-    let kind = match request.key_type {
-        GROUP => InternalTopic::Offsets,
-        TRANSACTION if broker.has_transactions() => InternalTopic::Transactions,
-        key_type => {
-            let (code, message) = match key_type {
-                TRANSACTION => {
-                    (ErrorCode::ClusterAuthorizationFailed, "transactions need feature level 5 of the cluster")
-                }
-                _ => (ErrorCode::InvalidRequest, "unknown coordinator type"),
-            };
-            return HandlerOutcome::ready(respond(version, &keys, |_| Err((code, message))));
-        }
+    let refused =
+        |code, message: Text| HandlerOutcome::ready(respond(version, &keys, |_| Err((code, message.clone()))));
+    let Some(kind) = kind_of(request.key_type) else {
+        return refused(ErrorCode::InvalidRequest, "unknown coordinator type".into());
     };
+    let CoordinatorDescription { subject, feature, .. } = CoordinatorDescription::of(kind);
+    if let Some(missing) = feature.filter(|feature| !broker.has_feature(*feature)) {
+        let message = format!("{subject} need feature level {} of the cluster", missing.level());
+        return refused(ErrorCode::ClusterAuthorizationFailed, message.into());
+    }
     let listener = Arc::clone(&context.connection.listener);
-    if keys.is_empty() || broker.image().topic(kind.name()).is_some() {
+    if keys.is_empty() || broker.image().topic(kind.topic()).is_some() {
         return HandlerOutcome::ready(locate(broker, kind, version, &keys, &listener));
     }
     let broker = Arc::clone(broker);
@@ -83,33 +73,29 @@ pub(crate) fn handle(
 
 fn locate(
     broker: &Arc<Broker>,
-    kind: InternalTopic,
+    kind: CoordinatorKind,
     version: i16,
     keys: &[Text],
     listener: &str,
 ) -> FindCoordinatorResponse {
     let image = broker.image();
     respond(version, keys, |key| {
-        let leader = match kind {
-            InternalTopic::Offsets => leader_of::<GroupCoordinator>(&image, key),
-            InternalTopic::Transactions => leader_of::<TransactionCoordinator>(&image, key),
-        };
-        let leader = leader.and_then(|id| image.broker(id)).filter(|leader| !leader.fenced);
+        let leader = leader_of(&image, kind, key).and_then(|id| image.broker(id)).filter(|leader| !leader.fenced);
         let located = leader.and_then(|leader| Some((leader.clone(), broker.endpoint(leader, listener)?)));
-        located.ok_or((ErrorCode::CoordinatorNotAvailable, ""))
+        located.ok_or((ErrorCode::CoordinatorNotAvailable, Text::default()))
     })
 }
 
-type Located = Result<(Arc<BrokerImage>, (String, u16)), (ErrorCode, &'static str)>;
+type Located = Result<(Arc<BrokerImage>, (String, u16)), (ErrorCode, Text)>;
 
-fn failed(key: &Text, code: ErrorCode, message: &'static str) -> Coordinator {
+fn failed(key: &Text, code: ErrorCode, message: Text) -> Coordinator {
     Coordinator {
         key: key.detached(),
         node_id: -1,
         host: "".into(),
         port: -1,
         error_code: code.code(),
-        error_message: Some(Text::from_static(message)),
+        error_message: Some(message),
     }
 }
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! IncrementalAlterConfigs (44): changes single settings of topics and brokers.
+//! IncrementalAlterConfigs (44): changes single settings of topics, brokers and groups.
 use std::sync::Arc;
 
 use odradek_metadata::SettingOperation;

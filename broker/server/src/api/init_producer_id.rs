@@ -3,6 +3,7 @@
 //! with a transactional id, which fences earlier ones.
 use std::sync::Arc;
 
+use odradek_metadata::Feature;
 use odradek_model::{ProducerId, ProducerIdAndEpoch};
 use odradek_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use odradek_transactions::{InitProducerId, TransactionRequest};
@@ -42,7 +43,7 @@ pub(crate) fn handle(
         return HandlerOutcome::ready(failed(ErrorCode::InvalidRequest));
     }
     if let Some(id) = &request.transactional_id {
-        if !broker.has_transactions() {
+        if !broker.has_feature(Feature::Transactions) {
             // Fatal for clients. Usually they have failed at FindCoordinator already.
             return HandlerOutcome::ready(failed(ErrorCode::UnsupportedVersion));
         }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! ListConfigResources (74): the topics and brokers, which can have settings. Client metrics subscriptions, broker
-//! loggers and settings of groups are not supported, so there are none.
+//! ListConfigResources (74): all topics and brokers, and the groups that have settings. Client metrics subscriptions and
+//! broker loggers are not supported, so there are none.
 use std::sync::Arc;
 
 use odradek_security::acl::Operation;
@@ -40,6 +40,11 @@ pub(crate) fn handle(
     };
     let image = broker.image();
     let mut config_resources = Vec::new();
+    if is_wanted(ConfigResourceType::Group) {
+        let group =
+            |id: &str| ConfigResource { resource_name: id.into(), resource_type: ConfigResourceType::Group.into() };
+        config_resources.extend(image.groups_with_settings().map(group));
+    }
     if is_wanted(ConfigResourceType::Broker) {
         let members = image
             .brokers()

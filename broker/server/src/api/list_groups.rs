@@ -5,15 +5,13 @@ use std::sync::Arc;
 
 use odradek_groups::GroupSummary;
 use odradek_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+use odradek_wire::Text;
 use odradek_wire::messages::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 
 use crate::authorization::{Access, Authorization, Authorize, RefusedItems};
 use crate::broker::Broker;
 use crate::error_table::group_code;
 use crate::request::{HandlerOutcome, RequestContext};
-
-/// The only supported group type (`GroupType.CLASSIC`).
-const CLASSIC: &str = "classic";
 
 impl Authorize for ListGroupsRequest {
     /// A client that may describe the cluster sees all groups, any other client those that it may describe.
@@ -33,10 +31,10 @@ pub(crate) fn handle(
     _context: &RequestContext<'_>,
     request: ListGroupsRequest,
 ) -> HandlerOutcome<ListGroupsResponse> {
-    // Unknown states match no group.
-    let states: HashSet<String> = request.states_filter.iter().map(|name| name.trim().to_lowercase()).collect();
-    let has_type =
-        request.types_filter.is_empty() || request.types_filter.iter().any(|name| name.eq_ignore_ascii_case(CLASSIC));
+    // Unknown states and types match no group.
+    let lower_case = |names: &[Text]| names.iter().map(|name| name.trim().to_lowercase()).collect();
+    let (states, types) = (lower_case(&request.states_filter), lower_case(&request.types_filter));
+    let matches = |filter: &HashSet<String>, name: &str| filter.is_empty() || filter.contains(&name.to_lowercase());
     let groups = match broker.coordinators.list() {
         Ok(groups) => groups,
         Err(error) => {
@@ -45,12 +43,12 @@ pub(crate) fn handle(
         }
     };
     let is_requested =
-        |group: &GroupSummary| has_type && (states.is_empty() || states.contains(&group.state.name().to_lowercase()));
+        |group: &GroupSummary| matches(&states, group.state.name()) && matches(&types, group.state.group_type().name());
     let listed = groups.iter().filter(|group| is_requested(group)).map(|group| ListedGroup {
         group_id: (&*group.group_id).into(),
         protocol_type: (&*group.protocol_type).into(),
         group_state: group.state.name().into(),
-        group_type: CLASSIC.into(),
+        group_type: group.state.group_type().name().into(),
     });
     HandlerOutcome::ready(ListGroupsResponse { groups: listed.collect(), ..ListGroupsResponse::default() })
 }

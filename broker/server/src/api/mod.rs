@@ -11,6 +11,8 @@ pub(crate) mod alter_partition_reassignments;
 pub(crate) mod alter_replica_log_dirs;
 pub(crate) mod alter_user_scram_credentials;
 pub(crate) mod api_versions;
+pub(crate) mod consumer_group_describe;
+pub(crate) mod consumer_group_heartbeat;
 pub(crate) mod create_acls;
 pub(crate) mod create_partitions;
 pub(crate) mod create_topics;
@@ -32,7 +34,6 @@ pub(crate) mod elect_leaders;
 pub(crate) mod end_txn;
 pub(crate) mod fetch;
 pub(crate) mod find_coordinator;
-pub(crate) mod group_protocols;
 pub(crate) mod heartbeat;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod init_producer_id;
@@ -52,6 +53,7 @@ pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
 pub(crate) mod sasl;
 mod setting_changes;
+pub(crate) mod share_group_heartbeat;
 pub(crate) mod sync_group;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
@@ -62,7 +64,7 @@ use std::sync::Arc;
 
 use odradek_coordinators::GroupResponseFuture;
 use odradek_groups::{GroupError, TypedRequest};
-use odradek_metadata::TypedCommand;
+use odradek_metadata::{Feature, TypedCommand};
 use odradek_model::{ProducerId, ProducerIdAndEpoch, TopicId, TopicIdPartition};
 use odradek_net::Flow;
 use odradek_partition::Isolation;
@@ -175,6 +177,19 @@ async fn execute_with_producer_id(
         TransactionResponse::Producer(producer) => producer,
         _ => unreachable!("the response has the kind of its request"),
     }
+}
+
+/// Why the broker refuses the requests of KIP-848 with `UNSUPPORTED_VERSION`; `None` if it handles them.
+fn consumer_protocol_refusal(broker: &Broker) -> Option<String> {
+    const PROTOCOLS: &str = "group.coordinator.rebalance.protocols";
+    let remedy = if !broker.has_feature(Feature::ConsumerGroups) {
+        format!("raise {FEATURE_LEVEL} to {}", Feature::ConsumerGroups.level())
+    } else if broker.settings.text(PROTOCOLS).split(',').all(|protocol| protocol != "consumer") {
+        format!("add consumer to {PROTOCOLS}")
+    } else {
+        return None;
+    };
+    Some(format!("this cluster has only classic groups: set group.protocol=classic, or {remedy}"))
 }
 
 /// Handles a request of a group; `respond` converts the response for the client.

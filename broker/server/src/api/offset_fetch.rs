@@ -120,7 +120,8 @@ fn fetch_group(
     });
     // Version 1 has no error of the whole request, so each partition has it.
     let named = if version < 2 { topics.iter().flatten().map(failed_topic).collect() } else { Vec::new() };
-    let GroupFetch { read, .. } = start_fetch(broker, &request.group_id, topics, request.require_stable, Vec::new());
+    let GroupFetch { read, .. } =
+        start_fetch(broker, &request.group_id, None, topics, request.require_stable, Vec::new());
     let build = move |outcome: Outcome| match offsets(&image, outcome) {
         Ok(topics) => {
             let topics = topics.into_iter().map(topic_response).collect();
@@ -158,7 +159,9 @@ fn fetch_groups(
             continue;
         }
         let (topics, unknown) = resolve(&image, group, version);
-        let fetch = start_fetch(broker, &group.group_id, topics, request.require_stable, unknown);
+        let is_member = group.member_id.is_some() || group.member_epoch >= 0;
+        let member = is_member.then(|| (group.member_id.as_deref().unwrap_or_default().into(), group.member_epoch));
+        let fetch = start_fetch(broker, &group.group_id, member, topics, request.require_stable, unknown);
         if fetch.read.is_ready() {
             fetched.add(fetch.group_id, fetch.unknown, fetch.read.take_ready());
         } else {
@@ -310,12 +313,13 @@ fn each_partition_once(mut topics: Vec<groups::TopicFetch>) -> Vec<groups::Topic
 fn start_fetch(
     broker: &Arc<Broker>,
     group_id: &str,
+    member: Option<(Arc<str>, i32)>,
     topics: Option<Vec<groups::TopicFetch>>,
     require_stable: bool,
     unknown: Vec<OffsetFetchResponseTopics>,
 ) -> GroupFetch {
     let group_id: Arc<str> = group_id.into();
-    let fetch = groups::OffsetFetch { group_id: Arc::clone(&group_id), topics, require_stable };
+    let fetch = groups::OffsetFetch { group_id: Arc::clone(&group_id), member, topics, require_stable };
     GroupFetch { group_id, unknown, read: broker.coordinators.read(fetch) }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_log::LogAppendInfo;
+use odradek_metadata::Feature;
 use odradek_model::TopicId;
 use odradek_net::{CloseReason, ConnectionContext};
 use odradek_partition::Acks;
@@ -82,7 +83,7 @@ pub(crate) fn handle(
 ) -> HandlerOutcome<ProduceResponse> {
     let request_error = if !matches!(request.acks, -1..=1) {
         Some(ErrorCode::InvalidRequiredAcks)
-    } else if request.transactional_id.is_some() && !broker.has_transactions() {
+    } else if request.transactional_id.is_some() && !broker.has_feature(Feature::Transactions) {
         Some(ErrorCode::InvalidTxnState)
     } else if request.transactional_id.is_none() && has_transactional_records(&request) {
         Some(ErrorCode::TransactionalIdAuthorizationFailed)
@@ -98,7 +99,7 @@ pub(crate) fn handle(
         now_ms: broker.clock.now_ms(),
         may_write_internal: context.client_id() == ADMIN_CLIENT,
         transactional_id: request.transactional_id.as_deref().map(Arc::from),
-        has_transactions: broker.has_transactions(),
+        has_transactions: broker.has_feature(Feature::Transactions),
         request_error,
         batches: Vec::new(),
         scanned_bytes: 0,

@@ -130,7 +130,8 @@ fn resource(resource_type: i8, name: &str) -> Result<SettingsResource, ApiError>
         },
         Ok(ConfigResourceType::BrokerLogger) => unsupported("broker loggers"),
         Ok(ConfigResourceType::ClientMetrics) => unsupported("client metrics subscriptions"),
-        Ok(ConfigResourceType::Group) => unsupported("settings of consumer groups"),
+        Ok(ConfigResourceType::Group) if name.is_empty() => Err(invalid("groups have no default settings")),
+        Ok(ConfigResourceType::Group) => Ok(SettingsResource::Group(name.to_owned())),
         Err(unknown) => Err(invalid(format!("unknown resource type {unknown}"))),
     }
 }

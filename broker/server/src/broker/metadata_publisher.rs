@@ -2,10 +2,10 @@
 //! Applies a new metadata image to all parts of the broker, and then publishes it (`BrokerMetadataPublisher`).
 use std::sync::{Arc, PoisonError, TryLockError};
 
-use odradek_coordinators::LoadMode;
+use odradek_coordinators::{LoadMode, MetadataChange};
 use odradek_disk::DiskError;
 use odradek_metadata::Image;
-use odradek_model::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicIdPartition};
+use odradek_model::{MANAGED_TOPICS, TopicIdPartition};
 use odradek_process::health::{Phase, VitalThread};
 use odradek_replication::MetadataDelta;
 
@@ -44,9 +44,10 @@ impl Broker {
         let update_coordinators = || {
             self.update_throttles(image);
             self.client_quotas.set_quotas(image.client_quotas());
-            self.coordinators.set_image(image);
-            let is_journal = |name: &str| matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC);
-            if delta.changes.iter().any(|change| is_journal(&change.topic.name)) {
+            if let Some(change) = MetadataChange::between(&before, image) {
+                self.all_coordinators().for_each(|(_, coordinators)| coordinators.set_metadata(&change));
+            }
+            if delta.changes.iter().any(|change| MANAGED_TOPICS.contains(&change.topic.name.as_str())) {
                 // During a start this broker may lead only after further images, and no clients are connected before all
                 // are applied.
                 let is_starting = self.health.phase() == Phase::Starting;
@@ -59,8 +60,12 @@ impl Broker {
         }
         if !delta.deleted_topics.is_empty() {
             let deleted: Vec<_> = delta.deleted_topics.iter().map(|topic| (&*topic.name, topic.id)).collect();
+            for (kind, coordinators) in self.all_coordinators() {
+                if let Some((_, id)) = deleted.iter().find(|(name, _)| *name == kind.topic()) {
+                    coordinators.unload_topic(*id);
+                }
+            }
             self.coordinators.topics_deleted(&deleted);
-            self.transactions.coordinators.topics_deleted(&deleted);
         }
         self.metadata.set_applied(image.end_offset());
         self.health.end_steps(VitalThread::MetadataPublisher);
@@ -68,11 +73,10 @@ impl Broker {
 
     /// Starts and stops coordinators as this broker's replicas of their journals lead.
     fn lead_coordinators(&self, mode: LoadMode) {
-        if let Some(journals) = self.replicas.topic(OFFSETS_TOPIC) {
-            self.coordinators.apply_leadership(&journals.partitions, mode);
-        }
-        if let Some(journals) = self.replicas.topic(TRANSACTIONS_TOPIC) {
-            self.transactions.coordinators.apply_leadership(&journals.partitions, mode);
+        for (kind, coordinators) in self.all_coordinators() {
+            if let Some(journals) = self.replicas.topic(kind.topic()) {
+                coordinators.apply_leadership(&journals.partitions, mode);
+            }
         }
     }
 
@@ -90,7 +94,7 @@ impl Broker {
         self.health.end_steps(VitalThread::MetadataPublisher);
         // A journal may have a leader only now.
         let image = self.image();
-        let journals = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].map(|name| image.topic(name).map(|topic| topic.id));
+        let journals = MANAGED_TOPICS.map(|name| image.topic(name).map(|topic| topic.id));
         if retried.iter().any(|key| journals.contains(&Some(key.topic))) {
             self.lead_coordinators(LoadMode::Background);
         }

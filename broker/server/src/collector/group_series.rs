@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The series of consumer groups, from the last measurement of their lag.
+use odradek_groups::GroupState;
+
 use super::snapshot::Snapshot;
 use super::text::{Exposition, Family};
-use crate::consumer_lag::{GROUP_STATES, GroupLag, PartitionLag, TopicLag};
+use crate::consumer_lag::{GroupLag, PartitionLag, TopicLag};
 
 pub(super) fn write(text: &mut Exposition, snapshot: &Snapshot, is_by_partition: bool) {
     write_counts(text, snapshot);
@@ -53,9 +55,10 @@ fn combine(topic: &TopicLag, value: fn(&PartitionLag) -> Option<i64>, reduce: fn
 
 fn write_counts(text: &mut Exposition, snapshot: &Snapshot) {
     let journals = || snapshot.lag.journals.iter().filter(|(journal, _)| snapshot.leads_journal(**journal));
-    let mut groups = text.gauge("odradek_groups", "Groups by state");
-    for (at, state) in GROUP_STATES.into_iter().enumerate() {
-        groups.series(&[("state", state.name())], journals().map(|(_, counts)| counts.states[at]).sum::<usize>());
+    let mut groups = text.gauge("odradek_groups", "Groups by type and state");
+    for (at, state) in GroupState::ALL.into_iter().enumerate() {
+        let labels = [("type", state.group_type().name()), ("state", state.name())];
+        groups.series(&labels, journals().map(|(_, counts)| counts.states[at]).sum::<usize>());
     }
     text.gauge("odradek_lag_omitted_groups", "Groups that have no series because of the limits")
         .value(journals().map(|(_, counts)| counts.omitted).sum::<usize>());

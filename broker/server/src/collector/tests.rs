@@ -61,7 +61,8 @@ fn snapshot(topics: usize, partitions: i32) -> Snapshot {
     let used = || (0..topics).step_by(5);
     let counts = |number: usize| (topic_name(number), [1, 300, 900, 2, 5, 0, 0].map(|n| n * 1_234_567 * number as u64));
     let lag = LagReport {
-        journals: [(0, JournalCounts { states: [0, 0, 0, used().count()], ..JournalCounts::default() })].into(),
+        journals: [(0, JournalCounts { states: [0, 0, 0, used().count(), 0, 0, 0, 0], ..JournalCounts::default() })]
+            .into(),
         rebalances: 0,
         groups: used().map(|number| group(number, partitions)).collect(),
     };
@@ -145,10 +146,10 @@ fn states_are_reported_for_a_limited_number_of_exceptions() {
 #[test]
 fn groups_are_not_reported_once_their_journal_has_another_leader() {
     let mut snapshot = snapshot(1, 1);
-    assert_eq!(series(&written(&snapshot, 100, &mut true), "odradek_groups")[3], "{state=Stable} 1");
+    assert_eq!(series(&written(&snapshot, 100, &mut true), "odradek_groups")[3], "{type=classic,state=Stable} 1");
     snapshot.topics[0].replicas[0].led = None;
     let text = written(&snapshot, 100, &mut true);
-    assert_eq!(series(&text, "odradek_groups")[3], "{state=Stable} 0");
+    assert_eq!(series(&text, "odradek_groups")[3], "{type=classic,state=Stable} 0");
     assert!(!text.contains("group-0"), "{text}");
 }
 

@@ -16,10 +16,6 @@ pub(super) const MAX_GROUP_TOPICS: usize = 10_000;
 /// Maximum length of a group's id, which is in each of its series. Clients may choose ids of 32 KiB.
 pub(super) const MAX_GROUP_ID_BYTES: usize = 255;
 
-/// The order of [`JournalCounts::states`].
-pub(crate) const GROUP_STATES: [GroupState; 4] =
-    [GroupState::Empty, GroupState::PreparingRebalance, GroupState::CompletingRebalance, GroupState::Stable];
-
 #[derive(Debug, Default)]
 pub(crate) struct LagReport {
     /// By partition of `__consumer_offsets`.
@@ -33,7 +29,8 @@ pub(crate) struct LagReport {
 /// The groups of one coordinator.
 #[derive(Debug, Default)]
 pub(crate) struct JournalCounts {
-    pub(crate) states: [usize; GROUP_STATES.len()],
+    /// In the order of [`GroupState::ALL`].
+    pub(crate) states: [usize; GroupState::ALL.len()],
     /// Groups beyond the limits.
     pub(crate) omitted: usize,
     /// Rebalances since the coordinator was loaded.
@@ -153,7 +150,7 @@ impl LagReport {
     fn select_groups(&mut self, journals: Vec<JournalGroups>) -> Vec<(i32, GroupSize)> {
         let mut groups = Vec::new();
         for JournalGroups { journal, rebalances, groups: sizes } in journals {
-            let states = GROUP_STATES.map(|state| sizes.iter().filter(|group| group.state == state).count());
+            let states = GroupState::ALL.map(|state| sizes.iter().filter(|group| group.state == state).count());
             self.journals.insert(journal, JournalCounts { states, omitted: 0, rebalances });
             groups.extend(sizes.into_iter().map(|group| (journal, group)));
         }

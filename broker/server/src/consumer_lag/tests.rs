@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use odradek_coordinators::JournalGroups;
-use odradek_groups::{CommittedTopic, GroupSize, GroupState};
+use odradek_groups::{ClassicState, CommittedTopic, GroupSize, GroupState};
 use odradek_model::{MonotonicTime, Offset, TopicId, TopicName};
 use odradek_wire::private::{ReadableRange, UnreadOffset};
 use uuid::Uuid;
@@ -44,7 +44,7 @@ impl TestCluster {
         let now = MonotonicTime(second * 1000);
         let size = |(id, members, offsets): &(String, usize, Vec<Offset>)| GroupSize {
             group_id: id.as_str().into(),
-            state: if *members == 0 { GroupState::Empty } else { GroupState::Stable },
+            state: GroupState::Classic(if *members == 0 { ClassicState::Empty } else { ClassicState::Stable }),
             members: *members,
             topics: 1,
             offsets: offsets.len(),
@@ -170,7 +170,7 @@ fn groups_beyond_the_limits_are_only_counted() {
     let mut cluster = TestCluster::new(dead.chain(live));
     cluster.measure(200);
     let counts = &cluster.report.journals[&0];
-    assert_eq!((counts.states, counts.omitted), ([MAX_GROUP_TOPICS, 0, 0, 3], 3));
+    assert_eq!((counts.states, counts.omitted), ([MAX_GROUP_TOPICS, 0, 0, 3, 0, 0, 0, 0], 3));
     assert_eq!((cluster.report.groups.len(), &*cluster.report.groups[0].id), (MAX_GROUP_TOPICS, "small"));
 }
 

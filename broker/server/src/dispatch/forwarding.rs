@@ -5,73 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use odradek_net::{CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, StartedRequest};
-use odradek_wire::ApiKey;
 
 use super::{Dispatcher, ParsedRequest, refused_request};
 
 /// Timeout of a forwarded request: half of the clients' `request.timeout.ms` (30 s), so that they get an error
 /// instead of trying another broker.
 const FORWARDING_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// Whether only the controller can answer requests of this API.
-pub(super) fn requires_controller(key: ApiKey) -> bool {
-    match key {
-        ApiKey::CreateTopics
-        | ApiKey::DeleteTopics
-        | ApiKey::CreatePartitions
-        | ApiKey::AlterConfigs
-        | ApiKey::IncrementalAlterConfigs
-        | ApiKey::ElectLeaders
-        | ApiKey::AlterPartitionReassignments
-        | ApiKey::ListPartitionReassignments
-        | ApiKey::CreateAcls
-        | ApiKey::DeleteAcls
-        | ApiKey::AlterUserScramCredentials
-        | ApiKey::AlterClientQuotas
-        | ApiKey::UpdateFeatures
-        | ApiKey::UnregisterBroker => true,
-        ApiKey::Produce
-        | ApiKey::Fetch
-        | ApiKey::ListOffsets
-        | ApiKey::Metadata
-        | ApiKey::OffsetCommit
-        | ApiKey::OffsetFetch
-        | ApiKey::FindCoordinator
-        | ApiKey::JoinGroup
-        | ApiKey::Heartbeat
-        | ApiKey::LeaveGroup
-        | ApiKey::SyncGroup
-        | ApiKey::ApiVersions
-        | ApiKey::SaslHandshake
-        | ApiKey::SaslAuthenticate
-        | ApiKey::DescribeClientQuotas
-        | ApiKey::DescribeUserScramCredentials
-        | ApiKey::DeleteRecords
-        | ApiKey::InitProducerId
-        | ApiKey::OffsetForLeaderEpoch
-        | ApiKey::AddPartitionsToTxn
-        | ApiKey::AddOffsetsToTxn
-        | ApiKey::EndTxn
-        | ApiKey::WriteTxnMarkers
-        | ApiKey::TxnOffsetCommit
-        | ApiKey::DescribeProducers
-        | ApiKey::DescribeTransactions
-        | ApiKey::ListTransactions
-        | ApiKey::DescribeAcls
-        | ApiKey::DescribeConfigs
-        | ApiKey::DescribeGroups
-        | ApiKey::ListGroups
-        | ApiKey::DeleteGroups
-        | ApiKey::OffsetDelete
-        | ApiKey::AlterReplicaLogDirs
-        | ApiKey::DescribeLogDirs
-        | ApiKey::ListConfigResources
-        | ApiKey::ConsumerGroupHeartbeat
-        | ApiKey::ShareGroupHeartbeat
-        | ApiKey::DescribeTopicPartitions
-        | ApiKey::DescribeCluster => false,
-    }
-}
 
 /// Forwards a request to the controller. The connection starts no later request that depends on this one, so the order
 /// is kept.

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use odradek_coordinators::leader_of;
+use odradek_model::CoordinatorKind;
 use odradek_peers::PeerLane;
 use odradek_replicas::PendingVerification;
 use odradek_transactions::{
-    AddPartitions, Answer, TopicPartitions, TransactionCoordinator, TransactionError, TransactionRequest,
-    TransactionResponse, VERIFICATION_TIMEOUT_MS, VerificationLane, VerificationRequest, VerificationSender,
-    VerifyPartitions,
+    AddPartitions, Answer, TopicPartitions, TransactionError, TransactionRequest, TransactionResponse,
+    VERIFICATION_TIMEOUT_MS, VerificationLane, VerificationRequest, VerificationSender, VerifyPartitions,
 };
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
@@ -47,7 +47,7 @@ pub(super) async fn run(
         for verification in received.drain(..) {
             let (check, replica) = (verification.check().clone(), verification.replica());
             let partition = (replica.topic.as_str().into(), replica.index);
-            let coordinator = leader_of::<TransactionCoordinator>(&broker.image(), &check.transactional_id);
+            let coordinator = leader_of(&broker.image(), CoordinatorKind::Transaction, &check.transactional_id);
             sender.add(verification, check, partition, coordinator);
         }
         for request in sender.take_requests() {

@@ -18,7 +18,7 @@ use crate::support::cluster::Cluster;
 use crate::support::replicated_cluster::{answered, produce};
 use crate::support::{Folder, ManualClock, decode, start, start_from};
 
-const SETTINGS: [(&str, &str); 2] = [
+pub(crate) const SETTINGS: [(&str, &str); 2] = [
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:ANONYMOUS"),
 ];
@@ -55,7 +55,7 @@ fn start_as<R: Request>(cluster: &Cluster, user: &str, request: &R) -> StartedRe
     start_from(&cluster.broker, request, R::MAX_VERSION, &client(user))
 }
 
-async fn ask_as<R: Request>(cluster: &Cluster, user: &str, request: R) -> R::Response {
+pub(crate) async fn ask_as<R: Request>(cluster: &Cluster, user: &str, request: R) -> R::Response {
     answered::<R>(start_as(cluster, user, &request)).await
 }
 

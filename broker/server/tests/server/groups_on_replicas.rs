@@ -33,7 +33,7 @@ fn commit(offset: i64) -> groups::GroupRequest {
 }
 
 fn committed_offset() -> groups::OffsetFetch {
-    groups::OffsetFetch { group_id: "g".into(), topics: None, require_stable: false }
+    groups::OffsetFetch { group_id: "g".into(), member: None, topics: None, require_stable: false }
 }
 
 /// The committed offset according to a broker's coordinator.

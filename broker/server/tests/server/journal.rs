@@ -84,7 +84,7 @@ impl World {
     }
 
     async fn committed_of(&self, group: &str) -> i64 {
-        let fetch = OffsetFetch { group_id: group.into(), topics: None, require_stable: false };
+        let fetch = OffsetFetch { group_id: group.into(), member: None, topics: None, require_stable: false };
         match self.coordinators.start(group, GroupRequest::Fetch(fetch)).wait().await {
             Ok(GroupResponse::Fetch(response)) => response.topics[0].partitions[0].offset,
             other => panic!("expected offsets, got {other:?}"),

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use odradek_metadata::{BrokerSettingsScope, REPLICATION_FEATURE_LEVEL};
+use odradek_metadata::{BrokerSettingsScope, Feature};
 use odradek_model::{BrokerId, MonotonicTime, TopicSettings};
 use odradek_partition::Acks;
 use odradek_records::{BatchBuilder, BatchOptions};
@@ -23,7 +23,7 @@ use crate::support::cluster::Cluster;
 pub(crate) const TOPIC: i8 = ConfigResourceType::Topic as i8;
 const BROKER: i8 = ConfigResourceType::Broker as i8;
 pub(crate) const SET: i8 = AlterConfigOp::Set as i8;
-const DELETE: i8 = AlterConfigOp::Delete as i8;
+pub(crate) const DELETE: i8 = AlterConfigOp::Delete as i8;
 const APPEND: i8 = AlterConfigOp::Append as i8;
 const SUBTRACT: i8 = AlterConfigOp::Subtract as i8;
 
@@ -39,7 +39,7 @@ pub(crate) fn changes(resource_type: i8, name: &str, changes: &[Change<'_>]) -> 
 }
 
 /// Error code and message of each resource. Sends the request in both versions.
-async fn alter(cluster: &Cluster, resources: Vec<AlterConfigsResource>) -> Vec<(i16, String)> {
+pub(crate) async fn alter(cluster: &Cluster, resources: Vec<AlterConfigsResource>) -> Vec<(i16, String)> {
     let mut answered = Vec::new();
     for (version, validate_only) in [(0, true), (1, false)] {
         let request = IncrementalAlterConfigsRequest { resources: resources.clone(), validate_only };
@@ -57,7 +57,7 @@ pub(crate) async fn alter_one(cluster: &Cluster, resource: AlterConfigsResource)
     alter(cluster, vec![resource]).await.remove(0)
 }
 
-async fn described(
+pub(crate) async fn described(
     cluster: &Cluster,
     resource_type: i8,
     name: &str,
@@ -185,7 +185,6 @@ async fn replication_throttles_are_settings_of_brokers() {
         (BROKER, "zero", (rate, SET, Some("1")), 42, "zero"),
         (8, "0", ("kafka.server", SET, Some("DEBUG")), 42, "loggers"),
         (16, "all", ("interval.ms", SET, Some("1000")), 42, "metrics"),
-        (32, "g", ("consumer.session.timeout.ms", SET, Some("1000")), 42, "groups"),
         (77, "0", ("x", SET, Some("1")), 42, "77"),
     ] {
         let (found, message) = alter_one(&cluster, changes(resource_type, name, &[change])).await;
@@ -381,7 +380,7 @@ async fn flush_ms_limits_the_time_before_an_fsync() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_settings_need_a_feature_level_that_all_brokers_have() {
-    let cluster = Cluster::new_at_level(REPLICATION_FEATURE_LEVEL, 1);
+    let cluster = Cluster::new_at_level(Feature::Replication.level(), 1);
     cluster.topic("t", &[&[0]]).await;
     let (code, message) = alter_one(&cluster, changes(TOPIC, "t", &[("segment.jitter.ms", SET, Some("1"))])).await;
     assert!(code == 40 && message.contains("feature level 3"), "{code} {message}");

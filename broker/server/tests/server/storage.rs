@@ -336,7 +336,7 @@ fn with_flush_messages_1_surviving_offset_commits_are_loaded() {
     rig.kill();
     let second = rig.start(&image);
     let topics = vec![TopicFetch { topic: "orders".into(), topic_id: TopicId::ZERO, partitions: vec![0] }];
-    let fetch = OffsetFetch { group_id: "group".into(), topics: Some(topics), require_stable: false };
+    let fetch = OffsetFetch { group_id: "group".into(), member: None, topics: Some(topics), require_stable: false };
     let GroupResponse::Fetch(fetched) = ask(&second, GroupRequest::Fetch(fetch)) else {
         panic!("a fetch is answered as one")
     };

@@ -12,6 +12,7 @@ fn empty() -> Source {
         brokers: 3,
         broker_settings: Some(Vec::new()),
         topics: Vec::new(),
+        group_settings: BTreeMap::new(),
         users: Some(Vec::new()),
         has_authorizer: true,
         acls: Some(Vec::new()),
@@ -291,6 +292,8 @@ fn settings_of_the_brokers_are_named_for_the_cluster() {
         description: None,
     };
     let settings = [
+        // Valid only together with a lower minimum.
+        ("group.consumer.session.timeout.ms", Some("6000"), true),
         ("log.retention.hours", Some("-1"), true),
         ("min.insync.replicas", Some("1"), true),
         ("num.io.threads", Some("16"), true),
@@ -304,12 +307,28 @@ fn settings_of_the_brokers_are_named_for_the_cluster() {
     check_findings(
         &conversion,
         &[
+            "lost: cluster: group.consumer.session.timeout.ms: is 6000; add it to spec.config",
             "lost: cluster: log.retention.hours: is -1; add it to spec.config",
             "lost: cluster: super.users: Kafka hides the value",
             "note: cluster: spec.config does not accept these settings",
         ],
     );
-    assert!(conversion.findings[3].message.ends_with("replaces them: plugin.token"));
+    assert!(conversion.findings[4].message.ends_with("replaces them: plugin.token"));
+}
+
+#[test]
+fn settings_of_groups_are_reported() {
+    let settings = [("consumer.session.timeout.ms", "50000"), ("share.auto.offset.reset", "earliest")];
+    let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    let group_settings = [("billing".to_owned(), Some(settings)), ("hidden".to_owned(), None)].into();
+    check_findings(
+        &converted(&Source { group_settings, ..empty() }),
+        &[
+            "lost: group billing: consumer.session.timeout.ms: is 50000; set it in the new cluster",
+            "lost: group billing: share.auto.offset.reset: is earliest; Odradek does not have",
+            "lost: group hidden: has settings that the account may not describe",
+        ],
+    );
 }
 
 #[test]

@@ -4,29 +4,32 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use odradek_client::{Subject, assigned_partitions};
+use odradek_client::{GroupDescription, Subject};
 use odradek_model::{Offset, Timestamp, TopicId};
 use odradek_wire::messages::{
-    DescribeGroupsRequest, DescribedGroup, EARLIEST_TIMESTAMP, ListGroupsRequest, MetadataResponseTopic,
+    ConfigResourceType, ConsumerGroupDescribeRequest, DescribeConfigsRequest, DescribeConfigsResource,
+    DescribeGroupsRequest, EARLIEST_TIMESTAMP, ListGroupsRequest, ListedGroup, MetadataResponseTopic,
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponseGroup,
 };
 use odradek_wire::{ErrorCode, Text};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::health::{PartitionName, Since};
+use super::health::Since;
 use super::lag::{LagAccuracy, LagSource, LagTime, PartitionLag, TotalLag};
 use super::layout::{PartitionEnd, name_of};
+use super::members::{ConsumerGroup, GroupMember, MemberReader};
 use super::verdict::{Evidence, Severity, Verdict};
 use super::{Survey, grouped_digits, matches, refused, search_words};
 use crate::Error;
 use crate::rights::Rights;
+use crate::settings::{self, Setting, SettingSource};
 
+/// The types of groups whose members can be read.
+const CLASSIC: &str = "classic";
+const CONSUMER: &str = "consumer";
 /// Groups in one result. With 50 partitions each, their offsets take about 10 MB while they are decoded.
 const MAX_GROUPS: usize = 2000;
-/// Memory for the assigned partitions of one result: about 50 for each of [`MAX_GROUPS`]. A member writes the assignment,
-/// and the brokers do not check it. With a long topic name, each MB of it would take 150 MB here.
-const MAX_ASSIGNED_BYTES: usize = 32 << 20;
 /// Partitions with neither an offset nor a member in one result, at most 8 MB. Beyond that, a group gets only the first of
 /// each topic, which keeps its lag from being shown as 0.
 const MAX_UNREAD_PARTITIONS: usize = 20_000;
@@ -53,7 +56,7 @@ pub struct Group {
     pub coordinator: i32,
     /// Whether the account may list the group, but not describe it.
     pub denied: bool,
-    /// Its members. Null if they are unknown, as for groups with the protocol of KIP-848.
+    /// Its members. Null if they are unknown, as for share groups and streams groups.
     pub members: Option<Vec<GroupMember>>,
     /// Partitions with a committed offset, a member or records, of its topics that the account may describe.
     pub partitions: Vec<PartitionLag>,
@@ -67,6 +70,13 @@ pub struct Group {
     pub lag_accuracy: LagAccuracy,
     /// How the group is doing and why, the worst first.
     pub verdicts: Vec<Verdict>,
+    /// The rebalance protocol: `classic`, `consumer` (KIP-848), or another one such as `share` or `streams`.
+    #[serde(rename = "type")]
+    pub group_type: String,
+    /// Null if it is unknown, as for a classic group that is not stable.
+    pub assignor: Option<String>,
+    /// Null unless the type is `consumer` and the members are known.
+    pub consumer: Option<ConsumerGroup>,
     /// Whether the coordinator has reported the committed offsets.
     #[serde(skip)]
     pub are_offsets_known: bool,
@@ -75,23 +85,13 @@ pub struct Group {
     pub rights: Rights,
 }
 
-/// A member of a group.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct GroupMember {
-    /// The id that the coordinator has given it.
-    pub id: String,
-    /// Its `group.instance.id`, if it is a static member.
-    pub instance: Option<String>,
-    /// Its `client.id`.
-    pub client: String,
-    /// The address that it connects from.
-    pub host: String,
-    /// The partitions that are assigned to it.
-    pub partitions: Vec<PartitionName>,
-}
-
 impl Group {
+    pub(crate) fn set_listed(&mut self, listed: &ListedGroup) {
+        self.state = listed.group_state.to_string();
+        // Kafka reports the type from version 3.8 on.
+        self.group_type = if listed.group_type.is_empty() { CLASSIC.into() } else { listed.group_type.to_lowercase() };
+    }
+
     /// Derives the figures of the group from those of its partitions, at the time `now`.
     pub fn add_up(&mut self, now: i64) {
         let total = TotalLag::of(&self.partitions);
@@ -116,45 +116,22 @@ impl Group {
         }
     }
 
-    /// Subtracts the memory of the assignments from `bytes_left`, and leaves out those that do not fit. Returns whether all
-    /// fit.
-    fn set_members(&mut self, described: &DescribedGroup, bytes_left: &mut usize) -> bool {
-        self.rights = Rights::from_bits(described.authorized_operations);
-        // Kafka describes only groups of the classic protocol with this request.
-        if described.error_code != 0 || described.group_state == "Dead" {
-            return true;
-        }
-        let (mut members, mut is_complete) = (Vec::new(), true);
-        for member in &described.members {
-            let mut assigned = if described.protocol_type == "consumer" { assigned_partitions(member) } else { vec![] };
-            let entry_bytes = size_of::<PartitionName>() + size_of::<PartitionLag>();
-            let bytes = assigned.iter().map(|one| entry_bytes + 2 * one.topic.as_str().len()).sum();
-            if let Some(left) = bytes_left.checked_sub(bytes) {
-                *bytes_left = left;
-            } else {
-                (assigned, is_complete) = (Vec::new(), false);
+    fn set_members(&mut self, described: &GroupDescription, members: Vec<GroupMember>) {
+        let (group_type, state, assignor) = match described {
+            GroupDescription::Classic(group) => (CLASSIC, &group.group_state, &group.protocol_data),
+            GroupDescription::Consumer(group) => {
+                self.consumer = Some(ConsumerGroup::new(group, &members));
+                (CONSUMER, &group.group_state, &group.assignor_name)
             }
-            assigned.sort_unstable();
-            let partitions: Vec<_> = assigned
-                .iter()
-                .map(|one| PartitionName { topic: one.topic.to_string(), partition: one.partition })
-                .collect();
-            self.partitions.extend(partitions.iter().map(|one| PartitionLag {
-                topic: one.topic.clone(),
-                partition: one.partition,
-                ..PartitionLag::default()
-            }));
-            members.push(GroupMember {
-                id: member.member_id.to_string(),
-                instance: member.group_instance_id.as_ref().map(String::from),
-                client: member.client_id.to_string(),
-                host: member.client_host.trim_start_matches('/').to_owned(),
-                partitions,
-            });
-        }
-        members.sort_unstable_by(|one, other| (&one.client, &one.id).cmp(&(&other.client, &other.id)));
+        };
+        (self.group_type, self.state) = (group_type.to_owned(), state.to_string());
+        self.assignor = Some(assignor.to_string()).filter(|name| !name.is_empty());
+        self.partitions.extend(members.iter().flat_map(|member| &member.partitions).map(|one| PartitionLag {
+            topic: one.topic.clone(),
+            partition: one.partition,
+            ..PartitionLag::default()
+        }));
         self.members = Some(members);
-        is_complete
     }
 }
 
@@ -185,6 +162,27 @@ impl Survey<'_> {
             None => ErrorCode::CoordinatorNotAvailable,
         };
         Err(refused(Subject::Group(name.to_owned()), code.code()))
+    }
+
+    /// The settings of a consumer group: the changed ones first, then by name. None for other types of groups.
+    pub async fn group_settings(&mut self, group: &Group) -> Result<Vec<Setting>, Error> {
+        if group.group_type != CONSUMER {
+            return Ok(Vec::new());
+        }
+        let (resource_type, resource_name) = (ConfigResourceType::Group.into(), group.name.as_str().into());
+        let resources = vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
+        let request = DescribeConfigsRequest { resources, include_synonyms: false, include_documentation: true };
+        let mut result = self.ask_any(|_| request.clone()).await?.results.pop().unwrap_or_default();
+        match ErrorCode::from_code(result.error_code) {
+            Some(ErrorCode::None) => {}
+            Some(ErrorCode::GroupAuthorizationFailed) => self.note(
+                "The settings are missing: this account needs the DescribeConfigs permission on the group.".into(),
+            ),
+            _ => self.note_refusal("The settings", result.error_code),
+        }
+        // Kafka returns those for all types of groups.
+        result.configs.retain(|config| config.name.starts_with("consumer."));
+        Ok(settings::convert(result.configs, |source| source == SettingSource::Group))
     }
 
     /// Those of these groups that the account may describe. The groups need not exist.
@@ -218,12 +216,11 @@ impl Survey<'_> {
             if response.error_code != 0 {
                 self.note_refusal(&format!("The groups of broker {coordinator}"), response.error_code);
             }
-            groups.extend(response.groups.iter().filter(|listed| is_wanted(&listed.group_id)).map(|listed| Group {
-                name: listed.group_id.to_string(),
-                state: listed.group_state.to_string(),
-                coordinator,
-                ..Group::default()
-            }));
+            for listed in response.groups.iter().filter(|listed| is_wanted(&listed.group_id)) {
+                let mut group = Group { name: listed.group_id.to_string(), coordinator, ..Group::default() };
+                group.set_listed(listed);
+                groups.push(group);
+            }
         }
         groups.sort_by(|one, other| one.name.cmp(&other.name));
         // Two brokers can list a group while its coordinator changes.
@@ -234,23 +231,69 @@ impl Survey<'_> {
     /// Adds offsets, members and ends to groups that are ordered by name.
     async fn describe_groups(&mut self, groups: &mut [Group], topic: Option<&str>) -> Result<(), Error> {
         self.read_offsets(groups).await;
-        let mut requests: BTreeMap<i32, DescribeGroupsRequest> = BTreeMap::new();
-        for group in groups.iter().filter(|group| !group.denied) {
-            let new = || DescribeGroupsRequest { groups: Vec::new(), include_authorized_operations: true };
-            requests.entry(group.coordinator).or_insert_with(new).groups.push(group.name.as_str().into());
-        }
-        let mut bytes_left = MAX_ASSIGNED_BYTES;
-        for described in self.ask(requests).await.values().flat_map(|response| &response.groups) {
-            if let Some(group) = find_group(groups, &described.group_id)
-                && !group.set_members(described, &mut bytes_left)
-            {
-                self.note("The assignments of some members are missing: they have too many partitions.".to_owned());
-            }
-        }
+        self.read_members(groups).await;
         for group in groups.iter_mut() {
             group.partitions.retain(|partition| topic.is_none_or(|topic| partition.topic == topic));
         }
         self.read_lag(groups).await
+    }
+
+    /// Only a broker that has listed a consumer group gets ConsumerGroupDescribe, which others may not support.
+    async fn read_members(&mut self, groups: &mut [Group]) {
+        let names = |group_type: &str| {
+            let mut names: BTreeMap<i32, Vec<Text>> = BTreeMap::new();
+            for group in groups.iter().filter(|group| !group.denied && group.group_type == group_type) {
+                names.entry(group.coordinator).or_default().push(group.name.as_str().into());
+            }
+            names.into_iter()
+        };
+        let include_authorized_operations = true;
+        let classic = names(CLASSIC)
+            .map(|(id, groups)| (id, DescribeGroupsRequest { groups, include_authorized_operations }))
+            .collect();
+        let consumer = names(CONSUMER)
+            .map(|(id, group_ids)| (id, ConsumerGroupDescribeRequest { group_ids, include_authorized_operations }))
+            .collect();
+        let (classic, consumer) = (self.ask(classic).await, self.ask(consumer).await);
+        let mut reader = MemberReader::default();
+        for described in classic.into_values().flat_map(|response| response.groups) {
+            if let Some(group) = find_group(groups, &described.group_id) {
+                self.add_description(group, &GroupDescription::Classic(described), &mut reader);
+            }
+        }
+        for described in consumer.into_values().flat_map(|response| response.groups) {
+            if let Some(group) = find_group(groups, &described.group_id) {
+                self.add_description(group, &GroupDescription::Consumer(described), &mut reader);
+            }
+        }
+    }
+
+    /// Adds the members and their partitions, or notes why they are missing.
+    pub(crate) fn add_description(
+        &mut self,
+        group: &mut Group,
+        described: &GroupDescription,
+        reader: &mut MemberReader,
+    ) {
+        group.rights = Rights::from_bits(described.authorized_operations());
+        let code = match described {
+            GroupDescription::Classic(classic) if classic.group_state == "Dead" => ErrorCode::GroupIdNotFound.code(),
+            GroupDescription::Classic(classic) => classic.error_code,
+            GroupDescription::Consumer(consumer) => consumer.error_code,
+        };
+        match ErrorCode::from_code(code) {
+            Some(ErrorCode::None) => group.set_members(described, reader.read(described)),
+            // The group was deleted or has changed its type since it was listed.
+            Some(ErrorCode::GroupIdNotFound) => {}
+            Some(ErrorCode::TopicAuthorizationFailed) => self.note(
+                "The members of a consumer group are missing: this account needs the Describe permission on all of its \
+                 topics.".into(),
+            ),
+            _ => self.note_refusal("The members of some groups", code),
+        }
+        if reader.has_left_out {
+            self.note("The assignments of some members are missing: they have too many partitions.".into());
+        }
     }
 
     /// Adds the offsets of the groups' partitions, and the lag as far as they tell it.
@@ -291,9 +334,16 @@ impl Survey<'_> {
         let topics = blocked.map(|partition| partition.topic.as_str()).collect();
         let transactions = self.blocking_transactions(topics).await;
         for group in groups.iter_mut() {
-            let Group { state, partitions, .. } = &*group;
-            let evidence =
-                Evidence { state, partitions, lags_since: group.lags_since, transactions: &transactions, now };
+            let Group { state, partitions, consumer, .. } = &*group;
+            let blocked_by = consumer.as_ref().and_then(|consumer| consumer.blocked_by.as_deref());
+            let evidence = Evidence {
+                state,
+                blocked_by,
+                partitions,
+                lags_since: group.lags_since,
+                transactions: &transactions,
+                now,
+            };
             group.verdicts = if group.are_offsets_known {
                 evidence.verdicts()
             } else {
@@ -385,9 +435,8 @@ fn set_ranges(groups: &mut [Group], ranges: &HashMap<&str, Vec<LogRange>>) {
 
 #[cfg(test)]
 mod tests {
-    use odradek_wire::messages::DescribedGroupMember;
-
     use super::*;
+    use crate::overview::PartitionName;
 
     fn partition(topic: &str, partition: i32, committed: Option<Offset>) -> PartitionLag {
         PartitionLag { topic: topic.to_owned(), partition, committed, ..PartitionLag::default() }
@@ -410,21 +459,6 @@ mod tests {
         assert_eq!(group.partitions.iter().map(|one| one.lag).collect::<Vec<_>>(), [Some(6), None]);
         assert_eq!((group.lag, group.lag_time), (Some(6), None));
         assert_eq!(group.members.unwrap()[0].partitions, []);
-    }
-
-    #[test]
-    fn an_assignment_that_exceeds_the_bound_is_left_out() {
-        let member = |partitions: i32| {
-            // Version 0 of the consumer protocol: one topic with its partitions, and no user data.
-            let mut bytes = [&[0, 0, 0, 0, 0, 1, 0, 249][..], &[b't'; 249], &partitions.to_be_bytes()].concat();
-            bytes.extend((0..partitions).chain([-1]).flat_map(i32::to_be_bytes));
-            DescribedGroupMember { member_assignment: bytes.into(), ..DescribedGroupMember::default() }
-        };
-        let members = vec![member(100_000), member(3)];
-        let described = DescribedGroup { protocol_type: "consumer".into(), members, ..DescribedGroup::default() };
-        let (mut group, mut bytes_left) = (Group::default(), MAX_ASSIGNED_BYTES);
-        assert!(!group.set_members(&described, &mut bytes_left));
-        assert_eq!((group.partitions.len(), group.members.unwrap().len()), (3, 2));
     }
 
     #[test]

@@ -96,7 +96,7 @@ pub struct Problem {
 }
 
 /// A partition.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 pub struct PartitionName {
     /// Name of the topic.
     pub topic: String,

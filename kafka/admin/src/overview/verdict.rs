@@ -35,6 +35,8 @@ pub enum VerdictKind {
     DeletedUnread,
     /// A committed offset is above the high watermark.
     BeyondEnd,
+    /// A limit of the coordinator prevents a new target assignment.
+    AssignmentBlocked,
     /// The group waits at an open transaction.
     OpenTransaction,
     /// One partition lags, while the others keep up.
@@ -71,7 +73,10 @@ impl Verdict {
     fn new(kind: VerdictKind, summary: impl Into<String>, explanation: impl Into<String>) -> Self {
         let severity = match kind {
             VerdictKind::DeletedUnread | VerdictKind::BeyondEnd => Severity::Error,
-            VerdictKind::OpenTransaction | VerdictKind::LaggingPartition | VerdictKind::Lagging => Severity::Warning,
+            VerdictKind::AssignmentBlocked
+            | VerdictKind::OpenTransaction
+            | VerdictKind::LaggingPartition
+            | VerdictKind::Lagging => Severity::Warning,
             VerdictKind::NoOffset | VerdictKind::LagUnknown | VerdictKind::AgeUnknown => Severity::Unknown,
             VerdictKind::KeepingUp | VerdictKind::UpToDate => Severity::Good,
         };
@@ -103,6 +108,7 @@ impl Since {
 /// What is known about a group.
 pub(super) struct Evidence<'a> {
     pub(super) state: &'a str,
+    pub(super) blocked_by: Option<&'a str>,
     pub(super) partitions: &'a [PartitionLag],
     pub(super) lags_since: Option<Since>,
     pub(super) transactions: &'a [BlockingTransaction],
@@ -113,7 +119,10 @@ impl Evidence<'_> {
     /// At least one verdict, the worst first. A good one is always the only one.
     pub(super) fn verdicts(&self) -> Vec<Verdict> {
         let cause = self.open_transaction().or_else(|| self.lagging_partition());
-        let lagging = self.lagging(cause.is_some());
+        let lagging = self.lagging(cause.is_some() || self.blocked_by.is_some());
+        let blocked = self
+            .blocked_by
+            .map(|limit| Verdict::new(VerdictKind::AssignmentBlocked, "A limit prevents a new assignment", limit));
         let beyond_end = self.of_partitions(
             VerdictKind::BeyondEnd,
             PartitionLag::is_beyond_end,
@@ -132,7 +141,7 @@ impl Evidence<'_> {
             let explanation = "A partition has no leader, or its leader does not respond.";
             Verdict::new(VerdictKind::LagUnknown, "Lag unknown", explanation).about(one)
         });
-        let problems = [self.deleted_unread(), beyond_end, cause, lagging, no_offset, unknown];
+        let problems = [self.deleted_unread(), beyond_end, blocked, cause, lagging, no_offset, unknown];
         let problems: Vec<_> = problems.into_iter().flatten().collect();
         if problems.is_empty() { vec![self.progress()] } else { problems }
     }
@@ -202,7 +211,7 @@ impl Evidence<'_> {
             format!("{unread}, and the group has no members. Start its consumers.")
         } else if !self.partitions.iter().any(PartitionLag::is_lagging) {
             return None;
-        } else if self.state.contains("Rebalanc") {
+        } else if matches!(self.state, "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling") {
             format!("{unread}, and the group rebalances. If that lasts, look for members that restart or time out.")
         } else if has_cause {
             format!("{unread}.")
@@ -266,8 +275,12 @@ mod tests {
         PartitionLag { lag_time: Some(LagTime { ms, source }), ..partition(Some(5), Some(10)) }
     }
 
+    fn evidence<'a>(state: &'a str, partitions: &'a [PartitionLag]) -> Evidence<'a> {
+        Evidence { state, blocked_by: None, partitions, lags_since: None, transactions: &[], now: 0 }
+    }
+
     fn summaries(state: &str, partitions: &[PartitionLag]) -> String {
-        let verdicts = Evidence { state, partitions, lags_since: None, transactions: &[], now: 0 }.verdicts();
+        let verdicts = evidence(state, partitions).verdicts();
         assert!(verdicts.is_sorted_by_key(|verdict| verdict.kind));
         verdicts.into_iter().map(|verdict| verdict.summary).collect::<Vec<_>>().join("; ")
     }
@@ -289,6 +302,26 @@ mod tests {
         assert_eq!(with(aged(1000, LagSource::LowerBound)), "Lag in time unknown");
         assert_eq!(with(partition(None, Some(0))), "Up to date");
         assert_eq!(summaries("Stable", &[]), "No committed offsets");
+    }
+
+    #[test]
+    fn rebalances_of_both_protocols_explain_a_lag() {
+        let lagging = [aged(60_000, LagSource::Record)];
+        let explains = |state| evidence(state, &lagging).verdicts()[0].explanation.contains("rebalances");
+        assert_eq!(
+            ["PreparingRebalance", "Assigning", "Reconciling", "Stable"].map(explains),
+            [true, true, true, false]
+        );
+    }
+
+    #[test]
+    fn a_blocked_assignment_is_a_warning_without_any_lag() {
+        let current = [partition(Some(100), Some(100))];
+        let verdicts = Evidence { blocked_by: Some("Too large."), ..evidence("Assigning", &current) }.verdicts();
+        assert_eq!(
+            (verdicts.len(), verdicts[0].severity, &*verdicts[0].explanation),
+            (1, Severity::Warning, "Too large.")
+        );
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use odradek_model::{BROKER_SETTINGS, DynamicScope, TopicSettings, dynamic_broker_setting};
+use odradek_model::{BROKER_SETTINGS, DynamicScope, GROUP_SETTINGS, TopicSettings, dynamic_broker_setting};
 
 const INTRODUCTION: &str = "# Settings
 
@@ -39,6 +39,18 @@ defaults for topics [change without a restart](../guides/clusters.md#settings) t
 |---|---|---|---|
 ";
 
+const GROUPS: &str = "
+## Groups
+
+These settings apply to one group with `group.protocol=consumer`, and need feature level 6. Set them with
+`kafka-configs --entity-type groups`. The group need not exist, and its settings stay when it is deleted. The broker settings
+`group.consumer.min.*` and `group.consumer.max.*` are their bounds, also for values that were set earlier. At most 10,000 groups
+can have settings, with ids of up to 512 bytes.
+
+| Setting | Default | Default for all groups of a broker | Meaning |
+|---|---|---|---|
+";
+
 fn cell(text: &str) -> String {
     match text {
         "" => "empty".to_owned(),
@@ -62,6 +74,11 @@ fn page() -> String {
         let restart = if dynamic_broker_setting(setting.name).is_some() { "no" } else { "yes" };
         let (name, default, meaning) = (setting.name, cell(setting.default), setting.support.document(setting.meaning));
         writeln!(page, "| `{name}` | {default} | {restart} | {meaning} |").expect("written to memory");
+    }
+    page.push_str(GROUPS);
+    for group in GROUP_SETTINGS {
+        let (name, default, broker) = (group.name, cell(group.default.default), group.default);
+        writeln!(page, "| `{name}` | {default} | `{}` | {} |", broker.name, broker.meaning).expect("written to memory");
     }
     page
 }

@@ -308,7 +308,8 @@ apis! {
     UnregisterBroker = 64, Modifies, unregister_broker, UnregisterBrokerRequest, UnregisterBrokerResponse;
     DescribeTransactions = 65, Reads, describe_transactions, DescribeTransactionsRequest, DescribeTransactionsResponse;
     ListTransactions = 66, Reads, list_transactions, ListTransactionsRequest, ListTransactionsResponse;
-    ConsumerGroupHeartbeat = 68, Reads, consumer_group_heartbeat, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
+    ConsumerGroupHeartbeat = 68, Modifies, consumer_group_heartbeat, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
+    ConsumerGroupDescribe = 69, Reads, consumer_group_describe, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
     ListConfigResources = 74, Reads, list_config_resources, ListConfigResourcesRequest, ListConfigResourcesResponse;
     DescribeTopicPartitions = 75, Reads, describe_topic_partitions, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
     ShareGroupHeartbeat = 76, Reads, share_group_heartbeat, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;

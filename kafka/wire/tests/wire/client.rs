@@ -56,7 +56,7 @@ async fn read_frame(stream: &mut TcpStream) -> Option<Bytes> {
 
 /// The response to ApiVersions, in the requested version.
 fn versions(header: &RequestHeader) -> Vec<u8> {
-    respond(header, &api_versions::response(true))
+    respond(header, &api_versions::response(|_| true))
 }
 
 fn respond<M: odradek_wire::Message>(header: &RequestHeader, body: &M) -> Vec<u8> {

@@ -174,6 +174,7 @@ fn their_default(key: ApiKey, version: i16, direction: &str) -> Option<Bytes> {
         ListConfigResources,
         DescribeTopicPartitions,
         ConsumerGroupHeartbeat,
+        ConsumerGroupDescribe,
         ShareGroupHeartbeat
     )
 }

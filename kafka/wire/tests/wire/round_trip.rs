@@ -181,7 +181,7 @@ fn external_records_leave_a_gap() {
 /// (client-contract.md, "API versions").
 #[test]
 fn api_versions_responses_match_kafka() {
-    let response = api_versions::response(true);
+    let response = api_versions::response(|_| true);
     let produce = response.api_keys.iter().find(|api| api.api_key == 0).expect("is advertised");
     assert_eq!((produce.min_version, produce.max_version), (0, 13));
     assert!(!api_versions::is_supported(ApiKey::Produce, 2));
@@ -196,7 +196,7 @@ fn api_versions_responses_match_kafka() {
 
 #[test]
 fn brokers_handle_exactly_the_apis_that_they_advertise() {
-    let advertised = api_versions::response(true).api_keys;
+    let advertised = api_versions::response(|_| true).api_keys;
     for &key in ApiKey::ALL {
         let is_advertised = advertised.iter().any(|api| api.api_key == key.code());
         assert_eq!(api_versions::is_supported(key, key.max_version()), is_advertised, "{}", key.name());
@@ -254,7 +254,7 @@ fn private_keys_are_fixed_and_never_advertised() {
         (10_012, "ConsumerLag"),
     ];
     assert_eq!(keys, expected);
-    assert!(api_versions::response(true).api_keys.iter().all(|api| api.api_key < FIRST_PRIVATE_KEY));
+    assert!(api_versions::response(|_| true).api_keys.iter().all(|api| api.api_key < FIRST_PRIVATE_KEY));
     let mut decoder = Decoder::new(Bytes::from_static(&[0x27, 0x10, 0, 0, 0, 0, 0, 1, 0xff, 0xff, 0]));
     assert_eq!(RequestHeader::decode(&mut decoder), Err(DecodeError::UnknownApiKey { key: 10_000 }));
 }

@@ -60,8 +60,8 @@ pub(super) fn broker_settings(config: &BTreeMap<String, Value>, brokers: i32) ->
     CheckedSettings { accepted, refused, errors: limit_errors(errors) }
 }
 
-/// The value as text, or why it is refused.
-fn broker_setting(name: &str, value: &Value, brokers: i32) -> Result<String, String> {
+/// The value as text, or why it is refused whatever the other settings are.
+pub fn broker_setting(name: &str, value: &Value, brokers: i32) -> Result<String, String> {
     if let Some(source) = controlled_by(name) {
         return Err(format!("set by {source}; remove it"));
     }

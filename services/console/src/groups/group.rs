@@ -1,19 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The page of one group: its lag now and over time, its partitions and its members.
+//! The page of one group: its lag now and over time, its partitions, members and settings.
 use std::collections::HashMap;
 
 use axum::Extension;
 use axum::extract::{Query, State};
 use maud::{Markup, Render, html};
 use odradek_admin::acl::Operation as Right;
-use odradek_admin::overview::{Group, GroupMember, PartitionLag, PartitionName, Survey, Verdict};
+use odradek_admin::overview::{Group, GroupMember, PartitionLag, Survey, Verdict, format_partitions};
+use odradek_admin::settings::Setting;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::tone;
 use crate::chart::{Chart, Unit};
 use crate::history::{Curve, DAY_MS, HOUR_MS, History, LagCurves, MAX_SERIES};
-use crate::html::{Column, Paging, Table, figures, headline, link, live, message, section, status};
+use crate::html::{Column, Paging, Table, facts, figures, headline, link, live, message, section, status};
 use crate::json::Json;
 use crate::layout::{Page, Section};
 use crate::measurements::{REFRESH_SECONDS, lag_records, lag_time, missing, optional};
@@ -21,7 +22,7 @@ use crate::problem::Problem;
 use crate::routes::{Operation, Routes};
 use crate::session::Caller;
 use crate::state::Console;
-use crate::{format, urls};
+use crate::{format, settings, urls};
 
 /// Partitions on a page.
 const PAGE_PARTITIONS: usize = 50;
@@ -85,6 +86,8 @@ struct Report {
     group: Group,
     /// What this result lacks, and why.
     missing: Vec<String>,
+    /// Empty unless the type is `consumer`.
+    settings: Vec<Setting>,
 }
 
 /// The lag of a group over time, in the topics that the account may describe. A value has seven significant digits. It
@@ -104,7 +107,8 @@ async fn read(caller: &Caller, history: &History, name: &str) -> Result<Report, 
     let now = format::now_ms();
     history.measure_lag(&mut survey, std::slice::from_mut(&mut group), now).await;
     survey.add_verdicts(std::slice::from_mut(&mut group), now).await;
-    Ok(Report { group, missing: survey.missing().iter().cloned().chain(history.failure()).collect() })
+    let settings = survey.group_settings(&group).await?;
+    Ok(Report { group, settings, missing: survey.missing().iter().cloned().chain(history.failure()).collect() })
 }
 
 async fn api(
@@ -135,7 +139,7 @@ async fn page(
     Query(span): Query<SpanQuery>,
     Query(super::PageQuery { page }): Query<super::PageQuery>,
 ) -> Result<Page, Problem> {
-    let Report { group, missing: gaps } = read(&caller, &history, &name).await?;
+    let Report { group, missing: gaps, settings } = read(&caller, &history, &name).await?;
     let url = urls::with_query(&urls::group(&name), &[("span", span.span.map_or("", |span| span.parts().0))]);
     let content = html! {
         (verdicts(&group, console.options().no_records))
@@ -147,11 +151,15 @@ async fn page(
             ("State", group.state.render()),
             ("Coordinator", html! { "Broker " (group.coordinator) }),
         ]))
+        @if let Some(consumer) = group.consumer.as_ref().filter(|consumer| !consumer.waits_for.is_empty()) {
+            (section("The group waits", html! { @for sentence in &consumer.waits_for { p { bdi { (sentence) } } } }))
+        }
         @if !group.partitions.is_empty() {
             (charts(&group, &history, &span))
             (section("Partitions", partitions(&group, page, &url, console.options().no_records)))
         }
-        (section("Members", members(group.members.as_deref())))
+        (section("Members", html! { (protocol(&group)) (members(&group)) }))
+        @if !settings.is_empty() { (section("Settings", settings::table("Settings", &Vec::from_iter(&settings)))) }
     };
     let offers = |right| console.options().allow_changes && group.rights.allows(right);
     let actions = html! {
@@ -263,10 +271,18 @@ fn partitions(group: &Group, page: Option<usize>, url: &str, hides_records: bool
     html! { div { (Table::new("Partitions", columns).rows(rows)) (paging.links(url, "partition")) } }
 }
 
-fn members(members: Option<&[GroupMember]>) -> Markup {
-    let Some(members) = members else {
-        return html! { p.muted { "The members are unknown. Only those of the classic protocol are shown." } };
-    };
+fn protocol(group: &Group) -> Markup {
+    let mut entries = vec![("Group type", group.group_type.render())];
+    entries.extend(group.assignor.as_ref().map(|assignor| ("Assignor", html! { bdi { (assignor) } })));
+    if let Some(consumer) = &group.consumer {
+        entries.push(("Group epoch", consumer.group_epoch.render()));
+        entries.push(("Assignment epoch", consumer.assignment_epoch.render()));
+    }
+    facts(entries)
+}
+
+fn members(group: &Group) -> Markup {
+    let Some(members) = &group.members else { return html! { p.muted { "The members are unknown." } } };
     if members.is_empty() {
         return html! { p.muted { "The group has no members." } };
     }
@@ -275,10 +291,24 @@ fn members(members: Option<&[GroupMember]>) -> Markup {
         [
             html! { bdi { @if member.client.trim().is_empty() { "no client id" } @else { (member.client) } } },
             member.host.render(),
-            optional(Some(assignment(&member.partitions)).filter(|text| !text.is_empty())),
+            html! {
+                (optional(format_partitions(&member.partitions)))
+                @if let Some(consumer) = &member.consumer {
+                    @if consumer.target != member.partitions {
+                        div.hint { "target " (format_partitions(&consumer.target).as_deref().unwrap_or("empty")) }
+                    }
+                    @if let Some(regex) = &consumer.regex { div.hint { "subscribed to " bdi.mono { (regex) } } }
+                }
+            },
             html! {
                 bdi.mono.muted { (member.id) }
                 @if let Some(instance) = &member.instance { div.hint { "static member " bdi { (instance) } } }
+                @if let Some(consumer) = &member.consumer {
+                    div.hint {
+                        @if let Some(protocol) = consumer.protocol { (protocol) " protocol, " }
+                        "epoch " (consumer.epoch)
+                    }
+                }
             },
         ]
     });
@@ -287,30 +317,5 @@ fn members(members: Option<&[GroupMember]>) -> Markup {
         @if members.len() > SHOWN_MEMBERS {
             p.muted { "The first " (SHOWN_MEMBERS) " of " (format::count(members.len(), "member")) }
         }
-    }
-}
-
-/// Ordered partitions as `orders: 0–3, 7; payments: 1`.
-fn assignment(partitions: &[PartitionName]) -> String {
-    let range = |run: &[PartitionName]| match run {
-        [first, .., last] => format!("{}–{}", first.partition, last.partition),
-        _ => run[0].partition.to_string(),
-    };
-    let topics = partitions.chunk_by(|one, next| one.topic == next.topic).map(|partitions| {
-        let runs = partitions.chunk_by(|one, next| one.partition.checked_add(1) == Some(next.partition));
-        format!("{}: {}", partitions[0].topic, runs.map(range).collect::<Vec<_>>().join(", "))
-    });
-    topics.collect::<Vec<_>>().join("; ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn successive_partitions_are_a_range() {
-        let partitions = [("orders", 0), ("orders", 1), ("orders", 2), ("orders", 7), ("payments", 8)]
-            .map(|(topic, partition)| PartitionName { topic: topic.to_owned(), partition });
-        assert_eq!(assignment(&partitions), "orders: 0–2, 7; payments: 8");
     }
 }

@@ -2,11 +2,11 @@
 //! Unchanged programs that use transactions, against the cluster under test, while clients and brokers are killed.
 //! `ODRADEK_CHECK_AGAINST=kafka` shows that the same checks pass with Apache Kafka.
 
-mod copied_topic;
+pub(crate) mod copied_topic;
 mod copiers;
-mod frameworks;
+pub(crate) mod frameworks;
 mod ledger;
 mod streams;
-mod topic;
+pub(crate) mod topic;
 mod transfers;
-mod upgrade;
+pub(crate) mod upgrade;

@@ -7,6 +7,7 @@
 
 use crate::numbered::{check_records, load, seed, topic};
 use anyhow::{Context, Result, ensure};
+use odradek_client_tests::kills;
 use odradek_client_tests::native::{self, RecordingProducer};
 use odradek_harness::{BrokerStatus, DevCluster, Flavor, JavaTools, Random};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
@@ -256,7 +257,5 @@ fn no_acknowledged_record_is_lost_when_brokers_are_killed() -> Result<()> {
 #[test]
 #[ignore = "takes minutes: make check-failover"]
 fn no_acknowledged_record_is_lost_in_twenty_kills_with_java_clients() -> Result<()> {
-    let kills =
-        std::env::var("ODRADEK_CHECK_KILLS").map_or(Ok(20), |text| text.parse()).context("ODRADEK_CHECK_KILLS")?;
-    check_failover(kills, true)
+    check_failover(kills::count_or(20)?, true)
 }

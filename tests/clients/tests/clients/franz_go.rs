@@ -10,15 +10,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+/// Builds a package of `tests/clients/go` into a folder, and returns the program.
+pub(crate) fn build(package: &str, folder: &Path) -> Result<PathBuf> {
+    let (program, sources) = (folder.join("franz-go"), checkout().join("tests/clients/go"));
+    let status = Command::new("go").args(["build", "-o"]).arg(&program).arg(package).current_dir(sources).status();
+    ensure!(status.context("running go")?.success(), "go build failed");
+    Ok(program)
+}
+
 struct RoundTrip(PathBuf);
 
 impl RoundTrip {
     fn build(folder: &Path) -> Result<Self> {
-        let program = folder.join("round-trip");
-        let sources = checkout().join("tests/clients/go");
-        let status = Command::new("go").args(["build", "-o"]).arg(&program).arg(".").current_dir(sources).status();
-        ensure!(status.context("running go")?.success(), "go build failed");
-        Ok(Self(program))
+        build(".", folder).map(Self)
     }
 
     /// Writes records in these intervals, then reads them.

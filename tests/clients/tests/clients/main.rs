@@ -5,6 +5,7 @@ mod admin;
 mod authorization;
 mod compaction;
 mod console;
+mod consumer_groups;
 mod ecosystem;
 mod exactly_once;
 mod failover;

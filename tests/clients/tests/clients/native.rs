@@ -4,10 +4,9 @@
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native::{self, RecordingProducer};
 use odradek_client_tests::{CODECS, RecordPlan, Tally, round_trip_records};
-use odradek_harness::{Broker, Flavor, StartOptions};
+use odradek_harness::{Broker, Flavor};
 use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::message::Message;
-use rdkafka::types::RDKafkaErrorCode;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -135,22 +134,4 @@ fn a_producer_and_a_consumer_survive_a_clean_restart() -> Result<()> {
     producer.flush()?;
     ensure!(producer.deliveries().failed.is_empty(), "{:?}", producer.deliveries().failed);
     tally.finish()
-}
-
-/// Kafka without this protocol gives the same error.
-#[test]
-fn a_consumer_with_the_protocol_of_kip_848_learns_that_it_is_missing() -> Result<()> {
-    let broker = Broker::start_with(Flavor::Odradek, StartOptions::default())?;
-    let consumer = native::consumer(&broker.bootstrap(), "new", &[("group.protocol", "consumer")])?;
-    consumer.subscribe(&["any"])?;
-    let deadline = Instant::now() + Duration::from_secs(30);
-    let (code, text) = loop {
-        if let Some(error) = consumer.client().fatal_error() {
-            break error;
-        }
-        ensure!(Instant::now() < deadline, "no error");
-        consumer.poll(Duration::from_millis(100));
-    };
-    ensure!(code == RDKafkaErrorCode::UnsupportedVersion, "{code:?}: {text}");
-    Ok(())
 }

@@ -3,6 +3,7 @@
 //! outputs. A table in `docs/reference/compatibility.md` lists the allowed differences.
 
 mod acls;
+mod consumer_groups;
 mod groups;
 mod reassigning;
 mod script;
@@ -37,21 +38,34 @@ fn tools_work_with_several_brokers() -> Result<()> {
     Ok(())
 }
 
-/// Runs all steps with both and compares them.
 #[test]
 #[ignore = "starts three nodes of Apache Kafka: make check-tools"]
 fn tools_print_what_they_print_with_apache_kafka() -> Result<()> {
+    compare_with_apache_kafka(all_steps, |row| !row.step.starts_with(consumer_groups::PREFIX))
+}
+
+#[test]
+#[ignore = "starts three nodes of Apache Kafka: make check-tools"]
+fn tools_print_the_same_for_groups_of_kip_848() -> Result<()> {
+    compare_with_apache_kafka(consumer_groups::all_steps, |row| row.step.starts_with(consumer_groups::PREFIX))
+}
+
+/// Runs the steps with both. `applies` selects their rows of the table.
+fn compare_with_apache_kafka(
+    steps: fn(&mut Script<'_>) -> Result<()>,
+    applies: fn(&AllowedDifference) -> bool,
+) -> Result<()> {
+    let mut allowed = AllowedDifference::of_table(TABLE, TABLE_HEAD)?;
+    allowed.retain(applies);
     let mut java = JavaTools::start()?;
     let mut transcripts = Vec::new();
     let mut errors = Vec::new();
     for flavor in [Flavor::Odradek, Flavor::ApacheKafka] {
-        let (transcript, more) = Script::new(&mut java, Cluster::start(flavor)?)?.finish(all_steps);
+        let (transcript, more) = Script::new(&mut java, Cluster::start(flavor)?)?.finish(steps);
         errors.extend(more.into_iter().map(|error| format!("{flavor:?}, {error}")));
         transcripts.push(transcript);
     }
-    if let Err(differences) =
-        compare(&transcripts[0], &transcripts[1], &AllowedDifference::of_table(TABLE, TABLE_HEAD)?)
-    {
+    if let Err(differences) = compare(&transcripts[0], &transcripts[1], &allowed) {
         errors.push(differences.to_string());
     }
     ensure!(errors.is_empty(), "{}", errors.join("\n"));

@@ -20,11 +20,14 @@ const REBALANCE_TIMEOUT: Duration = Duration::from_millis(30);
 const LISTENER: &str = "plain";
 
 /// Small journals, and background work that runs during the requests.
-const SETTINGS: [(&str, &str); 8] = [
+const SETTINGS: [(&str, &str); 11] = [
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("group.min.session.timeout.ms", "1"),
+    ("group.consumer.assignment.interval.ms", "0"),
+    ("group.consumer.min.session.timeout.ms", "1"),
+    ("group.consumer.min.heartbeat.interval.ms", "1"),
     ("log.cleaner.backoff.ms", "20"),
     ("log.cleaner.dedupe.buffer.size", "2097152"),
     ("log.retention.check.interval.ms", "20"),

@@ -2,22 +2,27 @@
 //! Chooses requests. Each is random, with names and numbers from a small vocabulary. Most are then made plausible: they get
 //! valid batches and settings, and the ids that earlier responses have assigned.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use arbitrary::{Result, Unstructured};
 use bytes::Bytes;
-use odradek_model::{BROKER_SETTINGS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicSettings, dynamic_broker_setting};
+use odradek_model::{
+    BROKER_SETTINGS, GROUP_SETTINGS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicSettings, dynamic_broker_setting,
+};
 use odradek_records::{BatchBuilder, BatchOptions, Compression};
+use odradek_wire::consumer_protocol::{self, AssignedPartitions, Assignment, Subscription};
 use odradek_wire::generate::{Source, Vocabulary};
 use odradek_wire::messages::{
-    AddPartitionsToTxnTopic, AlterConfigsResource, AlterableConfig, CreatableTopicConfig, JoinGroupRequestProtocol,
-    PartitionProduceData, ProduceRequest, ReplicaState, TopicProduceData,
+    AddPartitionsToTxnTopic, AlterConfigsResource, AlterableConfig, ConsumerGroupHeartbeatRequest,
+    CreatableTopicConfig, GroupPartitions, JoinGroupRequestProtocol, PartitionProduceData, ProduceRequest,
+    ReplicaState, TopicProduceData,
 };
-use odradek_wire::{AnyRequest, AnyResponse, ApiKey, RequestEffect, Text, api_versions};
+use odradek_wire::{AnyRequest, AnyResponse, ApiKey, Message, RequestEffect, Text, api_versions};
 use uuid::Uuid;
 
-use crate::edits::{BOUNDARIES, short_bytes};
+use crate::edits::{BOUNDARIES, edit, short_bytes};
 
 /// The first two exist at the start. The first is also the group and the transactional id of plausible requests.
 pub(super) const TOPICS: [&str; 4] = ["a", "b", "c.d", "c_d"];
@@ -43,7 +48,7 @@ const SETTING_VALUES: [&str; 16] = [
     "LogAppendTime",
 ];
 /// The requests that build up state. Half of all requests are among them.
-const STATEFUL: [ApiKey; 13] = [
+const STATEFUL: [ApiKey; 16] = [
     ApiKey::Produce,
     ApiKey::Fetch,
     ApiKey::InitProducerId,
@@ -53,6 +58,10 @@ const STATEFUL: [ApiKey; 13] = [
     ApiKey::EndTxn,
     ApiKey::JoinGroup,
     ApiKey::SyncGroup,
+    // Twice, since a rebalance takes several.
+    ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::ConsumerGroupDescribe,
     ApiKey::OffsetCommit,
     ApiKey::DeleteRecords,
     ApiKey::CreateTopics,
@@ -61,6 +70,8 @@ const STATEFUL: [ApiKey; 13] = [
 /// Types of resources with settings.
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
+const GROUP_RESOURCE: i8 = 32;
+const REGEXES: [&str; 4] = ["", ".*", "(^a)|(^c.d)", r"(?i)\Qc.\E[^a]{1,3}"];
 
 /// What a client knows about the broker before the first request.
 pub(super) struct Known {
@@ -73,8 +84,10 @@ pub(super) struct Known {
 /// The state of a client.
 pub(super) struct Session {
     known: Known,
-    /// The member id and the generation of the last JoinGroup.
+    /// The member id and the generation of the last JoinGroup or ConsumerGroupHeartbeat.
     member: (Text, i32),
+    /// The epoch and the partitions of each member with the consumer protocol.
+    consumers: BTreeMap<Text, (i32, Vec<GroupPartitions>)>,
     /// The id and the epoch of the last InitProducerId or EndTxn.
     producer: (i64, i16),
     /// The next sequence of that producer in the first two topics.
@@ -87,7 +100,15 @@ pub(super) struct Session {
 impl Session {
     pub(super) fn new(known: Known) -> Self {
         let (member, producer) = (("".into(), -1), (-1, -1));
-        Self { known, member, producer, sequences: [0; 2], sequenced_topic: None, may_have_changed_journals: false }
+        Self {
+            known,
+            member,
+            consumers: BTreeMap::new(),
+            producer,
+            sequences: [0; 2],
+            sequenced_topic: None,
+            may_have_changed_journals: false,
+        }
     }
 
     /// Whether a request may have deleted an internal topic, or changed its settings.
@@ -178,22 +199,55 @@ impl Session {
                 (join.group_id, join.protocol_type) = (name, "consumer".into());
                 join.member_id = if input.arbitrary()? { member_id } else { "".into() };
                 (join.session_timeout_ms, join.rebalance_timeout_ms) = (*input.choose(&[60_000, 10])?, 5);
-                let metadata = Bytes::copy_from_slice(short_bytes(input, 16)?);
+                let metadata = embedded(input, &Subscription { topics: vec![TOPICS[0].into()], user_data: None })?;
                 join.protocols = vec![JoinGroupRequestProtocol { name: "range".into(), metadata }];
             }
             AnyRequest::SyncGroup(sync) => {
-                sync.assignments.iter_mut().for_each(|assignment| assignment.member_id = member_id.clone());
+                let assigned_partitions = vec![AssignedPartitions { topic: name.clone(), partitions: vec![0, 1] }];
+                let assignment = embedded(input, &Assignment { assigned_partitions, user_data: None })?;
+                for one in &mut sync.assignments {
+                    (one.member_id, one.assignment) = (member_id.clone(), assignment.clone());
+                }
                 (sync.protocol_type, sync.protocol_name, sync.group_instance_id) = (None, None, None);
                 (sync.group_id, sync.member_id, sync.generation_id) = (name, member_id, generation);
             }
             AnyRequest::Heartbeat(heartbeat) => {
                 (heartbeat.group_id, heartbeat.member_id, heartbeat.generation_id) = (name, member_id, generation);
             }
+            AnyRequest::ConsumerGroupHeartbeat(heartbeat) => {
+                self.make_heartbeat_plausible(input, heartbeat, version)?;
+            }
             AnyRequest::OffsetCommit(commit) => {
                 (commit.member_id, commit.generation_id_or_member_epoch) = (member_id, generation);
                 commit.group_instance_id = None;
             }
             _ => {}
+        }
+        Ok(())
+    }
+
+    fn make_heartbeat_plausible(
+        &self,
+        input: &mut Unstructured<'_>,
+        request: &mut ConsumerGroupHeartbeatRequest,
+        version: i16,
+    ) -> Result<()> {
+        // The last two replace each other.
+        let (id, instance) = *input.choose(&[("a", None), ("b", None), ("c", Some("a")), ("d", Some("a"))])?;
+        (request.group_id, request.member_id, request.instance_id) =
+            (TOPICS[0].into(), id.into(), instance.map(Text::from));
+        let (epoch, assigned) = self.consumers.get(&request.member_id).cloned().unwrap_or_default();
+        request.member_epoch = *input.choose(&[epoch, epoch, epoch, epoch - 1, 0, -1, -2])?;
+        request.rebalance_timeout_ms = *input.choose(&[60_000, 5])?;
+        request.server_assignor = input.choose(&[None, Some("range"), Some("uniform")])?.map(Text::from);
+        if request.member_epoch == 0 {
+            request.topic_partitions = Some(Vec::new());
+        } else if input.ratio(3, 4)? {
+            request.topic_partitions = Some(assigned);
+        }
+        if version >= 1 && input.arbitrary()? {
+            let regex = input.choose(&REGEXES)?.as_bytes().to_vec();
+            request.subscribed_topic_regex = Some((*String::from_utf8_lossy(&sometimes_edited(input, regex)?)).into());
         }
         Ok(())
     }
@@ -233,6 +287,8 @@ impl Session {
     fn setting_change(&mut self, input: &mut Unstructured<'_>) -> Result<AlterConfigsResource> {
         let (resource_type, resource_name, name) = if input.ratio(3, 4)? {
             (TOPIC_RESOURCE, *input.choose(&TOPICS)?, input.choose(&self.known.topic_settings)?.clone())
+        } else if input.arbitrary()? {
+            (GROUP_RESOURCE, TOPICS[0], Text::from(input.choose(GROUP_SETTINGS)?.name))
         } else {
             self.may_have_changed_journals = true;
             // Limits of connections would lock the checks out, and a cordoned broker gets no new topic.
@@ -255,6 +311,14 @@ impl Session {
             AnyResponse::JoinGroup(joined) if !joined.member_id.is_empty() => {
                 self.member = (joined.member_id.clone(), joined.generation_id);
             }
+            AnyResponse::ConsumerGroupHeartbeat(heartbeat) if heartbeat.error_code == 0 => {
+                self.member = (heartbeat.member_id.clone().unwrap_or_default(), heartbeat.member_epoch);
+                let (epoch, assigned) = self.consumers.entry(self.member.0.clone()).or_default();
+                *epoch = heartbeat.member_epoch.max(0);
+                if let Some(assignment) = &heartbeat.assignment {
+                    assigned.clone_from(&assignment.topic_partitions);
+                }
+            }
             AnyResponse::InitProducerId(init) if init.error_code == 0 => {
                 producer = (init.producer_id, init.producer_epoch);
             }
@@ -272,6 +336,18 @@ impl Session {
             (self.producer, self.sequences) = (producer, [0; 2]);
         }
     }
+}
+
+/// A subscription or an assignment of a classic member. The coordinator reads them in a migration.
+fn embedded(input: &mut Unstructured<'_>, message: &impl Message) -> Result<Bytes> {
+    sometimes_edited(input, consumer_protocol::encode(message).expect("the names are short").to_vec())
+}
+
+fn sometimes_edited(input: &mut Unstructured<'_>, mut bytes: Vec<u8>) -> Result<Bytes> {
+    if input.ratio(1, 4)? {
+        edit(input, &mut bytes)?;
+    }
+    Ok(bytes.into())
 }
 
 fn setting_value(input: &mut Unstructured<'_>) -> Result<Option<Text>> {

@@ -8,12 +8,13 @@ use crate::connection::{Connection, encode};
 use crate::requests::EncodedRequests;
 use anyhow::{Context, Result, bail, ensure};
 use odradek_wire::messages::{
-    AlterConfigsResource, AlterableConfig, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
-    IncrementalAlterConfigsRequest, MetadataRequest, MetadataRequestTopic,
+    AlterConfigsResource, AlterableConfig, ConfigResourceType, CreatableTopic, CreatableTopicConfig,
+    CreateTopicsRequest, IncrementalAlterConfigsRequest, MetadataRequest, MetadataRequestTopic,
 };
 use odradek_wire::{ErrorCode, Text};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// Timeout of each request that builds the state.
@@ -25,6 +26,8 @@ const WIDE_PARTITIONS: i32 = 4_000;
 /// Topics with the longest settings: those of a request have 3 MB, and all requests more than the broker's memory.
 const TOPICS_PER_REQUEST: usize = 50;
 const MAX_REQUESTS: usize = 200;
+/// All requests together have 400,000 groups.
+const GROUPS_PER_REQUEST: usize = 2_000;
 /// A version of CreateTopics whose response does not repeat the settings.
 const CREATE_VERSION: i16 = 4;
 const METADATA_VERSION: i16 = 9;
@@ -39,13 +42,16 @@ pub(crate) enum ControllerAttack {
     SettingsTimesPartitions,
     /// Topics with the longest settings until the controller refuses them, and requests that name them all.
     FullMetadata,
+    /// Configs of groups with long names until the controller refuses them, and changes of some of them.
+    GroupConfigs,
 }
 
 impl ControllerAttack {
-    pub(crate) const ALL: [(&str, Self); 3] = [
+    pub(crate) const ALL: [(&str, Self); 4] = [
         ("cheap-commands", Self::CheapCommands),
         ("settings-times-partitions", Self::SettingsTimesPartitions),
         ("full-metadata", Self::FullMetadata),
+        ("group-configs", Self::GroupConfigs),
     ];
 
     /// Builds the state, and returns the requests to repeat.
@@ -76,6 +82,11 @@ impl ControllerAttack {
                     names.extend(created);
                 }
                 bail!("the controller has accepted {} topics with the longest settings", names.len())
+            }
+            Self::GroupConfigs => {
+                fill_group_configs(connection)?;
+                let [one, other] = ["1", "2"].map(|interval_ms| encode(&alter_groups(0..10, interval_ms), 1));
+                Ok(EncodedRequests { bytes: [one?, other?].concat(), count: 2 })
             }
         }
     }
@@ -126,6 +137,30 @@ fn wait_until_applied(connection: &mut Connection, topic: &Text) -> Result<()> {
         std::thread::sleep(Duration::from_millis(100));
     }
     Ok(())
+}
+
+fn fill_group_configs(connection: &mut Connection) -> Result<()> {
+    for first in (0..).step_by(GROUPS_PER_REQUEST).take(MAX_REQUESTS) {
+        let results = connection.call(&alter_groups(first..first + GROUPS_PER_REQUEST, "0"), 1)?.responses;
+        if let Some(refused) = results.iter().find(|group| group.error_code != 0) {
+            ensure!(first > 0 && refused.error_code == ErrorCode::PolicyViolation.code(), "{refused:?}");
+            return Ok(());
+        }
+    }
+    bail!("the controller has accepted the configs of {} groups", MAX_REQUESTS * GROUPS_PER_REQUEST)
+}
+
+fn alter_groups(numbers: Range<usize>, interval_ms: &'static str) -> IncrementalAlterConfigsRequest {
+    let resource = |number| AlterConfigsResource {
+        resource_type: ConfigResourceType::Group.into(),
+        resource_name: format!("{OWN_PREFIX}{number:0240}").into(),
+        configs: vec![AlterableConfig {
+            name: "consumer.assignment.interval.ms".into(),
+            value: Some(interval_ms.into()),
+            ..AlterableConfig::default()
+        }],
+    };
+    IncrementalAlterConfigsRequest { resources: numbers.map(resource).collect(), validate_only: false }
 }
 
 /// The frame of a request that sets `retention.ms` of the topics.

@@ -21,7 +21,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 /// Timeout of each request that builds the state.
-const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The sizes that an assignment is tried with: the first one that the broker accepts stays.
 const ASSIGNMENT_BYTES: [usize; 3] = [30 << 20, 7 << 20, 900 << 10];
 /// Near the maximum of a string in a record.
@@ -60,12 +60,6 @@ impl LargeState {
         ("unread-offsets", Self::UnreadOffsets),
         ("large-transaction", Self::LargeTransaction),
     ];
-
-    /// What the journals may grow by in an attack of this duration: a few copies of the state, and a constant rate.
-    /// `None` if the attacker sends as much as the broker writes.
-    pub(crate) fn max_journal_bytes(self, seconds: u64) -> Option<u64> {
-        (self != Self::RepeatedPartitions).then_some((24 << 20) + seconds * (3 << 20))
-    }
 
     /// Builds the state, and returns the requests to repeat.
     fn build(self, connection: &mut Connection) -> Result<Vec<EncodedRequests>> {
@@ -139,17 +133,21 @@ pub(super) fn build_and_repeat(sources: Vec<Ipv4Addr>, state: LargeState) -> Sta
     })
 }
 
-fn repeated<R: Request>(request: &R, version: i16) -> Result<EncodedRequests> {
+pub(super) fn repeated<R: Request>(request: &R, version: i16) -> Result<EncodedRequests> {
     Ok(EncodedRequests { bytes: encode(request, version)?, count: 1 })
 }
 
-/// A name of about this length whose journal is that of the victim's group.
 fn group_name(bytes: usize) -> Text {
+    group_names(bytes).next().expect("one of 50 names has this journal")
+}
+
+/// Names of about this length whose journal is that of the victim's group.
+pub(super) fn group_names(bytes: usize) -> impl Iterator<Item = Text> {
     // `String.hashCode`.
     let hash = |name: &str| name.bytes().fold(0i32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
-    let journal = |name: &str| hash(name).unsigned_abs() % JOURNALS;
-    let mut names = (0..u16::MAX).map(|number| format!("{OWN_PREFIX}{}{number}", "g".repeat(bytes)));
-    names.find(|name| journal(name) == journal(VICTIM_GROUP)).expect("one of 50 names has this journal").into()
+    let journal = move |name: &str| hash(name).unsigned_abs() % JOURNALS;
+    let names = (0..u16::MAX).map(move |number| format!("{OWN_PREFIX}{}{number}", "g".repeat(bytes)));
+    names.filter(move |name| journal(name) == journal(VICTIM_GROUP)).map(Text::from)
 }
 
 /// Creates a stable group with the largest assignment. Returns the requests of a restart, and for the assignment.
@@ -180,7 +178,7 @@ fn assign(connection: &mut Connection) -> Result<(JoinGroupRequest, SyncGroupReq
     anyhow::bail!("no assignment is accepted")
 }
 
-fn create_topics(connection: &mut Connection) -> Result<Vec<Text>> {
+pub(super) fn create_topics(connection: &mut Connection) -> Result<Vec<Text>> {
     let width = 249 - OWN_PREFIX.len();
     let names: Vec<Text> = (0..OWN_TOPICS).map(|number| format!("{OWN_PREFIX}{number:0width$}").into()).collect();
     let topic = |name: &Text| CreatableTopic {

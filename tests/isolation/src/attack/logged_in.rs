@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Connections that send requests.
-const CONNECTIONS: usize = 8;
+pub(super) const CONNECTIONS: usize = 8;
 /// Connections that do not read their responses. More than of the others: each needs some memory of the broker.
 const UNREAD_CONNECTIONS: usize = 64;
 /// Twice the number of unanswered requests that a broker reads from a connection.

@@ -5,11 +5,12 @@ use super::{Content, Element, public_partition, public_topic, short, sized};
 use bytes::Bytes;
 use odradek_wire::Text;
 use odradek_wire::messages::{
-    ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest,
-    HeartbeatRequest, JoinGroupRequest, JoinGroupRequestProtocol, LeaveGroupRequest, ListGroupsRequest, MemberIdentity,
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetDeleteRequest,
-    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic, OffsetFetchRequest, OffsetFetchRequestGroup,
-    OffsetFetchRequestTopic, ShareGroupHeartbeatRequest, SyncGroupRequest, SyncGroupRequestAssignment,
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DescribeGroupsRequest,
+    FindCoordinatorRequest, GroupPartitions, HeartbeatRequest, JoinGroupRequest, JoinGroupRequestProtocol,
+    LeaveGroupRequest, ListGroupsRequest, MemberIdentity, OffsetCommitRequest, OffsetCommitRequestPartition,
+    OffsetCommitRequestTopic, OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, ShareGroupHeartbeatRequest, SyncGroupRequest,
+    SyncGroupRequestAssignment,
 };
 
 const GROUP: &str = "group";
@@ -132,10 +133,33 @@ pub(super) fn heartbeat() -> Vec<Content> {
 }
 
 pub(super) fn consumer_group_heartbeat() -> Vec<Content> {
-    vec![sized("topics", 0, |space| ConsumerGroupHeartbeatRequest {
-        group_id: GROUP.into(),
-        subscribed_topic_names: Some(space.list(Element::name)),
-        ..ConsumerGroupHeartbeatRequest::default()
+    fn join() -> ConsumerGroupHeartbeatRequest {
+        ConsumerGroupHeartbeatRequest {
+            group_id: GROUP.into(),
+            member_id: MEMBER.into(),
+            rebalance_timeout_ms: 10_000,
+            subscribed_topic_names: Some(vec![public_topic()]),
+            topic_partitions: Some(Vec::new()),
+            ..ConsumerGroupHeartbeatRequest::default()
+        }
+    }
+    vec![
+        short("joins", 1, join),
+        sized("topics", 1, |space| ConsumerGroupHeartbeatRequest {
+            subscribed_topic_names: Some(space.list(Element::name)),
+            ..join()
+        }),
+        sized("partitions", 1, |space| {
+            let owned = GroupPartitions { partitions: space.list(public_partition), ..GroupPartitions::default() };
+            ConsumerGroupHeartbeatRequest { member_epoch: 1, topic_partitions: Some(vec![owned]), ..join() }
+        }),
+    ]
+}
+
+pub(super) fn consumer_group_describe() -> Vec<Content> {
+    vec![sized("groups", 1, |space| ConsumerGroupDescribeRequest {
+        group_ids: space.list(Element::name),
+        include_authorized_operations: true,
     })]
 }
 

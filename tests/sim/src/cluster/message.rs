@@ -16,6 +16,8 @@ use odradek_records::TransactionMarker;
 use odradek_replication::PartitionRequest;
 use odradek_transactions::{Answer, MarkerResponse, TopicPartitions, TransactionRequest, TransactionResponse};
 
+use crate::groups;
+
 /// The rack of a broker or a client by its number.
 pub(super) fn rack_name(rack: u8) -> String {
     format!("rack-{rack}")
@@ -106,11 +108,12 @@ pub(super) enum Request {
 
 impl Request {
     /// Whether it would end the next transaction of its producer if it arrived after its sender has given it up and
-    /// repeated it. With [`TransactionVersion::V1`] these look the same (KIP-890).
+    /// repeated it. With [`TransactionVersion::V1`] these look the same (KIP-890). So do some requests of group members.
     pub(super) fn is_ambiguous_when_late(&self) -> bool {
         match self {
             Self::Transaction(TransactionRequest::EndTransaction(end)) => end.version == TransactionVersion::V1,
             Self::WriteMarkers(markers) => markers.iter().any(|(marker, _)| marker.version == TransactionVersion::V1),
+            Self::Group(group, request) => group == groups::GROUP && groups::is_ambiguous_when_late(request),
             _ => false,
         }
     }

@@ -51,6 +51,7 @@ pub(super) struct Oracle {
     pub(super) records: Records,
     pub(super) removals: Removals,
     pub(super) groups: Groups,
+    pub(super) members: crate::groups::Checker,
     pub(super) security: SecurityChanges,
     pub(super) transactions: Transactions,
     pub(super) progress: Progress,

@@ -31,8 +31,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use odradek_coordinator_runtime::ClusterMetadata;
 use odradek_disk::SimulatedDisk;
-use odradek_groups::GroupCoordinator;
+use odradek_groups::{GroupCoordinator, GroupSettings, Job};
 use odradek_metadata::{
     ControllerSettings, CorrelationId, Endpoint as Address, Image, MetadataLog, Probe, RegisterBroker,
     SESSION_TIMEOUT_MS, SUPPORTED_FEATURE_LEVEL,
@@ -95,6 +96,8 @@ pub(super) enum Input {
     ApplyImage,
     /// Ends the job that has the log.
     FinishJob(TopicIdPartition),
+    /// Ends the oldest job of the group coordinators.
+    FinishGroupJob,
     StartFlush(TopicIdPartition),
     FinishFlush(TopicIdPartition),
     Checkpoint,
@@ -320,7 +323,12 @@ pub(super) struct Process {
     fetch_settings: FetchSettings,
     proposals: AlterPartitionManager,
     cleaner: LogCleaner,
+    /// The last one that differed for coordinators.
+    coordinator_metadata: Option<Arc<dyn ClusterMetadata>>,
     groups: Coordinators<GroupCoordinator>,
+    group_settings: GroupSettings,
+    /// The first one runs.
+    group_jobs: VecDeque<Job>,
     transactions: Coordinators<TransactionCoordinator>,
     markers: Markers,
     verifications: Verifications,
@@ -379,12 +387,7 @@ impl Process {
             brokers: brokers.into_iter().map(known).collect(),
         };
         let mut random = Random::new(seed);
-        let storage = QuorumLog::new(log).map_err(|error| text(&error))?;
-        let mut metadata = MetadataNode::new(node_identity, node_settings(profile), storage, random.number())
-            .map_err(|error| text(&error))?;
-        if let Some(Planted::Quorum(bug)) = profile.planted {
-            metadata.plant(bug);
-        }
+        let metadata = open_metadata_node(node_identity, profile, log, random.number())?;
         let registration = RegisterBroker {
             broker_id: id,
             cluster_id: cluster_id(),
@@ -432,7 +435,10 @@ impl Process {
             fetch_settings: fetching::settings(profile),
             proposals: AlterPartitionManager::default(),
             cleaner,
+            coordinator_metadata: None,
             groups: Coordinators::default(),
+            group_settings: crate::groups::settings(),
+            group_jobs: VecDeque::new(),
             transactions: Coordinators::default(),
             markers: Markers::new(profile.planted),
             verifications: Verifications::new(profile.planted),
@@ -485,6 +491,7 @@ impl Process {
                 self.finish_job(key);
                 self.write_queued(key);
             }
+            Input::FinishGroupJob => self.finish_group_job(),
             Input::StartFlush(key) => self.start_flush(key),
             Input::FinishFlush(key) => self.finish_flush(key),
             Input::Checkpoint => self.checkpoint_truncations(),
@@ -517,8 +524,7 @@ impl Process {
             .chain(fetchers)
             .chain(proposals)
             .chain(self.read_barrier.wake_at())
-            .chain(self.groups.wake_at())
-            .chain(self.transactions.wake_at())
+            .chain(self.coordinators_wake_at())
             .chain(self.markers.wake_at())
             .min()
             .unwrap_or(u64::MAX)
@@ -643,4 +649,19 @@ impl Process {
             self.out.push(Output::Exit(Exit::Failed(reason)));
         }
     }
+}
+
+fn open_metadata_node(
+    identity: NodeIdentity,
+    profile: &Profile,
+    log: MetadataLog,
+    seed: u64,
+) -> Result<MetadataNode, String> {
+    let storage = QuorumLog::new(log).map_err(|error| error.to_string())?;
+    let mut node =
+        MetadataNode::new(identity, node_settings(profile), storage, seed).map_err(|error| error.to_string())?;
+    if let Some(Planted::Quorum(bug)) = profile.planted {
+        node.plant(bug);
+    }
+    Ok(node)
 }

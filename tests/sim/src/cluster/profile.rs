@@ -194,6 +194,10 @@ pub struct Profile {
     pub producer_restarts: u64,
     /// The first epoch of their transactional ids.
     pub first_producer_epoch: ProducerEpoch,
+    /// The members of the consumer group.
+    pub members: usize,
+    /// Whether some of them use the classic protocol.
+    pub migrates: bool,
     /// The mistake.
     pub planted: Option<Planted>,
 }
@@ -201,7 +205,15 @@ pub struct Profile {
 impl Profile {
     /// The profile of a seed.
     pub fn of_seed(seed: u64) -> Self {
-        Self::with(seed, Emphasis::ALL[(seed % Emphasis::ALL.len() as u64) as usize])
+        let profile = Self::with(seed, Emphasis::ALL[(seed % Emphasis::ALL.len() as u64) as usize]);
+        if Random::new(seed ^ 0x6709).per_mille(250) { profile.with_group(seed) } else { profile }
+    }
+
+    /// Adds the consumer group of a seed.
+    #[must_use]
+    pub fn with_group(self, seed: u64) -> Self {
+        let crate::groups::Profile { members, migrates, .. } = crate::groups::Profile::of_seed(seed);
+        Self { members, migrates, ..self }
     }
 
     /// The profile of a seed with that emphasis.
@@ -248,6 +260,8 @@ impl Profile {
             transactions: false,
             producer_restarts: 15,
             first_producer_epoch: 0,
+            members: 0,
+            migrates: false,
             planted: None,
         };
         // To move all replicas away takes a dozen commands.

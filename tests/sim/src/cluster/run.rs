@@ -13,8 +13,8 @@ use super::oracle::{Entry, entries, entries_on_disk};
 use super::process::Process;
 use super::profile::{DELETE_RETENTION, Emphasis, Profile, RETENTION, RETENTION_BYTES};
 use super::workload::{
-    Administrator, Client, Committer, Consumer, Deleter, Habits, OffsetReader, Plan, Producer, ProducerKind, SOLE,
-    TRANSACTIONAL, TransactionalProducer,
+    Administrator, Client, Committer, Consumer, Deleter, GroupMember, Habits, OffsetReader, Plan, Producer,
+    ProducerKind, SOLE, TRANSACTIONAL, TransactionalProducer,
 };
 use super::world::World;
 use crate::Happening;
@@ -41,6 +41,7 @@ pub fn run(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
     let records = &world.oracle.records;
     world.sim.tally.add(Happening::RecordAcknowledged, records.acknowledged);
     world.sim.tally.add(Happening::RecordRead, records.read);
+    world.sim.tally += &world.oracle.members.tally;
     world.sim.finish()
 }
 
@@ -122,6 +123,11 @@ impl World {
         if self.profile.deletes_records {
             self.add_client(|id, seed| Client::Deleter(Box::new(Deleter::new(id, deletable, seed))));
         }
+        let Profile { members, migrates, .. } = self.profile;
+        for _ in 0..members {
+            self.add_client(|id, seed| Client::GroupMember(Box::new(GroupMember::new(id, migrates, seed))));
+        }
+        self.update_member_topics();
     }
 
     fn plan(&self) -> Plan {
@@ -196,6 +202,7 @@ impl World {
                     Client::Transactional(producer) => producer.is_active = false,
                     Client::OffsetReader(reader) => reader.is_active = false,
                     Client::Deleter(deleter) => deleter.is_active = false,
+                    Client::GroupMember(client) => client.member.end_faults(),
                     Client::Administrator(_) => {}
                 }
             }
@@ -232,6 +239,7 @@ impl World {
     fn missing(&self) -> Option<String> {
         self.check_brokers()
             .and_then(|()| self.check_clients(&self.partition_ends()?))
+            .and_then(|()| self.check_members())
             .and_then(|()| self.check_expired_removed())
             .err()
     }
@@ -316,16 +324,14 @@ impl World {
                 Client::Transactional(_) | Client::OffsetReader(_) if may_be_open => None,
                 Client::Transactional(producer) => producer.unfinished().filter(|key| ends.contains_key(key)),
                 Client::OffsetReader(reader) => reader.unread().filter(|key| ends.contains_key(key)),
-                Client::Deleter(_) | Client::Administrator(_) => None,
+                Client::GroupMember(_) | Client::Deleter(_) | Client::Administrator(_) => None,
             };
             if let Some(key) = waits_for {
                 let what = match client {
                     Client::Producer(_) => "an acknowledgement".to_owned(),
                     Client::Consumer(consumer) => format!("records from {} on", consumer.position(key)),
                     Client::OffsetReader(_) => "an offset".to_owned(),
-                    Client::Committer(_) | Client::Transactional(_) | Client::Deleter(_) | Client::Administrator(_) => {
-                        "a commit".to_owned()
-                    }
+                    _ => "a commit".to_owned(),
                 };
                 return Err(format!("client {id} waits for {what} of {key:?}, which ends at {:?}", ends.get(&key)));
             }

@@ -6,6 +6,7 @@ mod administrator;
 mod committer;
 mod consumer;
 mod deleter;
+mod group_member;
 mod habits;
 mod membership;
 mod offset_reader;
@@ -26,6 +27,7 @@ pub(super) use self::administrator::{AdminCommand, Administrator, Drain, Plan, S
 pub(super) use self::committer::Committer;
 pub(super) use self::consumer::Consumer;
 pub(super) use self::deleter::Deleter;
+pub(super) use self::group_member::GroupMember;
 pub(super) use self::habits::Habits;
 pub(super) use self::offset_reader::OffsetReader;
 pub(super) use self::producer::{Producer, ProducerKind};
@@ -33,6 +35,7 @@ pub(super) use self::read_committed::visible_records;
 pub(super) use self::transactions::{TIMEOUT_MS as TRANSACTION_TIMEOUT_MS, TRANSACTIONAL, TransactionalProducer};
 use super::message::{CallId, PartitionMetadata, Request, Response};
 use crate::Random;
+use crate::groups::MemberEvent;
 
 /// `metadata.max.age.ms`, far shorter than Kafka's default.
 const METADATA_AGE_MS: u64 = 1_500;
@@ -41,9 +44,16 @@ const REQUEST_TIMEOUT_MS: u64 = 4_000;
 
 #[derive(Debug)]
 pub(super) enum ClientOutput {
-    Call { to: usize, call: CallId, request: Request, deadline_ms: u64 },
+    Call {
+        to: usize,
+        call: CallId,
+        request: Request,
+        deadline_ms: u64,
+    },
     Wake(u64),
     Observed(Observation),
+    /// With the leader epoch of the coordinator that the member has asked last.
+    Member(MemberEvent, LeaderEpoch),
 }
 
 /// How far a producer has got with its transaction.
@@ -332,6 +342,7 @@ pub(super) enum Client {
     Consumer(Box<Consumer>),
     Committer(Box<Committer>),
     Deleter(Box<Deleter>),
+    GroupMember(Box<GroupMember>),
     Transactional(Box<TransactionalProducer>),
     OffsetReader(Box<OffsetReader>),
     Administrator(Box<Administrator>),
@@ -344,6 +355,7 @@ impl Client {
             Self::Consumer(consumer) => consumer.wake(now, brokers),
             Self::Committer(committer) => committer.wake(now, brokers),
             Self::Deleter(deleter) => deleter.wake(now, brokers),
+            Self::GroupMember(member) => member.wake(now, brokers),
             Self::Transactional(producer) => producer.wake(now, brokers),
             Self::OffsetReader(reader) => reader.wake(now, brokers),
             Self::Administrator(administrator) => administrator.wake(now, brokers),
@@ -362,6 +374,7 @@ impl Client {
             Self::Consumer(consumer) => consumer.handle_response(now, from, call, response),
             Self::Committer(committer) => committer.handle_response(now, call, response),
             Self::Deleter(deleter) => deleter.handle_response(from, call, response),
+            Self::GroupMember(member) => member.handle_response(now, call, response),
             Self::Transactional(producer) => producer.handle_response(now, call, response),
             Self::OffsetReader(reader) => reader.handle_response(call, response),
             Self::Administrator(administrator) => administrator.handle_response(call, response),
@@ -374,6 +387,7 @@ impl Client {
             Self::Consumer(consumer) => consumer.handle_failure(now, call),
             Self::Committer(committer) => committer.handle_failure(now, call),
             Self::Deleter(deleter) => deleter.handle_failure(call),
+            Self::GroupMember(member) => member.handle_failure(now, call),
             Self::Transactional(producer) => producer.handle_failure(now, call),
             Self::OffsetReader(reader) => {
                 reader.handle_failure(call);

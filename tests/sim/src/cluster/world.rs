@@ -9,6 +9,7 @@ mod coordinators;
 mod damage;
 mod deleted_records;
 mod eligible;
+mod group_members;
 mod removals;
 mod stalls;
 
@@ -36,6 +37,7 @@ use super::process::{Exit, Identity, Input, Output, Process, ProcessObservation}
 use super::profile::{Profile, RETENTION};
 use super::workload::{AdminCommand, Administrator, Client, ClientOutput, Observation};
 use crate::Happening;
+use crate::groups::Topics;
 use crate::network::{Endpoint, Network};
 use crate::simulation::{Event as SimulationEvent, ProcessId, Simulation};
 
@@ -80,6 +82,8 @@ pub(super) struct World {
     pub(super) oracle: Oracle,
     /// The newest committed image that any broker has published.
     pub(super) newest_image: Arc<Image>,
+    /// Its topics.
+    member_topics: Arc<Topics>,
     /// Partitions that may lose records, as more of their replicas have lost power than the budget allows.
     pub(super) may_lose_records: BTreeSet<TopicIdPartition>,
     /// Partitions that may stay without a leader, as one of their logs is lost.
@@ -112,6 +116,7 @@ impl World {
             clients: Vec::new(),
             oracle: Oracle::default(),
             newest_image: Arc::default(),
+            member_topics: Arc::default(),
             may_lose_records: BTreeSet::new(),
             may_stay_leaderless: BTreeSet::new(),
             leaderless_since: BTreeMap::new(),
@@ -327,6 +332,7 @@ impl World {
                 self.check_changed_partitions(&before);
                 self.trace_changes(&before);
                 self.note_topics();
+                self.update_member_topics();
             }
             ProcessObservation::Recovered { opened, damaged } => {
                 self.check_recovery(id, opened, damaged);
@@ -430,6 +436,7 @@ impl World {
                 }
                 ClientOutput::Wake(after) => self.sim.schedule(after.max(1), Event::WakeClient(client)),
                 ClientOutput::Observed(observation) => self.observe_client(client, &observation),
+                ClientOutput::Member(event, leader_epoch) => self.observe_member(client, &event, leader_epoch),
             }
         }
     }

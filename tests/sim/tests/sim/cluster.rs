@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Random histories of clusters. `ODRADEK_CLUSTER_SEEDS=from..to` runs others, and `ODRADEK_EMPHASIS` gives all
 //! seeds one emphasis, by its name. With `ODRADEK_TRANSACTIONS` all have transactions, with
-//! `ODRADEK_DELETIONS` a client that deletes records. `histories` has more variables.
+//! `ODRADEK_DELETIONS` a client that deletes records, with `ODRADEK_MEMBERS` a consumer group. `histories`
+//! has more variables.
 
 use odradek_coordinator_runtime::PlantedBug as CoordinatorBug;
 use odradek_groups::PlantedBug as GroupBug;
@@ -23,12 +24,18 @@ fn profile_of(seed: u64) -> Profile {
     };
     let profile =
         Profile { deletes_records: profile.deletes_records || std::env::var("ODRADEK_DELETIONS").is_ok(), ..profile };
+    let profile = if std::env::var("ODRADEK_MEMBERS").is_ok() { profile.with_group(seed) } else { profile };
     Profile { transactions: profile.transactions || std::env::var("ODRADEK_TRANSACTIONS").is_ok(), ..profile }
 }
 
 #[test]
 fn random_histories_keep_acknowledged_records_and_recover() {
-    crate::histories::check_all("ODRADEK_CLUSTER_SEEDS", profile_of, run, [Happening::BOTH, Happening::CLUSTER]);
+    crate::histories::check_all(
+        ("ODRADEK_CLUSTER_SEEDS", 300),
+        profile_of,
+        run,
+        &[Happening::BOTH, Happening::CLUSTER, Happening::MEMBERS],
+    );
 }
 
 #[test]
@@ -143,6 +150,16 @@ fn every_mistake_of_compaction_is_found() {
 #[ignore = "minutes: make sim-mistakes"]
 fn every_mistake_of_coordinators_is_found() {
     find_mistakes([(Planted::Coordinator(CoordinatorBug::StaysAfterOtherLeader), Emphasis::Stale)]);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_of_consumer_groups_is_found() {
+    let profile_of = |seed, bug, is_planted: bool| Profile {
+        planted: is_planted.then_some(Planted::Groups(bug)),
+        ..Profile::with(seed, Emphasis::Restarts).with_group(seed)
+    };
+    crate::histories::find_mistakes(crate::groups::MISTAKES, profile_of, run);
 }
 
 #[test]

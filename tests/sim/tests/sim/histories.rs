@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs the histories of many seeds on all processors, for the tests of both simulations. Variables of the
+//! Runs the histories of many seeds on all processors, for the tests of all simulations. Variables of the
 //! environment: `ODRADEK_LINES` is how much of a failing history is printed, `ODRADEK_MISTAKE` selects planted
 //! mistakes by a part of their names, and `ODRADEK_THREADS` is how many histories run at once.
 
@@ -12,8 +12,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use odradek_sim::{Happening, Outcome, Tally};
 
-/// Histories in `make test`.
-const SEEDS: Range<u64> = 0..300;
 /// A planted mistake must be found with one of these seeds.
 const SEEDS_FOR_A_MISTAKE: Range<u64> = 0..10_000;
 
@@ -54,14 +52,14 @@ fn run_all<P>(
 }
 
 /// Fails if one of the histories breaks a property, or if something of `expected` never happens in them. `seeds` is
-/// the variable that chooses other seeds, as `from..to`.
+/// the variable that chooses other seeds, as `from..to`; `make test` runs the first `default` ones.
 pub(crate) fn check_all<P: Debug>(
-    seeds: &str,
+    (seeds, default): (&str, u64),
     profile_of: impl Fn(u64) -> P + Sync,
     run: Run<P>,
-    expected: [&[Happening]; 2],
+    expected: &[&[Happening]],
 ) {
-    let seeds = std::env::var(seeds).map_or(SEEDS, |text| {
+    let seeds = std::env::var(seeds).map_or(0..default, |text| {
         let (from, to) = text.split_once("..").expect("from..to");
         from.parse().expect("a number")..to.parse().expect("a number")
     });
@@ -97,7 +95,7 @@ pub(crate) fn check_all<P: Debug>(
         let count = failed.len();
         panic!("{count} histories failed; seed {seed}: {violation:?}\n{profile:?}\n{}", last.join("\n"));
     }
-    if seeds.count() >= SEEDS.count() {
+    if seeds.count() as u64 >= default {
         assert_eq!(tally.missing(expected), [], "a fault that never occurs tests nothing");
     }
 }

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The search of the coordination model, and random histories of the quorum and of whole clusters.
+//! The search of the coordination model, and random histories of the quorum, of consumer groups and of whole clusters.
 
 #![expect(clippy::print_stdout, reason = "figures of the runs")]
 
 mod cluster;
+mod group_speed;
+mod groups;
 mod histories;
 mod model;
 mod quorum;

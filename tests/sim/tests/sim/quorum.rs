@@ -7,7 +7,7 @@ use odradek_sim::quorum::{Planted, Profile, run};
 
 #[test]
 fn random_histories_keep_committed_records_and_recover() {
-    crate::histories::check_all("ODRADEK_SEEDS", Profile::of_seed, run, [Happening::BOTH, Happening::QUORUM]);
+    crate::histories::check_all(("ODRADEK_SEEDS", 300), Profile::of_seed, run, &[Happening::BOTH, Happening::QUORUM]);
 }
 
 #[test]

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use odradek_coordinator_runtime::{AppendToken, CoordinatorMachine, JournalRecord};
 use odradek_model::ProducerId;
 
+use crate::GroupEffect;
 use crate::GroupSettings;
 use crate::coordinator::GroupCoordinator;
-use crate::messages::GroupEffect;
 
 #[derive(Clone, Debug)]
 pub(super) enum Entry {
@@ -28,8 +28,7 @@ pub(super) fn appended(effect: &GroupEffect) -> Option<(AppendToken, Vec<Entry>)
         GroupEffect::AppendMarker { token, marker } => {
             Some((*token, vec![Entry::Marker { producer: marker.producer.id, is_commit: marker.is_commit }]))
         }
-        GroupEffect::Reply { .. } => None,
-        GroupEffect::Act(never) => match *never {},
+        GroupEffect::Reply { .. } | GroupEffect::Act(_) => None,
     }
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use odradek_coordinator_runtime::{AppendToken, CoordinatorMachine, MemoryBudget, RequestToken, StateMemory};
 use odradek_model::{MonotonicTime, TopicId};
 
-use crate::coordinator::GroupCoordinator;
+use crate::coordinator::{GroupCoordinator, GroupEffect};
 use crate::messages::*;
 use crate::{GroupError, GroupSettings};
 
@@ -161,7 +161,7 @@ fn a_repeated_partition_is_written_once() {
     let mut rig = Rig::new(&"g".repeat(32_000));
     rig.commit(std::iter::repeat_n(0, 200));
     assert_eq!(rig.commit_appends()[0].0, 1);
-    let fetch = OffsetFetch { group_id: Arc::clone(&rig.group), topics: None, require_stable: false };
+    let fetch = OffsetFetch { member: None, group_id: Arc::clone(&rig.group), topics: None, require_stable: false };
     assert_eq!(rig.coordinator.read_committed_offsets(&fetch, false).topics[0].partitions[0].offset, 199);
     rig.send(OffsetDelete { group_id: Arc::clone(&rig.group), topics: vec![("t".into(), vec![0; 25_000]); 2] });
     assert_eq!(rig.commit_appends(), [(1, 32_011)]);
@@ -275,7 +275,7 @@ fn a_member_keeps_no_space_for_repeated_protocols() {
         supports_skipping_assignment: true,
         new_member_suffix: "0".into(),
     });
-    assert_eq!(rig.coordinator.groups["g"].members["i-0"].protocols.capacity(), 1);
+    assert_eq!(rig.coordinator.classic_group("g").unwrap().members["i-0"].protocols.capacity(), 1);
 }
 
 #[test]

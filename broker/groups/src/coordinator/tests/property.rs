@@ -13,7 +13,7 @@ use proptest::prelude::*;
 
 use super::checker::Checker;
 use super::journal::{self, Entry};
-use crate::coordinator::GroupCoordinator;
+use crate::coordinator::{GroupCoordinator, GroupEffect};
 use crate::messages::*;
 use crate::{GroupSettings, PlantedBug};
 
@@ -290,7 +290,7 @@ impl World {
 
     /// Sends assignments that differ from all others. Only present members get a large one.
     fn sync(&mut self, group: u8, member_id: Arc<str>, generation_id: i32, kilobytes: usize) {
-        let members = self.coordinator.groups.get(&name(group)).into_iter().flat_map(|group| group.members.keys());
+        let members = self.coordinator.classic_group(&name(group)).into_iter().flat_map(|group| group.members.keys());
         let assignment = |id: &Arc<str>| {
             let mut assignment = format!("{id} {}", self.tokens).into_bytes();
             assignment.resize(assignment.len() + kilobytes * 1_000, 0);
@@ -310,7 +310,7 @@ impl World {
 
     /// The group's leader and generation.
     fn leader(&self, group: u8) -> (Arc<str>, i32) {
-        let group = self.coordinator.groups.get(&name(group));
+        let group = self.coordinator.classic_group(&name(group));
         (group.and_then(|group| group.leader.clone()).unwrap_or_default(), group.map_or(0, |group| group.generation))
     }
 
@@ -441,7 +441,7 @@ impl World {
             }
             Event::EndTransaction { producer, is_commit } => self.end_transaction(producer, is_commit),
             Event::Fetch { group, stable } => {
-                let request = OffsetFetch { group_id: name(group), topics: None, require_stable: stable };
+                let request = OffsetFetch { member: None, group_id: name(group), topics: None, require_stable: stable };
                 self.request(group, GroupRequest::Fetch(request));
             }
             Event::DeleteGroup { group } => {

@@ -15,11 +15,12 @@ use odradek_coordinator_runtime::{AppendError, AppendToken, CoordinatorMachine, 
 use odradek_model::{MonotonicTime, ProducerIdAndEpoch, TopicId, TransactionVersion};
 use odradek_records::TransactionMarker;
 
+use super::consumer_script::{self, Topics, show_assignment, topic_id};
 use super::journal::{self, Entry};
 use crate::coordinator::GroupCoordinator;
 use crate::messages::*;
-use crate::records::{RecordKey, decode_group_value, decode_offset_value};
-use crate::{GroupSettings, PlantedBug};
+use crate::records::{ConsumerRecord, RecordKey, decode_group_value, decode_offset_value};
+use crate::{GroupEffect, GroupSettings, Job, PlantedBug};
 
 struct Script {
     coordinator: GroupCoordinator,
@@ -32,6 +33,7 @@ struct Script {
     auto: bool,
     waiting: VecDeque<(AppendToken, Vec<Entry>)>,
     journal: Vec<Entry>,
+    jobs: VecDeque<Job>,
     out: String,
 }
 
@@ -58,10 +60,6 @@ pub(super) fn run(text: &str, bug: Option<PlantedBug>) -> String {
     outcome
 }
 
-fn topic_id(text: &str) -> TopicId {
-    TopicId(uuid::Uuid::from_u128(text.parse().expect("a small number as topic id")))
-}
-
 impl Script {
     fn new() -> Self {
         let settings = GroupSettings::default();
@@ -77,6 +75,7 @@ impl Script {
             auto: true,
             waiting: VecDeque::new(),
             journal: Vec::new(),
+            jobs: VecDeque::new(),
             out: String::new(),
         }
     }
@@ -92,6 +91,7 @@ impl Script {
             "auto" => self.auto = first == "on",
             "max-size" => {
                 self.settings.max_size = first.parse().expect("a size");
+                self.settings.consumer.max_size = self.settings.max_size;
                 self.restart();
             }
             "retention" => {
@@ -126,9 +126,18 @@ impl Script {
                 self.take(effects);
             }
             "topics" => {
-                let id_of = |name: &str| args.get(name).map(|id| topic_id(id));
-                let effects = self.coordinator.forget_missing_topics(&id_of);
+                let effects = self.coordinator.set_metadata(Arc::new(Topics::parse(&args)), None);
                 self.take(effects);
+            }
+            "jobs" => {
+                while let Some(job) = self.jobs.pop_front() {
+                    let effects = self.coordinator.job_completed(job.run(), MonotonicTime(self.now), self.wall_ms());
+                    self.take(effects);
+                }
+            }
+            "max-assignment" => {
+                self.settings.consumer.max_assignment_bytes = first.parse().expect("a size");
+                self.restart();
             }
             "groups" => {
                 for group in self.coordinator.groups() {
@@ -143,6 +152,9 @@ impl Script {
     }
 
     fn describe(&mut self, group: &str) {
+        if let Ok(described) = self.coordinator.describe_consumer_group(group) {
+            return writeln!(self.out, "  {group} {}", consumer_script::show_group(&described)).expect("text");
+        }
         let described = match self.coordinator.describe(group) {
             Ok(described) => described,
             Err(error) => return writeln!(self.out, "  {group} {error:?}").expect("text"),
@@ -152,7 +164,7 @@ impl Script {
         for member in described.members {
             let instance = member.group_instance_id.map(|id| format!("@{id}")).unwrap_or_default();
             let (id, client, host) = (member.member_id, member.client_id, member.client_host);
-            let assignment = String::from_utf8_lossy(&member.assignment).into_owned();
+            let assignment = show_assignment(&member.assignment);
             let metadata = member.metadata.len();
             writeln!(self.out, "    {id}{instance} {client}{host} metadata={metadata} assignment={assignment:?}")
                 .expect("text");
@@ -194,7 +206,7 @@ impl Script {
                 protocol_type: args.get("type").map(|t| Arc::from(*t)),
                 protocol_name: args.get("protocol").map(|t| Arc::from(*t)),
                 assignments: pairs(args.get("assign").copied().unwrap_or(""))
-                    .map(|(id, assignment)| (Arc::from(id), Bytes::copy_from_slice(assignment.as_bytes())))
+                    .map(|(id, assignment)| (Arc::from(id), consumer_script::assignment(assignment)))
                     .collect(),
             }),
             "heartbeat" => GroupRequest::Heartbeat(Heartbeat {
@@ -203,6 +215,7 @@ impl Script {
                 member_id,
                 group_instance_id: instance,
             }),
+            "beat" => consumer_script::heartbeat(args).into(),
             "leave" => {
                 let members = args.get("members").copied().unwrap_or("").split(',');
                 let members = members.map(|member| match member.split_once('@') {
@@ -249,6 +262,7 @@ impl Script {
                     .map(|(topic, partitions)| TopicFetch { topic: Arc::from(topic), topic_id: id, partitions })
                     .collect();
                 GroupRequest::Fetch(OffsetFetch {
+                    member: args.contains_key("member").then(|| (member_id, number("gen", -1))),
                     group_id,
                     topics: args.contains_key("of").then_some(topics),
                     require_stable: args.contains_key("stable"),
@@ -287,9 +301,14 @@ impl Script {
         for effect in effects {
             match effect {
                 GroupEffect::Reply { token, response } => self.show(token, &response),
+                GroupEffect::Act(job) => self.jobs.push_back(job),
                 append => {
                     let (token, entries) = journal::appended(&append).expect("all other effects are appends");
-                    for entry in &entries {
+                    let is_other = |entry: &&Entry| !matches!(entry, Entry::Record { record, .. } if matches!(ConsumerRecord::decode(&record.key, None), Ok(Some(_))));
+                    if !entries.iter().all(|entry| is_other(&entry)) {
+                        writeln!(self.out, "  append records of a consumer group").expect("text");
+                    }
+                    for entry in entries.iter().filter(is_other) {
                         let text = match entry {
                             Entry::Record { producer: None, record } => describe(record),
                             Entry::Record { producer: Some(producer), record } => {
@@ -351,9 +370,11 @@ impl Script {
             }
             GroupResponse::Sync(r) => match r.error {
                 Some(error) => format!("sync {error:?}"),
-                None => format!("sync {:?}", String::from_utf8_lossy(&r.assignment)),
+                None => format!("sync {:?}", show_assignment(&r.assignment)),
             },
             GroupResponse::Heartbeat(error) => format!("heartbeat {}", outcome(*error)),
+            GroupResponse::ConsumerHeartbeat(Ok(response)) => consumer_script::show_response(response),
+            GroupResponse::ConsumerHeartbeat(Err(refusal)) => format!("beat {:?}", refusal.error),
             GroupResponse::Leave(r) => {
                 let members: Vec<String> = r
                     .members
@@ -427,7 +448,7 @@ fn pairs(text: &str) -> impl Iterator<Item = (&str, &str)> {
 fn protocols(text: &str) -> Vec<Protocol> {
     let protocol = |(name, topics): (&str, &str)| {
         let topics: Vec<&str> = topics.split('+').filter(|topic| !topic.is_empty()).collect();
-        let mut metadata = vec![0, 1];
+        let mut metadata = vec![0, 0];
         metadata.extend_from_slice(&(topics.len() as i32).to_be_bytes());
         for topic in topics {
             metadata.extend_from_slice(&(topic.len() as i16).to_be_bytes());
@@ -456,7 +477,7 @@ fn describe(record: &JournalRecord) -> String {
                 let members: Vec<String> = value
                     .members
                     .iter()
-                    .map(|m| format!("{}={:?}", m.member_id, String::from_utf8_lossy(&m.assignment)))
+                    .map(|m| format!("{}={:?}", m.member_id, show_assignment(&m.assignment)))
                     .collect();
                 let (protocol, leader) =
                     (value.protocol.as_deref().unwrap_or("-"), value.leader.as_deref().unwrap_or("-"));

@@ -11,8 +11,8 @@ use crate::records::{RecordError, offset_key};
 #[test]
 fn records_of_unknown_types_are_ignored() {
     let mut coordinator = GroupCoordinator::new(GroupSettings::default());
-    // A key of type 3 (a consumer group's epoch, KIP-848) and one of an unassigned type.
-    for key in [&[0, 3, 0, 1, b'g'][..], &[0x12, 0x34, 9]] {
+    // A key of type 4 (the topics of a consumer group before Kafka 4.1) and one of an unassigned type.
+    for key in [&[0, 4, 0, 1, b'g'][..], &[0x12, 0x34, 9]] {
         coordinator.replay(None, key, Some(b"value")).expect("ignored");
         coordinator.replay(None, key, None).expect("ignored");
     }

@@ -19,7 +19,7 @@ use odradek_wire::private::{
 use odradek_wire::{ErrorCode, Message, frame};
 
 use super::super::Dispatcher;
-use super::super::forwarding::requires_controller;
+use super::super::api_table::{AnsweredBy, Api};
 use super::{PrivateRequest, reply};
 use crate::authorization::Access;
 use crate::broker::Broker;
@@ -113,7 +113,7 @@ fn envelope(
     }
     let inbound = match dispatcher.parse(request.request.unwrap_or_default(), &client) {
         // A request that any broker can answer is never forwarded, so no broker forwards an envelope again.
-        Ok(inbound) if requires_controller(inbound.header.key) => inbound,
+        Ok(inbound) if Api::of(inbound.header.key).answered_by == AnsweredBy::Controller => inbound,
         _ => return Err(CloseReason::Malformed),
     };
     let dispatcher = dispatcher.clone();

@@ -176,7 +176,11 @@ fn run(inbox: &ControllerInbox, image: &Mutex<Image>, broker: &Weak<Broker>) {
 
 fn decide_and_publish(image: &Mutex<Image>, broker: &Broker, command: &ControllerCommand) -> ControllerReply {
     let mut image = image.lock().unwrap();
-    let Decision { records, reply } = decide(&image, &ControllerSettings::default(), command, 0);
+    let settings = ControllerSettings {
+        configured: Arc::new(broker.settings.configured.clone()),
+        ..ControllerSettings::default()
+    };
+    let Decision { records, reply } = decide(&image, &settings, command, 0);
     for record in &records {
         image.apply_mut(EPOCH, record).unwrap();
     }

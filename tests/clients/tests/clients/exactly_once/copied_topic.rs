@@ -18,7 +18,7 @@ pub(crate) struct CopiedTopic {
 }
 
 /// The values of each partition.
-fn read(topic: &Topic, isolation: Isolation) -> Result<Vec<Vec<String>>> {
+pub(crate) fn read(topic: &Topic, isolation: Isolation) -> Result<Vec<Vec<String>>> {
     let mut values = vec![Vec::new(); topic.partitions as usize];
     topic.read(isolation, TIMEOUT, |message| {
         let value = std::str::from_utf8(message.payload().context("no value")?)?;
@@ -28,7 +28,7 @@ fn read(topic: &Topic, isolation: Isolation) -> Result<Vec<Vec<String>>> {
     Ok(values)
 }
 
-fn count(partitions: &[Vec<String>]) -> usize {
+pub(crate) fn count(partitions: &[Vec<String>]) -> usize {
     partitions.iter().map(Vec::len).sum()
 }
 

@@ -3,4 +3,4 @@
 
 mod connect;
 mod flink;
-mod spring;
+pub(crate) mod spring;

@@ -6,7 +6,7 @@ use crate::exactly_once::ledger::Ledger;
 use crate::exactly_once::topic::{Isolation, Topic};
 use anyhow::{Context, Result, anyhow, ensure};
 use odradek_client_tests::{kills, native};
-use odradek_harness::{Broker, Flavor, Process, Random, StartOptions, checkout};
+use odradek_harness::{Broker, Flavor, Process, Random, StartOptions};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -233,10 +233,5 @@ fn transfers_with_librdkafka_are_whole_while_brokers_are_killed() -> Result<()> 
 #[ignore = "takes minutes, needs Go: make check-exactly-once"]
 fn transfers_with_franz_go_are_whole_while_brokers_are_killed() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let program = folder.path().join("transfers");
-    let sources = checkout().join("tests/clients/go");
-    let status =
-        Command::new("go").args(["build", "-o"]).arg(&program).arg("./transfers").current_dir(sources).status();
-    ensure!(status.context("running go")?.success(), "go build failed");
-    check_while_brokers_are_killed(&program)
+    check_while_brokers_are_killed(&crate::franz_go::build("./transfers", folder.path())?)
 }

@@ -10,29 +10,49 @@ use std::time::{Duration, Instant};
 const TOPIC: &str = "events";
 const TRANSACTIONAL: &str = "payments";
 const PARTITIONS: i32 = 6;
-const FEATURES: &str = "org.apache.kafka.tools.FeatureCommand";
+pub(crate) const FEATURES: &str = "org.apache.kafka.tools.FeatureCommand";
 /// Timeout of Java's clients: that of the upgrade, and some time to read everything.
 const CLIENTS_TIMEOUT: Duration = Duration::from_mins(5);
 const IN_SYNC_TIMEOUT: Duration = Duration::from_mins(1);
 
+pub(crate) fn start_earlier_version() -> Result<BrokerProcesses> {
+    let earlier = std::env::var_os("ODRADEK_EARLIER_BROKER_BIN").context("ODRADEK_EARLIER_BROKER_BIN is not set")?;
+    ensure!(Path::new(&earlier).is_file(), "ODRADEK_EARLIER_BROKER_BIN is not a file");
+    // Runs the earlier program instead of the one in the first argument.
+    let script = r#"shift; exec "$0" "$@""#;
+    let launcher = vec!["sh".into(), "-c".into(), script.into(), earlier];
+    let options = ClusterOptions { launcher, ..ClusterOptions::default() };
+    BrokerProcesses::start_local(Flavor::Odradek, options)
+}
+
 /// Replaces one broker after another by the present version.
+pub(crate) fn upgrade(brokers: &mut BrokerProcesses) -> Result<()> {
+    for id in brokers.ids() {
+        brokers.host_mut(id)?.launcher.clear();
+    }
+    restart_in_turn(brokers)
+}
+
 #[expect(clippy::print_stdout, reason = "the schedule of a run helps to diagnose its failure")]
-fn upgrade(brokers: &mut BrokerProcesses) -> Result<()> {
+pub(crate) fn restart_in_turn(brokers: &mut BrokerProcesses) -> Result<()> {
     for id in brokers.ids() {
         let begun = Instant::now();
         brokers.terminate(id)?;
-        brokers.host_mut(id)?.launcher.clear();
         brokers.start(id)?;
         brokers.wait_until_ready()?;
         brokers.wait_until_in_sync(IN_SYNC_TIMEOUT)?;
-        println!("broker {id} has the present version, all in sync after {:.1} s", begun.elapsed().as_secs_f64());
+        println!("broker {id} has restarted, all in sync after {:.1} s", begun.elapsed().as_secs_f64());
     }
     Ok(())
 }
 
 fn has_transactions(tools: &mut JavaTools, bootstrap: &str) -> Result<bool> {
+    has_feature(tools, bootstrap, "transaction.version", 2)
+}
+
+pub(crate) fn has_feature(tools: &mut JavaTools, bootstrap: &str, name: &str, level: i16) -> Result<bool> {
     let described = tools.expect_success(FEATURES, &["--bootstrap-server", bootstrap, "describe"], "")?.stdout;
-    Ok(described.lines().any(|line| line.contains("transaction.version") && line.contains("FinalizedVersionLevel: 2")))
+    Ok(described.lines().any(|line| line.contains(name) && line.contains(&format!("FinalizedVersionLevel: {level}"))))
 }
 
 /// Transactions of running producers, from the first feature level that has them.
@@ -52,13 +72,7 @@ fn check_features(tools: &mut JavaTools, bootstrap: &str, had_transactions: bool
 #[ignore = "needs an earlier version: make check-upgrade"]
 #[expect(clippy::print_stdout, reason = "what the clients have done")]
 fn a_cluster_has_its_records_and_transactions_after_an_upgrade_under_load() -> Result<()> {
-    let earlier = std::env::var_os("ODRADEK_EARLIER_BROKER_BIN").context("ODRADEK_EARLIER_BROKER_BIN is not set")?;
-    ensure!(Path::new(&earlier).is_file(), "ODRADEK_EARLIER_BROKER_BIN is not a file");
-    // Runs the earlier program instead of the one in the first argument.
-    let script = r#"shift; exec "$0" "$@""#;
-    let launcher = vec!["sh".into(), "-c".into(), script.into(), earlier];
-    let options = ClusterOptions { launcher, ..ClusterOptions::default() };
-    let mut brokers = BrokerProcesses::start_local(Flavor::Odradek, options)?;
+    let mut brokers = start_earlier_version()?;
     let bootstrap = brokers.bootstrap();
     for topic in [TOPIC, TRANSACTIONAL] {
         native::create_replicated_topic(&bootstrap, topic, PARTITIONS, 3, &[("min.insync.replicas", "2")])?;

@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_coordinator_runtime::{
-    AppendError as JournalError, AppendToken, Coordinator, CoordinatorMachine, LoadError, Output, append_outcome,
-    journal_partition, load,
+    AppendError as JournalError, AppendToken, Coordinator, CoordinatorMachine, Effect, LoadError, Output,
+    append_outcome, journal_partition, load,
 };
+use odradek_coordinators::MetadataChange;
 use odradek_groups::GroupCoordinator;
 use odradek_metadata::Image;
-use odradek_model::{LeaderEpoch, TopicIdPartition};
+use odradek_model::{CoordinatorKind, LeaderEpoch, TopicIdPartition};
 use odradek_partition::{Acks, AppendError, LeadershipError, ProduceOutcome, ProduceWait};
 use odradek_records::ValidatedBatch;
 use odradek_transactions::{Part, TransactionCoordinator};
@@ -22,6 +23,18 @@ use super::serving::DelayedOperation;
 use crate::cluster::message::CallId;
 use crate::cluster::profile::Planted;
 use crate::network::Endpoint;
+
+/// Calls a generic method of the process for each kind of coordinator.
+macro_rules! for_each_kind {
+    ($process:ident.$method:ident($($argument:expr),*)) => {
+        for kind in CoordinatorKind::ALL {
+            match kind {
+                CoordinatorKind::Group => $process.$method::<GroupCoordinator>($($argument),*),
+                CoordinatorKind::Transaction => $process.$method::<TransactionCoordinator>($($argument),*),
+            }
+        }
+    };
+}
 
 /// What waits for a response of a coordinator.
 #[derive(Debug)]
@@ -77,7 +90,7 @@ pub(super) enum JournalWait {
 }
 
 impl<M: CoordinatorMachine> Coordinators<M> {
-    pub(super) fn wake_at(&self) -> Option<u64> {
+    fn wake_at(&self) -> Option<u64> {
         let deadlines = self.by_journal.values().filter_map(|running| running.coordinator.next_deadline());
         deadlines.min().map(|deadline| deadline.0 as u64)
     }
@@ -103,10 +116,36 @@ pub(super) fn journal_of<M: CoordinatorMachine>(image: &Image, id: &str) -> Opti
 }
 
 impl Process {
+    pub(super) fn coordinators_wake_at(&self) -> Option<u64> {
+        let wake_at = |kind| match kind {
+            CoordinatorKind::Group => self.groups.wake_at(),
+            CoordinatorKind::Transaction => self.transactions.wake_at(),
+        };
+        CoordinatorKind::ALL.into_iter().filter_map(wake_at).min()
+    }
+
+    /// Passes an image that is not published yet to the coordinators, and keeps it for those that load later.
+    pub(super) fn set_coordinator_metadata(&mut self, image: &Arc<Image>) {
+        if let Some(MetadataChange { metadata, topics }) = MetadataChange::between(&self.applied, image) {
+            self.coordinator_metadata = Some(Arc::clone(&metadata));
+            for_each_kind!(self.change_all(|machine| machine.set_metadata(Arc::clone(&metadata), Some(&topics))));
+        }
+    }
+
+    /// Changes each coordinator of one kind.
+    pub(super) fn change_all<M: Hosted>(&mut self, change: impl Fn(&mut M) -> Vec<Effect<M::Response, M::Action>>) {
+        let (now, wall_ms) = (self.monotonic(), self.wall_ms());
+        for key in M::coordinators(self).by_journal.keys().copied().collect::<Vec<_>>() {
+            if let Some(coordinator) = M::coordinators(self).get_mut(key) {
+                coordinator.change(now, wall_ms, &change);
+                self.run_coordinator::<M>(key);
+            }
+        }
+    }
+
     /// Starts coordinators for the journals that this broker leads now, and ends the others.
     pub(super) fn update_coordinators(&mut self) {
-        self.update_kind::<GroupCoordinator>();
-        self.update_kind::<TransactionCoordinator>();
+        for_each_kind!(self.update_kind());
     }
 
     fn update_kind<M: Hosted>(&mut self) {
@@ -140,8 +179,7 @@ impl Process {
 
     /// Runs the expired timers of the coordinators.
     pub(super) fn tick_coordinators(&mut self) {
-        self.tick_kind::<GroupCoordinator>();
-        self.tick_kind::<TransactionCoordinator>();
+        for_each_kind!(self.tick_kind());
     }
 
     fn tick_kind<M: Hosted>(&mut self) {
@@ -206,8 +244,7 @@ impl Process {
             Err(error) => Err(error.into()),
         };
         // Only one kind has this coordinator.
-        self.complete_wait::<GroupCoordinator>(key, coordinator, wait, outcome);
-        self.complete_wait::<TransactionCoordinator>(key, coordinator, wait, outcome);
+        for_each_kind!(self.complete_wait(key, coordinator, wait, outcome));
     }
 
     fn complete_wait<M: Hosted>(
@@ -239,8 +276,10 @@ impl Process {
                 if let Some(planted) = self.planted {
                     loaded.plant(planted);
                 }
+                let metadata = self.coordinator_metadata.clone().expect("the creation of the journal was a change");
                 if let Some(coordinator) = M::coordinators(self).get_mut(key) {
                     coordinator.start(loaded, now, wall_ms);
+                    coordinator.change(now, wall_ms, |machine| machine.set_metadata(metadata, None));
                 }
                 self.run_coordinator::<M>(key);
             }

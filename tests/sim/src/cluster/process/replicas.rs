@@ -123,6 +123,7 @@ impl MetadataApplier for Applier<'_> {
     }
 
     fn update_coordinators(&mut self) {
+        self.process.set_coordinator_metadata(self.image);
         self.process.update_coordinators();
     }
 
@@ -172,6 +173,7 @@ impl Process {
         let before = Arc::clone(&self.applied);
         let delta = MetadataDelta::new(self.id, &before, image, &topic_defaults());
         delta.apply(&mut Applier { process: self, image, is_new });
+        self.delete_offsets_of(&delta.deleted_topics);
     }
 
     /// Opens a replica. Returns whether the checkpoints on the disk are wrong about it. A failure ends the process.

@@ -13,8 +13,8 @@ use super::membership::Membership;
 use super::{ClientMetadata, ClientOutput, Observation};
 use crate::cluster::message::{CallId, Request, Response};
 
-/// The topic of the offsets. It need not exist.
-const TOPIC: &str = "read";
+/// The topic of the offsets. It exists in every run: a coordinator deletes the offsets of other topics.
+const TOPIC: &str = "topic-0";
 /// `retry.backoff.ms`.
 const RETRY_MS: u64 = 60;
 /// Chance per mille that a member restarts before a request, without leaving its group.
@@ -120,7 +120,7 @@ impl Committer {
         } else {
             let topic = TopicFetch { topic: TOPIC.into(), topic_id: TopicId::ZERO, partitions: vec![0] };
             let require_stable = self.metadata.random.per_mille(500);
-            let fetch = OffsetFetch { group_id, topics: Some(vec![topic]), require_stable };
+            let fetch = OffsetFetch { group_id, member: None, topics: Some(vec![topic]), require_stable };
             (Pending::Fetch, GroupRequest::Fetch(fetch))
         };
         let call = self.metadata.call(coordinator, Request::Group(self.group.clone(), request), outputs);

@@ -9,8 +9,8 @@ use odradek_model::{OFFSETS_TOPIC, TopicId, TopicIdPartition};
 use super::{ClientMetadata, ClientOutput, Observation};
 use crate::cluster::message::{CallId, Request, Response};
 
-/// The topic of the offsets. It need not exist.
-pub(super) const OFFSET_TOPIC: &str = "processed";
+/// The topic of the offsets. It exists in every run: a coordinator deletes the offsets of other topics.
+pub(super) const OFFSET_TOPIC: &str = "topic-0";
 
 /// The group whose offsets a transactional id commits.
 pub(super) fn group_of(transactional_id: &str) -> Arc<str> {
@@ -61,7 +61,7 @@ impl OffsetReader {
                     let topic = TopicFetch { topic: OFFSET_TOPIC.into(), topic_id: TopicId::ZERO, partitions: vec![0] };
                     let require_stable = !self.is_active || self.metadata.random.per_mille(500);
                     let group_id = Arc::clone(&self.group);
-                    let fetch = OffsetFetch { group_id, topics: Some(vec![topic]), require_stable };
+                    let fetch = OffsetFetch { group_id, member: None, topics: Some(vec![topic]), require_stable };
                     let group = Arc::clone(&self.group);
                     outputs.push(ClientOutput::Observed(Observation::ProcessedOffsetFetchSent {
                         group,

@@ -87,10 +87,16 @@ impl World {
             }
             self.sim.tally.note(Happening::LeaderRecovered);
             let may_lose_records = self.may_lose_records.contains(&key) && !topic.always_flushed;
+            let has_timed_out = since.is_some_and(|since| self.sim.now - since >= RECOVERY_TIMEOUT_MS);
             if !may_lose_records && !self.may_stay_leaderless.contains(&key) {
+                // The last leader returns while its successor, which has never led, stays unreachable. No record is given
+                // up, so `check_eligible` demands all committed ones from it.
+                let last_leader = earlier.last_known_isr.iter().rfind(|replica| replica.was_leader);
+                if has_timed_out && last_leader.is_some_and(|replica| replica.broker == leader) {
+                    continue;
+                }
                 self.sim.violate(format!("{key:?} had a complete replica, and elected another: {earlier:?}"));
             }
-            let has_timed_out = since.is_some_and(|since| self.sim.now - since >= RECOVERY_TIMEOUT_MS);
             let last_known = earlier.last_known_isr.iter().map(|replica| replica.broker);
             let candidates = last_known.chain(earlier.elr.iter().copied());
             let candidates = candidates.filter(|broker| !has_timed_out && image.broker(*broker).is_some());

@@ -1,0 +1,21 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What coordinators read from the cluster's metadata.
+
+use std::fmt::Debug;
+
+use odradek_model::TopicId;
+
+/// One version of the metadata. It never changes, so jobs can read it on other threads.
+pub trait ClusterMetadata: Debug + Send + Sync {
+    /// The id of the topic and its number of partitions.
+    fn topic(&self, name: &str) -> Option<(TopicId, i32)>;
+
+    /// `None` if the topic was deleted.
+    fn topic_name(&self, id: TopicId) -> Option<&str>;
+
+    /// The names above `after` in ascending order, those of internal topics included.
+    fn topic_names<'a>(&'a self, after: &'a str) -> Box<dyn Iterator<Item = &'a str> + 'a>;
+
+    /// A config that is set for this group, such as `consumer.session.timeout.ms`.
+    fn group_config(&self, group: &str, name: &str) -> Option<&str>;
+}

@@ -1,0 +1,67 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Which members of a consumer group may commit and fetch offsets (`ConsumerGroup.validateOffsetCommit`).
+
+use odradek_model::TopicIdPartition;
+
+use super::snapshot::Snapshot;
+use crate::GroupError;
+use crate::messages::{OffsetCommit, TopicCommit, TxnOffsetCommit};
+use crate::planted::{Planted, PlantedBug};
+
+impl Snapshot {
+    pub(crate) fn check_commit(&self, request: &OffsetCommit, planted: Planted) -> Result<(), GroupError> {
+        if request.generation_id < 0 && self.size() == 0 {
+            return Ok(());
+        }
+        let has_member_epoch = request.knows_group_id_not_found;
+        if !has_member_epoch && self.member(&request.member_id).is_some_and(|member| member.classic.is_none()) {
+            return Err(GroupError::UnsupportedVersion);
+        }
+        self.check_owner(&request.member_id, request.generation_id, &request.topics, planted)
+    }
+
+    /// Old producers send no member (KAFKA-18060).
+    pub(crate) fn check_transactional_commit(
+        &self,
+        request: &TxnOffsetCommit,
+        planted: Planted,
+    ) -> Result<(), GroupError> {
+        let names_member = !request.member_id.is_empty() || request.group_instance_id.is_some();
+        if request.generation_id < 0 && (self.size() == 0 || !names_member) {
+            return Ok(());
+        }
+        match self.check_owner(&request.member_id, request.generation_id, &request.topics, planted) {
+            Err(GroupError::StaleMemberEpoch) if !request.knows_group_id_not_found => {
+                Err(GroupError::IllegalGeneration)
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// An earlier epoch is valid for partitions that the member has owned since then (KIP-1251).
+    fn check_owner(&self, id: &str, epoch: i32, topics: &[TopicCommit], planted: Planted) -> Result<(), GroupError> {
+        let current = self.current(id);
+        let is_owned = |topic: &TopicCommit| {
+            let partition = |index| TopicIdPartition { topic: topic.topic_id, partition: index };
+            let mut epochs = topic.partitions.iter().map(|one| current.assignment_epoch(partition(one.partition)));
+            epochs.all(|since| since.is_some_and(|since| since <= epoch))
+                || planted.has(PlantedBug::RevokedPartitionCommitted)
+        };
+        let is_still_owner = epoch < current.epoch && topics.iter().all(is_owned);
+        self.check_member_epoch(id, if is_still_owner { current.epoch } else { epoch })
+    }
+
+    pub(crate) fn check_member_epoch(&self, id: &str, epoch: i32) -> Result<(), GroupError> {
+        match self.member(id) {
+            None => Err(GroupError::UnknownMemberId),
+            Some(_) if self.current(id).epoch == epoch => Ok(()),
+            Some(member) if member.classic.is_some() => Err(GroupError::IllegalGeneration),
+            Some(_) => Err(GroupError::StaleMemberEpoch),
+        }
+    }
+
+    /// Whether the offsets of the topic must be kept. A regex may match any topic until it is resolved.
+    pub(crate) fn may_be_subscribed(&self, topic: &str) -> bool {
+        self.has_unresolved_regex() || self.is_subscribed(topic)
+    }
+}

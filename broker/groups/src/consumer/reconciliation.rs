@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Moves a member towards its target, so that no partition has two owners (`CurrentAssignmentBuilder`).
+
+use std::sync::Arc;
+
+use odradek_model::{TopicId, TopicIdPartition};
+
+use super::draft::Draft;
+use crate::partitions::Partitions;
+use crate::planted::PlantedBug;
+use crate::records::{AssignedPartitions, ConsumerRecord, CurrentAssignment, MemberState};
+
+impl Draft<'_, '_> {
+    /// Takes the next step for a member that reports to own `owned`. Returns whether its assignment has changed.
+    pub(super) fn reconcile(&mut self, id: &Arc<str>, owned: Option<&Partitions>, has_new_subscription: bool) -> bool {
+        let current = self.group.current(id);
+        let must_stay = match current.state {
+            MemberState::Stable => current.epoch == self.group.target_epoch().epoch,
+            MemberState::Unrevoked => may_own_any(owned, &current.revoking),
+            MemberState::Unreleased | MemberState::Unknown => false,
+        };
+        if must_stay && !has_new_subscription {
+            return false;
+        }
+        let next = if must_stay { self.without_unsubscribed(id, owned) } else { self.next_assignment(id, owned) };
+        if next == *current {
+            return false;
+        }
+        let has_changed = next.assigned != current.assigned;
+        let next = CurrentAssignment { previous_epoch: current.epoch, ..next };
+        self.write(ConsumerRecord::Current(Arc::clone(id), Some(Arc::new(next))));
+        has_changed
+    }
+
+    fn without_unsubscribed(&self, id: &str, owned: Option<&Partitions>) -> CurrentAssignment {
+        let (mut next, mut is_subscribed) = (self.group.current(id).clone(), self.subscription_filter(id));
+        next.revoking.extend(next.assigned.extract_if(.., |(partition, _)| !is_subscribed(partition.topic)));
+        next.revoking.sort_unstable();
+        if may_own_any(owned, &next.revoking) {
+            next.state = MemberState::Unrevoked;
+        } else {
+            next.revoking.clear();
+        }
+        next
+    }
+
+    fn next_assignment(&self, id: &str, owned: Option<&Partitions>) -> CurrentAssignment {
+        let (current, target, epoch) =
+            (self.group.current(id), self.subscribed_target(id), self.group.target_epoch().epoch);
+        let (mut assigned, revoking): (Vec<_>, Vec<_>) =
+            current.assigned.iter().copied().partition(|(partition, _)| target.contains(*partition));
+        if may_own_any(owned, &revoking) {
+            let epoch =
+                if self.context.planted.has(PlantedBug::EpochRaisedBeforeRevocation) { epoch } else { current.epoch };
+            return CurrentAssignment { epoch, state: MemberState::Unrevoked, assigned, revoking, ..*current };
+        }
+        let (kept, mut state) = (current.assignment(), MemberState::Stable);
+        for partition in target.iter().filter(|partition| !kept.contains(*partition)) {
+            if self.is_owned_by_other(current, partition) {
+                state = MemberState::Unreleased;
+            } else {
+                assigned.push((partition, epoch));
+            }
+        }
+        assigned.sort_unstable();
+        CurrentAssignment { epoch, state, assigned, revoking: Vec::new(), ..*current }
+    }
+
+    /// Whether another member still owns a partition of this member's target.
+    pub(super) fn awaits_release(&self, id: &str) -> bool {
+        self.subscribed_target(id).iter().any(|partition| self.is_owned_by_other(self.group.current(id), partition))
+    }
+
+    /// A member does not wait for a partition that it has just revoked itself (KAFKA-19449).
+    fn is_owned_by_other(&self, member: &CurrentAssignment, partition: TopicIdPartition) -> bool {
+        if self.context.planted.has(PlantedBug::RevokingNotOwned) {
+            return self.group.members().any(|(id, _)| self.group.current(id).assignment().contains(partition))
+                && member.assignment_epoch(partition).is_none();
+        }
+        member.assignment_epoch(partition).is_none() && self.group.is_owned(partition)
+    }
+
+    /// The target can be older than the subscription.
+    fn subscribed_target(&self, id: &str) -> Partitions {
+        let mut is_subscribed = self.subscription_filter(id);
+        self.group.target(id).iter().filter(|partition| is_subscribed(partition.topic)).collect()
+    }
+
+    /// Tells whether the member is subscribed to a topic. Successive calls for one topic share a lookup.
+    fn subscription_filter(&self, id: &str) -> impl FnMut(TopicId) -> bool {
+        let (group, metadata, member) = (&self.group, self.context.metadata, self.group.member(id));
+        let mut last = (TopicId::ZERO, false);
+        move |topic| {
+            if last.0 != topic {
+                let found = member.zip(metadata.topic_name(topic));
+                last = (
+                    topic,
+                    found.is_some_and(|(member, name)| {
+                        group.subscriptions_of(member).any(|topics| topics.contains(name))
+                    }),
+                );
+            }
+            last.1
+        }
+    }
+}
+
+/// A member that does not report its partitions may own all of them.
+fn may_own_any(owned: Option<&Partitions>, partitions: &AssignedPartitions) -> bool {
+    partitions.iter().any(|(partition, _)| owned.is_none_or(|owned| owned.contains(*partition)))
+}

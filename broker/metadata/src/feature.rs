@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What each feature level adds. At level 1 a cluster has one broker, which registers unfenced and has no session.
+
+/// The highest feature level that this version supports.
+pub const SUPPORTED_FEATURE_LEVEL: u32 = Feature::ConsumerGroups.level();
+
+/// A capability that a cluster uses only once all its brokers have it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Feature {
+    /// Several brokers, which register fenced and have sessions. Partitions have an ELR.
+    Replication = 2,
+    /// Compacted logs, all settings of topics, and dynamic defaults of these. An older broker would not complete an
+    /// interrupted replacement of segments, and truncate the log; and it would apply defaults to a topic with an unknown
+    /// setting, and delete its records after a week.
+    Compaction = 3,
+    /// ACLs, SCRAM credentials and client quotas. An older broker would accept all requests.
+    Security = 4,
+    /// An older broker would take records of open transactions, also offsets of groups, for committed.
+    Transactions = 5,
+    /// The groups of KIP-848, and settings of groups. An older coordinator would skip their records and lose the members.
+    ConsumerGroups = 6,
+}
+
+impl Feature {
+    /// The lowest feature level that has it.
+    pub const fn level(self) -> u32 {
+        self as u32
+    }
+}

@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: Apache-2.0
+//! One setting of a group.
+
+/// Kind 23. Level 6.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct GroupSettingRecord {
+    /// The group need not exist.
+    #[prost(string, tag = "1")]
+    pub group_id: String,
+    /// The name, as in Kafka.
+    #[prost(string, tag = "2")]
+    pub name: String,
+    /// The value; `None` deletes the setting.
+    #[prost(string, optional, tag = "3")]
+    pub value: Option<String>,
+}

@@ -1,0 +1,126 @@
+// SPDX-License-Identifier: Apache-2.0
+//! ConsumerGroupDescribe (69): the epochs, members and assignments of consumer groups that this broker coordinates.
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use odradek_groups::{ConsumerGroupDescription, ConsumerMemberDescription, Partitions, Refusal};
+use odradek_metadata::Image;
+use odradek_security::acl::{Operation, ResourceType};
+use odradek_wire::messages::{
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedAssignment, DescribedConsumerGroup,
+    DescribedConsumerMember, DescribedPartitions, MemberType,
+};
+use odradek_wire::{ErrorCode, Text};
+
+use super::consumer_protocol_refusal;
+use crate::authorization::{Access, Authorization, Authorize, refuse};
+use crate::broker::Broker;
+use crate::error_table::group_code;
+use crate::request::{HandlerOutcome, RequestContext};
+use crate::request_memory::ASK_FOR_FEWER;
+
+impl Authorize for ConsumerGroupDescribeRequest {
+    /// The handler checks the topics.
+    fn authorize(&mut self, access: &Access, _version: i16) -> Authorization<ConsumerGroupDescribeResponse> {
+        let refused = refuse(
+            &mut self.group_ids,
+            |id| access.group(Operation::Describe, id),
+            |id| failed(&id.detached(), ErrorCode::GroupAuthorizationFailed.code(), None),
+        );
+        Authorization::without(refused, |response| &mut response.groups)
+    }
+}
+
+pub(crate) fn handle(
+    broker: &Arc<Broker>,
+    context: &RequestContext<'_>,
+    request: ConsumerGroupDescribeRequest,
+) -> HandlerOutcome<ConsumerGroupDescribeResponse> {
+    let (image, refusal) = (broker.image(), consumer_protocol_refusal(broker).map(Text::from));
+    let mut space = broker.request_memory.response();
+    let mut distinct = HashSet::new();
+    let groups = request.group_ids.iter().filter(|id| distinct.insert(&***id)).map(|id| {
+        if space.is_full() {
+            // The Java client requests the group again, without those that were answered.
+            return failed(id, ErrorCode::CoordinatorLoadInProgress.code(), Some(Text::from_static(ASK_FOR_FEWER)));
+        }
+        let mut described = match broker.coordinators.describe_consumer_group(id) {
+            _ if refusal.is_some() => failed(id, ErrorCode::UnsupportedVersion.code(), refusal.clone()),
+            Ok(group) => describe(id, &group, &image, &context.access),
+            Err(Refusal { error, message }) => failed(id, group_code(Some(error)), message.map(Into::into)),
+        };
+        if request.include_authorized_operations && described.error_code == 0 {
+            described.authorized_operations = context.access.operations(ResourceType::Group, id);
+        }
+        space.take(&described);
+        described
+    });
+    HandlerOutcome::ready(ConsumerGroupDescribeResponse { groups: groups.collect(), throttle_time_ms: 0 })
+}
+
+fn describe(id: &Text, group: &ConsumerGroupDescription, image: &Image, access: &Access) -> DescribedConsumerGroup {
+    let mut topics = Topics { image, access, names: HashMap::new() };
+    let Some(members) = group.members().map(|member| describe_member(&member, &mut topics)).collect() else {
+        let message = Text::from_static("the group has partitions of a topic that the client may not describe");
+        return failed(id, ErrorCode::TopicAuthorizationFailed.code(), Some(message));
+    };
+    DescribedConsumerGroup {
+        error_message: group.blocked_by.as_deref().map(Into::into),
+        group_id: id.clone(),
+        group_state: group.state.name().into(),
+        group_epoch: group.group_epoch,
+        assignment_epoch: group.assignment_epoch,
+        assignor_name: group.assignor.name().into(),
+        members,
+        ..DescribedConsumerGroup::default()
+    }
+}
+
+/// `None` if the client may not describe a topic of the assignments. Other such topics are left out of the subscription.
+fn describe_member<'a>(
+    member: &ConsumerMemberDescription<'a>,
+    topics: &mut Topics<'a>,
+) -> Option<DescribedConsumerMember> {
+    Some(DescribedConsumerMember {
+        member_id: member.member_id.into(),
+        instance_id: member.instance_id.map(Into::into),
+        rack_id: member.rack_id.map(Into::into),
+        member_epoch: member.member_epoch,
+        client_id: member.client_id.into(),
+        client_host: member.client_host.into(),
+        subscribed_topic_names: member.topic_names.iter().filter_map(|name| topics.allowed_name(name)).collect(),
+        subscribed_topic_regex: member.topic_regex.map(Into::into),
+        assignment: topics.assignment(&member.assignment)?,
+        target_assignment: topics.assignment(&member.target)?,
+        member_type: if member.is_classic { MemberType::Classic } else { MemberType::Consumer }.into(),
+    })
+}
+
+/// The topics of one group. Most members have the same ones, so each name is authorized and copied once.
+struct Topics<'a> {
+    image: &'a Image,
+    access: &'a Access,
+    names: HashMap<&'a str, Option<Text>>,
+}
+
+impl<'a> Topics<'a> {
+    fn allowed_name(&mut self, name: &'a str) -> Option<Text> {
+        let authorize = || self.access.topic(Operation::Describe, name).then(|| name.into());
+        self.names.entry(name).or_insert_with(authorize).clone()
+    }
+
+    /// Leaves out deleted topics.
+    fn assignment(&mut self, assigned: &Partitions) -> Option<DescribedAssignment> {
+        let mut topic_partitions = Vec::new();
+        for (id, partitions) in assigned.by_topic() {
+            let Some(topic) = self.image.topic_by_id(id) else { continue };
+            let topic_name = self.allowed_name(&topic.name)?;
+            topic_partitions.push(DescribedPartitions { topic_id: id.0, topic_name, partitions });
+        }
+        Some(DescribedAssignment { topic_partitions })
+    }
+}
+
+fn failed(id: &Text, error_code: i16, error_message: Option<Text>) -> DescribedConsumerGroup {
+    DescribedConsumerGroup { group_id: id.clone(), error_code, error_message, ..DescribedConsumerGroup::default() }
+}

@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: Apache-2.0
+//! One description for each kind of coordinator. All else that kinds have in common is a loop over them.
+use odradek_coordinators::AnyCoordinators;
+use odradek_metadata::Feature;
+use odradek_model::CoordinatorKind;
+use odradek_security::acl::ResourceType;
+use odradek_wire::ErrorCode;
+
+use super::Broker;
+
+pub(crate) struct CoordinatorDescription {
+    /// What it coordinates, for error messages.
+    pub(crate) subject: &'static str,
+    /// `FindCoordinatorRequest.CoordinatorType`.
+    pub(crate) key_type: i8,
+    /// Without it, clients find no coordinator.
+    pub(crate) feature: Option<Feature>,
+    /// What a key is in ACLs.
+    pub(crate) resource: ResourceType,
+    /// The error for a key that the client may not describe.
+    pub(crate) denial: (ErrorCode, &'static str),
+    /// The names of the broker settings with which its topic is created.
+    pub(crate) partitions_setting: &'static str,
+    pub(crate) segment_bytes_setting: &'static str,
+    /// With it, the topic also forbids unclean elections.
+    pub(crate) min_isr_setting: Option<&'static str>,
+    coordinators: fn(&Broker) -> &dyn AnyCoordinators,
+}
+
+impl CoordinatorDescription {
+    pub(crate) fn of(kind: CoordinatorKind) -> Self {
+        match kind {
+            CoordinatorKind::Group => Self {
+                subject: "groups",
+                key_type: 0,
+                feature: None,
+                resource: ResourceType::Group,
+                denial: (ErrorCode::GroupAuthorizationFailed, "Group authorization failed."),
+                partitions_setting: "offsets.topic.num.partitions",
+                segment_bytes_setting: "offsets.topic.segment.bytes",
+                min_isr_setting: None,
+                coordinators: |broker| &broker.coordinators,
+            },
+            CoordinatorKind::Transaction => Self {
+                subject: "transactions",
+                key_type: 1,
+                feature: Some(Feature::Transactions),
+                resource: ResourceType::TransactionalId,
+                denial: (ErrorCode::TransactionalIdAuthorizationFailed, "Transactional Id authorization failed."),
+                partitions_setting: "transaction.state.log.num.partitions",
+                segment_bytes_setting: "transaction.state.log.segment.bytes",
+                min_isr_setting: Some("transaction.state.log.min.isr"),
+                coordinators: |broker| &broker.transactions.coordinators,
+            },
+        }
+    }
+}
+
+impl Broker {
+    /// The coordinators of each kind.
+    pub fn all_coordinators(&self) -> impl Iterator<Item = (CoordinatorKind, &dyn AnyCoordinators)> {
+        CoordinatorKind::ALL.into_iter().map(|kind| (kind, (CoordinatorDescription::of(kind).coordinators)(self)))
+    }
+}

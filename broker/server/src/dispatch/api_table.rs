@@ -1,0 +1,116 @@
+// SPDX-License-Identifier: Apache-2.0
+//! One row for each API. A key without a row does not compile.
+use std::sync::Arc;
+
+use odradek_metadata::Feature::{self, ConsumerGroups, Transactions};
+use odradek_net::{ConnectionContext, StartedRequest};
+use odradek_wire::ApiKey;
+use odradek_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
+
+use super::{Dispatcher, ParsedRequest};
+use crate::api;
+use crate::broker::Broker;
+use crate::request::{HandlerOutcome, RequestContext};
+use crate::request_threads::Cost;
+
+pub(super) struct Api {
+    /// Decodes a request and calls its handler.
+    pub(super) run: fn(&Dispatcher, ParsedRequest, &ConnectionContext) -> StartedRequest,
+    pub(super) answered_by: AnsweredBy,
+    pub(super) cost: Cost,
+    /// ApiVersions lists the API only in clusters with this feature.
+    feature: Option<Feature>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum AnsweredBy {
+    /// The broker that has received the request.
+    Broker,
+    /// Other brokers forward the request.
+    Controller,
+}
+
+macro_rules! api_table {
+    ($($key:ident => $handler:path, $answered_by:ident, $cost:ident, $feature:expr;)*) => {
+        impl Api {
+            pub(super) fn of(key: ApiKey) -> Self {
+                match key {
+                    $(ApiKey::$key => Self {
+                        run: |dispatcher, request, connection| dispatcher.run($handler, request, connection),
+                        answered_by: AnsweredBy::$answered_by,
+                        cost: Cost::$cost,
+                        feature: $feature,
+                    },)*
+                }
+            }
+        }
+    };
+}
+
+// The heartbeats of all group protocols are always advertised (docs/protocol/client-contract.md, "API versions").
+api_table! {
+    Produce => api::produce::handle, Broker, ByHandler, None;
+    Fetch => api::fetch::handle, Broker, BySize, None;
+    ListOffsets => api::list_offsets::handle, Broker, BySize, None;
+    Metadata => api::metadata::handle, Broker, BySize, None;
+    OffsetCommit => api::offset_commit::handle, Broker, BySize, None;
+    OffsetFetch => api::offset_fetch::handle, Broker, BySize, None;
+    FindCoordinator => api::find_coordinator::handle, Broker, BySize, None;
+    JoinGroup => api::join_group::handle, Broker, BySize, None;
+    Heartbeat => api::heartbeat::handle, Broker, BySize, None;
+    LeaveGroup => api::leave_group::handle, Broker, BySize, None;
+    SyncGroup => api::sync_group::handle, Broker, BySize, None;
+    DescribeGroups => api::describe_groups::handle, Broker, High, None;
+    ListGroups => api::list_groups::handle, Broker, High, None;
+    SaslHandshake => api::sasl::handshake, Broker, BySize, None;
+    ApiVersions => api_versions, Broker, BySize, None;
+    CreateTopics => api::create_topics::handle, Controller, BySize, None;
+    DeleteTopics => api::delete_topics::handle, Controller, BySize, None;
+    DeleteRecords => api::delete_records::handle, Broker, BySize, None;
+    InitProducerId => api::init_producer_id::handle, Broker, BySize, None;
+    OffsetForLeaderEpoch => api::offset_for_leader_epoch::handle, Broker, BySize, None;
+    AddPartitionsToTxn => api::add_partitions_to_txn::handle, Broker, BySize, Some(Transactions);
+    AddOffsetsToTxn => api::add_offsets_to_txn::handle, Broker, BySize, Some(Transactions);
+    EndTxn => api::end_txn::handle, Broker, BySize, Some(Transactions);
+    WriteTxnMarkers => api::write_txn_markers::handle, Broker, BySize, Some(Transactions);
+    TxnOffsetCommit => api::txn_offset_commit::handle, Broker, BySize, Some(Transactions);
+    DescribeAcls => api::describe_acls::handle, Broker, High, None;
+    CreateAcls => api::create_acls::handle, Controller, BySize, None;
+    DeleteAcls => api::delete_acls::handle, Controller, BySize, None;
+    DescribeConfigs => api::describe_configs::handle, Broker, High, None;
+    AlterConfigs => api::alter_configs::handle, Controller, BySize, None;
+    AlterReplicaLogDirs => api::alter_replica_log_dirs::handle, Broker, BySize, None;
+    DescribeLogDirs => api::describe_log_dirs::handle, Broker, BySize, None;
+    SaslAuthenticate => api::sasl::authenticate, Broker, BySize, None;
+    CreatePartitions => api::create_partitions::handle, Controller, BySize, None;
+    DeleteGroups => api::delete_groups::handle, Broker, BySize, None;
+    ElectLeaders => api::elect_leaders::handle, Controller, BySize, None;
+    IncrementalAlterConfigs => api::incremental_alter_configs::handle, Controller, BySize, None;
+    AlterPartitionReassignments => api::alter_partition_reassignments::handle, Controller, BySize, None;
+    ListPartitionReassignments => api::list_partition_reassignments::handle, Controller, High, None;
+    OffsetDelete => api::offset_delete::handle, Broker, BySize, None;
+    DescribeClientQuotas => api::describe_client_quotas::handle, Broker, High, None;
+    AlterClientQuotas => api::alter_client_quotas::handle, Controller, BySize, None;
+    DescribeUserScramCredentials => api::describe_user_scram_credentials::handle, Broker, High, None;
+    AlterUserScramCredentials => api::alter_user_scram_credentials::handle, Controller, BySize, None;
+    UpdateFeatures => api::update_features::handle, Controller, BySize, None;
+    DescribeCluster => api::describe_cluster::handle, Broker, BySize, None;
+    DescribeProducers => api::describe_producers::handle, Broker, BySize, Some(Transactions);
+    UnregisterBroker => api::unregister_broker::handle, Controller, BySize, None;
+    DescribeTransactions => api::describe_transactions::handle, Broker, High, Some(Transactions);
+    ListTransactions => api::list_transactions::handle, Broker, High, Some(Transactions);
+    ConsumerGroupHeartbeat => api::consumer_group_heartbeat::handle, Broker, BySize, None;
+    ConsumerGroupDescribe => api::consumer_group_describe::handle, Broker, High, Some(ConsumerGroups);
+    ListConfigResources => api::list_config_resources::handle, Broker, High, None;
+    DescribeTopicPartitions => api::describe_topic_partitions::handle, Broker, High, None;
+    ShareGroupHeartbeat => api::share_group_heartbeat::handle, Broker, BySize, None;
+}
+
+/// The only handler that needs this table.
+fn api_versions(
+    broker: &Arc<Broker>,
+    context: &RequestContext<'_>,
+    request: ApiVersionsRequest,
+) -> HandlerOutcome<ApiVersionsResponse> {
+    api::api_versions::handle(broker, context, request, |key| Api::of(key).feature)
+}

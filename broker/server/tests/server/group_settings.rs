@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Settings of groups: changes, descriptions, bounds and permissions.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use odradek_wire::messages::{
+    AlterConfigsRequest, AlterConfigsResource, ConfigResourceType, IncrementalAlterConfigsRequest,
+    ListConfigResourcesRequest, ReplacedConfigs,
+};
+
+use crate::authorization::{SETTINGS, ask_as};
+use crate::settings::{DELETE, SET, alter, alter_one, changes, described};
+use crate::support::cluster::Cluster;
+
+const GROUP: i8 = ConfigResourceType::Group as i8;
+const SESSION: &str = "consumer.session.timeout.ms";
+
+pub(crate) fn set(group: &str, name: &str, value: &str) -> AlterConfigsResource {
+    changes(GROUP, group, &[(name, SET, Some(value))])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_setting_of_a_group_overrides_that_of_the_broker() {
+    let cluster = Cluster::with_settings(1, &[("group.consumer.session.timeout.ms", "50000")]);
+    let session = async |group| {
+        let setting = described(&cluster, GROUP, group, SESSION).await.unwrap();
+        let sources: Vec<_> = setting.synonyms.iter().map(|synonym| synonym.source).collect();
+        format!("{} from {} of {sources:?}", setting.value.unwrap(), setting.config_source)
+    };
+    let listed = async || {
+        let listed = cluster.ask(&ListConfigResourcesRequest { resource_types: vec![GROUP] }, 1).await;
+        listed.config_resources.iter().map(|group| group.resource_name.to_string()).collect::<Vec<_>>()
+    };
+    let size = cluster.image().size();
+    assert_eq!(alter_one(&cluster, set("g", SESSION, " 055000")).await.0, 0);
+    assert_eq!(session("g").await, "55000 from 8 of [8, 4, 5]");
+    assert_eq!(session("other").await, "50000 from 4 of [4, 5]");
+    assert_eq!(listed().await, ["g"]);
+    assert!(cluster.image().size() > size);
+
+    let resources = vec![ReplacedConfigs { resource_type: GROUP, resource_name: "g".into(), configs: Vec::new() }];
+    cluster.ask(&AlterConfigsRequest { resources, validate_only: false }, 2).await;
+    assert_eq!((listed().await, cluster.image().size()), (Vec::new(), size));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_and_forbidden_changes_are_refused() {
+    let cluster =
+        Cluster::with_settings(1, &[SETTINGS[0], SETTINGS[1], ("group.consumer.min.session.timeout.ms", "3000")]);
+    for (change, code, text) in [
+        (set("g", SESSION, "2999"), 40, "group.consumer.min.session.timeout.ms (3000)"),
+        (set("g", SESSION, "5000"), 40, "heartbeat.interval.ms (5000) must be below"),
+        (set("g", SESSION, "soon"), 40, "must be an integer"),
+        (set("g", "share.session.timeout.ms", "50000"), 40, "supported: consumer."),
+        (set(&"g".repeat(513), SESSION, "50000"), 40, "512 bytes"),
+        (set("", SESSION, "50000"), 42, "no default settings"),
+    ] {
+        let refusal = alter_one(&cluster, change).await;
+        assert!(refusal.0 == code && refusal.1.contains(text), "{refusal:?}");
+    }
+    let request = IncrementalAlterConfigsRequest { resources: vec![set("g", SESSION, "50000")], validate_only: false };
+    assert_eq!(ask_as(&cluster, "alice", request).await.responses[0].error_code, 30);
+    assert_eq!(cluster.image().groups_with_settings().len(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_number_of_groups_with_settings_is_limited() {
+    let cluster = Cluster::new(1);
+    let outcomes = alter(&cluster, (0..=10_000).map(|id| set(&id.to_string(), SESSION, "50000")).collect()).await;
+    assert_eq!((outcomes[9_999].0, outcomes[10_000].0), (0, 44));
+    assert_eq!(alter_one(&cluster, set("new", SESSION, "50000")).await.0, 44);
+    assert_eq!(alter_one(&cluster, changes(GROUP, "0", &[(SESSION, DELETE, None)])).await.0, 0);
+    assert_eq!(alter_one(&cluster, set("new", SESSION, "50000")).await.0, 0);
+}

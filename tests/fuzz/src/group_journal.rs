@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The records of a group in `__consumer_offsets`, with any damage, with gaps, and in any order. Each is applied or is an
+//! error. A coordinator that has loaded them serves members and expires them, and can read all records that it writes.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, LazyLock};
+
+use arbitrary::{Result, Unstructured};
+use odradek_coordinator_runtime::{ClusterMetadata, CoordinatorMachine as _, Effect, JournalRecord, RequestToken};
+use odradek_groups::{
+    ConsumerHeartbeat, GroupCoordinator, GroupEffect, GroupRequest, GroupSettings, JoinGroup, Partitions, Protocol,
+    Requester, TopicPermissions,
+};
+use odradek_model::{MonotonicTime, TopicId};
+use odradek_wire::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
+use uuid::Uuid;
+
+use crate::edits::edit;
+
+const GROUP: &str = "g";
+const TOPIC: &str = "t";
+const TOPIC_ID: TopicId = TopicId(Uuid::from_u128(7));
+/// Longer than the interval between assignments.
+const STEP_MS: i64 = 2_000;
+
+/// The target.
+pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
+    static VALID: LazyLock<Vec<JournalRecord>> = LazyLock::new(|| {
+        let records = serve(GroupCoordinator::new(GroupSettings::default()));
+        for kind in [2, 3, 5, 6, 7, 8, 16] {
+            assert!(records.iter().any(|record| record.key.starts_with(&[0, kind])), "no record of type {kind}");
+        }
+        records
+    });
+    let mut records = VALID[..=input.choose_index(VALID.len())?].to_vec();
+    for _ in 0..input.int_in_range(0..=6)? {
+        let mut record = records.remove(input.choose_index(records.len())?);
+        let part = match input.int_in_range(0..=4)? {
+            0 => continue,
+            1 => None,
+            2 => Some(&mut record.key),
+            _ => record.value.as_mut(),
+        };
+        if let Some(part) = part {
+            let mut bytes = part.to_vec();
+            edit(input, &mut bytes)?;
+            *part = bytes.into();
+        }
+        records.insert(input.int_in_range(0..=records.len())?, record);
+    }
+    let [mut first, mut next] = [(); 2].map(|()| GroupCoordinator::new(GroupSettings::default()));
+    records.retain(|record| first.replay(None, &record.key, record.value.as_deref()).is_ok());
+    for record in records.iter().chain(&serve(first)) {
+        next.replay(None, &record.key, record.value.as_deref()).expect("a coordinator reads what it has written");
+    }
+    Ok(())
+}
+
+/// Members of both protocols join, rebalance and expire. Returns the new records.
+fn serve(coordinator: GroupCoordinator) -> Vec<JournalRecord> {
+    let mut driver = Driver { coordinator, now_ms: 0, journal: Vec::new() };
+    driver.call(|coordinator, now| {
+        let mut effects = coordinator.loaded(now, now.0);
+        effects.extend(coordinator.set_metadata(Arc::new(OneTopic), None));
+        effects
+    });
+    driver.send_heartbeats();
+    driver.send(ConsumerHeartbeat { instance_id: Some("i".into()), rack_id: Some("r".into()), ..join("a") });
+    driver.send(ConsumerHeartbeat { topic_regex: Some("t.*".into()), assignor: Some("range".into()), ..join("b") });
+    driver.send(classic_join());
+    driver.send_heartbeats();
+    for member in ["a", "b"] {
+        driver.send(ConsumerHeartbeat { member_epoch: ConsumerHeartbeat::LEAVE_EPOCH, ..join(member) });
+    }
+    driver.send(JoinGroup { member_id: "c-1".into(), ..classic_join() });
+    driver.now_ms += GroupSettings::default().offsets_retention_ms;
+    driver.call(|coordinator, now| coordinator.tick(now, now.0));
+    driver.journal
+}
+
+/// Commits each append and runs each job at once.
+struct Driver {
+    coordinator: GroupCoordinator,
+    now_ms: i64,
+    journal: Vec<JournalRecord>,
+}
+
+impl Driver {
+    fn send_heartbeats(&mut self) {
+        let Ok(group) = self.coordinator.describe_consumer_group(GROUP) else { return };
+        for member in group.members() {
+            self.send(ConsumerHeartbeat { member_epoch: member.member_epoch, owned: None, ..join(member.member_id) });
+        }
+    }
+
+    fn send(&mut self, request: impl Into<GroupRequest>) {
+        self.call(|coordinator, now| {
+            coordinator.handle(RequestToken(now.0.unsigned_abs()), request.into(), now, now.0)
+        });
+        self.call(|coordinator, now| coordinator.tick(now, now.0));
+    }
+
+    fn call(&mut self, call: impl FnOnce(&mut GroupCoordinator, MonotonicTime) -> Vec<GroupEffect>) {
+        self.now_ms += STEP_MS;
+        let now = MonotonicTime(self.now_ms);
+        let mut effects = VecDeque::from(call(&mut self.coordinator, now));
+        while let Some(effect) = effects.pop_front() {
+            match effect {
+                Effect::Append { token, records, .. } => {
+                    self.journal.extend(records);
+                    effects.extend(self.coordinator.appended(token, Ok(()), now, now.0));
+                }
+                Effect::Act(job) => effects.extend(self.coordinator.job_completed(job.run(), now, now.0)),
+                Effect::Reply { .. } | Effect::AppendMarker { .. } => {}
+            }
+        }
+    }
+}
+
+fn join(member: &str) -> ConsumerHeartbeat {
+    ConsumerHeartbeat {
+        group_id: GROUP.into(),
+        member_id: member.into(),
+        member_epoch: ConsumerHeartbeat::JOIN_EPOCH,
+        instance_id: None,
+        rack_id: None,
+        rebalance_timeout_ms: Some(60_000),
+        topic_names: Some(vec![TOPIC.into()]),
+        topic_regex: None,
+        assignor: None,
+        owned: Some(Partitions::default()),
+        client_id: "c".into(),
+        client_host: "h".into(),
+        requester: Requester(Arc::new(OneTopic)),
+    }
+}
+
+fn classic_join() -> JoinGroup {
+    let subscription = Subscription { topics: vec![TOPIC.into()], user_data: None };
+    let metadata = consumer_protocol::encode(&subscription).expect("the name is short");
+    JoinGroup {
+        group_id: GROUP.into(),
+        member_id: "".into(),
+        group_instance_id: None,
+        session_timeout_ms: 60_000,
+        rebalance_timeout_ms: 60_000,
+        protocol_type: PROTOCOL_TYPE.into(),
+        protocols: vec![Protocol { name: "range".into(), metadata }],
+        client_id: "c".into(),
+        client_host: "h".into(),
+        requires_known_member_id: false,
+        supports_skipping_assignment: true,
+        new_member_suffix: "1".into(),
+    }
+}
+
+#[derive(Debug)]
+struct OneTopic;
+
+impl ClusterMetadata for OneTopic {
+    fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
+        (name == TOPIC).then_some((TOPIC_ID, 4))
+    }
+
+    fn topic_name(&self, id: TopicId) -> Option<&str> {
+        (id == TOPIC_ID).then_some(TOPIC)
+    }
+
+    fn topic_names<'a>(&'a self, after: &'a str) -> Box<dyn Iterator<Item = &'a str> + 'a> {
+        Box::new((TOPIC > after).then_some(TOPIC).into_iter())
+    }
+
+    fn group_config(&self, _group: &str, _name: &str) -> Option<&str> {
+        None
+    }
+}
+
+impl TopicPermissions for OneTopic {
+    fn may_describe(&self, _topic: &str) -> bool {
+        true
+    }
+}

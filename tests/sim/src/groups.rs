@@ -1,0 +1,27 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Random histories of a consumer group (KIP-848) on one real group coordinator, without a cluster around it.
+//!
+//! Members join, leave, crash, pause, revoke slowly, change their subscriptions, and commit and fetch offsets. Some are static,
+//! and some use the classic protocol, so that the group migrates in both directions. Messages are lost and late. Appends fail
+//! and stall, jobs are slow, and topics are created, grow and are deleted. The journal is compacted and loaded at random points.
+//!
+//! The simulation of clusters uses the same `member` and `checker`.
+//!
+//! # What the protocol does not promise
+//!
+//! A request about membership never arrives after its client has given it up, except for copies with an earlier epoch: a
+//! coordinator cannot recognise the others. Classic members know topics only by name, so theirs are never deleted. Members with
+//! different permissions use different regexes, since a group stores one result for each.
+
+mod checker;
+mod consumer_protocol;
+mod journal;
+mod member;
+mod run;
+mod subscription;
+mod topics;
+
+pub(crate) use checker::Checker;
+pub(crate) use member::{GROUP, Member, MemberEvent, POLL_MS, REQUEST_TIMEOUT_MS, is_ambiguous_when_late, settings};
+pub use run::{Profile, run};
+pub use topics::Topics;
