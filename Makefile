@@ -33,7 +33,7 @@ log-model: setup-base ## Compares 100,000 random histories of a log with its mod
 	$(BUILD) ODRADEK_LOG_SEEDS=$(or $(SEEDS),0..100000) cargo_test_optimised --test log -- --nocapture model:: --skip cleaner::
 
 .PHONY: sim
-sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every planted mistake; the same for consumer groups; 10,000 of whole clusters.
+sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every planted mistake; the same for consumer and streams groups; 10,000 of whole clusters.
 	$(BUILD) ODRADEK_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --include-ignored --nocapture quorum::
 	$(BUILD) ODRADEK_GROUP_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture groups::
 	$(BUILD) ODRADEK_CLUSTER_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture cluster::
@@ -131,11 +131,11 @@ check-clients-failover: setup-clients ## Five clients with default settings, 20 
 	ODRADEK_FAILOVER_WRITERS="$$(tools/setup/failover-writers)" $(CARGO_TARGET_DIR)/dist/odradek-failover $(ARGS)
 
 .PHONY: check-groups
-check-groups: setup-frameworks ## Consumer groups (KIP-848): each client, migration, then twice ten minutes of faults (ODRADEK_CHECK_KILLS=30); ARGS=name.
+check-groups: setup-frameworks setup-streams ## Consumer and streams groups: each client, migration, and twice ten minutes of faults (ODRADEK_CHECK_KILLS=30); ARGS=name.
 	tools/checks/run groups $(ARGS)
 
 .PHONY: check-tools
-check-tools: setup-clients ## Kafka's administration tools against three brokers and three of Kafka's, outputs compared.
+check-tools: setup-streams ## Kafka's administration tools against three brokers and three of Kafka's, outputs compared.
 	tools/checks/run tools $(ARGS)
 
 .PHONY: check-ecosystem
@@ -143,11 +143,11 @@ check-ecosystem: setup-ecosystem ## Kafka Connect between two databases, and Mir
 	tools/checks/run ecosystem $(ARGS)
 
 .PHONY: check-migration
-check-migration: setup-migration ## Move topics, users and running clients from Apache Kafka and back, by the commands of docs/guides/migrate.md.
+check-migration: setup-clients ## Move topics, users and running clients from Apache Kafka and back, by the commands of docs/guides/migrate.md.
 	tools/checks/run migration $(ARGS)
 
 .PHONY: check-exactly-once
-check-exactly-once: setup-exactly-once ## Transactions of Kafka Streams, Java's client, librdkafka and franz-go, while clients and brokers are killed.
+check-exactly-once: setup-streams ## Transactions of Kafka Streams, Java's client, librdkafka and franz-go, while clients and brokers are killed.
 	tools/checks/run exactly-once $(ARGS)
 
 .PHONY: check-exactly-once-frameworks
@@ -281,7 +281,7 @@ help: ## Lists these targets.
 		END { print "Every day"; for (i = 1; i <= count; i++) printf "%s", first[names[i]]; printf "%s", rest } \
 	' $(MAKEFILE_LIST)
 
-.PHONY: setup-base setup-test setup-clients setup-ecosystem setup-migration setup-exactly-once setup-frameworks setup-console setup-bench setup-images setup-release setup-e2e setup-lint
+.PHONY: setup-base setup-test setup-clients setup-ecosystem setup-streams setup-frameworks setup-console setup-bench setup-images setup-release setup-e2e setup-lint
 setup-base:
 	@tools/setup/install base
 setup-test:
@@ -289,10 +289,8 @@ setup-test:
 setup-clients:
 	@tools/setup/install base clients
 setup-ecosystem:
-	@tools/setup/install base clients databases migration
-setup-migration:
-	@tools/setup/install base clients migration
-setup-exactly-once:
+	@tools/setup/install base clients databases
+setup-streams:
 	@tools/setup/install base clients streams
 setup-frameworks:
 	@tools/setup/install base clients frameworks

@@ -4,16 +4,15 @@
 # jars from Maven Central, a JDK, and kcat. `tools/setup/install clients` sources this file; it also runs alone.
 #
 # usage: tools/setup/clients.sh [--jars | --clients-jar | --connect-jars | --connect-plugins | --streams-jars |
-#                         --flink-jars | --spring-jars | --migration-jars | --postgres]
+#                         --flink-jars | --spring-jars | --postgres]
 #   (nothing)           install what is missing; says nothing when all is there
 #   --jars              print the folder of Apache Kafka's jars, whether they are there or not
-#   --clients-jar       print the path of the newest kafka-clients jar (ODRADEK_KAFKA_CLIENTS_JAR)
+#   --clients-jar       print the path of the kafka-clients jar (ODRADEK_KAFKA_CLIENTS_JAR)
 #   --connect-jars      print the folder of Kafka Connect's and MirrorMaker's jars
 #   --connect-plugins   print the folder of Kafka Connect's plugins for databases
 #   --streams-jars      print the folder of Kafka Streams' jars, with its test programs
 #   --flink-jars        print the folder of Apache Flink's jars
 #   --spring-jars       print the folder of Spring Boot's jars
-#   --migration-jars    print the folder of the newest Apache Kafka's jars
 #   --postgres          print the folder of PostgreSQL's server programs
 if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   set -euo pipefail
@@ -29,18 +28,17 @@ jars_folder() {
   echo "$cache/jars-$(key "" "${poms[@]}")"
 }
 
-clients_folder() { jars_folder kafka clients; }
+clients_folder() { jars_folder kafka; }
 connect_folder() { jars_folder connect; }
 streams_folder() { jars_folder streams; }
 flink_folder() { jars_folder flink; }
 spring_folder() { jars_folder spring; }
-migration_folder() { jars_folder migration; }
 plugins_folder() { jars_folder debezium-postgres debezium-jdbc; }
 
 clients_jar() {
   local version
-  version="$(sed -n 's|.*<kafka.version>\(.*\)</kafka.version>.*|\1|p' "$setup/jars/clients/pom.xml")"
-  echo "$(clients_folder)/clients/kafka-clients-$version.jar"
+  version="$(sed -n 's|.*<kafka.version>\(.*\)</kafka.version>.*|\1|p' "$setup/jars/kafka/pom.xml")"
+  echo "$(clients_folder)/kafka/kafka-clients-$version.jar"
 }
 
 # fetch_jars FOLDER WHAT PART...: the jars of all parts, complete or not at all.
@@ -67,11 +65,11 @@ install_clients() {
   [[ -d "$clients" && -d "$connect" ]] || need maven mvn
   packages_present
   java_present
-  [ -d "$clients" ] || locked jars fetch_jars "$clients" "Apache Kafka (about 65 MB)" kafka clients
+  [ -d "$clients" ] || locked jars fetch_jars "$clients" "Apache Kafka (about 55 MB)" kafka
   [ -d "$connect" ] || locked jars fetch_jars "$connect" "Kafka Connect (about 35 MB)" connect
 }
 
-# Kafka Streams, for the checks of transactions.
+# Kafka Streams, for the checks of transactions and streams groups.
 install_streams() {
   local streams
   streams="$(streams_folder)"
@@ -89,16 +87,6 @@ install_frameworks() {
   packages_present
   [ -d "$flink" ] || locked jars fetch_jars "$flink" "Apache Flink (about 85 MB)" flink
   [ -d "$spring" ] || locked jars fetch_jars "$spring" "Spring Boot (about 30 MB)" spring
-}
-
-# The newest Apache Kafka, and the programs that docs/guides/migrate.md uses.
-install_migration() {
-  local migration
-  migration="$(migration_folder)"
-  need jq jq
-  [ -d "$migration" ] || need maven mvn
-  packages_present
-  [ -d "$migration" ] || locked jars fetch_jars "$migration" "the newest Apache Kafka (about 55 MB)" migration
 }
 
 # The databases, and Kafka Connect's plugins for them.
@@ -128,7 +116,6 @@ if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   --streams-jars) echo "$(streams_folder)/streams" ;;
   --flink-jars) echo "$(flink_folder)/flink" ;;
   --spring-jars) echo "$(spring_folder)/spring" ;;
-  --migration-jars) echo "$(migration_folder)/migration" ;;
   --connect-plugins) plugins_folder ;;
   --postgres) postgres_programs ;;
   *)

@@ -6,10 +6,11 @@ use std::time::Duration;
 use odradek_coordinator_runtime::MemoryBudget;
 use odradek_groups::{
     Assignor, ConsumerGroupDescription, ConsumerSettings, GroupCoordinator, GroupDefault, GroupDescription, GroupError,
-    GroupRequest, GroupResponse, GroupSettings, GroupSummary, GroupType, MigrationPolicy, Refusal, TypedRequest,
+    GroupRequest, GroupResponse, GroupSettings, GroupSummary, GroupType, MigrationPolicy, Refusal,
+    StreamsGroupDescription, StreamsSettings, TypedRequest,
 };
 use odradek_metadata::BrokerSettings;
-use odradek_model::{GroupSetting, TopicId};
+use odradek_model::{BrokerSetting, GroupSetting, TopicId};
 use odradek_records::TransactionMarker;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -33,25 +34,46 @@ pub fn group_settings(settings: &BrokerSettings, memory_bytes: usize) -> GroupSe
         offsets_retention_check_interval_ms: number("offsets.retention.check.interval.ms"),
         memory: MemoryBudget::new(memory_bytes),
         consumer: consumer_settings(settings),
+        streams: streams_settings(settings),
         ..GroupSettings::default()
     }
 }
 
+/// The broker's default and bounds for the group setting `name`.
+fn group_default(settings: &BrokerSettings, name: &str) -> GroupDefault {
+    let setting = GroupSetting::find(name).expect("the table of group settings has the name");
+    let number = |setting: BrokerSetting| settings.number(setting.name) as i32;
+    GroupDefault {
+        value: number(setting.default),
+        min: setting.min.map_or(0, number),
+        max: setting.max.map_or(i32::MAX, number),
+    }
+}
+
+fn streams_settings(settings: &BrokerSettings) -> StreamsSettings {
+    StreamsSettings {
+        session_timeout_ms: group_default(settings, "streams.session.timeout.ms"),
+        heartbeat_interval_ms: group_default(settings, "streams.heartbeat.interval.ms"),
+        assignment_interval_ms: group_default(settings, "streams.assignment.interval.ms"),
+        num_standby_replicas: group_default(settings, "streams.num.standby.replicas"),
+        initial_rebalance_delay_ms: group_default(settings, "streams.initial.rebalance.delay.ms"),
+        task_offset_interval_ms: group_default(settings, "streams.task.offset.interval.ms"),
+        max_size: settings.number("group.streams.max.size") as usize,
+        acceptable_recovery_lag: settings.number("group.streams.acceptable.recovery.lag"),
+        rack_aware_assignment_tags: settings.text("group.streams.rack.aware.assignment.tags").to_owned(),
+    }
+}
+
 fn consumer_settings(settings: &BrokerSettings) -> ConsumerSettings {
-    let bounded = |setting: &GroupSetting| GroupDefault {
-        value: settings.number(setting.default.name) as i32,
-        min: settings.number(setting.min.name) as i32,
-        max: settings.number(setting.max.name) as i32,
-    };
     let assignor = |name| match name {
         "uniform" => Assignor::Uniform,
         "range" => Assignor::Range,
         other => unreachable!("the table of broker settings has no assignor {other}"),
     };
     ConsumerSettings {
-        session_timeout_ms: bounded(&GroupSetting::SESSION_TIMEOUT),
-        heartbeat_interval_ms: bounded(&GroupSetting::HEARTBEAT_INTERVAL),
-        assignment_interval_ms: bounded(&GroupSetting::ASSIGNMENT_INTERVAL),
+        session_timeout_ms: group_default(settings, "consumer.session.timeout.ms"),
+        heartbeat_interval_ms: group_default(settings, "consumer.heartbeat.interval.ms"),
+        assignment_interval_ms: group_default(settings, "consumer.assignment.interval.ms"),
         max_size: settings.number("group.consumer.max.size") as usize,
         assignors: settings.text("group.consumer.assignors").split(',').map(assignor).collect(),
         migration_policy: match settings.text("group.consumer.migration.policy") {
@@ -62,7 +84,6 @@ fn consumer_settings(settings: &BrokerSettings) -> ConsumerSettings {
             other => unreachable!("the table of broker settings has no migration policy {other}"),
         },
         regex_refresh_interval_ms: settings.number("group.consumer.regex.refresh.interval.ms"),
-        ..ConsumerSettings::default()
     }
 }
 
@@ -174,6 +195,7 @@ impl GroupCoordinators {
             GroupRequest::Sync(_)
             | GroupRequest::Heartbeat(_)
             | GroupRequest::ConsumerHeartbeat(_)
+            | GroupRequest::StreamsHeartbeat(_)
             | GroupRequest::Fetch(_) => false,
         };
         is_write.then(|| Instant::now() + Duration::from_millis(self.settings.offsets_commit_timeout_ms.max(0) as u64))
@@ -224,6 +246,15 @@ impl GroupCoordinators {
     pub fn describe_consumer_group(&self, group_id: &str) -> Result<ConsumerGroupDescription, Refusal> {
         let hosted = self.coordinator_of(group_id).ok_or(GroupError::NotCoordinator)?;
         hosted.lock().coordinator.machine().describe_consumer_group(group_id)
+    }
+
+    /// Describes one streams group.
+    ///
+    /// # Errors
+    /// As [`Self::describe`].
+    pub fn describe_streams_group(&self, group_id: &str) -> Result<StreamsGroupDescription, Refusal> {
+        let hosted = self.coordinator_of(group_id).ok_or(GroupError::NotCoordinator)?;
+        hosted.lock().coordinator.machine().describe_streams_group(group_id)
     }
 
     /// `None` unless this broker has the group.

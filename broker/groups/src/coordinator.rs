@@ -5,10 +5,9 @@
 //! committed. OffsetFetch reads committed offsets only. A failed append is reverted alone: members and generations
 //! live in memory, and the journal has whole generations only. The end of a transaction counts only once it is committed.
 //!
-//! Consumer groups differ: each of their records builds on the last, so they change only when a batch is committed.
+//! Modern groups differ: each of their records builds on the last, so they change only when a batch is committed.
 
 mod commit;
-mod consumer_groups;
 mod deletion;
 mod describing;
 mod expiry;
@@ -18,6 +17,8 @@ mod journal_change;
 mod journalling;
 mod member;
 mod memory;
+mod modern_groups;
+mod modern_heartbeat;
 mod offset_value;
 mod rebalance;
 mod statistics;
@@ -42,8 +43,8 @@ use tracing::debug;
 use waiting::WaitingRequest;
 
 use crate::classic::ClassicGroup;
-use crate::consumer::Job;
-use crate::group::Group;
+use crate::group::{Group, match_group};
+use crate::job::Job;
 use crate::messages::{
     DeleteGroup, GroupRequest, GroupResponse, Heartbeat, LeaveGroup, SyncGroup, join_error, sync_error,
 };
@@ -73,10 +74,10 @@ pub(crate) enum Timer {
     Sync(Arc<str>),
     /// Remove the member from the group: its session expired.
     Session(Arc<str>, Arc<str>),
-    /// Remove the member from the consumer group: it has not revoked its partitions, joined or synced in time.
+    /// Remove the member from the modern group: it has not revoked its partitions, joined or synced in time.
     Rebalance(Arc<str>, Arc<str>),
-    /// Append the next batch of the consumer group, or fail its overdue requests.
-    ConsumerGroup(Arc<str>),
+    /// Append the next batch of the modern group, or fail its overdue requests.
+    ModernGroup(Arc<str>),
     /// Delete expired offsets.
     Expiry,
     /// Repeat the deletions of a failed append.
@@ -192,7 +193,7 @@ impl CoordinatorMachine for GroupCoordinator {
         if self.phase == Phase::Active {
             self.topic_changes.add(changed_topics);
             if self.metadata.replace(Arc::clone(&metadata)).is_none() {
-                self.start_consumer_groups();
+                self.start_modern_groups();
                 self.delete_offsets_of_missing_topics(&*metadata);
             }
         }
@@ -263,12 +264,12 @@ impl CoordinatorMachine for GroupCoordinator {
                 match timer {
                     Timer::Join(group) => self.handle_join_timeout(&group),
                     Timer::Sync(group) => self.handle_sync_timeout(&group),
-                    Timer::Session(group, member) if self.is_consumer_group(&group) => {
+                    Timer::Session(group, member) if self.is_modern_group(&group) => {
                         self.expire_member(&group, member, Timer::Session);
                     }
                     Timer::Session(group, member) => self.handle_session_timeout(&group, &member),
                     Timer::Rebalance(group, member) => self.expire_member(&group, member, Timer::Rebalance),
-                    Timer::ConsumerGroup(group) => self.with_consumer_group(&group, |_, _| {}),
+                    Timer::ModernGroup(group) => self.wake_modern_group(&group),
                     Timer::Expiry => self.expire_offsets(),
                     Timer::CleanupRetry => self.retry_cleanups(),
                     Timer::Rewrite(group) => _ = self.with_classic_group(&group, Self::store_group),
@@ -292,13 +293,12 @@ impl CoordinatorMachine for GroupCoordinator {
             self.reply(waiting.token, waiting.request.error_response(error));
         }
         for group in std::mem::take(&mut self.groups).into_values() {
-            let responses = match group {
-                Group::Classic(mut group) => fail_waiting_requests(&mut group, error),
-                Group::Consumer(group) => group
-                    .waiting_requests()
-                    .map(|queued| (queued.token, queued.request.error_response(error)))
-                    .collect(),
-            };
+            let responses = match_group!(group, {
+                Classic(mut group) => fail_waiting_requests(&mut group, error),
+                Modern(group) => {
+                    group.waiting_requests().map(|queued| (queued.token, queued.request.error_response(error))).collect()
+                },
+            });
             for (token, response) in responses {
                 self.reply(token, response);
             }
@@ -327,11 +327,12 @@ impl GroupCoordinator {
             | GroupRequest::Heartbeat(Heartbeat { ref group_id, .. })
             | GroupRequest::Leave(LeaveGroup { ref group_id, .. })
             | GroupRequest::DeleteGroup(DeleteGroup { ref group_id })
-                if self.is_consumer_group(group_id) =>
+                if self.is_modern_group(group_id) =>
             {
-                self.submit_to_consumer_group(&Arc::clone(group_id), token, request);
+                self.submit_to_modern_group(&Arc::clone(group_id), token, request);
             }
             GroupRequest::ConsumerHeartbeat(request) => self.consumer_heartbeat(token, request),
+            GroupRequest::StreamsHeartbeat(request) => self.streams_heartbeat(token, request),
             GroupRequest::Join(request) => self.join(token, request),
             GroupRequest::Sync(request) => self.sync(token, request),
             GroupRequest::Heartbeat(request) => self.heartbeat(token, &request),

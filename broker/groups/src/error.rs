@@ -48,6 +48,9 @@ pub enum GroupError {
     /// The regex has a syntax error or exceeds a limit (`INVALID_REGULAR_EXPRESSION`).
     #[error("the regular expression is invalid")]
     InvalidRegularExpression,
+    /// The topology is inconsistent or exceeds a limit (`STREAMS_INVALID_TOPOLOGY`).
+    #[error("the topology is invalid")]
+    StreamsInvalidTopology,
     /// A field is missing, or exceeds its limit (`INVALID_REQUEST`).
     #[error("the request is invalid")]
     InvalidRequest,
@@ -113,5 +116,29 @@ impl From<AppendError> for GroupError {
             AppendError::CoordinatorFenced => Self::TransactionCoordinatorFenced,
             AppendError::TooLarge | AppendError::Other => Self::UnknownServerError,
         }
+    }
+}
+
+/// An error with the text that clients show to their users.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Refusal {
+    pub error: GroupError,
+    /// `None` if the error code says it all.
+    pub message: Option<String>,
+}
+
+impl Refusal {
+    pub(crate) fn new(error: GroupError, message: impl Into<String>) -> Self {
+        /// A string in a response has at most 32,767 bytes, and so has a group id that a message repeats.
+        const MAX_MESSAGE_BYTES: usize = 8_192;
+        let mut message = message.into();
+        message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
+        Self { error, message: Some(message) }
+    }
+}
+
+impl From<GroupError> for Refusal {
+    fn from(error: GroupError) -> Self {
+        Self { error, message: None }
     }
 }

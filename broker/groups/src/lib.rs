@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The group coordinator: classic groups, consumer groups (KIP-848) and committed offsets, as a state machine without I/O.
+//! The group coordinator: classic, consumer and streams groups and committed offsets, as a state machine without I/O.
 //!
 //! One [`GroupCoordinator`] holds the groups of one partition of `__consumer_offsets`, which is its journal. It is the
 //! [`CoordinatorMachine`](odradek_coordinator_runtime::CoordinatorMachine) that the runtime of all coordinators drives.
@@ -16,33 +16,43 @@ mod coordinator;
 mod error;
 mod group;
 mod heartbeat_interval;
+mod job;
 mod messages;
+mod modern;
 mod partitions;
 mod planted;
 mod records;
 mod settings;
 mod status;
+mod streams;
 mod subscription;
+mod task;
 mod topic_changes;
+mod topology;
 mod unstored;
 
 pub use assignors::Assignor;
-pub use consumer::{ConsumerGroupDescription, ConsumerMemberDescription, Job, JobResult};
+pub use consumer::{ConsumerGroupDescription, ConsumerMemberDescription};
 pub use coordinator::{
     CommittedTopic, GroupCoordinator, GroupDescription, GroupEffect, GroupSize, GroupSummary, MemberDescription,
 };
-pub use error::GroupError;
+pub use error::{GroupError, Refusal};
 pub use heartbeat_interval::MemberCount;
+pub use job::{Job, JobResult};
 pub use messages::{
-    ConsumerHeartbeat, ConsumerHeartbeatResponse, DeleteGroup, DeletedOffsets, FetchedOffset, GroupRequest,
-    GroupResponse, Heartbeat, JoinGroup, JoinGroupResponse, JoinedMember, LeaveGroup, LeaveGroupResponse,
-    MemberIdentity, OffsetCommit, OffsetCommitResponse, OffsetDelete, OffsetDeleteResponse, OffsetFetch,
-    OffsetFetchResponse, PartitionCommit, Protocol, Refusal, Requester, SyncGroup, SyncGroupResponse, TopicCommit,
-    TopicCommitResult, TopicFetch, TopicOffsets, TopicPermissions, TxnOffsetCommit, TypedRequest,
+    ConsumerHeartbeat, ConsumerHeartbeatResponse, DeleteGroup, DeletedOffsets, Endpoint, EndpointPartitions, Endpoints,
+    FetchedOffset, GroupRequest, GroupResponse, Heartbeat, JoinGroup, JoinGroupResponse, JoinedMember, LeaveGroup,
+    LeaveGroupResponse, MemberIdentity, OffsetCommit, OffsetCommitResponse, OffsetDelete, OffsetDeleteResponse,
+    OffsetFetch, OffsetFetchResponse, PartitionCommit, Protocol, Requester, Status, StatusCode, StreamsHeartbeat,
+    StreamsHeartbeatResponse, SyncGroup, SyncGroupResponse, TopicCommit, TopicCommitResult, TopicFetch, TopicOffsets,
+    TopicPermissions, TxnOffsetCommit, TypedRequest,
 };
-pub use partitions::Partitions;
+pub use partitions::{Partitions, SortedSet};
 #[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;
 pub use records::RecordError;
-pub use settings::{ConsumerSettings, GroupDefault, GroupSettings, MigrationPolicy};
-pub use status::{ClassicState, ConsumerState, GroupState, GroupType};
+pub use settings::{ConsumerSettings, GroupDefault, GroupSettings, MigrationPolicy, StreamsSettings};
+pub use status::{ClassicState, GroupState, GroupType, ModernState};
+pub use streams::{StreamsGroupDescription, StreamsMemberDescription};
+pub use task::{MAX_SUBTOPOLOGY_ID_BYTES, MAX_TASKS, Task, TaskOffset, TaskRole, Tasks};
+pub use topology::{CopartitionGroup, InternalTopic, MAX_TOPOLOGY_TOPICS, Subtopology, Topology};

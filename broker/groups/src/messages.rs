@@ -4,16 +4,23 @@
 
 mod consumer;
 mod errors;
+mod sender;
+mod streams;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-pub use consumer::{ConsumerHeartbeat, ConsumerHeartbeatResponse, Refusal, Requester, TopicPermissions};
+pub use consumer::{ConsumerHeartbeat, ConsumerHeartbeatResponse, Requester, TopicPermissions};
 pub(crate) use errors::{fetch_error, join_error, offset_delete_error, refused_commit, sync_error, with_error};
 use odradek_model::{LeaderEpoch, Offset, ProducerIdAndEpoch, TopicId, TopicIdPartition};
 use odradek_records::TransactionMarker;
+pub(crate) use sender::Sender;
+pub(crate) use streams::EndpointSource;
+pub use streams::{
+    Endpoint, EndpointPartitions, Endpoints, Status, StatusCode, StreamsHeartbeat, StreamsHeartbeatResponse,
+};
 
-use crate::GroupError;
+use crate::error::{GroupError, Refusal};
 
 /// A request for one group. Its type determines that of the response.
 pub trait TypedRequest: Into<GroupRequest> {
@@ -67,6 +74,8 @@ requests! {
     Leave(LeaveGroup) -> LeaveGroupResponse,
     /// ConsumerGroupHeartbeat.
     ConsumerHeartbeat(ConsumerHeartbeat) -> Result<ConsumerHeartbeatResponse, Refusal>,
+    /// StreamsGroupHeartbeat.
+    StreamsHeartbeat(StreamsHeartbeat) -> Result<StreamsHeartbeatResponse, Refusal>,
     /// OffsetCommit.
     Commit(OffsetCommit) -> OffsetCommitResponse,
     /// TxnOffsetCommit.
@@ -97,8 +106,16 @@ impl GroupRequest {
         match self {
             Self::Join(JoinGroup { member_id, .. })
             | Self::Sync(SyncGroup { member_id, .. })
-            | Self::Heartbeat(Heartbeat { member_id, .. })
-            | Self::ConsumerHeartbeat(ConsumerHeartbeat { member_id, .. }) => Some(member_id),
+            | Self::Heartbeat(Heartbeat { member_id, .. }) => Some(member_id),
+            _ => Some(self.sender()?.member_id),
+        }
+    }
+
+    /// Of a heartbeat for a modern group.
+    pub(crate) fn sender(&self) -> Option<Sender<'_>> {
+        match self {
+            Self::ConsumerHeartbeat(request) => Some(request.sender()),
+            Self::StreamsHeartbeat(request) => Some(request.sender()),
             _ => None,
         }
     }
@@ -119,6 +136,7 @@ impl GroupRequest {
                 let owned = request.owned.iter().map(|owned| owned.len() * size_of::<TopicIdPartition>());
                 request.topic_names.iter().flatten().map(text).chain(owned).sum()
             }
+            Self::StreamsHeartbeat(request) => request.approximate_bytes(),
             _ => 0,
         }
     }

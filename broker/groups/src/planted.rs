@@ -33,6 +33,20 @@ pub enum PlantedBug {
     RevokedPartitionCommitted,
     /// A regex is resolved with the permissions of a member that does not use it.
     RegexOfOtherMemberResolved,
+    /// A member gets an active task that another process still has to revoke.
+    TaskActiveTwice,
+    /// A member gets a task that another thread of its process has in another role.
+    TaskTwiceInProcess,
+    /// A changelog has the partitions of the smallest input.
+    ChangelogOfWrongSize,
+    /// Tasks are assigned while internal topics are missing.
+    TasksWhileNotReady,
+    /// The records of a streams group are ignored if offsets of the group precede them (KAFKA-20254).
+    OffsetsHideStreamsGroup,
+    /// An endpoint has the partition of a task for all inputs, also for those that are too small (KAFKA-20885).
+    EndpointWithMissingPartitions,
+    /// The tasks of a lost response are not sent again.
+    LostTasksNotRepeated,
 }
 
 /// The planted bug, if any.

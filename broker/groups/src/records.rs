@@ -3,16 +3,12 @@
 //! key is its type as int16 followed by fields; a value is its version as int16 followed by fields; null is a
 //! tombstone.
 
-mod consumer_group;
+pub(crate) mod fields;
 mod group_metadata;
 mod offset_commit;
 
 use std::sync::Arc;
 
-pub(crate) use consumer_group::{
-    AssignedPartitions, ClassicMetadata, ConsumerRecord, CurrentAssignment, GroupEpoch, MemberMetadata, MemberState,
-    ResolvedRegex, TargetEpoch,
-};
 pub(crate) use group_metadata::{GroupValue, MemberValue, decode_group_value, encode_group_value, group_key};
 use odradek_coordinator_runtime::{MalformedRecord, RecordReader};
 pub(crate) use offset_commit::{CommittedOffset, decode_offset_value, encode_offset_value, offset_key};

@@ -33,9 +33,12 @@ pub struct GroupSettings {
     pub new_member_join_timeout_ms: i64,
     /// The memory for groups and offsets, which all group coordinators of a broker share.
     pub memory: MemoryBudget,
-    /// The members of consumer groups, which all group coordinators of a broker count together.
+    /// The members of consumer and streams groups, which all group coordinators of a broker count together.
     pub members: MemberCount,
+    /// Maximum size of the records of a target assignment. Not configurable: with those of members it fits into a batch.
+    pub max_assignment_bytes: usize,
     pub consumer: ConsumerSettings,
+    pub streams: StreamsSettings,
 }
 
 impl Default for GroupSettings {
@@ -52,7 +55,9 @@ impl Default for GroupSettings {
             new_member_join_timeout_ms: 5 * 60_000,
             memory: MemoryBudget::default(),
             members: MemberCount::default(),
+            max_assignment_bytes: 4 << 20,
             consumer: ConsumerSettings::default(),
+            streams: StreamsSettings::default(),
         }
     }
 }
@@ -73,8 +78,6 @@ pub struct ConsumerSettings {
     pub migration_policy: MigrationPolicy,
     /// After this time a regex is matched against all topics again, so that changes of ACLs take effect.
     pub regex_refresh_interval_ms: i64,
-    /// Maximum size of the records of a target assignment. Not configurable: with those of members it fits into a batch.
-    pub max_assignment_bytes: usize,
 }
 
 impl Default for ConsumerSettings {
@@ -87,7 +90,42 @@ impl Default for ConsumerSettings {
             assignors: vec![Assignor::Uniform, Assignor::Range],
             migration_policy: MigrationPolicy::Bidirectional,
             regex_refresh_interval_ms: 600_000,
-            max_assignment_bytes: 4 << 20,
+        }
+    }
+}
+
+/// The settings `group.streams.*` (KIP-1071). The first four are as in [`ConsumerSettings`].
+#[derive(Clone, Debug)]
+pub struct StreamsSettings {
+    pub session_timeout_ms: GroupDefault,
+    pub heartbeat_interval_ms: GroupDefault,
+    pub assignment_interval_ms: GroupDefault,
+    pub max_size: usize,
+    /// Standby copies of each task with state.
+    pub num_standby_replicas: GroupDefault,
+    /// How long the first assignment of an empty group waits for more members.
+    pub initial_rebalance_delay_ms: GroupDefault,
+    /// How often members report the offsets of their tasks.
+    pub task_offset_interval_ms: GroupDefault,
+    /// In records. Only passed on to the members.
+    pub acceptable_recovery_lag: i64,
+    /// Comma-separated keys of the tags that each member should have. As in Kafka 4.4, the assignor does not use them.
+    pub rack_aware_assignment_tags: String,
+}
+
+impl Default for StreamsSettings {
+    fn default() -> Self {
+        let consumer = ConsumerSettings::default();
+        Self {
+            session_timeout_ms: consumer.session_timeout_ms,
+            heartbeat_interval_ms: consumer.heartbeat_interval_ms,
+            assignment_interval_ms: consumer.assignment_interval_ms,
+            max_size: consumer.max_size,
+            num_standby_replicas: GroupDefault { value: 0, min: 0, max: 2 },
+            initial_rebalance_delay_ms: GroupDefault { value: 3_000, min: 0, max: i32::MAX },
+            task_offset_interval_ms: GroupDefault { value: 60_000, min: 15_000, max: i32::MAX },
+            acceptable_recovery_lag: 10_000,
+            rack_aware_assignment_tags: String::new(),
         }
     }
 }

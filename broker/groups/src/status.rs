@@ -8,6 +8,8 @@ pub enum GroupType {
     Classic,
     /// KIP-848.
     Consumer,
+    /// KIP-1071.
+    Streams,
 }
 
 impl GroupType {
@@ -16,6 +18,7 @@ impl GroupType {
         match self {
             Self::Classic => "classic",
             Self::Consumer => "consumer",
+            Self::Streams => "streams",
         }
     }
 }
@@ -45,11 +48,13 @@ impl ClassicState {
     }
 }
 
-/// State of a consumer group (`ConsumerGroupState`).
+/// State of a group whose assignment the broker computes (`ConsumerGroupState`, `StreamsGroupState`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum ConsumerState {
+pub enum ModernState {
     /// The group has no members.
     Empty,
+    /// Topics of a streams group are missing, or have the wrong number of partitions.
+    NotReady,
     /// The target assignment is older than the group epoch.
     Assigning,
     /// A member has not reached its target.
@@ -58,11 +63,12 @@ pub enum ConsumerState {
     Stable,
 }
 
-impl ConsumerState {
+impl ModernState {
     /// Kafka's name of the state.
     pub fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
+            Self::NotReady => "NotReady",
             Self::Assigning => "Assigning",
             Self::Reconciling => "Reconciling",
             Self::Stable => "Stable",
@@ -74,27 +80,33 @@ impl ConsumerState {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum GroupState {
     Classic(ClassicState),
-    Consumer(ConsumerState),
+    Consumer(ModernState),
+    Streams(ModernState),
 }
 
 impl GroupState {
     /// Each state of each type.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 13] = [
         Self::Classic(ClassicState::Empty),
         Self::Classic(ClassicState::PreparingRebalance),
         Self::Classic(ClassicState::CompletingRebalance),
         Self::Classic(ClassicState::Stable),
-        Self::Consumer(ConsumerState::Empty),
-        Self::Consumer(ConsumerState::Assigning),
-        Self::Consumer(ConsumerState::Reconciling),
-        Self::Consumer(ConsumerState::Stable),
+        Self::Consumer(ModernState::Empty),
+        Self::Consumer(ModernState::Assigning),
+        Self::Consumer(ModernState::Reconciling),
+        Self::Consumer(ModernState::Stable),
+        Self::Streams(ModernState::Empty),
+        Self::Streams(ModernState::NotReady),
+        Self::Streams(ModernState::Assigning),
+        Self::Streams(ModernState::Reconciling),
+        Self::Streams(ModernState::Stable),
     ];
 
     /// Kafka's name of the state.
     pub fn name(self) -> &'static str {
         match self {
             Self::Classic(state) => state.name(),
-            Self::Consumer(state) => state.name(),
+            Self::Consumer(state) | Self::Streams(state) => state.name(),
         }
     }
 
@@ -102,11 +114,15 @@ impl GroupState {
         match self {
             Self::Classic(_) => GroupType::Classic,
             Self::Consumer(_) => GroupType::Consumer,
+            Self::Streams(_) => GroupType::Streams,
         }
     }
 
     /// Whether the group has no members, so that it can be deleted or change its type.
     pub fn is_empty(self) -> bool {
-        matches!(self, Self::Classic(ClassicState::Empty) | Self::Consumer(ConsumerState::Empty))
+        matches!(
+            self,
+            Self::Classic(ClassicState::Empty) | Self::Consumer(ModernState::Empty) | Self::Streams(ModernState::Empty)
+        )
     }
 }

@@ -58,7 +58,7 @@ impl BrokerSettings {
     /// Parses settings by Kafka's names.
     pub fn parse(configured: BTreeMap<String, String>) -> Result<Self, SettingsError> {
         let mut values = BTreeMap::new();
-        for setting in BROKER_SETTINGS {
+        for setting in BROKER_SETTINGS.iter() {
             let value = configured.get(setting.name).map_or(setting.default, String::as_str);
             values.insert(setting.name, normalize(setting, value)?);
         }

@@ -17,7 +17,8 @@ pub enum Feature {
     Security = 4,
     /// An older broker would take records of open transactions, also offsets of groups, for committed.
     Transactions = 5,
-    /// The groups of KIP-848, and settings of groups. An older coordinator would skip their records and lose the members.
+    /// The groups of KIP-848 and KIP-1071, and settings of groups. An older coordinator would skip their records and lose
+    /// the members.
     ConsumerGroups = 6,
 }
 

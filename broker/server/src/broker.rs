@@ -48,6 +48,7 @@ use crate::producer_ids::ProducerIdManager;
 use crate::refused_batches::RefusedBatches;
 use crate::request_memory::RequestMemory;
 use crate::request_threads::RequestThreads;
+use crate::streams_creations::StreamsCreations;
 
 pub(crate) use self::coordinator_kinds::CoordinatorDescription;
 pub(crate) use self::lost_leaders::TopicSelection;
@@ -114,6 +115,9 @@ pub struct Broker {
     pub(crate) refused_batches: RefusedBatches,
     /// The topics that are being created automatically.
     pub(crate) auto_creations: Mutex<HashSet<String>>,
+    pub(crate) streams_creations: StreamsCreations,
+    /// Limits the warnings about streams groups.
+    pub(crate) streams_warnings: LogRateLimiter,
     partition_health: HealthCache,
     /// Until the task that runs them starts.
     group_jobs: Mutex<Option<GroupJobs>>,
@@ -224,6 +228,8 @@ impl Broker {
             reconnections: Arc::default(),
             refused_batches: RefusedBatches::default(),
             auto_creations: Mutex::default(),
+            streams_creations: StreamsCreations::default(),
+            streams_warnings: LogRateLimiter::default(),
             partition_health: HealthCache::default(),
             group_jobs: Mutex::new(Some(group_jobs)),
             runtime: parts.runtime,

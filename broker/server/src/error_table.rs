@@ -33,6 +33,7 @@ pub(crate) fn group_code(error: Option<GroupError>) -> i16 {
         Some(GroupError::UnreleasedInstanceId) => ErrorCode::UnreleasedInstanceId,
         Some(GroupError::UnsupportedAssignor) => ErrorCode::UnsupportedAssignor,
         Some(GroupError::InvalidRegularExpression) => ErrorCode::InvalidRegularExpression,
+        Some(GroupError::StreamsInvalidTopology) => ErrorCode::StreamsInvalidTopology,
         Some(GroupError::InvalidRequest) => ErrorCode::InvalidRequest,
         Some(GroupError::UnsupportedVersion) => ErrorCode::UnsupportedVersion,
         Some(GroupError::InvalidGroupId) => ErrorCode::InvalidGroupId,

@@ -25,5 +25,6 @@ pub mod request;
 mod request_memory;
 mod request_threads;
 mod stop_check;
+mod streams_creations;
 mod topic_creation;
 pub mod transactions;

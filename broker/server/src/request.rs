@@ -91,10 +91,12 @@ impl<T> HandlerOutcome<T> {
     /// A response of about `bytes`, which depend on the broker's state and not on the request. A large one is built when
     /// it is the client's turn, and only if the client reads its responses.
     pub(crate) fn sized(bytes: usize, build: impl FnOnce() -> T + Send + 'static) -> Self {
-        if bytes <= MAX_SMALL_RESPONSE_BYTES {
-            return Self::ready(build());
-        }
-        Self::Expensive(Box::new(move || Self::ready(build())))
+        Self::expensive_if(bytes > MAX_SMALL_RESPONSE_BYTES, move || Self::ready(build()))
+    }
+
+    /// Does cheap work at once.
+    pub(crate) fn expensive_if(is_expensive: bool, work: impl FnOnce() -> Self + Send + 'static) -> Self {
+        if is_expensive { Self::Expensive(Box::new(work)) } else { work() }
     }
 
     /// Adds the refused parts of the request to the response.

@@ -18,7 +18,7 @@ pub(crate) const ASK_FOR_FEWER: &str = "the response would be too large; ask for
 pub(crate) struct RequestMemory {
     /// For the lists of the decoded request.
     pub(crate) decoded_bytes: usize,
-    response_bytes: usize,
+    pub(crate) response_bytes: usize,
 }
 
 impl RequestMemory {

@@ -13,7 +13,7 @@ use odradek_admin::quota::Quota;
 use odradek_admin::settings::Setting;
 use odradek_admin::topic::ListedTopic;
 use odradek_admin::user::User;
-use odradek_model::{BROKER_SETTINGS, GROUP_SETTINGS, SettingSupport};
+use odradek_model::{BROKER_SETTINGS, GroupSetting, SettingSupport};
 use serde_json::{Map, Value, json};
 
 use crate::resource::{self, Target};
@@ -147,7 +147,7 @@ fn report_group(group: &str, settings: Option<&BTreeMap<String, String>>, conver
         return conversion.report(Severity::Lost, &object, "", message);
     };
     for (name, value) in settings {
-        let advice = if GROUP_SETTINGS.iter().any(|setting| setting.name == name) {
+        let advice = if GroupSetting::find(name).is_some() {
             "set it in the new cluster with kafka-configs --entity-type groups"
         } else {
             "Odradek does not have this setting"

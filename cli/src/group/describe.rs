@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use odradek_admin::group::{DescribedGroup, DescribedMember, GroupPartition};
-use odradek_admin::overview::format_partitions;
+use odradek_admin::overview::{format_partitions, format_tasks};
 
 use super::lag;
 use crate::output::{self, count, escaped, or_dash};
@@ -14,15 +14,16 @@ pub(super) fn text(group: &DescribedGroup) -> String {
     for verdict in &group.verdicts {
         let _ = writeln!(text, "\n{}\n  {}", escaped(&verdict.summary), escaped(&verdict.explanation));
     }
-    if let Some(consumer) = &group.consumer {
-        if !consumer.waits_for.is_empty() {
+    if let Some(rebalance) = &group.rebalance {
+        if !rebalance.waits_for.is_empty() {
             text.push_str("\nThe group waits\n");
         }
-        for sentence in &consumer.waits_for {
+        for sentence in &rebalance.waits_for {
             let _ = writeln!(text, "  {}", escaped(sentence));
         }
-        if let Some(members @ [_, ..]) = group.members.as_deref() {
-            let _ = write!(text, "\n{}", member_table(members));
+        if let Some(members @ [first, ..]) = group.members.as_deref() {
+            let table = if first.streams.is_some() { streams_table(members) } else { consumer_table(members) };
+            let _ = write!(text, "\n{table}");
         }
     }
     if !group.partitions.is_empty() {
@@ -35,34 +36,51 @@ pub(super) fn text(group: &DescribedGroup) -> String {
 }
 
 fn heading(group: &DescribedGroup) -> String {
-    let DescribedGroup { name, state, coordinator, members, group_type, assignor, consumer, .. } = group;
+    let DescribedGroup { name, state, coordinator, members, group_type, assignor, rebalance, .. } = group;
     let members = members.as_ref().map_or("members unknown".to_owned(), |members| count(members.len(), "member"));
     let first = format!("group {name}: {state}, {members}, coordinated by broker {coordinator}");
     let mut second = format!("type {group_type}");
     if let Some(assignor) = assignor {
         let _ = write!(second, ", assignor {assignor}");
     }
-    if let Some(consumer) = consumer {
+    if let Some(rebalance) = rebalance {
         let _ =
-            write!(second, ", group epoch {}, assignment epoch {}", consumer.group_epoch, consumer.assignment_epoch);
+            write!(second, ", group epoch {}, assignment epoch {}", rebalance.group_epoch, rebalance.assignment_epoch);
     }
     format!("{}\n{}\n", escaped(&first), escaped(&second))
 }
 
-fn member_table(members: &[DescribedMember]) -> String {
-    let rows = members.iter().filter_map(|DescribedMember { member, instance, partitions, consumer }| {
-        let consumer = consumer.as_ref()?;
+fn consumer_table(members: &[DescribedMember]) -> String {
+    let rows =
+        members.iter().filter_map(|DescribedMember { member, instance, partitions, epoch, consumer, .. }| {
+            let consumer = consumer.as_ref()?;
+            Some([
+                member.id.clone(),
+                or_dash(instance.as_ref()),
+                member.client.clone(),
+                or_dash(consumer.protocol),
+                or_dash(*epoch),
+                or_dash(format_partitions(partitions)),
+                or_dash(format_partitions(&consumer.target)),
+            ])
+        });
+    output::table(["MEMBER", "INSTANCE", "CLIENT", "PROTOCOL", "EPOCH", "PARTITIONS", "TARGET"], rows)
+}
+
+fn streams_table(members: &[DescribedMember]) -> String {
+    let rows = members.iter().filter_map(|DescribedMember { member, instance, epoch, streams, .. }| {
+        let streams = streams.as_ref()?;
         Some([
             member.id.clone(),
             or_dash(instance.as_ref()),
-            member.client.clone(),
-            or_dash(consumer.protocol),
-            consumer.epoch.to_string(),
-            or_dash(format_partitions(partitions)),
-            or_dash(format_partitions(&consumer.target)),
+            streams.process.clone(),
+            member.host.clone(),
+            or_dash(*epoch),
+            or_dash(format_tasks(&streams.tasks)),
+            or_dash(format_tasks(&streams.target)),
         ])
     });
-    output::table(["MEMBER", "INSTANCE", "CLIENT", "PROTOCOL", "EPOCH", "PARTITIONS", "TARGET"], rows)
+    output::table(["MEMBER", "INSTANCE", "PROCESS", "HOST", "EPOCH", "TASKS", "TARGET"], rows)
 }
 
 fn partition_table(partitions: &[GroupPartition]) -> String {

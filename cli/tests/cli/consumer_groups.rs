@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use odradek_client_tests::native;
 use odradek_harness::{TIMEOUT, eventually};
+use odradek_wire::Request;
 use odradek_wire::client::{ClientOptions, Connection};
 use odradek_wire::messages::{
     AlterConfigsResource, AlterableConfig, ConfigResourceType, IncrementalAlterConfigsRequest,
@@ -38,7 +39,7 @@ fn member(dev: &Dev, name: &str) -> BaseConsumer {
 
 /// Polls these members until the description of the group has this text, and returns the description.
 #[track_caller]
-fn poll_until(dev: &Dev, members: &[&BaseConsumer], expected: &str) -> String {
+pub(crate) fn poll_until(dev: &Dev, members: &[&BaseConsumer], expected: &str) -> String {
     let described = eventually(TIMEOUT, || {
         for member in members {
             member.poll(Duration::from_millis(10));
@@ -51,15 +52,19 @@ fn poll_until(dev: &Dev, members: &[&BaseConsumer], expected: &str) -> String {
     described.unwrap()
 }
 
-fn set_group_config(dev: &Dev, name: &str, value: &str) {
+pub(crate) fn set_group_config(dev: &Dev, name: &str, value: &str) {
     let configs = vec![AlterableConfig { name: name.into(), value: Some(value.into()), ..AlterableConfig::default() }];
     let resource =
         AlterConfigsResource { resource_type: ConfigResourceType::Group.into(), resource_name: "g".into(), configs };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+    assert_eq!(call(dev, &request, 1).responses[0].error_code, 0);
+}
+
+pub(crate) fn call<R: Request>(dev: &Dev, request: &R, version: i16) -> R::Response {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let mut connection = Connection::connect(dev.bootstrap(), ClientOptions::default()).await.unwrap();
-        assert_eq!(connection.call_version(&request, 1).await.unwrap().responses[0].error_code, 0);
-    });
+        connection.call_version(request, version).await.unwrap()
+    })
 }
 
 #[test]
@@ -83,7 +88,7 @@ fn all_views_show_the_members_and_what_the_group_waits_for() {
     assert_has(&dev.ok(&["group", "list"]), "Reconciling  consumer  consumer");
     let api: Value = serde_json::from_str(&page("/api/v1/group?name=g")).unwrap();
     for group in [&api, &dev.json(&["group", "lag"])["groups"][0]] {
-        assert_eq!(json!([group["type"], group["lag"], group["consumer"]["groupEpoch"]]), json!(["consumer", 2, 3]));
+        assert_eq!(json!([group["type"], group["lag"], group["rebalance"]["groupEpoch"]]), json!(["consumer", 2, 3]));
         assert_eq!(group["members"][1]["consumer"]["target"][0], json!({"topic": "t", "partition": 2}));
     }
     for part in [revocation, "target t: 0–1", "consumer protocol, epoch 2", "consumer.session.timeout.ms"] {

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek group` with responses that `odradek dev` does not give: other types of groups, and no ConsumerGroupDescribe.
+//! `odradek group` with responses that `odradek dev` does not give: other types of groups, and missing APIs.
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 
 use odradek_wire::messages::{
     ApiVersion, ApiVersionsResponse, ConsumerGroupDescribeResponse, DescribeConfigsResponse, DescribeConfigsResult,
-    DescribeGroupsResponse, DescribedConsumerGroup, DescribedGroup, FindCoordinatorResponse, ListGroupsResponse,
-    ListedGroup, MetadataResponse, MetadataResponseBroker, OffsetFetchResponse, OffsetFetchResponseGroup,
+    DescribeGroupsResponse, DescribedConsumerGroup, DescribedGroup, DescribedStreamsGroup, FindCoordinatorResponse,
+    ListGroupsResponse, ListedGroup, MetadataResponse, MetadataResponseBroker, OffsetFetchResponse,
+    OffsetFetchResponseGroup, StreamsGroupDescribeResponse,
 };
 use odradek_wire::{AnyRequest, AnyResponse, ApiKey, Decoder, Encoder, ErrorCode, RequestHeader, ResponseHeader, Text};
 use serde_json::{Value, json};
@@ -18,7 +19,7 @@ use crate::process::run;
 struct FakeBroker {
     /// Their names and types.
     groups: &'static [(&'static str, &'static str)],
-    /// The error of ConsumerGroupDescribe for other types of groups; `None` without this API.
+    /// The error of ConsumerGroupDescribe and StreamsGroupDescribe for other types of groups; `None` without these APIs.
     refusal: Option<ErrorCode>,
 }
 
@@ -51,8 +52,8 @@ impl FakeBroker {
     fn respond(self, request: AnyRequest, port: i32) -> AnyResponse {
         match request {
             AnyRequest::ApiVersions(_) => {
-                let keys =
-                    ApiKey::ALL.iter().filter(|key| self.refusal.is_some() || **key != ApiKey::ConsumerGroupDescribe);
+                let optional = [ApiKey::ConsumerGroupDescribe, ApiKey::StreamsGroupDescribe];
+                let keys = ApiKey::ALL.iter().filter(|key| self.refusal.is_some() || !optional.contains(key));
                 let versions =
                     |key: &ApiKey| ApiVersion { api_key: key.code(), min_version: 0, max_version: key.max_version() };
                 ApiVersionsResponse { api_keys: keys.map(versions).collect(), ..Default::default() }.into()
@@ -87,6 +88,10 @@ impl FakeBroker {
                 let groups = request.group_ids.into_iter().map(|name| self.consumer_group(name)).collect();
                 ConsumerGroupDescribeResponse { groups, ..Default::default() }.into()
             }
+            AnyRequest::StreamsGroupDescribe(_) => {
+                let group = DescribedStreamsGroup { error_code: self.refusal.unwrap().code(), ..Default::default() };
+                StreamsGroupDescribeResponse { groups: vec![group], ..Default::default() }.into()
+            }
             AnyRequest::DescribeConfigs(_) => {
                 let error_code = ErrorCode::GroupAuthorizationFailed.code();
                 let results = vec![DescribeConfigsResult { error_code, ..Default::default() }];
@@ -109,15 +114,15 @@ impl FakeBroker {
 #[test]
 fn groups_of_other_types_are_shown_without_members() {
     for refusal in [None, Some(ErrorCode::UnsupportedVersion), Some(ErrorCode::GroupIdNotFound)] {
-        let broker = FakeBroker { groups: &[("old", ""), ("queue", "share"), ("words", "streams")], refusal };
+        let broker = FakeBroker { groups: &[("old", ""), ("queue", "share")], refusal };
         let lag: Value = serde_json::from_str(&broker.run(&["lag", "-o", "json"])).unwrap();
         let groups: Value =
             lag["groups"].as_array().unwrap().iter().map(|one| json!([one["type"], one["members"]])).collect();
-        assert_eq!(groups, json!([["classic", []], ["share", null], ["streams", null]]));
+        assert_eq!(groups, json!([["classic", []], ["share", null]]));
         assert_eq!(lag["missing"], json!([]));
         assert_has(
-            &broker.run(&["describe", "words"]),
-            "Stable, members unknown, coordinated by broker 0\ntype streams\n",
+            &broker.run(&["describe", "queue"]),
+            "Stable, members unknown, coordinated by broker 0\ntype share\n",
         );
     }
 }

@@ -21,6 +21,7 @@ mod process;
 mod records;
 mod security;
 mod status;
+mod streams_groups;
 mod terminal;
 mod tokens;
 mod topics;

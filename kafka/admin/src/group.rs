@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_client::{Client, GroupDescription, Subject};
+use odradek_client::{Client, Subject};
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
 use schemars::JsonSchema;
@@ -12,8 +12,8 @@ use serde::Serialize;
 use crate::command::Command;
 use crate::error::Error;
 use crate::overview::{
-    ConsumerGroup, ConsumerMember, Group, GroupMember, LagAccuracy, MemberReader, PartitionLag, PartitionName, Survey,
-    Verdict,
+    ConsumerMember, Group, GroupMember, LagAccuracy, MemberReader, PartitionLag, PartitionName, Rebalance,
+    StreamsMember, Survey, Verdict,
 };
 use crate::position::now_ms;
 use crate::settings::Setting;
@@ -30,7 +30,7 @@ pub struct ListedGroup {
     pub protocol_type: String,
     /// Kafka's name of the state, such as `Stable` or `Empty`.
     pub state: String,
-    /// The rebalance protocol, such as `classic` or `consumer`. Empty before Kafka 3.8.
+    /// The rebalance protocol, such as `classic`, `consumer` or `streams`. Empty before Kafka 3.8.
     #[serde(rename = "type")]
     pub group_type: String,
 }
@@ -52,7 +52,7 @@ pub async fn list(client: &mut Client) -> Result<Vec<ListedGroup>, Error> {
 pub struct DescribedGroup {
     /// Id of the broker that coordinates the group.
     pub coordinator: i32,
-    /// Null if they are unknown, as for share groups and streams groups.
+    /// Null if they are unknown, as for share groups.
     pub members: Option<Vec<DescribedMember>>,
     /// Name of the group.
     pub name: String,
@@ -69,9 +69,9 @@ pub struct DescribedGroup {
     pub group_type: String,
     /// See [`Group::assignor`].
     pub assignor: Option<String>,
-    /// See [`Group::consumer`].
-    pub consumer: Option<ConsumerGroup>,
-    /// Empty unless the type is `consumer`.
+    /// See [`Group::rebalance`].
+    pub rebalance: Option<Rebalance>,
+    /// Empty unless the type is `consumer` or `streams`.
     pub settings: Vec<Setting>,
 }
 
@@ -93,12 +93,14 @@ pub struct DescribedMember {
     pub member: Member,
     pub instance: Option<String>,
     pub partitions: Vec<PartitionName>,
+    pub epoch: Option<i32>,
     pub consumer: Option<ConsumerMember>,
+    pub streams: Option<StreamsMember>,
 }
 
 impl From<GroupMember> for DescribedMember {
-    fn from(GroupMember { id, instance, client, host, partitions, consumer }: GroupMember) -> Self {
-        Self { member: Member { client, host, id }, instance, partitions, consumer }
+    fn from(GroupMember { id, instance, client, host, partitions, epoch, consumer, streams }: GroupMember) -> Self {
+        Self { member: Member { client, host, id }, instance, partitions, epoch, consumer, streams }
     }
 }
 
@@ -135,7 +137,7 @@ pub async fn describe(client: &mut Client, name: &str) -> Result<DescribedGroup,
     });
     let mut group =
         Group { name: name.to_owned(), partitions: partitions.collect(), are_offsets_known: true, ..Group::default() };
-    if described.as_ref().is_none_or(|one| matches!(one, GroupDescription::Consumer(one) if one.error_code != 0)) {
+    if described.as_ref().is_none_or(|one| one.error_code() != 0) {
         let listed = client.groups().await?.into_iter().find(|(listed, _)| listed.group_id == name);
         let unknown = || odradek_client::Error::Refused {
             subject: Subject::Group(name.to_owned()),
@@ -154,7 +156,7 @@ pub async fn describe(client: &mut Client, name: &str) -> Result<DescribedGroup,
     survey.read_lag(&mut groups).await?;
     survey.count_unread(&mut groups, now, |_, _| true).await;
     survey.add_verdicts(&mut groups, now).await;
-    let [Group { name, state, members, partitions, verdicts, group_type, assignor, consumer, .. }] = groups;
+    let [Group { name, state, members, partitions, verdicts, group_type, assignor, rebalance, .. }] = groups;
     let mut owners = BTreeMap::new();
     for member in members.iter().flatten() {
         owners.extend(member.partitions.iter().map(|one| ((one.topic.as_str(), one.partition), member)));
@@ -178,7 +180,7 @@ pub async fn describe(client: &mut Client, name: &str) -> Result<DescribedGroup,
         missing,
         group_type,
         assignor,
-        consumer,
+        rebalance,
         settings,
     })
 }

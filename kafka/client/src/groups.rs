@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 
 use odradek_model::{Offset, TopicName, TopicPartition};
-use odradek_wire::ErrorCode;
 use odradek_wire::consumer_protocol::{self, Assignment};
 use odradek_wire::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, DescribedConsumerGroup, DescribedGroup,
-    DescribedGroupMember, ListGroupsRequest, ListedGroup, OffsetCommitRequest, OffsetCommitRequestPartition,
-    OffsetCommitRequestTopic, OffsetFetchRequest, OffsetFetchRequestGroup,
+    DescribedGroupMember, DescribedStreamsGroup, ListGroupsRequest, ListedGroup, OffsetCommitRequest,
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetFetchRequest, OffsetFetchRequestGroup,
+    StreamsGroupDescribeRequest,
 };
+use odradek_wire::{ErrorCode, Request};
 
 use crate::cluster::{Client, REQUEST_TIMEOUT};
 use crate::error::{Error, Subject, check};
@@ -30,14 +31,44 @@ pub enum GroupDescription {
     Classic(DescribedGroup),
     /// KIP-848. Has only the error `TOPIC_AUTHORIZATION_FAILED` unless the account may describe all assigned topics.
     Consumer(DescribedConsumerGroup),
+    /// KIP-1071. Has only that error unless the account may describe all topics of the topology.
+    Streams(DescribedStreamsGroup),
 }
 
 impl GroupDescription {
+    pub fn group_id(&self) -> &str {
+        match self {
+            Self::Classic(group) => &group.group_id,
+            Self::Consumer(group) => &group.group_id,
+            Self::Streams(group) => &group.group_id,
+        }
+    }
+
+    /// `GROUP_ID_NOT_FOUND` also for the state `Dead`, which older versions of DescribeGroups have instead.
+    pub fn error_code(&self) -> i16 {
+        match self {
+            Self::Classic(group) if group.group_state == "Dead" => ErrorCode::GroupIdNotFound.code(),
+            Self::Classic(group) => group.error_code,
+            Self::Consumer(group) => group.error_code,
+            Self::Streams(group) => group.error_code,
+        }
+    }
+
+    /// Without an error, Odradek says here what prevents a new target assignment.
+    pub fn error_message(&self) -> Option<&str> {
+        match self {
+            Self::Classic(group) => group.error_message.as_deref(),
+            Self::Consumer(group) => group.error_message.as_deref(),
+            Self::Streams(group) => group.error_message.as_deref(),
+        }
+    }
+
     /// One bit for each operation that the account may do with the group, or `i32::MIN` if they are not reported.
     pub fn authorized_operations(&self) -> i32 {
         match self {
             Self::Classic(group) => group.authorized_operations,
             Self::Consumer(group) => group.authorized_operations,
+            Self::Streams(group) => group.authorized_operations,
         }
     }
 }
@@ -60,51 +91,49 @@ impl Client {
 
     /// State and members of a group; `None` if there is no such group, or if it has another type, such as `share`.
     pub async fn describe_group(&mut self, group: &str) -> Result<Option<GroupDescription>, Error> {
-        if let Some(classic) = self.describe_classic_group(group).await? {
-            return Ok(Some(GroupDescription::Classic(classic)));
+        let names = || vec![group.into()];
+        let classic = |version| DescribeGroupsRequest { groups: names(), include_authorized_operations: version >= 3 };
+        let consumer = |_| ConsumerGroupDescribeRequest { group_ids: names(), include_authorized_operations: true };
+        let streams = |_| StreamsGroupDescribeRequest {
+            group_ids: names(),
+            include_authorized_operations: true,
+            include_topology_description: false,
+        };
+        let mut found = self
+            .describe_with(group, classic, |all| all.groups.first().cloned().map(GroupDescription::Classic))
+            .await?;
+        if found.is_none() {
+            found = self
+                .describe_with(group, consumer, |all| all.groups.first().cloned().map(GroupDescription::Consumer))
+                .await?;
         }
-        match self.describe_consumer_group(group).await {
-            Err(Error::Unsupported { .. }) => Ok(None),
-            described => Ok(described?.map(GroupDescription::Consumer)),
+        if found.is_none() {
+            found = self
+                .describe_with(group, streams, |all| all.groups.first().cloned().map(GroupDescription::Streams))
+                .await?;
         }
+        Ok(found)
     }
 
-    async fn describe_consumer_group(&mut self, group: &str) -> Result<Option<DescribedConsumerGroup>, Error> {
-        let response = self
-            .call_coordinator(
-                group,
-                REQUEST_TIMEOUT,
-                |_| ConsumerGroupDescribeRequest { group_ids: vec![group.into()], include_authorized_operations: true },
-                |response| response.groups.first().map_or(0, |described| described.error_code),
-            )
-            .await?;
-        let Some(described) = response.groups.into_iter().next() else { return Ok(None) };
-        match ErrorCode::from_code(described.error_code) {
-            // Kafka also advertises the API while the protocol is disabled.
+    /// `None` unless the group has the type that this request describes.
+    async fn describe_with<R: Request>(
+        &mut self,
+        group: &str,
+        request: impl Fn(i16) -> R,
+        first: fn(&R::Response) -> Option<GroupDescription>,
+    ) -> Result<Option<GroupDescription>, Error> {
+        let code = |response: &R::Response| first(response).map_or(0, |described| described.error_code());
+        let described = match self.call_coordinator(group, REQUEST_TIMEOUT, request, code).await {
+            Err(Error::Unsupported { .. }) => None,
+            response => first(&response?),
+        };
+        let Some(described) = described else { return Ok(None) };
+        match ErrorCode::from_code(described.error_code()) {
+            // Kafka also advertises an API while its protocol is disabled.
             Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) => return Ok(None),
             Some(ErrorCode::TopicAuthorizationFailed) => {}
-            _ => check(|| Subject::Group(group.to_owned()), described.error_code, described.error_message.as_deref())?,
+            _ => check(|| Subject::Group(group.to_owned()), described.error_code(), described.error_message())?,
         }
-        Ok(Some(described))
-    }
-
-    async fn describe_classic_group(&mut self, group: &str) -> Result<Option<DescribedGroup>, Error> {
-        let response = self
-            .call_coordinator(
-                group,
-                REQUEST_TIMEOUT,
-                |version| DescribeGroupsRequest {
-                    groups: vec![group.into()],
-                    include_authorized_operations: version >= 3,
-                },
-                |response| response.groups.first().map_or(0, |described| described.error_code),
-            )
-            .await?;
-        let Some(described) = response.groups.into_iter().next() else { return Ok(None) };
-        if described.error_code == ErrorCode::GroupIdNotFound.code() || described.group_state == "Dead" {
-            return Ok(None);
-        }
-        check(|| Subject::Group(group.to_owned()), described.error_code, described.error_message.as_deref())?;
         Ok(Some(described))
     }
 

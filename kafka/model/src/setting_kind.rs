@@ -4,6 +4,9 @@
 
 use crate::{Principal, ThrottledReplicas};
 
+/// Of [`SettingKind::Names`]. Kafka Streams allows five client tags, with keys of 20 characters.
+const MAX_NAMES_BYTES: usize = 256;
+
 /// The type and the valid values of a setting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SettingKind {
@@ -35,6 +38,8 @@ pub enum SettingKind {
     OneOfAnyCase(&'static [&'static str]),
     /// A comma-separated list of these strings, without duplicates. It may be empty.
     ListOf(&'static [&'static str]),
+    /// A short comma-separated list of any strings, without duplicates. It may be empty.
+    Names,
     /// Throttled replicas ([`ThrottledReplicas`]).
     Replicas,
     /// Principals (`User:name`), separated by semicolons. It may be empty.
@@ -76,7 +81,7 @@ impl SettingKind {
 
     /// Whether the value is a comma-separated list, to which items can be added.
     pub fn is_list(self) -> bool {
-        matches!(self, Self::ListOf(_) | Self::Replicas | Self::LogDirs)
+        matches!(self, Self::ListOf(_) | Self::Names | Self::Replicas | Self::LogDirs)
     }
 
     /// The value as Kafka writes it: without surrounding spaces, and numbers without leading zeros
@@ -117,15 +122,10 @@ impl SettingKind {
             Self::OneOf(["", choices @ ..]) => Err(format!("must be empty or {}", choices.join(", "))),
             Self::OneOf(choices) => Err(format!("must be one of {}", choices.join(", "))),
             Self::OneOfAnyCase(choices) => Self::OneOf(choices).normalize(&value.to_ascii_lowercase()),
-            Self::ListOf(choices) => {
-                let items: Vec<_> = value.split(',').map(str::trim).filter(|_| !value.is_empty()).collect();
-                let is_valid = |(at, item): (usize, &&str)| choices.contains(item) && !items[..at].contains(item);
-                if items.iter().enumerate().all(is_valid) {
-                    Ok(items.join(","))
-                } else {
-                    Err(format!("must be a comma-separated list of {}, without duplicates", choices.join(", ")))
-                }
-            }
+            Self::ListOf(choices) => normalize_list(value, |item| choices.contains(&item))
+                .ok_or_else(|| format!("must be a comma-separated list of {}, without duplicates", choices.join(", "))),
+            Self::Names => normalize_list(value, |name| !name.is_empty() && value.len() <= MAX_NAMES_BYTES)
+                .ok_or_else(|| format!("must be different names with commas, at most {MAX_NAMES_BYTES} bytes")),
             Self::Replicas => {
                 let replicas = ThrottledReplicas::parse(value).map(|replicas| replicas.text());
                 replicas.ok_or_else(|| "must be \"*\", or comma-separated partition:broker pairs".to_owned())
@@ -138,17 +138,16 @@ impl SettingKind {
                     Err("must be principals such as User:alice, separated by semicolons".to_owned())
                 }
             }
-            Self::LogDirs => {
-                let paths: Vec<_> = value.split(',').map(str::trim).filter(|_| !value.is_empty()).collect();
-                let is_valid = |(at, path): (usize, &&str)| !path.is_empty() && !paths[..at].contains(path);
-                if paths.iter().enumerate().all(is_valid) && (paths.len() <= 1 || !paths.contains(&"*")) {
-                    Ok(paths.join(","))
-                } else {
-                    Err("must be \"*\", or comma-separated paths without duplicates".to_owned())
-                }
-            }
+            Self::LogDirs => normalize_list(value, |path| !path.is_empty() && (path != "*" || value == "*"))
+                .ok_or_else(|| "must be \"*\", or comma-separated paths without duplicates".to_owned()),
         }
     }
+}
+
+/// `None` if an item is invalid or repeated.
+fn normalize_list(value: &str, is_valid: impl Fn(&str) -> bool) -> Option<String> {
+    let items: Vec<_> = value.split(',').map(str::trim).filter(|_| !value.is_empty()).collect();
+    items.iter().enumerate().all(|(at, item)| is_valid(item) && !items[..at].contains(item)).then(|| items.join(","))
 }
 
 #[cfg(test)]
@@ -182,6 +181,9 @@ mod tests {
             (SettingKind::OneOf(&["gzip"]), "GZIP", None),
             (SettingKind::OneOfAnyCase(&["upgrade"]), "UPGRADE", Some("upgrade")),
             (list, "delete , compact", Some("delete,compact")),
+            (SettingKind::Names, "zone, rack", Some("zone,rack")),
+            (SettingKind::Names, "zone,", None),
+            (SettingKind::Names, &"x".repeat(257), None),
             (list, "", Some("")),
             (list, "delete,delete", None),
             (list, "delete,", None),

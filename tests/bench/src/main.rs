@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Measures Odradek and Apache Kafka 4.3.1 in the same run, on one machine and with the same client (librdkafka).
+//! Measures Odradek and Apache Kafka 4.4.0 in the same run, on one machine and with the same client (librdkafka).
 //! Must not depend on the brokers' crates.
 
 mod cleaner;

@@ -103,7 +103,7 @@ mod tests {
             kernel: "6.1".to_owned(),
             file_system: "ext4".to_owned(),
             java: "java".to_owned(),
-            kafka: "4.3.1".to_owned(),
+            kafka: "4.4.0".to_owned(),
             profile: "dist".to_owned(),
             load_before: 0.1,
             open_files: 20_000,

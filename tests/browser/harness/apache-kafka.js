@@ -95,7 +95,7 @@ export async function startApacheKafka({ oauth, settings }) {
 
 const TOOLS = {
   topics: "org.apache.kafka.tools.TopicCommand",
-  configs: "kafka.admin.ConfigCommand",
+  configs: "org.apache.kafka.tools.ConfigCommand",
   acls: "org.apache.kafka.tools.AclCommand",
   "consumer-groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
   "console-producer": "org.apache.kafka.tools.ConsoleProducer",

@@ -2,7 +2,7 @@
 //! Runs real Kafka clients against real brokers. This crate has the clients and their checkers, [`odradek_harness`] has
 //! the brokers, and the tests are in `tests/`.
 //!
-//! Each test starts its own brokers and uses them through unchanged clients: the Java tools of Apache Kafka 4.3.1,
+//! Each test starts its own brokers and uses them through unchanged clients: the Java tools of Apache Kafka 4.4.0,
 //! kcat and librdkafka. The same tests run against Apache Kafka, which shows whether a test expects too much.
 //!
 //! * `ODRADEK_CHECK_AGAINST=kafka` tests Apache Kafka instead of Odradek;

@@ -68,6 +68,10 @@ impl ClusterNames {
             if words[at].starts_with("rdkafka-") || words.get(at + 2).is_some_and(|word| word == "rdkafka") {
                 "<member>".clone_into(&mut words[at]);
             }
+            // The random ids of a member on Kafka Streams and of its process: UUIDs in Base64 and in hexadecimal.
+            if line.contains("-StreamThread-") && [22, 36].contains(&words[at].len()) {
+                "<id>".clone_into(&mut words[at]);
+            }
             if at > 0 && words[at - 1] == "TopicId:" || at > 1 && words[at - 2..at] == ["Cluster", "ID:"] {
                 "<id>".clone_into(&mut words[at]);
             }

@@ -8,8 +8,9 @@ use std::sync::{Arc, LazyLock};
 use arbitrary::{Result, Unstructured};
 use odradek_coordinator_runtime::{ClusterMetadata, CoordinatorMachine as _, Effect, JournalRecord, RequestToken};
 use odradek_groups::{
-    ConsumerHeartbeat, GroupCoordinator, GroupEffect, GroupRequest, GroupSettings, JoinGroup, Partitions, Protocol,
-    Requester, TopicPermissions,
+    ConsumerHeartbeat, CopartitionGroup, Endpoint, GroupCoordinator, GroupEffect, GroupRequest, GroupSettings,
+    InternalTopic, JoinGroup, Partitions, Protocol, Requester, StreamsHeartbeat, Subtopology, Tasks, TopicPermissions,
+    Topology,
 };
 use odradek_model::{MonotonicTime, TopicId};
 use odradek_wire::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
@@ -19,20 +20,27 @@ use crate::edits::edit;
 
 const GROUP: &str = "g";
 const TOPIC: &str = "t";
-const TOPIC_ID: TopicId = TopicId(Uuid::from_u128(7));
+const REPARTITION: &str = "u";
+const CHANGELOG: &str = "v";
+/// In ascending order.
+const TOPICS: [&str; 3] = [TOPIC, REPARTITION, CHANGELOG];
 /// Longer than the interval between assignments.
 const STEP_MS: i64 = 2_000;
+/// All use the same group id, so that a gap mixes the records of several types of groups.
+const MEMBERS: [fn(&mut Driver); 2] = [run_consumers, run_stream_threads];
 
 /// The target.
 pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     static VALID: LazyLock<Vec<JournalRecord>> = LazyLock::new(|| {
-        let records = serve(GroupCoordinator::new(GroupSettings::default()));
-        for kind in [2, 3, 5, 6, 7, 8, 16] {
+        let journal = |members| serve(GroupCoordinator::new(GroupSettings::default()), members);
+        let records = MEMBERS.map(journal).concat();
+        for kind in [2, 3, 5, 6, 7, 8, 16, 17, 19, 20, 21, 22, 23] {
             assert!(records.iter().any(|record| record.key.starts_with(&[0, kind])), "no record of type {kind}");
         }
         records
     });
     let mut records = VALID[..=input.choose_index(VALID.len())?].to_vec();
+    let members = *input.choose(&MEMBERS)?;
     for _ in 0..input.int_in_range(0..=6)? {
         let mut record = records.remove(input.choose_index(records.len())?);
         let part = match input.int_in_range(0..=4)? {
@@ -50,21 +58,31 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     }
     let [mut first, mut next] = [(); 2].map(|()| GroupCoordinator::new(GroupSettings::default()));
     records.retain(|record| first.replay(None, &record.key, record.value.as_deref()).is_ok());
-    for record in records.iter().chain(&serve(first)) {
+    for record in records.iter().chain(&serve(first, members)) {
         next.replay(None, &record.key, record.value.as_deref()).expect("a coordinator reads what it has written");
     }
     Ok(())
 }
 
-/// Members of both protocols join, rebalance and expire. Returns the new records.
-fn serve(coordinator: GroupCoordinator) -> Vec<JournalRecord> {
+/// Members join, rebalance and expire. Returns the new records.
+fn serve(coordinator: GroupCoordinator, members: fn(&mut Driver)) -> Vec<JournalRecord> {
     let mut driver = Driver { coordinator, now_ms: 0, journal: Vec::new() };
     driver.call(|coordinator, now| {
         let mut effects = coordinator.loaded(now, now.0);
-        effects.extend(coordinator.set_metadata(Arc::new(OneTopic), None));
+        effects.extend(coordinator.set_metadata(Arc::new(FixedTopics), None));
         effects
     });
     driver.send_heartbeats();
+    members(&mut driver);
+    // First the members expire, then the group.
+    for _ in 0..2 {
+        driver.now_ms += GroupSettings::default().offsets_retention_ms;
+        driver.call(|coordinator, now| coordinator.tick(now, now.0));
+    }
+    driver.journal
+}
+
+fn run_consumers(driver: &mut Driver) {
     driver.send(ConsumerHeartbeat { instance_id: Some("i".into()), rack_id: Some("r".into()), ..join("a") });
     driver.send(ConsumerHeartbeat { topic_regex: Some("t.*".into()), assignor: Some("range".into()), ..join("b") });
     driver.send(classic_join());
@@ -73,9 +91,16 @@ fn serve(coordinator: GroupCoordinator) -> Vec<JournalRecord> {
         driver.send(ConsumerHeartbeat { member_epoch: ConsumerHeartbeat::LEAVE_EPOCH, ..join(member) });
     }
     driver.send(JoinGroup { member_id: "c-1".into(), ..classic_join() });
-    driver.now_ms += GroupSettings::default().offsets_retention_ms;
-    driver.call(|coordinator, now| coordinator.tick(now, now.0));
-    driver.journal
+}
+
+fn run_stream_threads(driver: &mut Driver) {
+    driver.send(StreamsHeartbeat { instance_id: Some("i".into()), rack_id: Some("r".into()), ..streams_join("a") });
+    driver.send_heartbeats();
+    driver.send_heartbeats();
+    driver.send(streams_join("b"));
+    driver.send_heartbeats();
+    driver.send(StreamsHeartbeat { member_epoch: ConsumerHeartbeat::LEAVE_EPOCH, topology: None, ..streams_join("a") });
+    driver.send_heartbeats();
 }
 
 /// Commits each append and runs each job at once.
@@ -87,6 +112,12 @@ struct Driver {
 
 impl Driver {
     fn send_heartbeats(&mut self) {
+        if let Ok(group) = self.coordinator.describe_streams_group(GROUP) {
+            for member in group.members() {
+                let (member_epoch, owned) = (member.member_epoch, Some(member.assignment));
+                self.send(StreamsHeartbeat { member_epoch, owned, topology: None, ..streams_join(member.member_id) });
+            }
+        }
         let Ok(group) = self.coordinator.describe_consumer_group(GROUP) else { return };
         for member in group.members() {
             self.send(ConsumerHeartbeat { member_epoch: member.member_epoch, owned: None, ..join(member.member_id) });
@@ -131,7 +162,37 @@ fn join(member: &str) -> ConsumerHeartbeat {
         owned: Some(Partitions::default()),
         client_id: "c".into(),
         client_host: "h".into(),
-        requester: Requester(Arc::new(OneTopic)),
+        requester: Requester(Arc::new(FixedTopics)),
+    }
+}
+
+fn streams_join(member: &str) -> StreamsHeartbeat {
+    let pairs = || vec![(Arc::<str>::from("k"), Arc::<str>::from("v"))];
+    let internal =
+        |name: &str| vec![InternalTopic { name: name.into(), configs: pairs().into(), ..Default::default() }];
+    let writer = Subtopology {
+        id: "0".into(),
+        source_topics: vec![TOPIC.into()],
+        repartition_sink_topics: vec![REPARTITION.into()],
+        ..Subtopology::default()
+    };
+    let reader = Subtopology {
+        id: "1".into(),
+        repartition_source_topics: internal(REPARTITION),
+        changelog_topics: internal(CHANGELOG),
+        copartition_groups: vec![CopartitionGroup { repartition_source_topics: vec![0], ..Default::default() }],
+        ..Subtopology::default()
+    };
+    StreamsHeartbeat {
+        group_id: GROUP.into(),
+        member_id: member.into(),
+        rebalance_timeout_ms: Some(60_000),
+        topology: Some(Arc::new(Topology::new(0, vec![writer, reader]).expect("the topology is valid"))),
+        owned: Some(Tasks::default()),
+        process_id: Some(member.into()),
+        endpoint: Some(Endpoint { host: member.into(), port: 80 }),
+        client_tags: Some(pairs()),
+        ..StreamsHeartbeat::default()
     }
 }
 
@@ -155,27 +216,27 @@ fn classic_join() -> JoinGroup {
 }
 
 #[derive(Debug)]
-struct OneTopic;
+struct FixedTopics;
 
-impl ClusterMetadata for OneTopic {
+impl ClusterMetadata for FixedTopics {
     fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
-        (name == TOPIC).then_some((TOPIC_ID, 4))
+        (7..).zip(TOPICS).find(|(_, topic)| *topic == name).map(|(id, _)| (TopicId(Uuid::from_u128(id)), 4))
     }
 
     fn topic_name(&self, id: TopicId) -> Option<&str> {
-        (id == TOPIC_ID).then_some(TOPIC)
+        TOPICS.into_iter().find(|name| self.topic(name).is_some_and(|(known, _)| known == id))
     }
 
     fn topic_names<'a>(&'a self, after: &'a str) -> Box<dyn Iterator<Item = &'a str> + 'a> {
-        Box::new((TOPIC > after).then_some(TOPIC).into_iter())
+        Box::new(TOPICS.into_iter().filter(move |name| *name > after))
     }
 
-    fn group_config(&self, _group: &str, _name: &str) -> Option<&str> {
-        None
+    fn group_config(&self, _group: &str, name: &str) -> Option<&str> {
+        (name == "streams.num.standby.replicas").then_some("1")
     }
 }
 
-impl TopicPermissions for OneTopic {
+impl TopicPermissions for FixedTopics {
     fn may_describe(&self, _topic: &str) -> bool {
         true
     }

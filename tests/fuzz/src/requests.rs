@@ -7,6 +7,7 @@
 mod broker;
 mod session;
 mod state;
+mod streams;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{LazyLock, Once};

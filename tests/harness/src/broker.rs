@@ -3,7 +3,7 @@
 //! and started again with the same port and data.
 
 use crate::dev::DevBuilder;
-use crate::jars::{apache_kafka_classpath, newest_kafka_classpath};
+use crate::jars::apache_kafka_classpath;
 use crate::ports;
 use crate::process::{Process, ProcessUsage, launched_by, read_log};
 use crate::test_folder::TestFolder;
@@ -55,8 +55,8 @@ pub struct StartOptions {
     pub without_waiting: bool,
     /// Apache Kafka gets a heap of 256 MB instead of 1 GB. For checks with many JVMs, not for measurements.
     pub has_small_heap: bool,
-    /// Apache Kafka has the version of `tools/setup/install migration`, and the small JVM of [`programs`].
-    pub is_newest: bool,
+    /// Apache Kafka runs in the JVM of [`programs`], which needs less processor time in a short run.
+    pub has_small_jvm: bool,
     /// Options of `odradek dev` for secured clients, whose settings are in [`Broker::client_properties`]. Apache Kafka
     /// supports only [`TLS_AND_SCRAM`].
     pub security: Vec<String>,
@@ -135,7 +135,7 @@ impl Broker {
             options.extend(apache_kafka::add_user());
         }
         std::fs::write(self.properties(), properties)?;
-        let jars = if self.options.is_newest { newest_kafka_classpath()? } else { apache_kafka_classpath()? };
+        let jars = apache_kafka_classpath()?;
         apache_kafka::format(&jars, &[self.properties()], &options.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
@@ -155,8 +155,8 @@ impl Broker {
                     .args(&self.options.security)
                     .command()?
             }
-            Flavor::ApacheKafka if self.options.is_newest => {
-                let mut command = programs::command(&newest_kafka_classpath()?, "kafka.Kafka", &[])?;
+            Flavor::ApacheKafka if self.options.has_small_jvm => {
+                let mut command = programs::command(&apache_kafka_classpath()?, "kafka.Kafka", &[])?;
                 command.arg(self.properties());
                 command
             }

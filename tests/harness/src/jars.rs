@@ -25,11 +25,7 @@ fn classpath(option: &str) -> Result<Vec<PathBuf>> {
             jars.push(path);
         }
     }
-    ensure!(
-        !jars.is_empty(),
-        "no jars in {}: run `tools/setup/install clients streams frameworks migration`",
-        folder.display()
-    );
+    ensure!(!jars.is_empty(), "no jars in {}: run `tools/setup/install clients streams frameworks`", folder.display());
     jars.sort();
     Ok(jars)
 }
@@ -45,11 +41,6 @@ pub fn apache_kafka_classpath() -> Result<Vec<PathBuf>> {
 /// All jars of Kafka Connect's worker, its file connectors and MirrorMaker 2.
 pub fn connect_classpath() -> Result<Vec<PathBuf>> {
     classpath("--connect-jars")
-}
-
-/// All jars of the newest Apache Kafka's broker and tools.
-pub(crate) fn newest_kafka_classpath() -> Result<Vec<PathBuf>> {
-    classpath("--migration-jars")
 }
 
 /// All jars of Kafka Streams, with its examples and test programs.

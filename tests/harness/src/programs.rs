@@ -3,8 +3,7 @@
 //! frameworks. [`crate::JavaTools`] starts others faster.
 
 use crate::jars::{
-    apache_kafka_classpath, compile_classes, flink_classpath, java, newest_kafka_classpath, spring_classpath,
-    streams_classpath,
+    apache_kafka_classpath, compile_classes, flink_classpath, java, spring_classpath, streams_classpath,
 };
 use crate::process::{Process, launched_by};
 use anyhow::Result;
@@ -44,12 +43,12 @@ pub fn start_spring(arguments: &[&str], log: &Path) -> Result<Process> {
     start_compiled(spring_classpath()?, "SpringCopy", arguments, log)
 }
 
-/// Writes an executable script like those of Kafka's `bin` folder, for a tool of the newest Apache Kafka.
+/// Writes an executable script like those of Kafka's `bin` folder, for a tool of Apache Kafka.
 ///
 /// # Errors
 /// The jars are missing; with the command that installs them.
 pub fn write_tool_script(path: &Path, main_class: &str) -> Result<()> {
-    write_script(path, &command(&newest_kafka_classpath()?, main_class, &[])?)
+    write_script(path, &command(&apache_kafka_classpath()?, main_class, &[])?)
 }
 
 /// Writes an executable script that runs `command` with the script's arguments.

@@ -4,9 +4,11 @@
 /// `kafka-topics`.
 pub const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 /// `kafka-configs`.
-pub const CONFIGS: &str = "kafka.admin.ConfigCommand";
+pub const CONFIGS: &str = "org.apache.kafka.tools.ConfigCommand";
 /// `kafka-consumer-groups`.
 pub const CONSUMER_GROUPS: &str = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
+/// `kafka-streams-groups`.
+pub const STREAMS_GROUPS: &str = "org.apache.kafka.tools.streams.StreamsGroupCommand";
 /// `kafka-groups`.
 pub const GROUPS: &str = "org.apache.kafka.tools.GroupsCommand";
 /// `kafka-delete-records`.
@@ -29,7 +31,7 @@ pub const BROKER_API_VERSIONS: &str = "org.apache.kafka.tools.BrokerApiVersionsC
 pub const TRANSACTIONS: &str = "org.apache.kafka.tools.TransactionsCommand";
 /// `kafka-metadata-quorum`.
 pub const METADATA_QUORUM: &str = "org.apache.kafka.tools.MetadataQuorumCommand";
-/// `kafka-replica-verification`, which is deprecated in Apache Kafka 4.3.1.
+/// `kafka-replica-verification`, which is deprecated in Apache Kafka.
 pub const REPLICA_VERIFICATION: &str = "org.apache.kafka.tools.ReplicaVerificationTool";
 /// `kafka-console-producer`.
 pub const CONSOLE_PRODUCER: &str = "org.apache.kafka.tools.ConsoleProducer";

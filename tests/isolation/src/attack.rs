@@ -11,6 +11,7 @@ mod controller;
 mod held_connections;
 mod large_state;
 mod logged_in;
+mod streams_groups;
 mod wrong_passwords;
 
 use crate::accounts::{Account, Endpoints};
@@ -30,6 +31,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
+pub(crate) use streams_groups::StreamsGroupAttack;
 
 /// Lowest priority (nice(2)).
 const LOWEST_PRIORITY: i32 = 19;
@@ -57,6 +59,8 @@ pub(crate) enum Attack {
     LargeState(LargeState),
     /// Joins consumer groups, and repeats valid requests that are expensive for their coordinator.
     ConsumerGroups(ConsumerGroupAttack),
+    /// The same with streams groups.
+    StreamsGroups(StreamsGroupAttack),
     /// Builds large metadata, and repeats small requests to the controller on many connections.
     Controller(ControllerAttack),
     /// Opens more connections than the broker accepts.
@@ -80,6 +84,7 @@ impl Attack {
         let is_limited = match self {
             Self::LargeState(state) => *state != LargeState::RepeatedPartitions,
             Self::ConsumerGroups(attack) => *attack != ConsumerGroupAttack::LargeSubscriptions,
+            Self::StreamsGroups(attack) => *attack != StreamsGroupAttack::NewTopologies,
             _ => false,
         };
         is_limited.then_some((24 << 20) + seconds * (3 << 20))
@@ -181,6 +186,7 @@ fn prepare(order: &Order) -> Result<Start> {
         }
         Attack::LargeState(state) => large_state::build_and_repeat(sources, state),
         Attack::ConsumerGroups(attack) => consumer_groups::build_and_repeat(sources, attack),
+        Attack::StreamsGroups(attack) => streams_groups::build_and_repeat(sources, attack),
         Attack::Controller(attack) => controller::build_and_repeat(sources, attack),
         Attack::WrongPasswords => wrong_passwords::send(sources),
         attack => held_connections::hold(sources, attack),

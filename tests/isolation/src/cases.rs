@@ -2,7 +2,7 @@
 //! The cases of a check: each has an attack, and clients that must not notice it.
 
 use crate::accounts::Account;
-use crate::attack::{Attack, ConsumerGroupAttack, ControllerAttack, LargeState};
+use crate::attack::{Attack, ConsumerGroupAttack, ControllerAttack, LargeState, StreamsGroupAttack};
 use crate::requests::request_names;
 use crate::victim::Operation;
 use odradek_wire::api_versions;
@@ -82,6 +82,10 @@ pub(crate) fn all(separately: bool) -> Vec<Case> {
     for (name, attack) in ConsumerGroupAttack::ALL {
         let attack = Some(Attack::ConsumerGroups(attack));
         cases.push(Case::new(format!("consumer-groups/{name}"), attack, Operation::WITH_GROUP));
+    }
+    for (name, attack) in StreamsGroupAttack::ALL {
+        let attack = Some(Attack::StreamsGroups(attack));
+        cases.push(Case::new(format!("streams-groups/{name}"), attack, Operation::WITH_GROUP_AND_CONTROLLER));
     }
     for (name, attack) in ControllerAttack::ALL {
         cases.push(Case::new(

@@ -14,6 +14,7 @@ use crate::accounts::PUBLIC_TOPIC;
 use crate::cluster::PUBLIC_PARTITIONS;
 use anyhow::Result;
 use frame_space::{Element, FrameSpace};
+pub(crate) use groups::streams_join;
 use odradek_wire::{AnyRequest, ApiKey, Encoder, RequestHeader, Text};
 
 /// `socket.request.max.bytes`.
@@ -88,6 +89,8 @@ fn contents(key: ApiKey) -> Vec<Content> {
         ApiKey::ListConfigResources => administration::list_config_resources(),
         ApiKey::DescribeTopicPartitions => records::describe_topic_partitions(),
         ApiKey::ShareGroupHeartbeat => groups::share_group_heartbeat(),
+        ApiKey::StreamsGroupHeartbeat => groups::streams_group_heartbeat(),
+        ApiKey::StreamsGroupDescribe => groups::streams_group_describe(),
         ApiKey::AddPartitionsToTxn => transactions::add_partitions_to_txn(),
         ApiKey::AddOffsetsToTxn => transactions::add_offsets_to_txn(),
         ApiKey::EndTxn => transactions::end_txn(),

@@ -83,6 +83,9 @@ impl Operation {
     pub(crate) const WITH_GROUP: &[Self] = &[Self::ApiVersions, Self::Produce, Self::OffsetCommit];
     /// Those of a client that also uses the controller.
     pub(crate) const WITH_CONTROLLER: &[Self] = &[Self::ApiVersions, Self::Produce, Self::CreateTopics];
+    /// Streams groups use the controller for their internal topics.
+    pub(crate) const WITH_GROUP_AND_CONTROLLER: &[Self] =
+        &[Self::ApiVersions, Self::Produce, Self::OffsetCommit, Self::CreateTopics];
     /// Those that a client without an account could prevent.
     pub(crate) const WITHOUT_ACCOUNT: &[Self] =
         &[Self::Produce, Self::ScramLogin, Self::PlainLogin, Self::CertificateLogin, Self::Livez];

@@ -165,7 +165,7 @@ happenings! {
         /// A partition had no leader at the end, as a log that it needs was lost.
         LeaderlessAtEnd,
     }
-    /// To the members of a consumer group.
+    /// To the members of a consumer group or a streams group.
     MEMBERS {
         MemberCrashed,
         MemberPaused,
@@ -176,6 +176,9 @@ happenings! {
         MemberResumedAtOffset,
         /// A commit or a late heartbeat had a partition that its member had lost.
         FormerOwnerRefused,
+        GroupNotReady,
+        StandbyPromoted,
+        ActiveTaskDemoted,
     }
     /// Besides those, in the simulation of one group coordinator.
     COORDINATOR {
@@ -185,6 +188,10 @@ happenings! {
         GroupDowngraded,
         /// A consumer group was loaded from a compacted journal, and compared with the running one.
         LoadedGroupCompared,
+        LoadedStreamsGroupCompared,
+        /// An empty classic group became a streams group.
+        ClassicGroupReplaced,
+        StreamsGroupReplaced,
     }
 }
 

@@ -106,7 +106,7 @@ rows:
     queries:
     - expr: sum by (consumergroup) (kafka_consumergroup_lag_sum{$scope,consumergroup=~"$group",topic=~"$topic"}) and on (consumergroup) kafka_consumergroup_members{$scope} == 0
   - title: Groups by state
-    description: All groups of the cluster, by rebalance protocol. Only Stable and Empty groups are not in a rebalance.
+    description: All groups of the cluster, by rebalance protocol. A NotReady streams group waits for its topics. All others but Stable and Empty groups are in a rebalance.
     queries:
     - legend: "{{type}} {{state}}"
       expr: sum by (type, state) (odradek_groups{$scope})

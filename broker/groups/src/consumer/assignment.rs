@@ -2,48 +2,30 @@
 //! Computes the target assignment of a group (`TargetAssignmentBuilder`).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use odradek_coordinator_runtime::ClusterMetadata;
 use odradek_model::TopicId;
 
-use super::snapshot::Snapshot;
+use super::{Consumer, Snapshot};
 use crate::assignors::{Assignor, GroupSpec, MemberSpec};
-use crate::partitions::Partitions;
+use crate::modern::{ComputedTarget, MAX_INLINE_WORK, TargetAssignment, hash_topics};
 use crate::subscription::Subscription;
 
-/// The work that a thread for clients does itself, in partitions and pairs of a member and a topic: under a millisecond.
-const MAX_INLINE_WORK: usize = 2_000;
 /// The topics of all different subscriptions of a group: a thousand with a thousand topics each take some 100 ms.
 const MAX_SUBSCRIBED_TOPICS: usize = 1_000_000;
-
-/// Pause after a limit was exceeded. Each attempt takes up to some 100 ms.
-pub(super) const RETRY_BACKOFF_MS: i32 = 10_000;
-
-/// Why a group gets no new assignment, as a sentence for administrators.
-pub(super) type ExceededLimit = Arc<str>;
-
-#[derive(Clone, Debug)]
-pub(super) struct TargetAssignment {
-    /// The group for which it was computed.
-    pub(super) input: Snapshot,
-    pub(super) metadata_hash: i64,
-    /// For each member of the input.
-    pub(super) targets: Vec<Partitions>,
-}
 
 /// Whether [`compute`] is fast enough for a thread that serves clients.
 pub(super) fn is_small(group: &Snapshot, metadata: &dyn ClusterMetadata) -> bool {
     let pairs = group.size().saturating_mul(group.max_subscribed_topics() + 1);
     let partitions = || existing_topics(group, metadata).map(|(_, (_, count))| count as usize).sum::<usize>();
-    pairs <= MAX_INLINE_WORK && pairs + partitions().max(group.partition_count()) <= MAX_INLINE_WORK
+    pairs <= MAX_INLINE_WORK && pairs + partitions().max(group.item_count()) <= MAX_INLINE_WORK
 }
 
-pub(super) fn compute(
+pub(crate) fn compute(
     group: &Snapshot,
     assignor: Assignor,
     metadata: &dyn ClusterMetadata,
-) -> Result<TargetAssignment, ExceededLimit> {
+) -> ComputedTarget<Consumer> {
     let (names, topics): (Vec<_>, Vec<_>) = existing_topics(group, metadata).unzip();
     let mut spec = GroupSpec { topics, ..GroupSpec::default() };
     let (mut distinct, mut subscribed) = (BTreeMap::new(), 0);
@@ -71,13 +53,13 @@ pub(super) fn compute(
             target: group.target(id),
         });
     }
-    let metadata_hash = hash(spec.topics.iter().copied());
+    let metadata_hash = hash_topics(spec.topics.iter().copied());
     Ok(TargetAssignment { input: group.clone(), metadata_hash, targets: assignor.assign(&spec) })
 }
 
 /// A hash of the ids and sizes of the subscribed topics.
 pub(super) fn metadata_hash(group: &Snapshot, metadata: &dyn ClusterMetadata) -> i64 {
-    hash(existing_topics(group, metadata).map(|(_, topic)| topic))
+    hash_topics(existing_topics(group, metadata).map(|(_, topic)| topic))
 }
 
 /// Ordered by name.
@@ -86,12 +68,4 @@ fn existing_topics<'a>(
     metadata: &dyn ClusterMetadata,
 ) -> impl Iterator<Item = (&'a str, (TopicId, i32))> {
     group.subscribed_topics().into_iter().filter_map(|name| Some((name, metadata.topic(name)?)))
-}
-
-/// FNV-1a. The hash is stored, so another function would raise the epoch of each group once.
-fn hash(topics: impl Iterator<Item = (TopicId, i32)>) -> i64 {
-    let bytes = topics.flat_map(|(id, partitions)| id.0.into_bytes().into_iter().chain(partitions.to_be_bytes()));
-    bytes
-        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
-        .cast_signed()
 }

@@ -4,29 +4,23 @@
 
 use std::sync::Arc;
 
+use super::Draft;
 use super::consumer_protocol::{decode_subscription, encode_assignment};
-use super::draft::Draft;
-use super::heartbeat::MAX_ID_BYTES;
-use super::pending_ids::PendingIds;
+use super::records::{ClassicMetadata, MemberMetadata};
 use crate::GroupError;
 use crate::classic::CONSUMER;
 use crate::messages::{
-    Heartbeat, JoinGroup, JoinGroupResponse, LeaveGroup, LeaveGroupResponse, MemberIdentity, SyncGroup,
-    SyncGroupResponse, join_error, protocols_bytes,
+    Heartbeat, JoinGroup, JoinGroupResponse, SyncGroup, SyncGroupResponse, join_error, protocols_bytes,
 };
+use crate::modern::{MAX_ID_BYTES, MemberState};
 use crate::partitions::Partitions;
-use crate::records::{ClassicMetadata, MemberMetadata, MemberState};
 use crate::settings::MigrationPolicy;
 
 /// Of the protocols of one member, which are one record. Kafka refuses more for a whole batch (`max.message.bytes`).
 const MAX_PROTOCOLS_BYTES: usize = 1 << 20;
 
 impl Draft<'_, '_> {
-    pub(super) fn join_classic(
-        &mut self,
-        request: &JoinGroup,
-        pending: &mut PendingIds,
-    ) -> Result<JoinGroupResponse, GroupError> {
+    pub(super) fn join_classic(&mut self, request: &JoinGroup) -> Result<JoinGroupResponse, GroupError> {
         let (instance, is_new) = (request.group_instance_id.as_deref(), request.member_id.is_empty());
         let is_known = self.group.member(&request.member_id).is_some();
         if (self.context.settings.consumer.migration_policy == MigrationPolicy::Disabled && !is_known)
@@ -43,11 +37,11 @@ impl Draft<'_, '_> {
             return Err(GroupError::InvalidRequest);
         }
         if is_new && instance.is_none() && request.requires_known_member_id {
-            pending.add(&id);
+            self.memory.pending_ids.add(&id);
             return Ok(join_error(GroupError::MemberIdRequired, &id));
         }
         let mut instance_id = request.group_instance_id.clone();
-        if is_known || (!is_new && (instance.is_some() || !pending.contains(&id))) {
+        if is_known || (!is_new && (instance.is_some() || !self.memory.pending_ids.contains(&id))) {
             let known = self.find_member(&id, instance)?;
             known.classic.as_ref().ok_or(GroupError::UnknownMemberId)?;
             instance_id.clone_from(&known.instance_id);
@@ -122,25 +116,5 @@ impl Draft<'_, '_> {
     ) -> Result<&ClassicMetadata, GroupError> {
         let member = self.find_member(id, instance)?.classic.as_ref().ok_or(GroupError::UnknownMemberId)?;
         if self.group.current(id).epoch == generation { Ok(member) } else { Err(GroupError::IllegalGeneration) }
-    }
-
-    /// LeaveGroup, by which administrators also remove members with the consumer protocol.
-    pub(super) fn remove_members(&mut self, request: &LeaveGroup) -> LeaveGroupResponse {
-        let members: Vec<_> =
-            request.members.iter().map(|member| (member.clone(), self.remove_named(member).err())).collect();
-        if members.iter().any(|(_, error)| error.is_none()) {
-            self.raise_group_epoch();
-        }
-        LeaveGroupResponse { error: None, members }
-    }
-
-    fn remove_named(&mut self, member: &MemberIdentity) -> Result<(), GroupError> {
-        let instance = member.group_instance_id.as_deref();
-        let holder =
-            instance.filter(|_| member.member_id.is_empty()).and_then(|instance| self.group.static_member(instance));
-        let id = Arc::clone(holder.unwrap_or(&member.member_id));
-        self.find_member(&id, instance)?;
-        self.remove_member(&id);
-        Ok(())
     }
 }

@@ -10,8 +10,8 @@ use odradek_coordinator_runtime::{ClusterMetadata, MalformedRecord, RecordReader
 use odradek_model::TopicIdPartition;
 
 use super::heartbeat::MAX_TOPIC_NAMES;
+use super::records::{ClassicMetadata, MemberMetadata};
 use crate::partitions::Partitions;
-use crate::records::{ClassicMetadata, MemberMetadata};
 use crate::subscription::Subscription;
 
 /// Newer versions only add fields.

@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use super::snapshot::Snapshot;
+use super::Snapshot;
 use crate::assignors::Assignor;
 use crate::partitions::Partitions;
-use crate::status::ConsumerState;
+use crate::status::ModernState;
 
 /// The committed state of a group. It takes constant time to get one, so read the members after releasing the coordinator.
 #[derive(Clone, Debug)]
 pub struct ConsumerGroupDescription {
-    pub state: ConsumerState,
+    pub state: ModernState,
     pub group_epoch: i32,
     /// The group epoch for which the target assignment was computed.
     pub assignment_epoch: i32,

@@ -6,16 +6,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::consumer_protocol::{decode_assignment, decode_subscription, encode_assignment};
-use super::draft::Context;
-use super::snapshot::Snapshot;
-use crate::GroupError;
-use crate::classic::{CONSUMER, ClassicGroup};
-use crate::messages::Refusal;
+use super::records::{ClassicMetadata, MemberMetadata};
+use super::{Consumer, CurrentAssignment, Snapshot};
+use crate::classic::ClassicGroup;
+use crate::error::{GroupError, Refusal};
+use crate::modern::{Context, Format, MemberState, Record, empty_classic_group};
 use crate::partitions::Partitions;
-use crate::planted::PlantedBug;
-use crate::records::{
-    ClassicMetadata, ConsumerRecord, CurrentAssignment, GroupValue, MemberMetadata, MemberState, MemberValue,
-};
+use crate::records::{GroupValue, MemberValue};
 use crate::settings::MigrationPolicy;
 
 /// The records of the new type. With the tombstones of the old one and a target assignment they fit into one batch.
@@ -76,7 +73,7 @@ fn convert_members(classic: &ClassicGroup, context: &Context<'_>) -> Result<Snap
             rebalance_timeout_ms: member.rebalance_timeout_ms,
             ..converted
         };
-        group.apply(ConsumerRecord::Member(Arc::clone(&member.id), Some(Arc::new(converted))));
+        group.apply(Record::Member(Arc::clone(&member.id), Some(Arc::new(converted))));
         members.push((&member.id, assigned, owned));
     }
     for (id, assigned, owned) in members {
@@ -91,10 +88,10 @@ fn convert_members(classic: &ClassicGroup, context: &Context<'_>) -> Result<Snap
             assigned,
             revoking: Vec::new(),
         };
-        group.apply(ConsumerRecord::Target(Arc::clone(id), Some(partitions)));
-        group.apply(ConsumerRecord::Current(Arc::clone(id), Some(Arc::new(current))));
+        group.apply(Record::Target(Arc::clone(id), Some(partitions)));
+        group.apply(Record::Current(Arc::clone(id), Some(Arc::new(current))));
     }
-    let bytes: usize = group.records().map(|record| record.encode(&classic.id).size()).sum();
+    let bytes: usize = group.records().map(|record| Consumer::encode(&record, &classic.id).size()).sum();
     if bytes > MAX_CONVERTED_BYTES { Err(TOO_LARGE) } else { Ok(group) }
 }
 
@@ -134,11 +131,4 @@ pub(super) fn downgrade(group: &Snapshot, context: &Context<'_>) -> Option<Group
         ..empty_classic_group(group, context)
     };
     (value.encoded_len() <= MAX_CONVERTED_BYTES).then_some(value)
-}
-
-pub(super) fn empty_classic_group(group: &Snapshot, context: &Context<'_>) -> GroupValue {
-    let (protocol_type, state_timestamp) = (Arc::from(CONSUMER), context.wall_ms);
-    let generation =
-        if context.planted.has(PlantedBug::GenerationFallsOnDowngrade) { 0 } else { group.target_epoch().epoch };
-    GroupValue { protocol_type, generation, protocol: None, leader: None, state_timestamp, members: Vec::new() }
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use odradek_model::{TopicId, TopicIdPartition};
 
-use super::draft::Draft;
+use super::{CurrentAssignment, Draft};
+use crate::modern::MemberState;
 use crate::partitions::Partitions;
 use crate::planted::PlantedBug;
-use crate::records::{AssignedPartitions, ConsumerRecord, CurrentAssignment, MemberState};
 
 impl Draft<'_, '_> {
     /// Takes the next step for a member that reports to own `owned`. Returns whether its assignment has changed.
@@ -19,17 +19,11 @@ impl Draft<'_, '_> {
             MemberState::Unrevoked => may_own_any(owned, &current.revoking),
             MemberState::Unreleased | MemberState::Unknown => false,
         };
-        if must_stay && !has_new_subscription {
+        if self.skips_reconciliation || (must_stay && !has_new_subscription) {
             return false;
         }
         let next = if must_stay { self.without_unsubscribed(id, owned) } else { self.next_assignment(id, owned) };
-        if next == *current {
-            return false;
-        }
-        let has_changed = next.assigned != current.assigned;
-        let next = CurrentAssignment { previous_epoch: current.epoch, ..next };
-        self.write(ConsumerRecord::Current(Arc::clone(id), Some(Arc::new(next))));
-        has_changed
+        self.write_current(id, next)
     }
 
     fn without_unsubscribed(&self, id: &str, owned: Option<&Partitions>) -> CurrentAssignment {
@@ -75,9 +69,9 @@ impl Draft<'_, '_> {
     fn is_owned_by_other(&self, member: &CurrentAssignment, partition: TopicIdPartition) -> bool {
         if self.context.planted.has(PlantedBug::RevokingNotOwned) {
             return self.group.members().any(|(id, _)| self.group.current(id).assignment().contains(partition))
-                && member.assignment_epoch(partition).is_none();
+                && member.assignment_epoch(&partition).is_none();
         }
-        member.assignment_epoch(partition).is_none() && self.group.is_owned(partition)
+        member.assignment_epoch(&partition).is_none() && self.group.is_owned(partition)
     }
 
     /// The target can be older than the subscription.
@@ -106,6 +100,6 @@ impl Draft<'_, '_> {
 }
 
 /// A member that does not report its partitions may own all of them.
-fn may_own_any(owned: Option<&Partitions>, partitions: &AssignedPartitions) -> bool {
+fn may_own_any(owned: Option<&Partitions>, partitions: &[(TopicIdPartition, i32)]) -> bool {
     partitions.iter().any(|(partition, _)| owned.is_none_or(|owned| owned.contains(*partition)))
 }

@@ -97,7 +97,7 @@ fn escape_quoted(mut regex: &str) -> String {
 
 /// A search through topic names in bounded steps, so that other groups get their turn.
 #[derive(Clone, Debug)]
-pub(super) struct Search {
+pub(crate) struct Search {
     pub(super) regex: Arc<str>,
     /// Compiled by the first step of the first search.
     pub(super) matcher: Option<Matcher>,
@@ -107,14 +107,14 @@ pub(super) struct Search {
     /// The topics that have changed since `previous`; `None` to search all.
     pub(super) changed: Option<BTreeSet<Arc<str>>>,
     /// The last name that was tested, or an empty one. `None` before the first step.
-    pub(super) position: Option<String>,
+    pub(crate) position: Option<String>,
     /// The matches of each step.
     pub(super) found: Vec<Subscription>,
 }
 
 impl Search {
     /// Returns the topics once the search is complete.
-    pub(super) fn step(&mut self, metadata: &dyn ClusterMetadata) -> Option<Arc<Subscription>> {
+    pub(crate) fn step(&mut self, metadata: &dyn ClusterMetadata) -> Option<Arc<Subscription>> {
         self.matcher = self.matcher.take().or_else(|| Matcher::new(&self.regex).ok());
         // Only a program with other limits can have stored an invalid regex.
         let Some(Matcher(matcher)) = &self.matcher else { return Some(self.previous.clone().unwrap_or_default()) };

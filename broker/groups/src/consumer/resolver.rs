@@ -7,12 +7,10 @@ use std::sync::Arc;
 use odradek_model::MonotonicTime;
 use tracing::warn;
 
-use super::assignment::{ExceededLimit, RETRY_BACKOFF_MS};
-use super::draft::{Context, MEMORY_LIMIT};
-use super::job::{Input, Job, JobId};
 use super::regex::{Matcher, Search};
-use super::snapshot::Snapshot;
+use super::{ConsumerJob, Snapshot};
 use crate::messages::Requester;
+use crate::modern::{Context, ExceededLimit, JobId, MEMORY_LIMIT, RETRY_BACKOFF_MS};
 use crate::subscription::Subscription;
 
 /// The names that the regexes of a group match, of which one record can have all: 100,000 of 37 bytes.
@@ -45,7 +43,7 @@ impl Resolver {
         requester: &Requester,
         group: &Snapshot,
         context: &Context<'_>,
-    ) -> Option<Job> {
+    ) -> Option<(JobId, ConsumerJob)> {
         if self.job.is_some() || self.result.is_some() {
             return None;
         }
@@ -70,15 +68,14 @@ impl Resolver {
             position: None,
             found: Vec::new(),
         };
-        Some(self.start_step(Box::new(search), context))
+        Some(self.start_step(Box::new(search)))
     }
 
     /// Each step has the current metadata. The next search repeats the topics that change meanwhile.
-    fn start_step(&mut self, search: Box<Search>, context: &Context<'_>) -> Job {
-        let bytes = search.bytes();
-        let job = Job::new(Input::Search(search), context);
-        self.job = Some((job.id.clone(), bytes));
-        job
+    fn start_step(&mut self, search: Box<Search>) -> (JobId, ConsumerJob) {
+        let id = JobId::default();
+        self.job = Some((id.clone(), search.bytes()));
+        (id, ConsumerJob::Search(search))
     }
 
     /// Returns the next step, if there is one.
@@ -89,7 +86,7 @@ impl Resolver {
         topics: Option<Arc<Subscription>>,
         group: &Snapshot,
         context: &mut Context<'_>,
-    ) -> Option<Job> {
+    ) -> Option<(JobId, ConsumerJob)> {
         let (_, reserved) = self.job.take_if(|(job, _)| job == id)?;
         let searched = self.searched.get_mut(&search.regex)?;
         let stored = group.resolved(&search.regex);
@@ -112,7 +109,7 @@ impl Resolver {
             (searched.blocked_by, searched.next_full_search) = (Some(limit), context.after(RETRY_BACKOFF_MS));
             return None;
         }
-        let Some(topics) = topics else { return Some(self.start_step(search, context)) };
+        let Some(topics) = topics else { return Some(self.start_step(search)) };
         (searched.matcher, searched.blocked_by) = (search.matcher, None);
         self.result = (stored != Some(&topics)).then_some((search.regex, topics));
         None

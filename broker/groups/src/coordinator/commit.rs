@@ -13,7 +13,7 @@ use super::journalling::Completion;
 use super::offset_value::OffsetValue;
 use crate::GroupError;
 use crate::classic::ClassicGroup;
-use crate::group::Group;
+use crate::group::match_group;
 use crate::messages::{
     FetchedOffset, GroupRequest, GroupResponse, OffsetCommit, OffsetCommitResponse, OffsetFetch, OffsetFetchResponse,
     PartitionCommit, TopicCommit, TopicCommitResult, TopicOffsets, fetch_error, refused_commit,
@@ -115,8 +115,8 @@ impl GroupCoordinator {
         if request.group_id.len() > MAX_KEY_TEXT {
             return Err(GroupError::InvalidGroupId);
         }
-        if let Some(Group::Consumer(group)) = self.groups.get(&request.group_id) {
-            return group.latest().check_commit(request, self.planted);
+        if let Some(group) = self.groups.get(&request.group_id) {
+            match_group!(group, { Classic(_) => {}, Modern(group) => return group.latest().check_commit(request, self.planted) });
         }
         let checked = self.with_classic_group(&request.group_id, |this, group| {
             check_member_commit(group, request)?;
@@ -143,9 +143,8 @@ impl GroupCoordinator {
         if request.group_id.len() > MAX_KEY_TEXT {
             return self.reply(token, GroupResponse::Fetch(fetch_error(GroupError::InvalidGroupId)));
         }
-        if let (Some(Group::Consumer(group)), Some((member, epoch))) =
-            (self.groups.get(&request.group_id), &request.member)
-            && let Err(error) = group.committed.check_member_epoch(member, *epoch)
+        if let (Some(group), Some((member, epoch))) = (self.groups.get(&request.group_id), &request.member)
+            && let Err(error) = match_group!(group, { Classic(_) => Ok(()), Modern(group) => group.committed.check_member_epoch(member, *epoch) })
         {
             return self.reply(token, GroupResponse::Fetch(fetch_error(error)));
         }
@@ -203,7 +202,7 @@ fn keep_last_of_each_partition(changes: &mut Vec<JournalChange>) {
     changes.reverse();
     changes.retain(|change| match change {
         JournalChange::Offset { topic, partition, .. } => seen.insert((*partition, Arc::clone(topic))),
-        JournalChange::Group { .. } | JournalChange::ConsumerGroup(_) => true,
+        JournalChange::Group { .. } | JournalChange::ModernGroup(_) => true,
     });
     changes.reverse();
 }

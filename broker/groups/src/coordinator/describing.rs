@@ -6,12 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{GroupCoordinator, Phase};
-use crate::GroupError;
 use crate::classic::Member;
 use crate::consumer::ConsumerGroupDescription;
-use crate::group::Group;
-use crate::messages::Refusal;
+use crate::error::{GroupError, Refusal};
+use crate::group::{Group, match_group};
 use crate::status::{ClassicState, GroupState, GroupType};
+use crate::streams::StreamsGroupDescription;
 
 /// A group in a listing.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -72,13 +72,12 @@ impl GroupCoordinator {
     /// All groups, ordered by id.
     pub fn groups(&self) -> impl Iterator<Item = GroupSummary> {
         self.groups.iter().map(|(id, group)| {
-            let (generation, members) = match group {
-                Group::Classic(group) => (group.generation, group.members.keys().cloned().collect()),
-                Group::Consumer(group) => (
-                    group.committed.group_epoch().epoch,
-                    group.committed.members().map(|(id, _)| Arc::clone(id)).collect(),
-                ),
-            };
+            let (generation, members) = match_group!(group, {
+                Classic(group) => (group.generation, group.members.keys().cloned().collect()),
+                Modern(group) => {
+                    (group.committed.group_epoch().epoch, group.committed.members().map(|(id, _)| Arc::clone(id)).collect())
+                },
+            });
             GroupSummary {
                 group_id: Arc::clone(id),
                 state: group.state(),
@@ -102,7 +101,19 @@ impl GroupCoordinator {
         self.check_serving()?;
         match self.groups.get(group_id) {
             Some(Group::Consumer(group)) => Ok(group.describe(&self.settings)),
-            _ => Err(self.no_consumer_group(group_id)),
+            _ => Err(self.no_group_of_type(group_id, GroupType::Consumer)),
+        }
+    }
+
+    /// Describes one streams group.
+    ///
+    /// # Errors
+    /// As [`Self::describe`].
+    pub fn describe_streams_group(&self, group_id: &str) -> Result<StreamsGroupDescription, Refusal> {
+        self.check_serving()?;
+        match self.groups.get(group_id) {
+            Some(Group::Streams(group)) => Ok(group.describe()),
+            _ => Err(self.no_group_of_type(group_id, GroupType::Streams)),
         }
     }
 

@@ -151,12 +151,12 @@ impl GroupCoordinator {
     fn collect_expired(&mut self, id: &Arc<str>, batch: &mut Tombstones) {
         let Some(group) = self.groups.get(id) else { return };
         if self.collect_expired_offsets(id, group, batch) && group.state().is_empty() {
-            if let Group::Consumer(group) = group {
+            if let Some(empty_since) = group.empty_since() {
                 // A member that was only paused must find its group: `GROUP_ID_NOT_FOUND` ends its client.
-                let empty_ms = self.wall_ms.saturating_sub(group.committed.target_epoch().timestamp);
+                let empty_ms = self.wall_ms.saturating_sub(empty_since);
                 if empty_ms >= self.settings.offsets_retention_check_interval_ms {
-                    info!(group = %id, "deleting consumer group without members and offsets");
-                    self.with_consumer_group(id, |_, group| group.is_expired = true);
+                    info!(group = %id, "deleting group without members and offsets");
+                    self.expire_modern_group(id);
                 }
                 return;
             }

@@ -46,8 +46,8 @@ impl GroupCoordinator {
         // The member keeps the list.
         request.protocols.shrink_to_fit();
         let id = Arc::clone(&request.group_id);
-        if self.is_consumer_group(&id) {
-            return self.submit_to_consumer_group(&id, token, request.into());
+        if self.is_modern_group(&id) {
+            return self.submit_to_modern_group(&id, token, request.into());
         }
         let is_new_group = !self.groups.contains_key(&id);
         if is_new_group {

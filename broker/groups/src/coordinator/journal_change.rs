@@ -14,7 +14,7 @@ pub(super) enum JournalChange {
     Offset { group: Arc<str>, topic: Arc<str>, partition: i32, value: Option<CommittedOffset> },
     Group { group: Arc<str>, value: Option<Bytes> },
     // The group keeps the state itself.
-    ConsumerGroup(JournalRecord),
+    ModernGroup(JournalRecord),
 }
 
 impl JournalChange {
@@ -24,7 +24,7 @@ impl JournalChange {
                 group.len() + topic.len() + 70 + value.as_ref().map_or(0, |value| value.metadata.len())
             }
             Self::Group { group, value } => group.len() + 40 + value.as_ref().map_or(0, Bytes::len),
-            Self::ConsumerGroup(record) => record.size(),
+            Self::ModernGroup(record) => record.size(),
         }
     }
 
@@ -35,7 +35,7 @@ impl JournalChange {
                 value: value.as_ref().map(encode_offset_value),
             },
             Self::Group { group, value } => JournalRecord { key: group_key(group), value: value.clone() },
-            Self::ConsumerGroup(record) => record.clone(),
+            Self::ModernGroup(record) => record.clone(),
         }
     }
 }

@@ -18,7 +18,7 @@ use super::{GroupCoordinator, GroupEffect, GroupError, Phase, Timer, fail_waitin
 use crate::RecordError;
 use crate::classic::ClassicGroup;
 use crate::messages::{GroupRequest, GroupResponse, with_error};
-use crate::records::{ConsumerRecord, RecordKey, decode_group_value, decode_offset_value};
+use crate::records::{RecordKey, decode_group_value, decode_offset_value};
 #[cfg(test)]
 use crate::status::ClassicState;
 use crate::unstored::{Assignments, StaticMemberReplacement};
@@ -38,8 +38,8 @@ pub(super) enum Completion {
     Assignment { group: Arc<str>, assignments: Assignments },
     /// The new ids of static members in a stable group.
     StaticMembers { group: Arc<str>, replacements: Vec<StaticMemberReplacement> },
-    /// The batch of a consumer group.
-    ConsumerGroup(Arc<str>),
+    /// The batch of a modern group.
+    ModernGroup(Arc<str>),
     /// A batch of tombstones that completes these cleanups.
     Cleanups(Vec<Cleanup>),
 }
@@ -92,8 +92,7 @@ impl GroupCoordinator {
     ) -> Result<(), RecordError> {
         assert_eq!(self.phase, Phase::Loading, "records are replayed before the coordinator serves");
         let position = self.take_append_token();
-        if let Some((group, record)) = ConsumerRecord::decode(key, value)? {
-            self.replay_consumer_record(group, record);
+        if self.replay_modern_record(key, value)? {
             return Ok(());
         }
         let key = match RecordKey::decode(key) {
@@ -193,7 +192,7 @@ impl GroupCoordinator {
                     self.values.entry(Arc::clone(&group)).or_default().write(token, value);
                     RecordKey::Group { group }
                 }
-                JournalChange::ConsumerGroup(_) => continue,
+                JournalChange::ModernGroup(_) => continue,
             });
         }
         self.add_in_flight(token, Appended::Records { transaction, keys }, bytes, completion);
@@ -336,7 +335,7 @@ impl GroupCoordinator {
                     this.store_group(group);
                 });
             }
-            Completion::ConsumerGroup(id) => self.complete_batch(&id, error),
+            Completion::ModernGroup(id) => self.complete_batch(&id, error),
             Completion::Cleanups(cleanups) => self.complete_cleanups(cleanups, error.is_none()),
         }
     }
@@ -424,12 +423,7 @@ impl GroupCoordinator {
             }
         }
         for group in self.groups.values() {
-            let crate::group::Group::Consumer(group) = group else { continue };
-            let mut rebuilt = crate::consumer::Snapshot::default();
-            for record in group.latest().records().map(|record| record.encode(&group.id)) {
-                rebuilt.apply(ConsumerRecord::decode(&record.key, record.value.as_deref()).unwrap().unwrap().1);
-            }
-            assert_eq!(rebuilt, *group.latest(), "the indexes follow from the records");
+            crate::group::match_group!(group, { Classic(_) => {}, Modern(group) => group.latest().check_indexes() });
         }
         for group in self.groups.values().filter_map(crate::group::Group::as_classic) {
             match group.state {

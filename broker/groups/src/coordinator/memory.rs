@@ -12,7 +12,7 @@ use super::journal_change::JournalChange;
 use super::offset_value::OffsetValue;
 use super::{GroupCoordinator, Timer};
 use crate::classic::ClassicGroup;
-use crate::group::Group;
+use crate::group::match_group;
 use crate::records::RecordKey;
 use crate::status::ClassicState;
 use crate::subscription::Subscription;
@@ -88,12 +88,10 @@ impl GroupCoordinator {
     pub(super) fn measure_memory(&mut self) {
         let (mut groups, mut transient) = (0, 0);
         for (id, group) in &self.groups {
-            let (bytes, is_joining) = match group {
-                Group::Classic(group) => {
-                    (group_bytes(group) + COPIES_OF_RECORD * self.record_bytes(id), !group.pending_join.is_empty())
-                }
-                Group::Consumer(group) => (BYTES_PER_GROUP + id.len() + group.bytes(), group.in_flight.is_some()),
-            };
+            let (bytes, is_joining) = match_group!(group, {
+                Classic(group) => (group_bytes(group) + COPIES_OF_RECORD * self.record_bytes(id), !group.pending_join.is_empty()),
+                Modern(group) => (BYTES_PER_GROUP + id.len() + group.bytes(), group.in_flight.is_some()),
+            });
             groups += bytes;
             if group.size() > 0 || is_joining {
                 transient += bytes - BYTES_PER_GROUP;

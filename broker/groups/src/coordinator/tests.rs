@@ -12,6 +12,7 @@ mod large_state;
 mod limits;
 mod property;
 mod script;
+mod streams_script;
 mod unknown_records;
 
 use crate::PlantedBug;
@@ -65,6 +66,8 @@ scenarios! {
     consumer_regexes
     consumer_journal
     consumer_migration
+    streams_tasks
+    streams_topics
 }
 
 #[test]

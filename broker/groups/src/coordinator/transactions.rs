@@ -11,7 +11,7 @@ use super::GroupCoordinator;
 use super::commit::{NewOffsets, check_unknown_group};
 use super::journalling::Completion;
 use crate::GroupError;
-use crate::group::Group;
+use crate::group::match_group;
 use crate::messages::{GroupResponse, TxnOffsetCommit, refused_commit};
 #[cfg(any(test, feature = "planted-bugs"))]
 use crate::planted::Planted;
@@ -40,11 +40,13 @@ impl GroupCoordinator {
         if request.group_id.is_empty() || request.group_id.len() > MAX_KEY_TEXT {
             return Err(GroupError::InvalidGroupId);
         }
-        let group = match self.groups.get(&request.group_id) {
-            Some(Group::Classic(group)) => group,
-            Some(Group::Consumer(group)) => return group.latest().check_transactional_commit(request, self.planted),
-            None => return check_unknown_group(request.generation_id, request.knows_group_id_not_found),
+        let Some(group) = self.groups.get(&request.group_id) else {
+            return check_unknown_group(request.generation_id, request.knows_group_id_not_found);
         };
+        let group = match_group!(group, {
+            Classic(group) => group,
+            Modern(group) => return group.latest().check_transactional_commit(request, self.planted),
+        });
         let names_member = !request.member_id.is_empty() || request.group_instance_id.is_some();
         if request.generation_id < 0 && (group.state == ClassicState::Empty || !names_member) {
             return Ok(());

@@ -4,7 +4,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use crate::GroupError;
+use super::sender::Sender;
 use crate::partitions::Partitions;
 
 /// The permissions of the client that sent a request. Jobs use them on other threads.
@@ -27,7 +27,7 @@ impl Eq for Requester {}
 
 /// Joins or leaves a consumer group, renews the session, and reports the owned partitions. `None` means "unchanged".
 ///
-/// The caller has checked the permissions for the group and the named topics. The coordinator checks all else.
+/// The caller has checked the permissions for the group and the named topics, and [`Self::check_regex`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerHeartbeat {
     pub group_id: Arc<str>,
@@ -63,6 +63,17 @@ impl ConsumerHeartbeat {
     pub const LEAVE_EPOCH: i32 = -1;
     /// A static member leaves. Its partitions wait for its return until the session expires.
     pub const STATIC_LEAVE_EPOCH: i32 = -2;
+
+    pub(crate) fn sender(&self) -> Sender<'_> {
+        Sender {
+            group_id: &self.group_id,
+            member_id: &self.member_id,
+            member_epoch: self.member_epoch,
+            instance_id: self.instance_id.as_ref(),
+            rack_id: self.rack_id.as_ref(),
+            rebalance_timeout_ms: self.rebalance_timeout_ms,
+        }
+    }
 }
 
 /// The successful response to [`ConsumerHeartbeat`].
@@ -74,24 +85,4 @@ pub struct ConsumerHeartbeatResponse {
     pub heartbeat_interval_ms: i32,
     /// All partitions that the member may use. With `None` it keeps those of the last assignment.
     pub assignment: Option<Partitions>,
-}
-
-/// An error with the text that clients show to their users.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Refusal {
-    pub error: GroupError,
-    /// `None` if the error code says it all.
-    pub message: Option<String>,
-}
-
-impl Refusal {
-    pub(crate) fn new(error: GroupError, message: impl Into<String>) -> Self {
-        Self { error, message: Some(message.into()) }
-    }
-}
-
-impl From<GroupError> for Refusal {
-    fn from(error: GroupError) -> Self {
-        Self { error, message: None }
-    }
 }

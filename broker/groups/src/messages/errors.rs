@@ -7,7 +7,7 @@ use super::{
     GroupRequest, GroupResponse, JoinGroupResponse, LeaveGroupResponse, OffsetCommitResponse, OffsetDeleteResponse,
     OffsetFetchResponse, SyncGroupResponse, TopicCommit, TopicCommitResult,
 };
-use crate::GroupError;
+use crate::error::{GroupError, Refusal};
 
 /// The response to a refused commit, with the error on each partition.
 pub(crate) fn refused_commit(topics: &[TopicCommit], error: GroupError) -> OffsetCommitResponse {
@@ -65,6 +65,7 @@ impl GroupRequest {
             Self::Heartbeat(_) => GroupResponse::Heartbeat(Some(error)),
             Self::Leave(_) => GroupResponse::Leave(LeaveGroupResponse { error: Some(error), members: Vec::new() }),
             Self::ConsumerHeartbeat(_) => GroupResponse::ConsumerHeartbeat(Err(error.into())),
+            Self::StreamsHeartbeat(_) => GroupResponse::StreamsHeartbeat(Err(error.into())),
             Self::Commit(request) => GroupResponse::Commit(refused_commit(&request.topics, error)),
             Self::CommitInTransaction(request) => {
                 GroupResponse::CommitInTransaction(refused_commit(&request.topics, error))
@@ -73,6 +74,26 @@ impl GroupRequest {
             Self::Fetch(_) => GroupResponse::Fetch(fetch_error(error)),
             Self::DeleteGroup(_) => GroupResponse::DeleteGroup(Some(error)),
             Self::DeleteOffsets(_) => GroupResponse::DeleteOffsets(offset_delete_error(error)),
+        }
+    }
+
+    /// Like [`Self::error_response`], with the message if the response can have one.
+    pub(crate) fn refusal_response(&self, refusal: Refusal) -> GroupResponse {
+        match self {
+            Self::ConsumerHeartbeat(_) => GroupResponse::ConsumerHeartbeat(Err(refusal)),
+            Self::StreamsHeartbeat(_) => GroupResponse::StreamsHeartbeat(Err(refusal)),
+            _ => self.error_response(refusal.error),
+        }
+    }
+}
+
+impl GroupResponse {
+    /// `None` unless the request was a heartbeat for a modern group.
+    pub(crate) fn heartbeat_outcome(&self) -> Option<Result<(), GroupError>> {
+        match self {
+            Self::ConsumerHeartbeat(Ok(_)) | Self::StreamsHeartbeat(Ok(_)) => Some(Ok(())),
+            Self::ConsumerHeartbeat(Err(refusal)) | Self::StreamsHeartbeat(Err(refusal)) => Some(Err(refusal.error)),
+            _ => None,
         }
     }
 }
@@ -85,6 +106,7 @@ pub(crate) fn with_error(response: GroupResponse, error: GroupError) -> GroupRes
         GroupResponse::Heartbeat(_) => GroupResponse::Heartbeat(Some(error)),
         GroupResponse::Leave(_) => GroupResponse::Leave(LeaveGroupResponse { error: Some(error), members: Vec::new() }),
         GroupResponse::ConsumerHeartbeat(_) => GroupResponse::ConsumerHeartbeat(Err(error.into())),
+        GroupResponse::StreamsHeartbeat(_) => GroupResponse::StreamsHeartbeat(Err(error.into())),
         GroupResponse::Commit(response) => GroupResponse::Commit(commit_error(response, error)),
         GroupResponse::CommitInTransaction(response) => {
             GroupResponse::CommitInTransaction(commit_error(response, error))

@@ -7,6 +7,12 @@ use bytes::Bytes;
 use odradek_model::TopicId;
 
 use super::*;
+use crate::consumer::Consumer;
+use crate::consumer::records::{ClassicMetadata, MemberMetadata, ResolvedRegex};
+use crate::modern::{CurrentAssignment, Format, GroupEpoch, MemberState, Record, TargetEpoch};
+use crate::streams::Streams;
+use crate::streams::records::StreamsMember;
+use crate::{CopartitionGroup, Endpoint, InternalTopic, Subtopology, Task, TaskRole, Topology};
 
 fn hex(text: &str) -> Vec<u8> {
     let digits: Vec<u8> = text.bytes().filter(|b| !b.is_ascii_whitespace()).collect();
@@ -156,36 +162,99 @@ fn records_of_consumer_groups_have_kafkas_format() {
     let current = CurrentAssignment { epoch: 5, previous_epoch: 4, state: MemberState::Unrevoked, assigned, revoking };
     let cases = [
         (
-            ConsumerRecord::GroupEpoch(Some(GroupEpoch { epoch: 5, metadata_hash: 6 })),
+            Record::GroupEpoch(Some(GroupEpoch { epoch: 5, metadata_hash: 6 })),
             "0003 0001 67",
             "0000 00000005 01 00 08 0000000000000006",
         ),
         (
-            ConsumerRecord::Member("m".into(), Some(member.into())),
+            Record::Member("m".into(), Some(member.into())),
             "0005 0001 67 0001 6d",
             "0000 0269 00 0263 01 02 0274 00 00000009 00 01 00 0c 01 00000008 02 0270 0207 00 00",
         ),
-        (ConsumerRecord::TargetEpoch(Some(TargetEpoch { epoch: 5, timestamp: 0 })), "0006 0001 67", "0000 00000005 00"),
+        (Record::TargetEpoch(Some(TargetEpoch { epoch: 5, timestamp: 0 })), "0006 0001 67", "0000 00000005 00"),
         (
-            ConsumerRecord::Target("m".into(), Some([partition].into_iter().collect())),
+            Record::Target("m".into(), Some([partition].into_iter().collect())),
             "0007 0001 67 0001 6d",
             &format!("0000 02 {topic} 02 00000002 00 00"),
         ),
         (
-            ConsumerRecord::Current("m".into(), Some(current.into())),
+            Record::Current("m".into(), Some(current.into())),
             "0008 0001 67 0001 6d",
             &format!("0000 00000005 00000004 01 01 02 {topic} 02 00000002 01 00 05 02 00000003 00"),
         ),
         (
-            ConsumerRecord::Regex("r".into(), Some(ResolvedRegex { topics, timestamp: 6 })),
+            Record::Own("r".into(), Some(ResolvedRegex { topics, timestamp: 6 })),
             "0010 0001 67 0001 72",
             "0000 02 0274 0000000000000000 0000000000000006 00",
         ),
     ];
+    check_formats::<Consumer>(cases);
+}
+
+#[test]
+fn records_of_streams_groups_have_kafkas_format() {
+    let [active, standby, _] = TaskRole::ALL.map(|role| Task { role, subtopology: "0".into(), partition: 2 });
+    let pairs = vec![("k".into(), "v".into())];
+    let member = StreamsMember {
+        client_id: "c".into(),
+        rebalance_timeout_ms: 9,
+        topology_epoch: 8,
+        process_id: "p".into(),
+        endpoint: Some(Endpoint { host: "h".into(), port: 0xfffe }),
+        client_tags: pairs.clone(),
+        ..StreamsMember::default()
+    };
+    let subtopology = Subtopology {
+        id: "0".into(),
+        source_topics: vec!["t".into()],
+        changelog_topics: vec![InternalTopic {
+            name: "c".into(),
+            partitions: 0,
+            replication_factor: 3,
+            configs: pairs.into(),
+        }],
+        repartition_sink_topics: vec!["r".into()],
+        repartition_source_topics: Vec::new(),
+        copartition_groups: vec![CopartitionGroup { source_topics: vec![0], repartition_source_topics: Vec::new() }],
+    };
+    let (assigned, revoking) = (vec![(standby.clone(), 0)], vec![(active, 3)]);
+    let current = CurrentAssignment { epoch: 5, previous_epoch: 4, state: MemberState::Unrevoked, assigned, revoking };
+    check_formats::<Streams>([
+        (
+            Record::GroupEpoch(Some(GroupEpoch { epoch: 5, metadata_hash: 6 })),
+            "0011 0001 67",
+            "0000 00000005 0000000000000006 00",
+        ),
+        (
+            Record::Member("m".into(), Some(member.into())),
+            "0013 0001 67 0001 6d",
+            "0000 00 00 0263 01 00000009 00000008 0270 01 0268 fffe 00 02 026b 0276 00 00",
+        ),
+        (Record::TargetEpoch(Some(TargetEpoch { epoch: 5, timestamp: 0 })), "0014 0001 67", "0000 00000005 00"),
+        (
+            Record::Target("m".into(), Some([standby].into_iter().collect())),
+            "0015 0001 67 0001 6d",
+            "0000 01 02 0230 02 00000002 00 01 00",
+        ),
+        (
+            Record::Current("m".into(), Some(current.into())),
+            "0016 0001 67 0001 6d",
+            "0000 00000005 00000004 02 01 02 0230 02 00000002 00 01 02 0230 02 00000002 01 00 05 02 00000003 01 01 00",
+        ),
+        (
+            Record::Own((), Some(Topology::new(8, vec![subtopology]).unwrap().into())),
+            "0017 0001 67",
+            "0000 00000008 02 0230 02 0274 01 02 0263 00000000 0003 02 026b 0276 00 00 02 0272 01 02 02 0000 01 01 00 00 00",
+        ),
+    ]);
+}
+
+/// Each case has a record of the group `g`, its key and its value.
+fn check_formats<F: Format>(cases: [(Record<F>, &str, &str); 6]) {
     for (record, key, value) in cases {
-        let (encoded, key, value) = (record.encode("g"), hex(key), hex(value));
+        let (encoded, key, value) = (F::encode(&record, "g"), hex(key), hex(value));
         assert_eq!((&*encoded.key, encoded.value.as_deref()), (&*key, Some(&*value)));
-        assert!((0..value.len()).all(|end| ConsumerRecord::decode(&key, Some(&value[..end])).is_err()));
-        assert_eq!(ConsumerRecord::decode(&key, Some(&value)), Ok(Some(("g", record))));
+        assert!((0..value.len()).all(|end| F::decode(&key, Some(&value[..end])).is_err()));
+        assert_eq!(F::decode(&key, Some(&value)), Ok(Some(("g", record))));
     }
 }

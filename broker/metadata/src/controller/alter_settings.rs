@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_model::{
-    BrokerId, CORDONED_LOG_DIRS, DynamicScope, GROUP_SETTINGS, LOG_LEVEL, SettingError, SettingKind, TopicDefaults,
-    TopicOverrides, TopicSettings, check_group_settings, dynamic_broker_setting, operator_setting,
+    BrokerId, CORDONED_LOG_DIRS, DynamicScope, GROUP_SETTINGS, GroupSetting, LOG_LEVEL, SettingError, SettingKind,
+    TopicDefaults, TopicOverrides, TopicSettings, check_group_settings, dynamic_broker_setting, operator_setting,
 };
 use thiserror::Error;
 
@@ -304,7 +304,8 @@ fn alter_group(
     let mut records = Vec::new();
     let mut new_settings = image.group_settings(group_id).cloned().unwrap_or_default();
     for (name, operation) in changes {
-        let value = apply_operation(name, operation, None, false, "")?;
+        let is_list = GroupSetting::find(name).is_some_and(|setting| setting.default.kind.is_list());
+        let value = apply_operation(name, operation, new_settings.get(name).map(String::as_str), is_list, "")?;
         let value = value.map(|value| group_value(name, &value)).transpose().map_err(InvalidChange)?;
         let present = match &value {
             Some(value) => new_settings.insert(name.clone(), value.clone()),
@@ -320,7 +321,7 @@ fn alter_group(
 
 /// The value of a group's setting as it is stored, or why it is invalid.
 fn group_value(name: &str, value: &str) -> Result<String, String> {
-    let Some(setting) = GROUP_SETTINGS.iter().find(|setting| setting.name == name) else {
+    let Some(setting) = GroupSetting::find(name) else {
         let known: Vec<_> = GROUP_SETTINGS.iter().map(|setting| setting.name).collect();
         return Err(format!("unknown group setting \"{name:.100}\"; supported: {}", known.join(", ")));
     };

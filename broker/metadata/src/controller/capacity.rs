@@ -24,7 +24,7 @@ const RESERVE_FRACTION: usize = 16;
 /// An internal topic may exceed the capacity of a broker if it needs at most this part of it. Two such topics and the
 /// capacity itself, five eighths of the open files, are fifteen sixteenths of them.
 const INTERNAL_FRACTION: usize = 4;
-/// Their settings take 3 to 24 MB, depending on the ids, and ListConfigResources returns all ids at once.
+/// Three settings for each take 3 to 24 MB, depending on the ids, and ListConfigResources returns all ids at once.
 const MAX_GROUPS_WITH_SETTINGS: usize = 10_000;
 
 /// Why the cluster cannot take a change (`POLICY_VIOLATION`, 44).

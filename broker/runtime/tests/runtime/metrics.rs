@@ -13,7 +13,8 @@ use odradek_wire::messages::{
     AlterConfigsResource, AlterPartitionReassignmentsRequest, AlterableConfig, CreatableReplicaAssignment,
     CreatableTopic, CreateTopicsRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest, JoinGroupRequest,
     JoinGroupRequestProtocol, OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-    ReassignablePartition, ReassignableTopic,
+    ReassignablePartition, ReassignableTopic, StreamsGroupHeartbeatRequest, StreamsSubtopology, StreamsTopicInfo,
+    StreamsTopology,
 };
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpSocket;
@@ -71,9 +72,9 @@ async fn until(cluster: &Cluster, what: &str, condition: impl Fn(&Series) -> boo
     .unwrap()
 }
 
-async fn start_cluster() -> Cluster {
+async fn start_cluster(journals: (&str, &str)) -> Cluster {
     let mut cluster = Cluster::with_lease_in_memory();
-    let given = [FREQUENT, ONE_JOURNAL].map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let given = [FREQUENT, journals].map(|(name, value)| (name.to_owned(), value.to_owned()));
     for config in &mut cluster.configs {
         config.settings = settings(given.clone()).unwrap();
     }
@@ -146,7 +147,7 @@ async fn create_on(cluster: &Cluster, topic: &str, broker: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_series_has_one_owner_also_after_the_coordinator_is_killed() {
-    let mut cluster = start_cluster().await;
+    let mut cluster = start_cluster(ONE_JOURNAL).await;
     assert_eq!(create(&mut cluster.client(0).await, "t").await, 0);
     // In each partition two records from an hour ago, and one from ten minutes ago.
     for index in 0..3 {
@@ -204,8 +205,46 @@ async fn each_series_has_one_owner_also_after_the_coordinator_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_streams_group_is_reported_and_gets_its_topics_from_a_remote_controller() {
+    let mut cluster = start_cluster(("offsets.topic.num.partitions", "3")).await;
+    let mut client = cluster.client((cluster.controller().await.0 + 1) % 3).await;
+    assert_eq!(create(&mut client, "t").await, 0);
+    commit(&cluster, [0; 3]).await;
+    let subtopology = StreamsSubtopology {
+        source_topics: vec!["t".into()],
+        state_changelog_topics: vec![StreamsTopicInfo { name: "changelog".into(), ..StreamsTopicInfo::default() }],
+        ..StreamsSubtopology::default()
+    };
+    let mut join = StreamsGroupHeartbeatRequest {
+        member_id: "m".into(),
+        process_id: Some("p".into()),
+        rebalance_timeout_ms: 60_000,
+        topology: Some(StreamsTopology { epoch: 0, subtopologies: vec![subtopology] }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        ..StreamsGroupHeartbeatRequest::default()
+    };
+    // Each broker coordinates one of these groups.
+    let mut groups = ["a", "b", "c"].into_iter().cycle();
+    let joined = eventually_async(TIMEOUT, async || {
+        join.group_id = groups.next().unwrap().into();
+        let response = client.call(join.clone()).await?;
+        anyhow::ensure!(response.error_code == 0, "{response:?}");
+        Ok(())
+    });
+    joined.await.unwrap();
+    until(&cluster, "the group and its changelog", |series| {
+        series.sum("odradek_groups", r#"type="streams""#) as i64 == 1
+            && series.counts("kafka_topic_partitions", r#"topic="changelog""#) == [3]
+    })
+    .await;
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_throttled_reassignment_reports_its_remaining_bytes() {
-    let mut cluster = start_cluster().await;
+    let mut cluster = start_cluster(ONE_JOURNAL).await;
     create_on(&cluster, "t", 0).await;
     let value = vec![7; 900_000];
     for _ in 0..4 {

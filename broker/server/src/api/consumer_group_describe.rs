@@ -1,33 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
 //! ConsumerGroupDescribe (69): the epochs, members and assignments of consumer groups that this broker coordinates.
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use odradek_groups::{ConsumerGroupDescription, ConsumerMemberDescription, Partitions, Refusal};
+use odradek_groups::{ConsumerGroupDescription, ConsumerMemberDescription, GroupType, Partitions};
 use odradek_metadata::Image;
-use odradek_security::acl::{Operation, ResourceType};
+use odradek_security::acl::Operation;
 use odradek_wire::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedAssignment, DescribedConsumerGroup,
     DescribedConsumerMember, DescribedPartitions, MemberType,
 };
 use odradek_wire::{ErrorCode, Text};
 
-use super::consumer_protocol_refusal;
-use crate::authorization::{Access, Authorization, Authorize, refuse};
+use super::modern_groups::{Failure, authorized_operations, describe_groups, refuse_groups};
+use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
-use crate::error_table::group_code;
 use crate::request::{HandlerOutcome, RequestContext};
-use crate::request_memory::ASK_FOR_FEWER;
 
 impl Authorize for ConsumerGroupDescribeRequest {
     /// The handler checks the topics.
     fn authorize(&mut self, access: &Access, _version: i16) -> Authorization<ConsumerGroupDescribeResponse> {
-        let refused = refuse(
-            &mut self.group_ids,
-            |id| access.group(Operation::Describe, id),
-            |id| failed(&id.detached(), ErrorCode::GroupAuthorizationFailed.code(), None),
-        );
-        Authorization::without(refused, |response| &mut response.groups)
+        Authorization::without(refuse_groups(&mut self.group_ids, access, failed), |response| &mut response.groups)
     }
 }
 
@@ -36,35 +29,27 @@ pub(crate) fn handle(
     context: &RequestContext<'_>,
     request: ConsumerGroupDescribeRequest,
 ) -> HandlerOutcome<ConsumerGroupDescribeResponse> {
-    let (image, refusal) = (broker.image(), consumer_protocol_refusal(broker).map(Text::from));
-    let mut space = broker.request_memory.response();
-    let mut distinct = HashSet::new();
-    let groups = request.group_ids.iter().filter(|id| distinct.insert(&***id)).map(|id| {
-        if space.is_full() {
-            // The Java client requests the group again, without those that were answered.
-            return failed(id, ErrorCode::CoordinatorLoadInProgress.code(), Some(Text::from_static(ASK_FOR_FEWER)));
-        }
-        let mut described = match broker.coordinators.describe_consumer_group(id) {
-            _ if refusal.is_some() => failed(id, ErrorCode::UnsupportedVersion.code(), refusal.clone()),
-            Ok(group) => describe(id, &group, &image, &context.access),
-            Err(Refusal { error, message }) => failed(id, group_code(Some(error)), message.map(Into::into)),
-        };
-        if request.include_authorized_operations && described.error_code == 0 {
-            described.authorized_operations = context.access.operations(ResourceType::Group, id);
-        }
-        space.take(&described);
-        described
+    let (image, access) = (broker.image(), &context.access);
+    let groups = describe_groups(broker, GroupType::Consumer, &request.group_ids, failed, |id| {
+        let described = describe(id, &broker.coordinators.describe_consumer_group(id)?, &image, access)?;
+        let authorized_operations = authorized_operations(access, id, request.include_authorized_operations);
+        Ok(DescribedConsumerGroup { authorized_operations, ..described })
     });
-    HandlerOutcome::ready(ConsumerGroupDescribeResponse { groups: groups.collect(), throttle_time_ms: 0 })
+    HandlerOutcome::ready(ConsumerGroupDescribeResponse { groups, throttle_time_ms: 0 })
 }
 
-fn describe(id: &Text, group: &ConsumerGroupDescription, image: &Image, access: &Access) -> DescribedConsumerGroup {
+fn describe(
+    id: &Text,
+    group: &ConsumerGroupDescription,
+    image: &Image,
+    access: &Access,
+) -> Result<DescribedConsumerGroup, Failure> {
     let mut topics = Topics { image, access, names: HashMap::new() };
     let Some(members) = group.members().map(|member| describe_member(&member, &mut topics)).collect() else {
         let message = Text::from_static("the group has partitions of a topic that the client may not describe");
-        return failed(id, ErrorCode::TopicAuthorizationFailed.code(), Some(message));
+        return Err(Failure::new(ErrorCode::TopicAuthorizationFailed, message));
     };
-    DescribedConsumerGroup {
+    Ok(DescribedConsumerGroup {
         error_message: group.blocked_by.as_deref().map(Into::into),
         group_id: id.clone(),
         group_state: group.state.name().into(),
@@ -73,7 +58,7 @@ fn describe(id: &Text, group: &ConsumerGroupDescription, image: &Image, access: 
         assignor_name: group.assignor.name().into(),
         members,
         ..DescribedConsumerGroup::default()
-    }
+    })
 }
 
 /// `None` if the client may not describe a topic of the assignments. Other such topics are left out of the subscription.
@@ -121,6 +106,6 @@ impl<'a> Topics<'a> {
     }
 }
 
-fn failed(id: &Text, error_code: i16, error_message: Option<Text>) -> DescribedConsumerGroup {
-    DescribedConsumerGroup { group_id: id.clone(), error_code, error_message, ..DescribedConsumerGroup::default() }
+fn failed(group_id: Text, Failure { error_code, error_message }: Failure) -> DescribedConsumerGroup {
+    DescribedConsumerGroup { error_code, error_message, group_id, ..DescribedConsumerGroup::default() }
 }

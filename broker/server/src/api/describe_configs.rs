@@ -138,7 +138,13 @@ fn group(broker: &Broker, id: &str) -> Outcome {
     let layers = BrokerLayers::new(&image, broker.id, &broker.settings.configured);
     let configs = GROUP_SETTINGS.iter().map(|setting| {
         let value = layers.group_setting(setting, image.group_settings(id).and_then(|own| own.get(setting.name)));
-        describe(setting.name, value, setting.default.kind, setting.default.meaning.to_owned(), false)
+        describe(
+            setting.name,
+            value,
+            setting.default.kind,
+            setting.default.support.document(setting.default.meaning),
+            false,
+        )
     });
     Ok(configs.collect())
 }
@@ -239,6 +245,6 @@ fn config_type(kind: SettingKind) -> i8 {
         SettingKind::OrNegative(kind) => config_type(*kind),
         SettingKind::Ratio => DOUBLE,
         SettingKind::Text | SettingKind::OneOf(_) | SettingKind::OneOfAnyCase(_) | SettingKind::Principals => STRING,
-        SettingKind::ListOf(_) | SettingKind::Replicas | SettingKind::LogDirs => LIST,
+        SettingKind::ListOf(_) | SettingKind::Names | SettingKind::Replicas | SettingKind::LogDirs => LIST,
     }
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The request handlers, one file for each API key; [`setting_changes`], [`acl_fields`] and [`mutation_quota`] serve
-//! several. They must not depend on sockets, frames or each other.
+//! The request handlers, one file for each API key; the private modules serve several.
+//! They must not depend on sockets, frames or each other.
 #![expect(clippy::needless_pass_by_value, reason = "every handler has the same signature: it owns its request")]
 mod acl_fields;
 pub(crate) mod add_offsets_to_txn;
@@ -45,6 +45,7 @@ pub(crate) mod list_offsets;
 pub(crate) mod list_partition_reassignments;
 pub(crate) mod list_transactions;
 pub(crate) mod metadata;
+mod modern_groups;
 mod mutation_quota;
 pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;
@@ -54,6 +55,9 @@ pub(crate) mod produce;
 pub(crate) mod sasl;
 mod setting_changes;
 pub(crate) mod share_group_heartbeat;
+mod streams_fields;
+pub(crate) mod streams_group_describe;
+pub(crate) mod streams_group_heartbeat;
 pub(crate) mod sync_group;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
@@ -64,7 +68,7 @@ use std::sync::Arc;
 
 use odradek_coordinators::GroupResponseFuture;
 use odradek_groups::{GroupError, TypedRequest};
-use odradek_metadata::{Feature, TypedCommand};
+use odradek_metadata::TypedCommand;
 use odradek_model::{ProducerId, ProducerIdAndEpoch, TopicId, TopicIdPartition};
 use odradek_net::Flow;
 use odradek_partition::Isolation;
@@ -177,19 +181,6 @@ async fn execute_with_producer_id(
         TransactionResponse::Producer(producer) => producer,
         _ => unreachable!("the response has the kind of its request"),
     }
-}
-
-/// Why the broker refuses the requests of KIP-848 with `UNSUPPORTED_VERSION`; `None` if it handles them.
-fn consumer_protocol_refusal(broker: &Broker) -> Option<String> {
-    const PROTOCOLS: &str = "group.coordinator.rebalance.protocols";
-    let remedy = if !broker.has_feature(Feature::ConsumerGroups) {
-        format!("raise {FEATURE_LEVEL} to {}", Feature::ConsumerGroups.level())
-    } else if broker.settings.text(PROTOCOLS).split(',').all(|protocol| protocol != "consumer") {
-        format!("add consumer to {PROTOCOLS}")
-    } else {
-        return None;
-    };
-    Some(format!("this cluster has only classic groups: set group.protocol=classic, or {remedy}"))
 }
 
 /// Handles a request of a group; `respond` converts the response for the client.

@@ -61,8 +61,14 @@ fn snapshot(topics: usize, partitions: i32) -> Snapshot {
     let used = || (0..topics).step_by(5);
     let counts = |number: usize| (topic_name(number), [1, 300, 900, 2, 5, 0, 0].map(|n| n * 1_234_567 * number as u64));
     let lag = LagReport {
-        journals: [(0, JournalCounts { states: [0, 0, 0, used().count(), 0, 0, 0, 0], ..JournalCounts::default() })]
-            .into(),
+        journals: [(
+            0,
+            JournalCounts {
+                states: std::array::from_fn(|at| if at == 3 { used().count() } else { 0 }),
+                ..JournalCounts::default()
+            },
+        )]
+        .into(),
         rebalances: 0,
         groups: used().map(|number| group(number, partitions)).collect(),
     };

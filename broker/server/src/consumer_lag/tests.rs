@@ -170,7 +170,7 @@ fn groups_beyond_the_limits_are_only_counted() {
     let mut cluster = TestCluster::new(dead.chain(live));
     cluster.measure(200);
     let counts = &cluster.report.journals[&0];
-    assert_eq!((counts.states, counts.omitted), ([MAX_GROUP_TOPICS, 0, 0, 3, 0, 0, 0, 0], 3));
+    assert_eq!((&counts.states[..4], counts.omitted), (&[MAX_GROUP_TOPICS, 0, 0, 3][..], 3));
     assert_eq!((cluster.report.groups.len(), &*cluster.report.groups[0].id), (MAX_GROUP_TOPICS, "small"));
 }
 

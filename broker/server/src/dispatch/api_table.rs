@@ -5,7 +5,9 @@ use std::sync::Arc;
 use odradek_metadata::Feature::{self, ConsumerGroups, Transactions};
 use odradek_net::{ConnectionContext, StartedRequest};
 use odradek_wire::ApiKey;
-use odradek_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use odradek_wire::messages::{
+    ApiVersionsRequest, ApiVersionsResponse, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+};
 
 use super::{Dispatcher, ParsedRequest};
 use crate::api;
@@ -104,6 +106,21 @@ api_table! {
     ListConfigResources => api::list_config_resources::handle, Broker, High, None;
     DescribeTopicPartitions => api::describe_topic_partitions::handle, Broker, High, None;
     ShareGroupHeartbeat => api::share_group_heartbeat::handle, Broker, BySize, None;
+    StreamsGroupHeartbeat => streams_group_heartbeat, Broker, BySize, None;
+    StreamsGroupDescribe => api::streams_group_describe::handle, Broker, High, Some(ConsumerGroups);
+}
+
+/// The only handler that starts other requests in the name of its client.
+fn streams_group_heartbeat(
+    broker: &Arc<Broker>,
+    context: &RequestContext<'_>,
+    request: StreamsGroupHeartbeatRequest,
+) -> HandlerOutcome<StreamsGroupHeartbeatResponse> {
+    api::streams_group_heartbeat::handle(broker, context, request, |broker, frame, connection| {
+        let dispatcher = Dispatcher::new(Arc::clone(broker));
+        let parsed = dispatcher.parse(frame, connection);
+        parsed.map_or_else(StartedRequest::Complete, |request| dispatcher.begin(request, connection))
+    })
 }
 
 /// The only handler that needs this table.

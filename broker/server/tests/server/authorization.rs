@@ -44,14 +44,14 @@ async fn cluster() -> Cluster {
     cluster
 }
 
-fn client(user: &str) -> ConnectionContext {
+pub(crate) fn client(user: &str) -> ConnectionContext {
     let client = ConnectionContext::new("test".into(), "10.0.0.1:1".parse().unwrap(), CancellationToken::new());
     assert!(client.authenticate(Principal::user(user)));
     assert!(!client.authenticate(Principal::user("mallory")), "a connection keeps its principal");
     client
 }
 
-fn start_as<R: Request>(cluster: &Cluster, user: &str, request: &R) -> StartedRequest {
+pub(crate) fn start_as<R: Request>(cluster: &Cluster, user: &str, request: &R) -> StartedRequest {
     start_from(&cluster.broker, request, R::MAX_VERSION, &client(user))
 }
 

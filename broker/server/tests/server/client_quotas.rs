@@ -58,7 +58,7 @@ async fn alter(cluster: &Cluster, entries: Vec<AlteredEntity>, validate_only: bo
     response.entries.iter().map(|entry| entry.error_code).collect()
 }
 
-async fn set(cluster: &Cluster, name: &str, quota: &str, value: f64) {
+pub(crate) async fn set(cluster: &Cluster, name: &str, quota: &str, value: f64) {
     assert_eq!(alter(cluster, vec![change(name, &[(quota, Some(value))])], false).await, [0]);
 }
 

@@ -10,6 +10,7 @@ use odradek_metadata::{
     BrokerState, ControllerCommand, CreateAcls, DeleteTopics, Feature, TopicReference, UpdateFeatureLevel,
 };
 use odradek_model::TopicId;
+use odradek_net::StartedRequest;
 use odradek_security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use odradek_wire::messages::{
     ApiVersionsRequest, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreatePartitionsRequest,
@@ -20,13 +21,13 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::authorization::{SETTINGS, ask_as};
+use crate::authorization::{SETTINGS, ask_as, start_as};
 use crate::group_settings::set;
 use crate::settings::alter_one;
 use crate::support::cluster::Cluster;
 
 /// `alice` may read the group `g`, and describe the topics whose names begin with `open`.
-async fn cluster(more: &[(&str, &str)]) -> Cluster {
+pub(crate) async fn cluster(more: &[(&str, &str)]) -> Cluster {
     let own = [("offsets.topic.num.partitions", "1"), ("group.consumer.assignment.interval.ms", "0")];
     let cluster = Cluster::with_settings(1, &[&SETTINGS, &own, more].concat());
     cluster.broker.spawn_tasks(&TaskTracker::new(), &CancellationToken::new());
@@ -44,7 +45,7 @@ async fn create_coordinators(cluster: &Cluster) {
     assert_eq!(cluster.ask(&find, 3).await.error_code, 0);
 }
 
-fn allow(cluster: &Cluster, user: &str, operation: Operation, resource: ResourceType, prefix: &str) {
+pub(crate) fn allow(cluster: &Cluster, user: &str, operation: Operation, resource: ResourceType, prefix: &str) {
     let (name, principal, host) = (prefix.to_owned(), format!("User:{user}"), "*".to_owned());
     let acl = Acl {
         resource,
@@ -107,18 +108,19 @@ async fn the_protocol_and_its_settings_begin_with_the_feature_level() {
         let request =
             ApiVersionsRequest { client_software_name, client_software_version, ..ApiVersionsRequest::default() };
         let versions = cluster.ask(&request, 4).await;
-        let advertised = [68, 69].map(|key| versions.api_keys.iter().any(|api| api.api_key == key));
-        let feature = versions.finalized_features.iter().find(|feature| &*feature.name == "group.version");
+        let advertised = [68, 69, 88, 89].map(|key| versions.api_keys.iter().any(|api| api.api_key == key));
+        let feature = |name| versions.finalized_features.iter().find(|feature| &*feature.name == name);
+        let levels = ["group.version", "streams.version"].map(|name| Some(feature(name)?.max_version_level));
         let codes = [
             cluster.ask(&join(&["t"]), 1).await.error_code,
             describe(&cluster, "alice", "g").await.error_code,
             alter_one(&cluster, set("g", "consumer.session.timeout.ms", "50000")).await.0,
         ];
-        (advertised, feature.map(|feature| feature.max_version_level), codes)
+        (advertised, levels, codes)
     };
-    assert_eq!(observe().await, ([true, false], None, [35; 3]));
+    assert_eq!(observe().await, ([true, false, true, false], [None; 2], [35; 3]));
     cluster.decide(&ControllerCommand::UpdateFeatureLevel(UpdateFeatureLevel { level, validate_only: false }));
-    assert_eq!(observe().await, ([true, true], Some(1), [0; 3]));
+    assert_eq!(observe().await, ([true; 4], [Some(1); 2], [0; 3]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -212,6 +214,14 @@ async fn heartbeats_obey_the_settings_of_the_broker_and_the_group() {
     ] {
         assert_eq!(cluster.ask(&request, 1).await.error_code, code, "{request:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn regexes_and_long_subscriptions_leave_the_thread_of_the_socket() {
+    let cluster = cluster(&[]).await;
+    let regex = ConsumerGroupHeartbeatRequest { subscribed_topic_regex: Some(".*".into()), ..join(&[]) };
+    let started = [join(&["open"]), join(&["open"; 33]), regex].map(|request| start_as(&cluster, "alice", &request));
+    assert_eq!(started.map(|one| matches!(one, StartedRequest::Starting(_))), [false, true, true]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

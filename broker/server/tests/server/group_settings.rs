@@ -47,8 +47,10 @@ async fn invalid_and_forbidden_changes_are_refused() {
     let cluster =
         Cluster::with_settings(1, &[SETTINGS[0], SETTINGS[1], ("group.consumer.min.session.timeout.ms", "3000")]);
     for (change, code, text) in [
-        (set("g", SESSION, "2999"), 40, "group.consumer.min.session.timeout.ms (3000)"),
+        (set("g", "streams.session.timeout.ms", "44999"), 40, "group.streams.min.session.timeout.ms (45000)"),
         (set("g", SESSION, "5000"), 40, "heartbeat.interval.ms (5000) must be below"),
+        (set("g", "streams.num.standby.replicas", "3"), 40, "group.streams.max.standby.replicas (2)"),
+        (set("g", "streams.assignor.name", "uniform"), 40, "sticky"),
         (set("g", SESSION, "soon"), 40, "must be an integer"),
         (set("g", "share.session.timeout.ms", "50000"), 40, "supported: consumer."),
         (set(&"g".repeat(513), SESSION, "50000"), 40, "512 bytes"),

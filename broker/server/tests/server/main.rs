@@ -31,5 +31,6 @@ mod replication;
 mod scram_credentials;
 mod settings;
 mod storage;
+mod streams_groups;
 mod support;
 mod transactions;

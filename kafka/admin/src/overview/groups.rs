@@ -9,7 +9,7 @@ use odradek_model::{Offset, Timestamp, TopicId};
 use odradek_wire::messages::{
     ConfigResourceType, ConsumerGroupDescribeRequest, DescribeConfigsRequest, DescribeConfigsResource,
     DescribeGroupsRequest, EARLIEST_TIMESTAMP, ListGroupsRequest, ListedGroup, MetadataResponseTopic,
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponseGroup,
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponseGroup, StreamsGroupDescribeRequest,
 };
 use odradek_wire::{ErrorCode, Text};
 use schemars::JsonSchema;
@@ -18,7 +18,7 @@ use serde::Serialize;
 use super::health::Since;
 use super::lag::{LagAccuracy, LagSource, LagTime, PartitionLag, TotalLag};
 use super::layout::{PartitionEnd, name_of};
-use super::members::{ConsumerGroup, GroupMember, MemberReader};
+use super::members::{GroupMember, MemberReader, Rebalance};
 use super::verdict::{Evidence, Severity, Verdict};
 use super::{Survey, grouped_digits, matches, refused, search_words};
 use crate::Error;
@@ -28,6 +28,7 @@ use crate::settings::{self, Setting, SettingSource};
 /// The types of groups whose members can be read.
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
+const STREAMS: &str = "streams";
 /// Groups in one result. With 50 partitions each, their offsets take about 10 MB while they are decoded.
 const MAX_GROUPS: usize = 2000;
 /// Partitions with neither an offset nor a member in one result, at most 8 MB. Beyond that, a group gets only the first of
@@ -56,7 +57,7 @@ pub struct Group {
     pub coordinator: i32,
     /// Whether the account may list the group, but not describe it.
     pub denied: bool,
-    /// Its members. Null if they are unknown, as for share groups and streams groups.
+    /// Its members. Null if they are unknown, as for share groups.
     pub members: Option<Vec<GroupMember>>,
     /// Partitions with a committed offset, a member or records, of its topics that the account may describe.
     pub partitions: Vec<PartitionLag>,
@@ -70,13 +71,13 @@ pub struct Group {
     pub lag_accuracy: LagAccuracy,
     /// How the group is doing and why, the worst first.
     pub verdicts: Vec<Verdict>,
-    /// The rebalance protocol: `classic`, `consumer` (KIP-848), or another one such as `share` or `streams`.
+    /// The rebalance protocol: `classic`, `consumer` (KIP-848), `streams` (KIP-1071), or another one such as `share`.
     #[serde(rename = "type")]
     pub group_type: String,
     /// Null if it is unknown, as for a classic group that is not stable.
     pub assignor: Option<String>,
-    /// Null unless the type is `consumer` and the members are known.
-    pub consumer: Option<ConsumerGroup>,
+    /// Null for a classic group, and if the members are unknown.
+    pub rebalance: Option<Rebalance>,
     /// Whether the coordinator has reported the committed offsets.
     #[serde(skip)]
     pub are_offsets_known: bool,
@@ -118,14 +119,13 @@ impl Group {
 
     fn set_members(&mut self, described: &GroupDescription, members: Vec<GroupMember>) {
         let (group_type, state, assignor) = match described {
-            GroupDescription::Classic(group) => (CLASSIC, &group.group_state, &group.protocol_data),
-            GroupDescription::Consumer(group) => {
-                self.consumer = Some(ConsumerGroup::new(group, &members));
-                (CONSUMER, &group.group_state, &group.assignor_name)
-            }
+            GroupDescription::Classic(group) => (CLASSIC, &group.group_state, Some(&group.protocol_data)),
+            GroupDescription::Consumer(group) => (CONSUMER, &group.group_state, Some(&group.assignor_name)),
+            GroupDescription::Streams(group) => (STREAMS, &group.group_state, group.assignor_name.as_ref()),
         };
+        self.rebalance = Rebalance::new(described, &members);
         (self.group_type, self.state) = (group_type.to_owned(), state.to_string());
-        self.assignor = Some(assignor.to_string()).filter(|name| !name.is_empty());
+        self.assignor = assignor.map(String::from).filter(|name| !name.is_empty());
         self.partitions.extend(members.iter().flat_map(|member| &member.partitions).map(|one| PartitionLag {
             topic: one.topic.clone(),
             partition: one.partition,
@@ -164,9 +164,9 @@ impl Survey<'_> {
         Err(refused(Subject::Group(name.to_owned()), code.code()))
     }
 
-    /// The settings of a consumer group: the changed ones first, then by name. None for other types of groups.
+    /// The settings of a consumer or streams group: the changed ones first, then by name. None for other types.
     pub async fn group_settings(&mut self, group: &Group) -> Result<Vec<Setting>, Error> {
-        if group.group_type != CONSUMER {
+        if !matches!(group.group_type.as_str(), CONSUMER | STREAMS) {
             return Ok(Vec::new());
         }
         let (resource_type, resource_name) = (ConfigResourceType::Group.into(), group.name.as_str().into());
@@ -180,8 +180,8 @@ impl Survey<'_> {
             ),
             _ => self.note_refusal("The settings", result.error_code),
         }
-        // Kafka returns those for all types of groups.
-        result.configs.retain(|config| config.name.starts_with("consumer."));
+        // Brokers return those for all types of groups.
+        result.configs.retain(|config| config.name.starts_with(&group.group_type));
         Ok(settings::convert(result.configs, |source| source == SettingSource::Group))
     }
 
@@ -238,7 +238,7 @@ impl Survey<'_> {
         self.read_lag(groups).await
     }
 
-    /// Only a broker that has listed a consumer group gets ConsumerGroupDescribe, which others may not support.
+    /// Only a broker that has listed a group of a type gets the request for that type, which others may not support.
     async fn read_members(&mut self, groups: &mut [Group]) {
         let names = |group_type: &str| {
             let mut names: BTreeMap<i32, Vec<Text>> = BTreeMap::new();
@@ -254,16 +254,17 @@ impl Survey<'_> {
         let consumer = names(CONSUMER)
             .map(|(id, group_ids)| (id, ConsumerGroupDescribeRequest { group_ids, include_authorized_operations }))
             .collect();
-        let (classic, consumer) = (self.ask(classic).await, self.ask(consumer).await);
+        let streams_request =
+            |group_ids| StreamsGroupDescribeRequest { group_ids, include_authorized_operations, ..Default::default() };
+        let streams = names(STREAMS).map(|(id, group_ids)| (id, streams_request(group_ids))).collect();
+        let (classic, consumer, streams) = (self.ask(classic).await, self.ask(consumer).await, self.ask(streams).await);
+        let classic = classic.into_values().flat_map(|response| response.groups).map(GroupDescription::Classic);
+        let consumer = consumer.into_values().flat_map(|response| response.groups).map(GroupDescription::Consumer);
+        let streams = streams.into_values().flat_map(|response| response.groups).map(GroupDescription::Streams);
         let mut reader = MemberReader::default();
-        for described in classic.into_values().flat_map(|response| response.groups) {
-            if let Some(group) = find_group(groups, &described.group_id) {
-                self.add_description(group, &GroupDescription::Classic(described), &mut reader);
-            }
-        }
-        for described in consumer.into_values().flat_map(|response| response.groups) {
-            if let Some(group) = find_group(groups, &described.group_id) {
-                self.add_description(group, &GroupDescription::Consumer(described), &mut reader);
+        for described in classic.chain(consumer).chain(streams) {
+            if let Some(group) = find_group(groups, described.group_id()) {
+                self.add_description(group, &described, &mut reader);
             }
         }
     }
@@ -276,18 +277,15 @@ impl Survey<'_> {
         reader: &mut MemberReader,
     ) {
         group.rights = Rights::from_bits(described.authorized_operations());
-        let code = match described {
-            GroupDescription::Classic(classic) if classic.group_state == "Dead" => ErrorCode::GroupIdNotFound.code(),
-            GroupDescription::Classic(classic) => classic.error_code,
-            GroupDescription::Consumer(consumer) => consumer.error_code,
-        };
+        let code = described.error_code();
         match ErrorCode::from_code(code) {
             Some(ErrorCode::None) => group.set_members(described, reader.read(described)),
             // The group was deleted or has changed its type since it was listed.
             Some(ErrorCode::GroupIdNotFound) => {}
             Some(ErrorCode::TopicAuthorizationFailed) => self.note(
-                "The members of a consumer group are missing: this account needs the Describe permission on all of its \
-                 topics.".into(),
+                "The members of a group are missing: this account needs the Describe permission on all of its \
+                 topics."
+                    .into(),
             ),
             _ => self.note_refusal("The members of some groups", code),
         }
@@ -334,8 +332,8 @@ impl Survey<'_> {
         let topics = blocked.map(|partition| partition.topic.as_str()).collect();
         let transactions = self.blocking_transactions(topics).await;
         for group in groups.iter_mut() {
-            let Group { state, partitions, consumer, .. } = &*group;
-            let blocked_by = consumer.as_ref().and_then(|consumer| consumer.blocked_by.as_deref());
+            let Group { state, partitions, rebalance, .. } = &*group;
+            let blocked_by = rebalance.as_ref().and_then(|rebalance| rebalance.blocked_by.as_deref());
             let evidence = Evidence {
                 state,
                 blocked_by,

@@ -35,6 +35,8 @@ pub enum VerdictKind {
     DeletedUnread,
     /// A committed offset is above the high watermark.
     BeyondEnd,
+    /// Topics of a streams group are missing, or have the wrong number of partitions.
+    NotReady,
     /// A limit of the coordinator prevents a new target assignment.
     AssignmentBlocked,
     /// The group waits at an open transaction.
@@ -73,7 +75,8 @@ impl Verdict {
     fn new(kind: VerdictKind, summary: impl Into<String>, explanation: impl Into<String>) -> Self {
         let severity = match kind {
             VerdictKind::DeletedUnread | VerdictKind::BeyondEnd => Severity::Error,
-            VerdictKind::AssignmentBlocked
+            VerdictKind::NotReady
+            | VerdictKind::AssignmentBlocked
             | VerdictKind::OpenTransaction
             | VerdictKind::LaggingPartition
             | VerdictKind::Lagging => Severity::Warning,
@@ -119,10 +122,8 @@ impl Evidence<'_> {
     /// At least one verdict, the worst first. A good one is always the only one.
     pub(super) fn verdicts(&self) -> Vec<Verdict> {
         let cause = self.open_transaction().or_else(|| self.lagging_partition());
-        let lagging = self.lagging(cause.is_some() || self.blocked_by.is_some());
-        let blocked = self
-            .blocked_by
-            .map(|limit| Verdict::new(VerdictKind::AssignmentBlocked, "A limit prevents a new assignment", limit));
+        let blocked = self.blocked();
+        let lagging = self.lagging(cause.is_some() || blocked.is_some());
         let beyond_end = self.of_partitions(
             VerdictKind::BeyondEnd,
             PartitionLag::is_beyond_end,
@@ -144,6 +145,16 @@ impl Evidence<'_> {
         let problems = [self.deleted_unread(), beyond_end, blocked, cause, lagging, no_offset, unknown];
         let problems: Vec<_> = problems.into_iter().flatten().collect();
         if problems.is_empty() { vec![self.progress()] } else { problems }
+    }
+
+    fn blocked(&self) -> Option<Verdict> {
+        if self.state == "NotReady" {
+            let unnamed =
+                "Topics are missing, or have the wrong number of partitions. The application's log names them.";
+            let explanation = self.blocked_by.unwrap_or(unnamed);
+            return Some(Verdict::new(VerdictKind::NotReady, "The topics do not fit the topology", explanation));
+        }
+        Some(Verdict::new(VerdictKind::AssignmentBlocked, "A limit prevents a new assignment", self.blocked_by?))
     }
 
     /// `what` completes "2 partitions have".
@@ -322,6 +333,8 @@ mod tests {
             (verdicts.len(), verdicts[0].severity, &*verdicts[0].explanation),
             (1, Severity::Warning, "Too large.")
         );
+        // Kafka reports no cause.
+        assert_eq!(summaries("NotReady", &current), "The topics do not fit the topology");
     }
 
     #[test]

@@ -1,29 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The settings of consumer groups (KIP-848): those of brokers (`GroupCoordinatorConfig`), and those that override them for
+//! The settings of groups: those of brokers (`GroupCoordinatorConfig`), and those that override them for
 //! one group (`GroupConfig`).
 
 use std::collections::BTreeMap;
 
-use super::{BrokerSetting, no_effect, obeyed};
+use super::setting::{BrokerSetting, no_effect, obeyed};
 use crate::SettingKind;
 
-/// A number that can be set for one group, and the broker settings with its default and its bounds.
+/// A value that can be set for one group, and the broker settings with its default and its bounds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GroupSetting {
     /// Kafka's name.
     pub name: &'static str,
     /// Also has the type and the documentation.
     pub default: BrokerSetting,
-    pub min: BrokerSetting,
-    pub max: BrokerSetting,
+    pub min: Option<BrokerSetting>,
+    pub max: Option<BrokerSetting>,
 }
 
 /// Ordered by name.
-pub const GROUP_SETTINGS: &[GroupSetting] =
-    &[GroupSetting::ASSIGNMENT_INTERVAL, GroupSetting::HEARTBEAT_INTERVAL, GroupSetting::SESSION_TIMEOUT];
-
-impl GroupSetting {
-    pub const ASSIGNMENT_INTERVAL: Self = Self {
+pub const GROUP_SETTINGS: &[GroupSetting] = &[
+    GroupSetting {
         name: "consumer.assignment.interval.ms",
         default: obeyed(
             "group.consumer.assignment.interval.ms",
@@ -31,20 +28,20 @@ impl GroupSetting {
             "1000",
             "Minimum time between two target assignments of a consumer group.",
         ),
-        min: obeyed(
+        min: Some(obeyed(
             "group.consumer.min.assignment.interval.ms",
             SettingKind::int_from(0),
             "0",
             "Lowest consumer.assignment.interval.ms of a group.",
-        ),
-        max: obeyed(
+        )),
+        max: Some(obeyed(
             "group.consumer.max.assignment.interval.ms",
             SettingKind::int_from(0),
             "15000",
             "Highest consumer.assignment.interval.ms of a group.",
-        ),
-    };
-    pub const HEARTBEAT_INTERVAL: Self = Self {
+        )),
+    },
+    GroupSetting {
         name: "consumer.heartbeat.interval.ms",
         default: obeyed(
             "group.consumer.heartbeat.interval.ms",
@@ -53,20 +50,20 @@ impl GroupSetting {
             "Longest heartbeat interval in a consumer group. It is shorter during a rebalance, and while the broker has \
              few members.",
         ),
-        min: obeyed(
+        min: Some(obeyed(
             "group.consumer.min.heartbeat.interval.ms",
             SettingKind::int_from(1),
             "5000",
             "Lowest consumer.heartbeat.interval.ms of a group.",
-        ),
-        max: obeyed(
+        )),
+        max: Some(obeyed(
             "group.consumer.max.heartbeat.interval.ms",
             SettingKind::int_from(1),
             "15000",
             "Highest consumer.heartbeat.interval.ms of a group.",
-        ),
-    };
-    pub const SESSION_TIMEOUT: Self = Self {
+        )),
+    },
+    GroupSetting {
         name: "consumer.session.timeout.ms",
         default: obeyed(
             "group.consumer.session.timeout.ms",
@@ -74,58 +71,278 @@ impl GroupSetting {
             "45000",
             "A member of a consumer group is removed after this time without a heartbeat.",
         ),
-        min: obeyed(
+        min: Some(obeyed(
             "group.consumer.min.session.timeout.ms",
             SettingKind::int_from(1),
             "45000",
             "Lowest consumer.session.timeout.ms of a group.",
-        ),
-        max: obeyed(
+        )),
+        max: Some(obeyed(
             "group.consumer.max.session.timeout.ms",
             SettingKind::int_from(1),
             "60000",
             "Highest consumer.session.timeout.ms of a group.",
+        )),
+    },
+    GroupSetting {
+        name: "streams.acceptable.recovery.lag",
+        default: obeyed(
+            "group.streams.acceptable.recovery.lag",
+            SettingKind::Long { min: 0 },
+            "10000",
+            "Lag in records up to which a member regards a warm-up task as caught up.",
         ),
-    };
-}
+        min: None,
+        max: None,
+    },
+    GroupSetting {
+        name: "streams.assignment.interval.ms",
+        default: obeyed(
+            "group.streams.assignment.interval.ms",
+            SettingKind::int_from(0),
+            "1000",
+            "Minimum time between two target assignments of a streams group.",
+        ),
+        min: Some(obeyed(
+            "group.streams.min.assignment.interval.ms",
+            SettingKind::int_from(0),
+            "0",
+            "Lowest streams.assignment.interval.ms of a group.",
+        )),
+        max: Some(obeyed(
+            "group.streams.max.assignment.interval.ms",
+            SettingKind::int_from(0),
+            "15000",
+            "Highest streams.assignment.interval.ms of a group.",
+        )),
+    },
+    GroupSetting {
+        name: "streams.assignor.name",
+        default: obeyed(
+            "group.streams.assignors",
+            SettingKind::OneOf(&["sticky"]),
+            "sticky",
+            "The assignor of streams groups. There is only sticky.",
+        ),
+        min: None,
+        max: None,
+    },
+    GroupSetting {
+        name: "streams.assignor.offload.enable",
+        default: no_effect(
+            "group.streams.assignor.offload.enable",
+            SettingKind::Boolean,
+            "true",
+            "Whether assignments are computed in the background.",
+            "large assignments always are",
+        ),
+        min: None,
+        max: None,
+    },
+    GroupSetting {
+        name: "streams.heartbeat.interval.ms",
+        default: obeyed(
+            "group.streams.heartbeat.interval.ms",
+            SettingKind::int_from(1),
+            "5000",
+            "Longest heartbeat interval in a streams group. It is shorter during a rebalance, and while the broker has \
+             few members.",
+        ),
+        min: Some(obeyed(
+            "group.streams.min.heartbeat.interval.ms",
+            SettingKind::int_from(1),
+            "5000",
+            "Lowest streams.heartbeat.interval.ms of a group.",
+        )),
+        max: Some(obeyed(
+            "group.streams.max.heartbeat.interval.ms",
+            SettingKind::int_from(1),
+            "15000",
+            "Highest streams.heartbeat.interval.ms of a group.",
+        )),
+    },
+    GroupSetting {
+        name: "streams.initial.rebalance.delay.ms",
+        default: obeyed(
+            "group.streams.initial.rebalance.delay.ms",
+            SettingKind::int_from(0),
+            "3000",
+            "Wait for members before the first assignment of a streams group.",
+        ),
+        min: None,
+        max: None,
+    },
+    GroupSetting {
+        name: "streams.num.standby.replicas",
+        default: obeyed(
+            "group.streams.num.standby.replicas",
+            SettingKind::int_from(0),
+            "0",
+            "Number of standby copies of each task with state.",
+        ),
+        min: None,
+        max: Some(obeyed(
+            "group.streams.max.standby.replicas",
+            SettingKind::int_from(0),
+            "2",
+            "Highest streams.num.standby.replicas of a group.",
+        )),
+    },
+    GroupSetting {
+        name: "streams.num.warmup.replicas",
+        default: no_effect(
+            "group.streams.num.warmup.replicas",
+            SettingKind::int_from(0),
+            "2",
+            "Maximum number of warm-up tasks of a streams group.",
+            "the assignor uses no warm-up tasks",
+        ),
+        min: None,
+        max: Some(no_effect(
+            "group.streams.max.warmup.replicas",
+            SettingKind::int_from(0),
+            "20",
+            "Highest streams.num.warmup.replicas of a group.",
+            "the assignor uses no warm-up tasks",
+        )),
+    },
+    GroupSetting {
+        name: "streams.rack.aware.assignment.tags",
+        default: obeyed(
+            "group.streams.rack.aware.assignment.tags",
+            SettingKind::Names,
+            "",
+            "Client tags without which a member of a streams group logs a warning. The assignor does not use them.",
+        ),
+        min: None,
+        max: None,
+    },
+    GroupSetting {
+        name: "streams.session.timeout.ms",
+        default: obeyed(
+            "group.streams.session.timeout.ms",
+            SettingKind::int_from(1),
+            "45000",
+            "A member of a streams group is removed after this time without a heartbeat.",
+        ),
+        min: Some(obeyed(
+            "group.streams.min.session.timeout.ms",
+            SettingKind::int_from(1),
+            "45000",
+            "Lowest streams.session.timeout.ms of a group.",
+        )),
+        max: Some(obeyed(
+            "group.streams.max.session.timeout.ms",
+            SettingKind::int_from(1),
+            "60000",
+            "Highest streams.session.timeout.ms of a group.",
+        )),
+    },
+    GroupSetting {
+        name: "streams.task.offset.interval.ms",
+        default: obeyed(
+            "group.streams.task.offset.interval.ms",
+            SettingKind::int_from(1),
+            "60000",
+            "Interval at which the members of a streams group report the offsets of their tasks.",
+        ),
+        min: Some(obeyed(
+            "group.streams.min.task.offset.interval.ms",
+            SettingKind::int_from(1),
+            "15000",
+            "Lowest streams.task.offset.interval.ms of a group.",
+        )),
+        max: None,
+    },
+];
 
-pub(super) const ASSIGNOR_OFFLOAD: BrokerSetting = no_effect(
-    "group.consumer.assignor.offload.enable",
-    SettingKind::Boolean,
-    "true",
-    "Whether assignments are computed in the background.",
-    "large assignments always are",
-);
-pub(super) const ASSIGNORS: BrokerSetting = obeyed(
+/// The settings that no group can override.
+const BROKER_ONLY: &[BrokerSetting] = &[
+    ASSIGNORS,
+    REBALANCE_PROTOCOLS,
+    no_effect(
+        "group.consumer.assignor.offload.enable",
+        SettingKind::Boolean,
+        "true",
+        "Whether assignments are computed in the background.",
+        "large assignments always are",
+    ),
+    obeyed(
+        "group.consumer.max.size",
+        SettingKind::int_from(1),
+        "2147483647",
+        "Maximum number of members of a consumer group.",
+    ),
+    obeyed(
+        "group.consumer.migration.policy",
+        SettingKind::OneOfAnyCase(&["bidirectional", "upgrade", "downgrade", "disabled"]),
+        "bidirectional",
+        "How a group with members can change its type: upgrade (classic to consumer), downgrade, bidirectional or \
+         disabled.",
+    ),
+    obeyed(
+        "group.consumer.regex.refresh.interval.ms",
+        SettingKind::int_from(10_000),
+        "600000",
+        "Interval at which regular expressions are matched against all topics, so that changes of ACLs take effect.",
+    ),
+    obeyed(
+        "group.initial.rebalance.delay.ms",
+        SettingKind::int_from(0),
+        "3000",
+        "Wait for members in a classic group's first rebalance.",
+    ),
+    obeyed(
+        "group.max.session.timeout.ms",
+        SettingKind::int_from(1),
+        "1800000",
+        "Maximum session timeout of members with the classic protocol.",
+    ),
+    obeyed("group.max.size", SettingKind::int_from(1), "2147483647", "Maximum number of members of a classic group."),
+    obeyed(
+        "group.min.session.timeout.ms",
+        SettingKind::int_from(1),
+        "6000",
+        "Minimum session timeout of members with the classic protocol.",
+    ),
+    obeyed(
+        "group.streams.max.size",
+        SettingKind::int_from(1),
+        "2147483647",
+        "Maximum number of members of a streams group.",
+    ),
+    no_effect(
+        "group.streams.topology.description.plugin.class",
+        SettingKind::Text,
+        "",
+        "Java class that stores descriptions of topologies (KIP-1331).",
+        "brokers load no plugins",
+    ),
+];
+const ASSIGNORS: BrokerSetting = obeyed(
     "group.consumer.assignors",
     SettingKind::ListOf(&["uniform", "range"]),
     "uniform,range",
     "The assignors that members of consumer groups can choose. The first one is the default.",
 );
-pub(super) const MAX_SIZE: BrokerSetting = obeyed(
-    "group.consumer.max.size",
-    SettingKind::int_from(1),
-    "2147483647",
-    "Maximum number of members of a consumer group.",
-);
-pub(super) const MIGRATION_POLICY: BrokerSetting = obeyed(
-    "group.consumer.migration.policy",
-    SettingKind::OneOfAnyCase(&["bidirectional", "upgrade", "downgrade", "disabled"]),
-    "bidirectional",
-    "How a group with members can change its type: upgrade (classic to consumer), downgrade, bidirectional or disabled.",
-);
-pub(super) const REGEX_REFRESH_INTERVAL: BrokerSetting = obeyed(
-    "group.consumer.regex.refresh.interval.ms",
-    SettingKind::int_from(10_000),
-    "600000",
-    "Interval at which regular expressions are matched against all topics, so that changes of ACLs take effect.",
-);
-pub(super) const REBALANCE_PROTOCOLS: BrokerSetting = obeyed(
+const REBALANCE_PROTOCOLS: BrokerSetting = obeyed(
     "group.coordinator.rebalance.protocols",
     SettingKind::ListOf(&["classic", "consumer", "share", "streams"]),
-    "classic,consumer",
-    "The enabled group protocols. The list must have classic; share and streams have no effect.",
+    "classic,consumer,streams",
+    "The enabled group protocols. The list must have classic; share has no effect.",
 );
+
+impl GroupSetting {
+    pub fn find(name: &str) -> Option<&'static Self> {
+        GROUP_SETTINGS.iter().find(|setting| setting.name == name)
+    }
+}
+
+/// All `group.*` settings.
+pub(super) fn broker_settings() -> impl Iterator<Item = BrokerSetting> {
+    let defaults_and_bounds = GROUP_SETTINGS.iter().flat_map(|one| [Some(one.default), one.min, one.max]).flatten();
+    defaults_and_bounds.chain(BROKER_ONLY.iter().copied())
+}
 
 /// Checks the values in effect for a group against the broker's bounds and each other. Each setting is valid alone.
 ///
@@ -139,15 +356,23 @@ pub fn check_group_settings(group: &BTreeMap<String, String>, broker: &BTreeMap<
     };
     for setting in GROUP_SETTINGS {
         let (name, value) = of_group(setting);
-        let ((min_name, min), (max_name, max)) = (of_broker(&setting.min), of_broker(&setting.max));
-        if !(min..=max).contains(&value) {
-            return Err(format!("{name} ({value}) must be from {min_name} ({min}) to {max_name} ({max})"));
+        if let Some((min_name, min)) = setting.min.as_ref().map(of_broker)
+            && value < min
+        {
+            return Err(format!("{name} ({value}) must not be below {min_name} ({min})"));
         }
-    }
-    let (interval_name, interval) = of_group(&GroupSetting::HEARTBEAT_INTERVAL);
-    let (timeout_name, timeout) = of_group(&GroupSetting::SESSION_TIMEOUT);
-    if interval >= timeout {
-        return Err(format!("{interval_name} ({interval}) must be below {timeout_name} ({timeout})"));
+        if let Some((max_name, max)) = setting.max.as_ref().map(of_broker)
+            && value > max
+        {
+            return Err(format!("{name} ({value}) must not be above {max_name} ({max})"));
+        }
+        if let Some(group_type) = setting.name.strip_suffix(".heartbeat.interval.ms") {
+            let timeout = GroupSetting::find(&format!("{group_type}.session.timeout.ms"));
+            let (timeout_name, timeout) = of_group(timeout.expect("each type of group has a session timeout"));
+            if value >= timeout {
+                return Err(format!("{name} ({value}) must be below {timeout_name} ({timeout})"));
+            }
+        }
     }
     Ok(())
 }
@@ -182,6 +407,11 @@ mod tests {
             (&[(timeout, "44999")][..], "min.session.timeout.ms (45000)"),
             (&[(timeout, "60001")], "max.session.timeout.ms (60000)"),
             (&[(timeout, "5000"), (min, "1")], "heartbeat.interval.ms (5000) must be below"),
+            (&[("group.streams.num.standby.replicas", "3")], "max.standby.replicas (2)"),
+            (
+                &[("group.streams.session.timeout.ms", "5000"), ("group.streams.min.session.timeout.ms", "1")],
+                "streams.heartbeat.interval.ms (5000) must be below",
+            ),
             (&[("group.consumer.assignors", " ")], "must not be empty"),
             (&[("group.coordinator.rebalance.protocols", "consumer")], "must have classic"),
         ] {

@@ -42,9 +42,9 @@ defaults for topics [change without a restart](../guides/clusters.md#settings) t
 const GROUPS: &str = "
 ## Groups
 
-These settings apply to one group with `group.protocol=consumer`, and need feature level 6. Set them with
+These settings apply to one group with `group.protocol=consumer` or `streams`, and need feature level 6. Set them with
 `kafka-configs --entity-type groups`. The group need not exist, and its settings stay when it is deleted. The broker settings
-`group.consumer.min.*` and `group.consumer.max.*` are their bounds, also for values that were set earlier. At most 10,000 groups
+`group.*.min.*` and `group.*.max.*` are their bounds, also for values that were set earlier. At most 10,000 groups
 can have settings, with ids of up to 512 bytes.
 
 | Setting | Default | Default for all groups of a broker | Meaning |
@@ -70,7 +70,7 @@ fn page() -> String {
         writeln!(page, "| `{name}` | {default} | {} | {meaning} |", brokers.join(", ")).expect("written to memory");
     }
     page.push_str(BROKERS);
-    for setting in BROKER_SETTINGS {
+    for setting in BROKER_SETTINGS.iter() {
         let restart = if dynamic_broker_setting(setting.name).is_some() { "no" } else { "yes" };
         let (name, default, meaning) = (setting.name, cell(setting.default), setting.support.document(setting.meaning));
         writeln!(page, "| `{name}` | {default} | {restart} | {meaning} |").expect("written to memory");
@@ -78,7 +78,8 @@ fn page() -> String {
     page.push_str(GROUPS);
     for group in GROUP_SETTINGS {
         let (name, default, broker) = (group.name, cell(group.default.default), group.default);
-        writeln!(page, "| `{name}` | {default} | `{}` | {} |", broker.name, broker.meaning).expect("written to memory");
+        let meaning = broker.support.document(broker.meaning);
+        writeln!(page, "| `{name}` | {default} | `{}` | {meaning} |", broker.name).expect("written to memory");
     }
     page
 }

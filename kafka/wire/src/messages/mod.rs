@@ -313,6 +313,8 @@ apis! {
     ListConfigResources = 74, Reads, list_config_resources, ListConfigResourcesRequest, ListConfigResourcesResponse;
     DescribeTopicPartitions = 75, Reads, describe_topic_partitions, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
     ShareGroupHeartbeat = 76, Reads, share_group_heartbeat, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
+    StreamsGroupHeartbeat = 88, Modifies, streams_group_heartbeat, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse;
+    StreamsGroupDescribe = 89, Reads, streams_group_describe, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse;
 }
 
 impl ApiKey {

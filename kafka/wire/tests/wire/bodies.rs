@@ -2,9 +2,10 @@
 //! Any request or response as one type, and hexadecimal encoding, for tests of all messages.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_wire::generate::Source;
+use odradek_wire::generate::{Source, Vocabulary};
 use odradek_wire::{AnyRequest, AnyResponse, ApiKey, DecodeError, Decoder, EncodeError, Encoder};
 
 /// A request or a response.
@@ -18,6 +19,8 @@ pub(crate) const DIRECTIONS: [&str; 2] = ["request", "response"];
 
 impl Body {
     pub(crate) fn generate(source: &mut Source, key: ApiKey, version: i16, direction: &str) -> Self {
+        let is_deep = matches!(key, ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe);
+        let source = if is_deep { &mut short_values(source) } else { source };
         match direction {
             "request" => Self::Request(AnyRequest::generate(source, key, version)),
             _ => Self::Response(AnyResponse::generate(source, key, version)),
@@ -61,6 +64,17 @@ impl Body {
             Self::Response(response) => response.print_like_kafka(),
         }
     }
+}
+
+/// With the usual lengths, a message with four levels of arrays of strings has many megabytes.
+fn short_values(source: &mut Source) -> Source {
+    let vocabulary = Vocabulary {
+        texts: (0..16).map(|length| "é".repeat(length).into()).collect(),
+        ids: vec![uuid::Uuid::max()],
+        numbers: (0..16).map(|_| source.bits().cast_signed()).chain([-1, 0]).collect(),
+        longest_array: 2,
+    };
+    Source::with_vocabulary(source.bits(), Arc::new(vocabulary))
 }
 
 /// Supported versions of an API.

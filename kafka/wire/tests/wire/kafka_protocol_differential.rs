@@ -102,6 +102,7 @@ fn their_default(key: ApiKey, version: i16, direction: &str) -> Option<Bytes> {
                     (ApiKey::$name, "request") => RequestKind::$name(Default::default()).encode_with(version),
                     (ApiKey::$name, _) => ResponseKind::$name(Default::default()).encode_with(version),
                 )*
+                (ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe, _) => None,
             }
         };
     }

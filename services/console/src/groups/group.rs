@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The page of one group: its lag now and over time, its partitions, members and settings.
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use axum::Extension;
 use axum::extract::{Query, State};
 use maud::{Markup, Render, html};
 use odradek_admin::acl::Operation as Right;
-use odradek_admin::overview::{Group, GroupMember, PartitionLag, Survey, Verdict, format_partitions};
+use odradek_admin::overview::{Group, GroupMember, PartitionLag, Survey, Verdict, format_partitions, format_tasks};
 use odradek_admin::settings::Setting;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -86,7 +86,7 @@ struct Report {
     group: Group,
     /// What this result lacks, and why.
     missing: Vec<String>,
-    /// Empty unless the type is `consumer`.
+    /// Empty unless the type is `consumer` or `streams`.
     settings: Vec<Setting>,
 }
 
@@ -151,8 +151,8 @@ async fn page(
             ("State", group.state.render()),
             ("Coordinator", html! { "Broker " (group.coordinator) }),
         ]))
-        @if let Some(consumer) = group.consumer.as_ref().filter(|consumer| !consumer.waits_for.is_empty()) {
-            (section("The group waits", html! { @for sentence in &consumer.waits_for { p { bdi { (sentence) } } } }))
+        @if let Some(rebalance) = group.rebalance.as_ref().filter(|rebalance| !rebalance.waits_for.is_empty()) {
+            (section("The group waits", html! { @for sentence in &rebalance.waits_for { p { bdi { (sentence) } } } }))
         }
         @if !group.partitions.is_empty() {
             (charts(&group, &history, &span))
@@ -274,11 +274,30 @@ fn partitions(group: &Group, page: Option<usize>, url: &str, hides_records: bool
 fn protocol(group: &Group) -> Markup {
     let mut entries = vec![("Group type", group.group_type.render())];
     entries.extend(group.assignor.as_ref().map(|assignor| ("Assignor", html! { bdi { (assignor) } })));
-    if let Some(consumer) = &group.consumer {
-        entries.push(("Group epoch", consumer.group_epoch.render()));
-        entries.push(("Assignment epoch", consumer.assignment_epoch.render()));
+    if let Some(rebalance) = &group.rebalance {
+        entries.push(("Group epoch", rebalance.group_epoch.render()));
+        entries.push(("Assignment epoch", rebalance.assignment_epoch.render()));
     }
+    let threads = group.members.iter().flatten().filter_map(|member| member.streams.as_ref());
+    let processes: HashSet<_> = threads.map(|thread| &thread.process).collect();
+    entries.extend((!processes.is_empty()).then(|| ("Processes", format::number(processes.len()).render())));
     facts(entries)
+}
+
+fn assignment(member: &GroupMember) -> Markup {
+    let consumer = member.consumer.as_ref();
+    let [owned, target] = match &member.streams {
+        Some(streams) => [&streams.tasks, &streams.target].map(|tasks| format_tasks(tasks)),
+        None => [&member.partitions, consumer.map_or(&member.partitions, |consumer| &consumer.target)]
+            .map(|partitions| format_partitions(partitions)),
+    };
+    html! {
+        (optional(owned.as_deref()))
+        @if target != owned { div.hint { "target " (target.as_deref().unwrap_or("empty")) } }
+        @if let Some(regex) = consumer.and_then(|consumer| consumer.regex.as_ref()) {
+            div.hint { "subscribed to " bdi.mono { (regex) } }
+        }
+    }
 }
 
 fn members(group: &Group) -> Markup {
@@ -286,27 +305,28 @@ fn members(group: &Group) -> Markup {
     if members.is_empty() {
         return html! { p.muted { "The group has no members." } };
     }
-    let columns = [Column::long("Client"), Column::long("Host"), Column::long("Partitions"), Column::long("Member id")];
+    let owned = if members[0].streams.is_some() { "Tasks" } else { "Partitions" };
+    let columns = ["Client", "Host", owned, "Member id"].map(Column::long);
     let rows = members.iter().take(SHOWN_MEMBERS).map(|member| {
         [
             html! { bdi { @if member.client.trim().is_empty() { "no client id" } @else { (member.client) } } },
-            member.host.render(),
             html! {
-                (optional(format_partitions(&member.partitions)))
-                @if let Some(consumer) = &member.consumer {
-                    @if consumer.target != member.partitions {
-                        div.hint { "target " (format_partitions(&consumer.target).as_deref().unwrap_or("empty")) }
-                    }
-                    @if let Some(regex) = &consumer.regex { div.hint { "subscribed to " bdi.mono { (regex) } } }
+                (member.host)
+                @if let Some(streams) = &member.streams {
+                    div.hint { "process " bdi { (streams.process) } }
+                    @if let Some(endpoint) = &streams.endpoint { div.hint { "queries at " bdi { (endpoint) } } }
                 }
             },
+            assignment(member),
             html! {
                 bdi.mono.muted { (member.id) }
                 @if let Some(instance) = &member.instance { div.hint { "static member " bdi { (instance) } } }
-                @if let Some(consumer) = &member.consumer {
+                @if let Some(epoch) = member.epoch {
                     div.hint {
-                        @if let Some(protocol) = consumer.protocol { (protocol) " protocol, " }
-                        "epoch " (consumer.epoch)
+                        @if let Some(protocol) = member.consumer.as_ref().and_then(|consumer| consumer.protocol) {
+                            (protocol) " protocol, "
+                        }
+                        "epoch " (epoch)
                     }
                 }
             },

@@ -37,7 +37,7 @@ fn dump(tools: &mut JavaTools, files: &[PathBuf], options: &[&str]) -> Result<St
         let found = run.stdout.lines().find(|line| line.contains(error));
         ensure!(found.is_none(), "{names}: {found:?}");
     }
-    // The tool of 4.3.1 expects each segment to start at offset 0, and prints two lines about the first record of
+    // The tool of 4.4.0 expects each segment to start at offset 0, and prints two lines about the first record of
     // others.
     let errors: Vec<&str> = run
         .stderr

@@ -17,5 +17,7 @@ mod native;
 mod numbered;
 mod private_tls;
 mod secured;
+mod streams;
+mod streams_groups;
 mod tokens;
 mod tools;

@@ -8,6 +8,7 @@ mod groups;
 mod reassigning;
 mod script;
 mod steps;
+mod streams_groups;
 mod transactions;
 mod users;
 
@@ -41,13 +42,21 @@ fn tools_work_with_several_brokers() -> Result<()> {
 #[test]
 #[ignore = "starts three nodes of Apache Kafka: make check-tools"]
 fn tools_print_what_they_print_with_apache_kafka() -> Result<()> {
-    compare_with_apache_kafka(all_steps, |row| !row.step.starts_with(consumer_groups::PREFIX))
+    compare_with_apache_kafka(all_steps, |row| {
+        !row.step.starts_with(consumer_groups::PREFIX) && !row.step.starts_with(streams_groups::PREFIX)
+    })
 }
 
 #[test]
 #[ignore = "starts three nodes of Apache Kafka: make check-tools"]
 fn tools_print_the_same_for_groups_of_kip_848() -> Result<()> {
     compare_with_apache_kafka(consumer_groups::all_steps, |row| row.step.starts_with(consumer_groups::PREFIX))
+}
+
+#[test]
+#[ignore = "starts three nodes of Apache Kafka: make check-tools"]
+fn tools_print_the_same_for_groups_of_kip_1071() -> Result<()> {
+    compare_with_apache_kafka(streams_groups::all_steps, |row| row.step.starts_with(streams_groups::PREFIX))
 }
 
 /// Runs the steps with both. `applies` selects their rows of the table.

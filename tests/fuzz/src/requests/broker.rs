@@ -20,7 +20,7 @@ const REBALANCE_TIMEOUT: Duration = Duration::from_millis(30);
 const LISTENER: &str = "plain";
 
 /// Small journals, and background work that runs during the requests.
-const SETTINGS: [(&str, &str); 11] = [
+const SETTINGS: [(&str, &str); 15] = [
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
     ("group.initial.rebalance.delay.ms", "0"),
@@ -28,6 +28,10 @@ const SETTINGS: [(&str, &str); 11] = [
     ("group.consumer.assignment.interval.ms", "0"),
     ("group.consumer.min.session.timeout.ms", "1"),
     ("group.consumer.min.heartbeat.interval.ms", "1"),
+    ("group.streams.assignment.interval.ms", "0"),
+    ("group.streams.initial.rebalance.delay.ms", "0"),
+    ("group.streams.min.session.timeout.ms", "1"),
+    ("group.streams.num.standby.replicas", "1"),
     ("log.cleaner.backoff.ms", "20"),
     ("log.cleaner.dedupe.buffer.size", "2097152"),
     ("log.retention.check.interval.ms", "20"),

@@ -22,6 +22,7 @@ use odradek_wire::messages::{
 use odradek_wire::{AnyRequest, AnyResponse, ApiKey, Message, RequestEffect, Text, api_versions};
 use uuid::Uuid;
 
+use super::streams::StreamsMembers;
 use crate::edits::{BOUNDARIES, edit, short_bytes};
 
 /// The first two exist at the start. The first is also the group and the transactional id of plausible requests.
@@ -48,7 +49,7 @@ const SETTING_VALUES: [&str; 16] = [
     "LogAppendTime",
 ];
 /// The requests that build up state. Half of all requests are among them.
-const STATEFUL: [ApiKey; 16] = [
+const STATEFUL: [ApiKey; 19] = [
     ApiKey::Produce,
     ApiKey::Fetch,
     ApiKey::InitProducerId,
@@ -62,6 +63,9 @@ const STATEFUL: [ApiKey; 16] = [
     ApiKey::ConsumerGroupHeartbeat,
     ApiKey::ConsumerGroupHeartbeat,
     ApiKey::ConsumerGroupDescribe,
+    ApiKey::StreamsGroupHeartbeat,
+    ApiKey::StreamsGroupHeartbeat,
+    ApiKey::StreamsGroupDescribe,
     ApiKey::OffsetCommit,
     ApiKey::DeleteRecords,
     ApiKey::CreateTopics,
@@ -84,10 +88,11 @@ pub(super) struct Known {
 /// The state of a client.
 pub(super) struct Session {
     known: Known,
-    /// The member id and the generation of the last JoinGroup or ConsumerGroupHeartbeat.
+    /// The member id and the generation of the last JoinGroup, or of the last heartbeat of a newer protocol.
     member: (Text, i32),
     /// The epoch and the partitions of each member with the consumer protocol.
     consumers: BTreeMap<Text, (i32, Vec<GroupPartitions>)>,
+    streams: StreamsMembers,
     /// The id and the epoch of the last InitProducerId or EndTxn.
     producer: (i64, i16),
     /// The next sequence of that producer in the first two topics.
@@ -104,6 +109,7 @@ impl Session {
             known,
             member,
             consumers: BTreeMap::new(),
+            streams: StreamsMembers::default(),
             producer,
             sequences: [0; 2],
             sequenced_topic: None,
@@ -217,6 +223,7 @@ impl Session {
             AnyRequest::ConsumerGroupHeartbeat(heartbeat) => {
                 self.make_heartbeat_plausible(input, heartbeat, version)?;
             }
+            AnyRequest::StreamsGroupHeartbeat(heartbeat) => self.streams.make_plausible(input, heartbeat)?,
             AnyRequest::OffsetCommit(commit) => {
                 (commit.member_id, commit.generation_id_or_member_epoch) = (member_id, generation);
                 commit.group_instance_id = None;
@@ -318,6 +325,10 @@ impl Session {
                 if let Some(assignment) = &heartbeat.assignment {
                     assigned.clone_from(&assignment.topic_partitions);
                 }
+            }
+            AnyResponse::StreamsGroupHeartbeat(heartbeat) if heartbeat.error_code == 0 => {
+                self.member = (heartbeat.member_id.clone(), heartbeat.member_epoch);
+                self.streams.learn(heartbeat);
             }
             AnyResponse::InitProducerId(init) if init.error_code == 0 => {
                 producer = (init.producer_id, init.producer_epoch);

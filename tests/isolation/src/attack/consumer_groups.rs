@@ -7,21 +7,22 @@ use crate::accounts::{Account, OWN_PREFIX, PUBLIC_TOPIC};
 use crate::connection::{Connection, encode};
 use crate::requests::EncodedRequests;
 use anyhow::{Context, Result, ensure};
-use odradek_wire::Text;
 use odradek_wire::messages::{
     ConfigResourceType, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest as Heartbeat,
     ConsumerGroupHeartbeatResponse, DescribeConfigsRequest, DescribeConfigsResource,
 };
+use odradek_wire::{Request, Text};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 
-const VERSION: i16 = 1;
+/// Of all requests for consumer and streams groups.
+pub(super) const VERSION: i16 = 1;
 /// The most that a member may subscribe to.
 const SUBSCRIBED_NAMES: usize = 10_000;
 /// Members that stay while others join and leave.
-const STAYING_MEMBERS: usize = 200;
+pub(super) const STAYING_MEMBERS: usize = 200;
 /// New members of each connection: more than a broker accepts during an attack.
-const NEW_MEMBERS: usize = 20_000;
+pub(super) const NEW_MEMBERS: usize = 20_000;
 /// Nearly all that a request may have.
 const OWNED_PARTITIONS: i32 = 240_000;
 /// Their configs exceed the largest response.
@@ -170,7 +171,7 @@ fn accepted(connection: &mut Connection, request: &Heartbeat) -> Result<Consumer
     Ok(response)
 }
 
-fn in_turn(requests: impl IntoIterator<Item = Heartbeat>) -> Result<EncodedRequests> {
+pub(super) fn in_turn<R: Request>(requests: impl IntoIterator<Item = R>) -> Result<EncodedRequests> {
     let frames = requests.into_iter().map(|request| encode(&request, VERSION)).collect::<Result<Vec<_>>>()?;
     Ok(EncodedRequests { bytes: frames.concat(), count: frames.len() })
 }

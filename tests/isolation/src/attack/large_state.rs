@@ -137,7 +137,7 @@ pub(super) fn repeated<R: Request>(request: &R, version: i16) -> Result<EncodedR
     Ok(EncodedRequests { bytes: encode(request, version)?, count: 1 })
 }
 
-fn group_name(bytes: usize) -> Text {
+pub(super) fn group_name(bytes: usize) -> Text {
     group_names(bytes).next().expect("one of 50 names has this journal")
 }
 

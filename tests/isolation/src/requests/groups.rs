@@ -9,8 +9,9 @@ use odradek_wire::messages::{
     FindCoordinatorRequest, GroupPartitions, HeartbeatRequest, JoinGroupRequest, JoinGroupRequestProtocol,
     LeaveGroupRequest, ListGroupsRequest, MemberIdentity, OffsetCommitRequest, OffsetCommitRequestPartition,
     OffsetCommitRequestTopic, OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, ShareGroupHeartbeatRequest, SyncGroupRequest,
-    SyncGroupRequestAssignment,
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, ShareGroupHeartbeatRequest,
+    StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsSubtopology, StreamsTopology, SyncGroupRequest,
+    SyncGroupRequestAssignment, TaskIds, TaskOffset,
 };
 
 const GROUP: &str = "group";
@@ -160,6 +161,50 @@ pub(super) fn consumer_group_describe() -> Vec<Content> {
     vec![sized("groups", 1, |space| ConsumerGroupDescribeRequest {
         group_ids: space.list(Element::name),
         include_authorized_operations: true,
+    })]
+}
+
+/// A valid join, if the topology is valid.
+pub(crate) fn streams_join(group_id: Text, subtopologies: Vec<StreamsSubtopology>) -> StreamsGroupHeartbeatRequest {
+    StreamsGroupHeartbeatRequest {
+        group_id,
+        member_id: MEMBER.into(),
+        process_id: Some(MEMBER.into()),
+        rebalance_timeout_ms: 300_000,
+        topology: Some(StreamsTopology { epoch: 0, subtopologies }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        ..StreamsGroupHeartbeatRequest::default()
+    }
+}
+
+pub(super) fn streams_group_heartbeat() -> Vec<Content> {
+    fn join(source_topics: Vec<Text>) -> StreamsGroupHeartbeatRequest {
+        streams_join(GROUP.into(), vec![StreamsSubtopology { source_topics, ..StreamsSubtopology::default() }])
+    }
+    fn heartbeat() -> StreamsGroupHeartbeatRequest {
+        StreamsGroupHeartbeatRequest { member_epoch: 1, topology: None, ..join(Vec::new()) }
+    }
+    vec![
+        short("joins", 1, || join(vec![public_topic()])),
+        sized("topics", 1, |space| join(space.list(Element::name))),
+        sized("tasks", 1, |space| {
+            let owned = TaskIds { partitions: space.list(public_partition), ..TaskIds::default() };
+            StreamsGroupHeartbeatRequest { active_tasks: Some(vec![owned]), ..heartbeat() }
+        }),
+        sized("offsets", 1, |space| {
+            let offsets = space.list(|element| TaskOffset { subtopology_id: element.name(), ..TaskOffset::default() });
+            StreamsGroupHeartbeatRequest { task_offsets: Some(offsets), ..heartbeat() }
+        }),
+    ]
+}
+
+pub(super) fn streams_group_describe() -> Vec<Content> {
+    vec![sized("groups", 1, |space| StreamsGroupDescribeRequest {
+        group_ids: space.list(Element::name),
+        include_authorized_operations: true,
+        include_topology_description: true,
     })]
 }
 

@@ -11,6 +11,7 @@ use odradek_quorum::quorum::PlantedBug as QuorumBug;
 use odradek_transactions::PlantedBug as TransactionBug;
 
 use crate::Random;
+use crate::groups::{Application, Profile as GroupProfile};
 
 /// The retention setting and its value: a few segments, which are written in seconds.
 pub(super) const RETENTION: &str = "retention.bytes";
@@ -194,7 +195,9 @@ pub struct Profile {
     pub producer_restarts: u64,
     /// The first epoch of their transactional ids.
     pub first_producer_epoch: ProducerEpoch,
-    /// The members of the consumer group.
+    /// With one, the group is a streams group.
+    pub application: Option<Application>,
+    /// The members of the group.
     pub members: usize,
     /// Whether some of them use the classic protocol.
     pub migrates: bool,
@@ -206,14 +209,17 @@ impl Profile {
     /// The profile of a seed.
     pub fn of_seed(seed: u64) -> Self {
         let profile = Self::with(seed, Emphasis::ALL[(seed % Emphasis::ALL.len() as u64) as usize]);
-        if Random::new(seed ^ 0x6709).per_mille(250) { profile.with_group(seed) } else { profile }
+        if Random::new(seed ^ 0x6709).per_mille(250) {
+            profile.with_group(&GroupProfile::of_seed(seed))
+        } else {
+            profile
+        }
     }
 
-    /// Adds the consumer group of a seed.
+    /// Adds the members of that group.
     #[must_use]
-    pub fn with_group(self, seed: u64) -> Self {
-        let crate::groups::Profile { members, migrates, .. } = crate::groups::Profile::of_seed(seed);
-        Self { members, migrates, ..self }
+    pub fn with_group(self, group: &GroupProfile) -> Self {
+        Self { application: group.application, members: group.members, migrates: group.migrates, ..self }
     }
 
     /// The profile of a seed with that emphasis.
@@ -260,6 +266,7 @@ impl Profile {
             transactions: false,
             producer_restarts: 15,
             first_producer_epoch: 0,
+            application: None,
             members: 0,
             migrates: false,
             planted: None,

@@ -18,6 +18,7 @@ use super::workload::{
 };
 use super::world::World;
 use crate::Happening;
+use crate::groups::Checker;
 use crate::simulation::Outcome;
 
 /// Time until the cluster has a controller, its brokers and its topics.
@@ -123,9 +124,10 @@ impl World {
         if self.profile.deletes_records {
             self.add_client(|id, seed| Client::Deleter(Box::new(Deleter::new(id, deletable, seed))));
         }
-        let Profile { members, migrates, .. } = self.profile;
-        for _ in 0..members {
-            self.add_client(|id, seed| Client::GroupMember(Box::new(GroupMember::new(id, migrates, seed))));
+        let profile = self.profile.clone();
+        self.oracle.members = Checker::new(profile.application);
+        for _ in 0..profile.members {
+            self.add_client(|id, seed| Client::GroupMember(Box::new(GroupMember::new(id, &profile, seed))));
         }
         self.update_member_topics();
     }

@@ -43,6 +43,7 @@ const METADATA_AGE_MS: u64 = 1_500;
 const REQUEST_TIMEOUT_MS: u64 = 4_000;
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "outputs are not stored, and many are calls")]
 pub(super) enum ClientOutput {
     Call {
         to: usize,

@@ -14,10 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use odradek_coordinator_runtime::ClusterMetadata;
 use odradek_groups::{
     ConsumerHeartbeat, ConsumerHeartbeatResponse, GroupError, GroupRequest, GroupResponse, OffsetCommit,
-    OffsetFetchResponse, Partitions, TopicPermissions,
+    OffsetFetchResponse, Partitions, StreamsHeartbeat, TopicPermissions,
 };
 use odradek_model::{Offset, TopicIdPartition};
 
+use self::streams::ThreadView;
+use super::application::Application;
 use super::member::{MemberEvent, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS, is_retriable, is_subset};
 use super::subscription::Subscription;
 use super::topics::Topics;
@@ -31,8 +33,12 @@ macro_rules! ensure {
     };
 }
 
+mod streams;
+
 #[derive(Debug, Default)]
 pub(crate) struct Checker {
+    /// That of a streams group.
+    application: Option<Application>,
     members: BTreeMap<usize, MemberView>,
     /// The highest acknowledged offsets.
     committed: BTreeMap<TopicIdPartition, Offset>,
@@ -47,6 +53,7 @@ struct MemberView {
     /// The assignor that it joined with; `None` for a classic member.
     assignor: Option<String>,
     owned: Partitions,
+    thread: ThreadView,
     is_revoking: bool,
     sent: Option<Sent>,
     membership: Membership,
@@ -78,6 +85,10 @@ struct Sent {
 }
 
 impl Checker {
+    pub(crate) fn new(application: Option<Application>) -> Self {
+        Self { application, ..Self::default() }
+    }
+
     pub(crate) fn observe(
         &mut self,
         now: u64,
@@ -94,9 +105,10 @@ impl Checker {
                 member.sent = Some(Sent { must_fail: true, ..self.note_request(now, &member, request) });
             }
             MemberEvent::Received(response) => outcome = self.check_response(now, &mut member, response.as_deref()),
-            MemberEvent::Owns { partitions, is_revoking } => {
+            MemberEvent::Owns { partitions, tasks, is_revoking } => {
                 (member.owned, member.is_revoking) = (partitions.clone(), *is_revoking);
-                outcome = self.check_owned(now, &member, topics);
+                member.thread.owned = tasks.clone();
+                outcome = self.check_tasks(now, &member).and_then(|()| self.check_owned(now, &member, topics));
             }
             MemberEvent::Stopped => member = MemberView::default(),
             MemberEvent::Fault(fault) => self.tally.note(*fault),
@@ -184,7 +196,8 @@ impl Checker {
             (
                 GroupRequest::Fetch(_)
                 | GroupRequest::Leave(_)
-                | GroupRequest::ConsumerHeartbeat(ConsumerHeartbeat { member_epoch: ..0, .. }),
+                | GroupRequest::ConsumerHeartbeat(ConsumerHeartbeat { member_epoch: ..0, .. })
+                | GroupRequest::StreamsHeartbeat(StreamsHeartbeat { member_epoch: ..0, .. }),
                 ..,
             ) => {}
             (GroupRequest::ConsumerHeartbeat(request), Some(GroupResponse::ConsumerHeartbeat(Ok(response))), _) => {
@@ -192,6 +205,15 @@ impl Checker {
                 membership.check_heartbeat(request, response, &member.owned)?;
                 membership.renew(now, &sent, !membership.is_unrevoked);
             }
+            (GroupRequest::StreamsHeartbeat(request), Some(GroupResponse::StreamsHeartbeat(Ok(response))), _) => {
+                member.assignor.get_or_insert_default();
+                self.check_streams_heartbeat(member, request, response)?;
+                member.membership.renew(now, &sent, !member.membership.is_unrevoked);
+            }
+            // The group still has members with the other protocol.
+            (GroupRequest::Join(_), _, Some(GroupError::InconsistentGroupProtocol))
+            | (GroupRequest::StreamsHeartbeat(_), _, Some(GroupError::GroupIdNotFound))
+                if self.application.is_some() && !membership.is_live(now) => {}
             (GroupRequest::Heartbeat(_), _, None | Some(GroupError::RebalanceInProgress)) => {
                 membership.renew(now, &sent, error.is_none() && !member.is_revoking);
             }
@@ -233,6 +255,11 @@ impl Checker {
     pub(crate) fn check_converged(&self, now: u64, topics: &Topics) -> Result<(), String> {
         for (index, member) in &self.members {
             ensure!(member.membership.is_live(now) && !member.is_revoking, "member {index} is not stable");
+        }
+        if let Some(application) = self.application {
+            return self.check_tasks_converged(application, topics);
+        }
+        for (index, member) in &self.members {
             let is_wanted = |one: TopicIdPartition| topics.topic_name(one.topic).is_some_and(|name| member.wants(name));
             ensure!(member.owned.iter().all(is_wanted), "member {index} owns a topic that it is not subscribed to");
         }
@@ -281,33 +308,38 @@ impl Membership {
         response: &ConsumerHeartbeatResponse,
         owned: &Partitions,
     ) -> Result<(), String> {
-        let assignment = response.assignment.as_ref().unwrap_or(&self.assignment);
+        let assignment = response.assignment.as_ref().unwrap_or(&self.assignment).clone();
         if request.rebalance_timeout_ms.is_some() {
             ensure!(response.assignment.is_some(), "got no assignment for a heartbeat with all fields");
         } else {
             ensure!(response.assignment.as_ref() != Some(&self.assignment), "got its unchanged assignment");
         }
-        let (old, new) = (self.epoch, response.member_epoch);
+        self.check_epoch(response.member_epoch, is_subset(owned, &assignment))?;
+        self.is_unrevoked = match &request.owned {
+            Some(reported) => !is_subset(reported, &assignment),
+            None => self.is_unrevoked || !is_subset(&self.assignment, &assignment),
+        };
+        self.assignment = assignment;
+        Ok(())
+    }
+
+    fn check_epoch(&mut self, new: i32, has_revoked: bool) -> Result<(), String> {
+        let old = self.epoch;
         ensure!(new >= old.max(1), "got epoch {new} after {old}");
         // The epoch may be from a lost response.
-        ensure!(
-            new == old || is_subset(owned, assignment) || self.failures > 0,
-            "got epoch {new} before it revoked its partitions"
-        );
-        self.is_unrevoked = match &request.owned {
-            Some(reported) => !is_subset(reported, assignment),
-            None => self.is_unrevoked || !is_subset(&self.assignment, assignment),
-        };
-        (self.assignment, self.epoch, self.failures) = (assignment.clone(), new, 0);
+        ensure!(new == old || has_revoked || self.failures > 0, "got epoch {new} before its revocation");
+        (self.epoch, self.failures) = (new, 0);
         Ok(())
     }
 
     fn may_be_refused(&self, now: u64, request: &GroupRequest, error: GroupError) -> bool {
         match (request, error) {
             // Its predecessor has crashed.
-            (GroupRequest::ConsumerHeartbeat(ConsumerHeartbeat { member_epoch: 0, .. }), _) => {
-                error == GroupError::UnreleasedInstanceId
-            }
+            (
+                GroupRequest::ConsumerHeartbeat(ConsumerHeartbeat { member_epoch: 0, .. })
+                | GroupRequest::StreamsHeartbeat(StreamsHeartbeat { member_epoch: 0, .. }),
+                _,
+            ) => error == GroupError::UnreleasedInstanceId,
             // The coordinator remembers one earlier epoch.
             (_, GroupError::FencedMemberEpoch) => self.failures > 1,
             // A classic group stores a generation only with its assignments.
@@ -340,6 +372,7 @@ fn error_of(response: &GroupResponse) -> Option<GroupError> {
         GroupResponse::Heartbeat(error) => *error,
         GroupResponse::Leave(response) => response.error,
         GroupResponse::ConsumerHeartbeat(response) => response.as_ref().err().map(|refusal| refusal.error),
+        GroupResponse::StreamsHeartbeat(response) => response.as_ref().err().map(|refusal| refusal.error),
         GroupResponse::Commit(response) => {
             response.topics.iter().flat_map(|topic| &topic.partitions).find_map(|(_, error)| *error)
         }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_coordinator_runtime::{CoordinatorMachine, JournalRecord};
-use odradek_groups::GroupCoordinator;
+use odradek_groups::{GroupCoordinator, PlantedBug};
 
 use super::member::settings;
 use crate::Random;
@@ -33,8 +33,11 @@ impl Journal {
     }
 
     /// A coordinator that has all records, and does not serve yet.
-    pub(super) fn replay(&self) -> GroupCoordinator {
+    pub(super) fn replay(&self, planted: Option<PlantedBug>) -> GroupCoordinator {
         let mut coordinator = GroupCoordinator::new(settings());
+        if let Some(bug) = planted {
+            coordinator.plant(bug);
+        }
         for record in &self.0 {
             coordinator.replay(None, &record.key, record.value.as_deref()).expect("a coordinator wrote the record");
         }

@@ -1,18 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
-//! An application that runs one consumer after another, with its faults. It has one request in flight, reports what it sends,
-//! receives and owns, and checks nothing.
+//! An application that runs one consumer or stream thread after another, with its faults. It has one request in flight, reports
+//! what it sends, receives and owns, and checks nothing.
 
 mod classic;
 mod consumer;
 mod session;
+mod streams;
 
-use odradek_groups::{GroupDefault, GroupRequest, GroupResponse, GroupSettings, Partitions};
+use odradek_groups::{GroupDefault, GroupRequest, GroupResponse, GroupSettings, Partitions, Tasks};
 
 use self::classic::ClassicProtocol;
 use self::consumer::ConsumerProtocol;
 pub(crate) use self::session::GROUP;
 use self::session::{Protocol, Session};
 pub(super) use self::session::{REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS, is_retriable, is_subset};
+use self::streams::StreamsProtocol;
+use super::application::Application;
 use super::subscription::{Principal, Subscription};
 use super::topics::Topics;
 use crate::{Happening, Random};
@@ -28,12 +31,20 @@ const MIGRATION_MS: u64 = 14_000;
 pub(crate) fn settings() -> GroupSettings {
     let (mut settings, value) = (GroupSettings::default(), SESSION_TIMEOUT_MS as i32);
     settings.consumer.session_timeout_ms = GroupDefault { value, min: value, max: value };
+    settings.streams.session_timeout_ms = settings.consumer.session_timeout_ms;
+    settings.streams.heartbeat_interval_ms = GroupDefault { value: value / 3, min: 0, max: value };
     settings
 }
 
 /// Whether a coordinator would take the request for a current one after its client has given it up.
 pub(crate) fn is_ambiguous_when_late(request: &GroupRequest) -> bool {
-    matches!(request, GroupRequest::ConsumerHeartbeat(_) | GroupRequest::Join(_) | GroupRequest::Sync(_))
+    matches!(
+        request,
+        GroupRequest::ConsumerHeartbeat(_)
+            | GroupRequest::StreamsHeartbeat(_)
+            | GroupRequest::Join(_)
+            | GroupRequest::Sync(_)
+    )
 }
 
 #[derive(Clone, Debug)]
@@ -47,6 +58,7 @@ pub(crate) enum MemberEvent {
     /// The partitions that it processes. Follows each response and each revocation.
     Owns {
         partitions: Partitions,
+        tasks: Tasks,
         is_revoking: bool,
     },
     Stopped,
@@ -58,16 +70,17 @@ pub(crate) struct Member {
     index: usize,
     random: Random,
     migrates: bool,
+    pub(crate) application: Option<Application>,
     is_static: bool,
     principal: Principal,
-    /// The number of topics that it subscribes to and that never exist.
-    pub(super) absent_topics: usize,
+    /// The number of topics that it subscribes to, or of tasks whose state it reports, that never exist.
+    pub(super) absent_items: usize,
     consumer: Option<(Session, Box<dyn Protocol>)>,
     pending: Option<Pending>,
     /// It is paused, stopped or backs off until then.
     idle_until: u64,
     next_fault: u64,
-    has_faults: bool,
+    pub(crate) has_faults: bool,
     events: Vec<MemberEvent>,
 }
 
@@ -81,14 +94,19 @@ enum Pending {
 
 impl Member {
     /// With `migrates`, some of its consumers use the classic protocol.
-    pub(crate) fn new(index: usize, migrates: bool, seed: u64) -> Self {
+    pub(crate) fn new(index: usize, migrates: bool, application: Option<Application>, seed: u64) -> Self {
         let mut random = Random::new(seed);
         Self {
             index,
             migrates,
+            application,
             is_static: random.per_mille(300),
-            principal: if random.per_mille(300) { Principal::Restricted } else { Principal::Unrestricted },
-            absent_topics: 0,
+            principal: if random.per_mille(300) && application.is_none() {
+                Principal::Restricted
+            } else {
+                Principal::Unrestricted
+            },
+            absent_items: 0,
             consumer: None,
             pending: None,
             idle_until: 0,
@@ -117,11 +135,13 @@ impl Member {
             self.inject_fault(now);
             return None;
         }
+        let needs_classic = self.needs_classic(now);
         let (session, protocol) = self.consumer.as_mut()?;
+        session.is_closing |= needs_classic == Some(!session.is_classic);
         if session.revoke(now, self.has_faults) {
             self.events.push(ownership(session));
         }
-        let (pending, request) = if session.is_closing && session.owned.is_empty() {
+        let (pending, request) = if session.is_closing && session.owned.is_empty() && session.owned_tasks.is_empty() {
             let Some(request) = protocol.leave(session) else {
                 self.stop(now);
                 return None;
@@ -156,10 +176,15 @@ impl Member {
         }
     }
 
+    /// All threads of an application that migrates are restarted with the other protocol at the same times.
+    fn needs_classic(&self, now: u64) -> Option<bool> {
+        self.application.map(|_| self.migrates && self.has_faults && (now / MIGRATION_MS).is_multiple_of(3))
+    }
+
     fn start(&mut self, now: u64) {
-        let random = &mut self.random;
-        let is_classic =
-            self.migrates && random.per_mille(if (now / MIGRATION_MS).is_multiple_of(2) { 900 } else { 400 });
+        let (needs_classic, random) = (self.needs_classic(now), &mut self.random);
+        let chance = if (now / MIGRATION_MS).is_multiple_of(2) { 900 } else { 400 };
+        let is_classic = needs_classic.unwrap_or_else(|| self.migrates && random.per_mille(chance));
         let subscription = Subscription::random(self.principal, is_classic, random);
         self.events.push(MemberEvent::Subscribed(subscription.clone()));
         let instance_id = self.is_static.then(|| format!("instance-{}", self.index).into());
@@ -169,7 +194,13 @@ impl Member {
             Box::new(ClassicProtocol::new(random.per_mille(600)))
         } else {
             session.member_id = format!("m{}-{now}", self.index).into();
-            Box::new(ConsumerProtocol::new(random.per_mille(120).then_some("range"), self.absent_topics))
+            if let Some(application) = self.application {
+                let process = if random.per_mille(300) { random.between(0, 3) } else { self.index as u64 / 2 % 4 };
+                let stored_tasks = self.absent_items as i32 + random.pick(&[0, 0, 1, 3]);
+                Box::new(StreamsProtocol::new(application, process as u16, stored_tasks))
+            } else {
+                Box::new(ConsumerProtocol::new(random.per_mille(120).then_some("range"), self.absent_items))
+            }
         };
         self.consumer = Some((session, protocol));
         self.next_fault = now + random.between(50, 12_000);
@@ -195,6 +226,7 @@ impl Member {
                 self.idle_until = now + self.random.between(500, 2 * SESSION_TIMEOUT_MS);
                 Happening::MemberPaused
             }
+            3..=5 if self.application.is_some() => return,
             3..=5 => {
                 session.subscription = Subscription::random(self.principal, session.is_classic, &mut self.random);
                 self.events.push(MemberEvent::Subscribed(session.subscription.clone()));
@@ -210,5 +242,9 @@ impl Member {
 }
 
 fn ownership(session: &Session) -> MemberEvent {
-    MemberEvent::Owns { partitions: session.owned.clone(), is_revoking: session.is_revoking() }
+    MemberEvent::Owns {
+        partitions: session.owned.clone(),
+        tasks: session.owned_tasks.clone(),
+        is_revoking: session.is_revoking(),
+    }
 }

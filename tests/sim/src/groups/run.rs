@@ -1,20 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 //! One run: members and their coordinator have a time of faults, and then the group has to become and stay stable.
 
+mod streams;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use odradek_coordinator_runtime::{
     AppendError, AppendToken, ClusterMetadata, CoordinatorMachine, Effect, JournalRecord, RequestToken,
 };
 use odradek_groups::{
-    ClassicState, ConsumerState, GroupCoordinator, GroupEffect, GroupRequest, GroupResponse, GroupState, GroupType,
-    JobResult, PlantedBug,
+    ClassicState, GroupCoordinator, GroupEffect, GroupRequest, GroupResponse, GroupState, GroupType, InternalTopic,
+    JobResult, ModernState, PlantedBug,
 };
 use odradek_model::{MonotonicTime, Timestamp, TopicId};
 use odradek_quorum::quorum::QuorumInput;
 use uuid::Uuid;
 
+use super::application::Application;
 use super::checker::Checker;
 use super::journal::Journal;
 use super::member::{
@@ -31,14 +35,18 @@ const FAULTS_MS: u64 = 60_000;
 const RECOVERY_MS: u64 = REQUEST_TIMEOUT_MS + REBALANCE_TIMEOUT_MS + SESSION_TIMEOUT_MS;
 /// A stable group with the consumer protocol assigns new partitions within two heartbeat intervals.
 const REASSIGNMENT_MS: u64 = 2_000;
+/// Chance per mille that the broker fails to create an internal topic.
+const CREATION_FAULTS: u64 = 700;
 
 /// The settings of a run. Chances are per mille.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Profile {
     pub members: usize,
+    /// `None` for a consumer group.
+    pub application: Option<Application>,
     /// Whether some members use the classic protocol.
     pub migrates: bool,
-    /// Whether one subscription is so long that jobs compute the assignments.
+    /// Whether one subscription or report of task offsets is so long that jobs compute the assignments.
     pub is_large: bool,
     /// Chance that a message is lost, and that it is late.
     pub message_faults: u64,
@@ -51,9 +59,25 @@ pub struct Profile {
 impl Profile {
     /// The profile of a seed.
     pub fn of_seed(seed: u64) -> Self {
+        if Random::new(seed ^ 0x7e9e).per_mille(500) { Self::of_streams(seed) } else { Self::of_consumers(seed) }
+    }
+
+    /// The profile of a seed with a streams group.
+    pub fn of_streams(seed: u64) -> Self {
+        let mut random = Random::new(seed ^ 0x1071);
+        Self {
+            application: Some(random.pick(&Application::ALL)),
+            migrates: random.per_mille(250),
+            ..Self::of_consumers(seed)
+        }
+    }
+
+    /// The profile of a seed with a consumer group.
+    pub fn of_consumers(seed: u64) -> Self {
         let mut random = Random::new(seed ^ 0x848);
         Self {
             members: random.pick(&[2, 3, 3, 4, 6]),
+            application: None,
             migrates: random.per_mille(600),
             is_large: random.per_mille(100),
             message_faults: random.pick(&[0, 5, 40]),
@@ -76,7 +100,9 @@ pub fn run(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
     }
     world.members.iter_mut().for_each(Member::end_faults);
     world.expect_stable_after(RECOVERY_MS);
-    if !profile.migrates {
+    if let Some(application) = profile.application {
+        world.expect_tasks_after_reset(application);
+    } else if !profile.migrates {
         world.change_topic(PERMANENT[0]);
         world.expect_stable_after(REASSIGNMENT_MS);
     }
@@ -98,6 +124,7 @@ enum Event {
         loads: u64,
     },
     JobCompleted(JobResult),
+    TopicCreated(InternalTopic),
 }
 
 struct World {
@@ -117,7 +144,7 @@ struct World {
     calls: BTreeMap<RequestToken, usize>,
     /// The requests that the coordinator has not answered.
     unanswered: BTreeSet<RequestToken>,
-    /// That of the group while it has members.
+    /// `None` for a group of consumers without members.
     group_type: Option<GroupType>,
 }
 
@@ -126,16 +153,18 @@ impl World {
         let network = Network::new(profile.message_faults, profile.message_faults, (1, 10));
         let mut sim = Simulation::new(seed, 0, network, has_trace);
         sim.faults_end = FAULTS_MS;
-        let mut members: Vec<_> =
-            (0..profile.members).map(|index| Member::new(index, profile.migrates, sim.random.number())).collect();
-        members[0].absent_topics = if profile.is_large { 2_400 / profile.members } else { 0 };
+        let mut members: Vec<_> = (0..profile.members)
+            .map(|index| Member::new(index, profile.migrates, profile.application, sim.random.number()))
+            .collect();
+        let copies = if profile.application.is_some() { 1 } else { profile.members };
+        members[0].absent_items = if profile.is_large { 2_400 / copies } else { 0 };
         Self {
             sim,
             profile: profile.clone(),
             members,
-            checker: Checker::default(),
+            checker: Checker::new(profile.application),
             topics: Arc::default(),
-            coordinator: Journal::default().replay(),
+            coordinator: Journal::default().replay(None),
             journal: Journal::default(),
             loads: 0,
             appends: VecDeque::new(),
@@ -177,6 +206,7 @@ impl World {
                 Event::JobCompleted(result) => {
                     self.call(|coordinator, now, wall_ms| coordinator.job_completed(result, now, wall_ms));
                 }
+                Event::TopicCreated(topic) => self.create_topic_if_missing(&topic.name, topic.partitions),
                 Event::Request(..) | Event::Appended { .. } => {}
             }
         }
@@ -224,6 +254,14 @@ impl World {
                     if !self.unanswered.remove(&token) {
                         self.sim.violate(format!("a request got a second response: {response:?}"));
                     }
+                    if let GroupResponse::StreamsHeartbeat(Ok(response)) = &response {
+                        for topic in response.missing_topics.iter() {
+                            if !self.has_fault(CREATION_FAULTS) {
+                                let after = self.duration_ms();
+                                self.sim.schedule(after, Event::TopicCreated(topic.clone()));
+                            }
+                        }
+                    }
                     self.send(token, Event::Response(token, Some(Box::new(response))));
                 }
                 Effect::Append { token, records, .. } => {
@@ -253,9 +291,17 @@ impl World {
         self.call(|coordinator, now, wall_ms| coordinator.appended(token, outcome, now, wall_ms));
         let group = self.coordinator.groups().next();
         self.sim.trace(|| format!("{token:?}: {outcome:?}, {group:?}"));
-        let group_type = group.filter(|group| !group.state.is_empty()).map(|group| group.state.group_type());
+        // A streams application changes its protocol while the group is empty.
+        let has_type = |state: &GroupState| !state.is_empty() || self.profile.application.is_some();
+        let group_type = group.map(|group| group.state).filter(has_type).map(GroupState::group_type);
         match (std::mem::replace(&mut self.group_type, group_type), group_type) {
             (Some(GroupType::Classic), Some(GroupType::Consumer)) => self.sim.tally.note(Happening::GroupUpgraded),
+            (Some(GroupType::Classic), Some(GroupType::Streams)) => {
+                self.sim.tally.note(Happening::ClassicGroupReplaced);
+            }
+            (Some(GroupType::Streams), Some(GroupType::Classic)) if outcome.is_ok() => {
+                self.sim.tally.note(Happening::StreamsGroupReplaced);
+            }
             (Some(GroupType::Consumer), Some(GroupType::Classic)) if outcome.is_ok() => {
                 self.sim.tally.note(Happening::GroupDowngraded);
             }
@@ -264,40 +310,57 @@ impl World {
     }
 
     fn inject_fault(&mut self) {
-        let topic = self.sim.random.pick(&[&PERMANENT[..], &TEMPORARY].concat());
         match self.sim.random.between(0, 9) {
             0 | 1 => self.compact(),
             2 | 3 => {
                 self.unload();
                 if self.sim.random.per_mille(300) {
-                    self.change_topic(topic);
+                    self.change_metadata();
                 }
                 self.load();
             }
-            _ => self.change_topic(topic),
+            _ => self.change_metadata(),
         }
+    }
+
+    fn change_metadata(&mut self) {
+        if let Some(application) = self.profile.application {
+            self.disturb_application(application);
+        } else {
+            let topic = self.sim.random.pick(&[&PERMANENT[..], &TEMPORARY].concat());
+            self.change_topic(topic);
+        }
+    }
+
+    fn new_topic_id(&mut self) -> TopicId {
+        TopicId(Uuid::from_u128(self.sim.random.number().into()))
     }
 
     /// Creates the topic, adds partitions, deletes it, or replaces it by one with another id.
     fn change_topic(&mut self, name: &str) {
-        let random = &mut self.sim.random;
-        let new = (TopicId(Uuid::from_u128(random.number().into())), random.between(1, 5) as i32);
+        let (id, random) = (self.new_topic_id(), &mut self.sim.random);
+        let new = (id, random.between(1, 5) as i32);
         let grown = self.topics.topic(name).map_or(new, |(id, count)| (id, count + 1));
         let topic = if TEMPORARY.contains(&name) { random.pick(&[Some(grown), Some(new), None]) } else { Some(grown) };
-        let changed = random.per_mille(800).then(|| vec![Arc::from(name)]);
+        self.set_topic(name, topic);
+    }
+
+    fn set_topic(&mut self, name: &str, topic: Option<(TopicId, i32)>) {
+        let changed = self.sim.random.per_mille(800).then(|| vec![Arc::from(name)]);
         self.sim.trace(|| format!("{name} is {topic:?}"));
         Arc::make_mut(&mut self.topics).set(name, topic);
         let topics = Arc::clone(&self.topics);
         self.call(|coordinator, _, _| coordinator.set_metadata(topics, changed.as_deref()));
     }
 
-    /// The compacted journal has to result in the consumer group that the coordinator describes.
+    /// The compacted journal has to result in the group that the coordinator describes.
     fn compact(&mut self) {
         self.journal.compact(&mut self.sim.random);
-        let mut loaded = self.journal.replay();
+        let mut loaded = self.journal.replay(self.profile.planted);
         loaded.loaded(MonotonicTime(0), 0);
+        self.compare_streams_groups(&loaded);
         let [running, loaded] = [&self.coordinator, &loaded].map(|one| one.describe_consumer_group(GROUP).ok());
-        let [running, loaded] = [&running, &loaded].map(|group| {
+        let both = [&running, &loaded].map(|group| {
             let group = group.as_ref()?;
             Some((
                 group.state,
@@ -307,8 +370,12 @@ impl World {
                 group.members().collect::<Vec<_>>(),
             ))
         });
-        self.sim.tally.add(Happening::LoadedGroupCompared, loaded.is_some().into());
-        // A new consumer group is described before its first batch is committed.
+        self.compare_groups(both, Happening::LoadedGroupCompared);
+    }
+
+    fn compare_groups<T: PartialEq + Debug>(&mut self, [running, loaded]: [Option<T>; 2], happening: Happening) {
+        self.sim.tally.add(happening, loaded.is_some().into());
+        // A new group is described before its first batch is committed.
         if running != loaded && (loaded.is_some() || self.appends.is_empty()) {
             self.sim.violate(format!("the journal has {loaded:?}, and the coordinator {running:?}"));
         }
@@ -326,10 +393,8 @@ impl World {
     }
 
     fn load(&mut self) {
-        (self.coordinator, self.loads, self.appended_at) = (self.journal.replay(), self.loads + 1, 0);
-        if let Some(bug) = self.profile.planted {
-            self.coordinator.plant(bug);
-        }
+        (self.coordinator, self.loads, self.appended_at) =
+            (self.journal.replay(self.profile.planted), self.loads + 1, 0);
         self.call(GroupCoordinator::loaded);
         let topics = Arc::clone(&self.topics);
         self.call(|coordinator, _, _| coordinator.set_metadata(topics, None));
@@ -338,10 +403,12 @@ impl World {
     fn expect_stable_after(&mut self, duration_ms: u64) {
         self.run_until(self.sim.now + duration_ms);
         let is_classic = self.checker.has_only_classic_members();
-        let stable = if is_classic {
+        let stable = if let Some(application) = self.profile.application {
+            GroupState::Streams(application.tasks(&self.topics).map_or(ModernState::NotReady, |_| ModernState::Stable))
+        } else if is_classic {
             GroupState::Classic(ClassicState::Stable)
         } else {
-            GroupState::Consumer(ConsumerState::Stable)
+            GroupState::Consumer(ModernState::Stable)
         };
         let group = self.coordinator.groups().next();
         if let Err(missing) = self.checker.check_converged(self.sim.now, &self.topics) {

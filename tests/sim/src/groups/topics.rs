@@ -7,11 +7,15 @@ use std::ops::Bound;
 use odradek_coordinator_runtime::ClusterMetadata;
 use odradek_model::{TopicId, TopicIdPartition};
 
+pub(crate) const STANDBY_REPLICAS: &str = "streams.num.standby.replicas";
+
 /// Topics with their ids and numbers of partitions.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Topics {
     by_name: BTreeMap<String, (TopicId, i32)>,
     names: BTreeMap<TopicId, String>,
+    /// The only config of groups.
+    pub(crate) standby_replicas: Option<String>,
 }
 
 impl Topics {
@@ -49,7 +53,7 @@ impl ClusterMetadata for Topics {
         )
     }
 
-    fn group_config(&self, _: &str, _: &str) -> Option<&str> {
-        None
+    fn group_config(&self, _: &str, name: &str) -> Option<&str> {
+        self.standby_replicas.as_deref().filter(|_| name == STANDBY_REPLICAS)
     }
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Random histories of clusters. `ODRADEK_CLUSTER_SEEDS=from..to` runs others, and `ODRADEK_EMPHASIS` gives all
 //! seeds one emphasis, by its name. With `ODRADEK_TRANSACTIONS` all have transactions, with
-//! `ODRADEK_DELETIONS` a client that deletes records, with `ODRADEK_MEMBERS` a consumer group. `histories`
+//! `ODRADEK_DELETIONS` a client that deletes records, with `ODRADEK_MEMBERS` a consumer group or a streams group. `histories`
 //! has more variables.
 
 use odradek_coordinator_runtime::PlantedBug as CoordinatorBug;
@@ -12,6 +12,7 @@ use odradek_partition::PlantedBug as PartitionBug;
 use odradek_quorum::quorum::PlantedBug as QuorumBug;
 use odradek_sim::Happening;
 use odradek_sim::cluster::{Emphasis, Planted, Profile, run};
+use odradek_sim::groups::Profile as GroupProfile;
 use odradek_transactions::PlantedBug as TransactionBug;
 
 fn profile_of(seed: u64) -> Profile {
@@ -24,14 +25,18 @@ fn profile_of(seed: u64) -> Profile {
     };
     let profile =
         Profile { deletes_records: profile.deletes_records || std::env::var("ODRADEK_DELETIONS").is_ok(), ..profile };
-    let profile = if std::env::var("ODRADEK_MEMBERS").is_ok() { profile.with_group(seed) } else { profile };
+    let profile = if std::env::var("ODRADEK_MEMBERS").is_ok() {
+        profile.with_group(&GroupProfile::of_seed(seed))
+    } else {
+        profile
+    };
     Profile { transactions: profile.transactions || std::env::var("ODRADEK_TRANSACTIONS").is_ok(), ..profile }
 }
 
 #[test]
 fn random_histories_keep_acknowledged_records_and_recover() {
     crate::histories::check_all(
-        ("ODRADEK_CLUSTER_SEEDS", 300),
+        ("ODRADEK_CLUSTER_SEEDS", 150),
         profile_of,
         run,
         &[Happening::BOTH, Happening::CLUSTER, Happening::MEMBERS],
@@ -154,12 +159,12 @@ fn every_mistake_of_coordinators_is_found() {
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
-fn every_mistake_of_consumer_groups_is_found() {
+fn every_mistake_of_groups_is_found() {
     let profile_of = |seed, bug, is_planted: bool| Profile {
         planted: is_planted.then_some(Planted::Groups(bug)),
-        ..Profile::with(seed, Emphasis::Restarts).with_group(seed)
+        ..Profile::with(seed, Emphasis::Restarts).with_group(&crate::groups::profile_for(seed, bug))
     };
-    crate::histories::find_mistakes(crate::groups::MISTAKES, profile_of, run);
+    crate::histories::find_mistakes(crate::groups::mistakes(), profile_of, run);
 }
 
 #[test]

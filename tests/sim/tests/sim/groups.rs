@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Random histories of a consumer group on one coordinator. `ODRADEK_GROUP_SEEDS=from..to` runs others. `histories` has more
-//! variables.
+//! Random histories of a consumer group or a streams group on one coordinator. `ODRADEK_GROUP_SEEDS=from..to` runs others.
+//! `histories` has more variables.
 
 use odradek_groups::PlantedBug;
 use odradek_sim::Happening;
 use odradek_sim::groups::{Profile, run};
 
-pub(crate) const MISTAKES: [PlantedBug; 9] = [
+const CONSUMER_MISTAKES: [PlantedBug; 9] = [
     PlantedBug::RevokingNotOwned,
     PlantedBug::EpochRaisedBeforeRevocation,
     PlantedBug::PreviousEpochWithForeignPartitions,
@@ -18,8 +18,27 @@ pub(crate) const MISTAKES: [PlantedBug; 9] = [
     PlantedBug::RegexOfOtherMemberResolved,
 ];
 
+const STREAMS_MISTAKES: [PlantedBug; 7] = [
+    PlantedBug::TaskActiveTwice,
+    PlantedBug::TaskTwiceInProcess,
+    PlantedBug::ChangelogOfWrongSize,
+    PlantedBug::TasksWhileNotReady,
+    PlantedBug::OffsetsHideStreamsGroup,
+    PlantedBug::EndpointWithMissingPartitions,
+    PlantedBug::LostTasksNotRepeated,
+];
+
+pub(crate) fn mistakes() -> impl Iterator<Item = PlantedBug> {
+    CONSUMER_MISTAKES.into_iter().chain(STREAMS_MISTAKES)
+}
+
+/// A group of the type that the mistake affects.
+pub(crate) fn profile_for(seed: u64, bug: PlantedBug) -> Profile {
+    if STREAMS_MISTAKES.contains(&bug) { Profile::of_streams(seed) } else { Profile::of_consumers(seed) }
+}
+
 #[test]
-fn random_histories_give_each_partition_one_owner() {
+fn random_histories_give_each_partition_and_task_one_owner() {
     crate::histories::check_all(
         ("ODRADEK_GROUP_SEEDS", 150),
         Profile::of_seed,
@@ -31,7 +50,7 @@ fn random_histories_give_each_partition_one_owner() {
 #[test]
 fn the_same_seed_gives_the_same_history() {
     for seed in 0..4 {
-        let profile = Profile::of_seed(seed);
+        let profile = if seed < 2 { Profile::of_consumers(seed) } else { Profile::of_streams(seed) };
         assert_eq!(run(seed, &profile, true), run(seed, &profile, true), "seed {seed}");
     }
 }
@@ -39,6 +58,6 @@ fn the_same_seed_gives_the_same_history() {
 #[test]
 fn every_mistake_is_found() {
     let profile_of =
-        |seed, bug, is_planted: bool| Profile { planted: is_planted.then_some(bug), ..Profile::of_seed(seed) };
-    crate::histories::find_mistakes(MISTAKES, profile_of, run);
+        |seed, bug, is_planted: bool| Profile { planted: is_planted.then_some(bug), ..profile_for(seed, bug) };
+    crate::histories::find_mistakes(mistakes(), profile_of, run);
 }

@@ -1,7 +1,7 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!-- SPDX-License-Identifier: Apache-2.0 -->
-<!-- Kafka Streams with its example WordCountDemo and its own StreamsSmokeTest, which needs the test jars, for the checks of
-     transactions. Only `mvn dependency:copy-dependencies` is ever run on this file. -->
+<!-- Kafka Streams with its example WordCountDemo and its own test programs, for the checks of transactions and
+     streams groups. Only `mvn dependency:copy-dependencies` is ever run on this file. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>odradek.setup</groupId>
@@ -10,7 +10,9 @@
   <packaging>pom</packaging>
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <kafka.version>4.3.1</kafka.version>
+    <kafka.version>4.4.0</kafka.version>
+    <!-- The examples of 4.4.0 did not resolve. -->
+    <examples.version>4.3.1</examples.version>
     <hamcrest.version>3.0</hamcrest.version>
     <log4j.version>2.25.5</log4j.version>
   </properties>
@@ -18,6 +20,11 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-streams-examples</artifactId>
+      <version>${examples.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-streams</artifactId>
       <version>${kafka.version}</version>
     </dependency>
     <dependency>
@@ -28,9 +35,20 @@
     </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-streams</artifactId>
+      <version>${kafka.version}</version>
+      <classifier>test-fixtures</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-clients</artifactId>
       <version>${kafka.version}</version>
-      <classifier>test</classifier>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-clients</artifactId>
+      <version>${kafka.version}</version>
+      <classifier>test-fixtures</classifier>
     </dependency>
     <dependency>
       <groupId>org.hamcrest</groupId>

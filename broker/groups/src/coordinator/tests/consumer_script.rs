@@ -48,7 +48,8 @@ impl ClusterMetadata for Topics {
     }
 
     fn group_config(&self, group: &str, name: &str) -> Option<&str> {
-        (group != "delayed" && name == "consumer.assignment.interval.ms").then_some("0")
+        let is_delay = name.ends_with(".assignment.interval.ms") || name.ends_with(".delay.ms");
+        (group != "delayed" && is_delay).then_some("0").or((name == "streams.num.standby.replicas").then_some("1"))
     }
 }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use odradek_coordinator_runtime::{AppendToken, CoordinatorMachine, MemoryBudget, RequestToken, StateMemory};
 use odradek_model::{MonotonicTime, TopicId};
 
+use super::{consumer_script, streams_script};
 use crate::coordinator::{GroupCoordinator, GroupEffect};
 use crate::messages::*;
 use crate::{GroupError, GroupSettings};
@@ -32,6 +33,8 @@ impl Rig {
     fn with_budget(group: &str, memory: MemoryBudget) -> Self {
         let mut coordinator = GroupCoordinator::new(GroupSettings { memory, ..GroupSettings::default() });
         coordinator.loaded(MonotonicTime(0), 0);
+        coordinator
+            .set_metadata(Arc::new(consumer_script::Topics::parse(&[("t", "1:400"), ("c", "2:400")].into())), None);
         Self {
             coordinator,
             group: group.into(),
@@ -150,7 +153,7 @@ impl Rig {
             GroupResponse::Commit(response) => response.topics[0].partitions[0].1,
             GroupResponse::DeleteGroup(error) => error,
             GroupResponse::DeleteOffsets(response) => response.error,
-            other => panic!("unexpected {other:?}"),
+            other => other.heartbeat_outcome().unwrap_or_else(|| panic!("unexpected {other:?}")).err(),
         };
         self.responses.drain(..).map(error).collect()
     }
@@ -289,4 +292,73 @@ fn a_member_joins_although_loaded_journals_exceed_the_budget() {
     rig.join("i", 1_000);
     rig.pass(3_000);
     assert_eq!(rig.errors(), [None, None]);
+}
+
+#[test]
+fn the_items_of_a_member_that_leaves_are_assigned_at_the_memory_limit() {
+    let types: [fn(&_) -> GroupRequest; 2] =
+        [|args| consumer_script::heartbeat(args).into(), |args| streams_script::heartbeat(args).into()];
+    for heartbeat in types {
+        let budget = MemoryBudget::new(MIB);
+        let mut rig = Rig::with_budget("g", budget.clone());
+        let mut send = |member, epoch| {
+            rig.send(heartbeat(&[("member", member), ("epoch", epoch)].into()));
+            rig.commit_appends();
+            rig.pass(1_000);
+            (rig.errors(), rig.coordinator.groups().next().unwrap().state.name())
+        };
+        send("a", "0");
+        send("a2", "0");
+        let mut others = StateMemory::new(budget, "journal");
+        others.set_measured(MIB, MIB);
+        assert_eq!(send("a3", "0").0, [Some(GroupError::MemoryLimitReached)]);
+        send("a", "-1");
+        assert_eq!(send("a2", "3"), (vec![None], "Stable"));
+    }
+}
+
+#[test]
+fn refused_conversions_of_a_large_group_have_a_limited_rate() {
+    let mut rig = Rig::with_assignment(MIB);
+    rig.commit_appends();
+    rig.pass(30_000);
+    for _ in 0..100 {
+        rig.send(consumer_script::heartbeat(&[("member", "a")].into()));
+    }
+    let mut errors = rig.errors();
+    errors.dedup();
+    assert_eq!(errors, [None, Some(GroupError::GroupIdNotFound), Some(GroupError::JournalBusy)]);
+}
+
+#[test]
+fn member_ids_of_modern_groups_are_limited() {
+    let id = "i".repeat(1_025);
+    for request in ["beat member=", "thread group=s member=", "join protocols=range:t instance="] {
+        let outcome = super::script::run(&format!("> topics t=1\n> beat member=a\n> {request}{id}\n"), None);
+        assert!(outcome.contains("InvalidRequest"), "{outcome}");
+    }
+}
+
+#[test]
+fn a_member_with_many_task_offsets_goes_on_at_the_memory_limit() {
+    let budget = MemoryBudget::new(MIB);
+    let mut rig = Rig::with_budget("g", budget.clone());
+    let topics = (0..200).map(|index| index.to_string()).collect::<Vec<_>>().join("+");
+    let mut others = StateMemory::new(budget, "journal");
+    for (member, epoch, offsets) in [("a", "0", 0), ("a", "-2", 5_000), ("b", "0", 5_000)] {
+        let request = streams_script::heartbeat(
+            &[("member", member), ("epoch", epoch), ("instance", "i"), ("topics", &topics)].into(),
+        );
+        let offset = crate::TaskOffset { subtopology: "".into(), partition: 0, offset: 0 };
+        rig.send(StreamsHeartbeat { task_offsets: Some(vec![offset; offsets].into()), ..request });
+        rig.commit_appends();
+        others.set_measured(MIB, MIB);
+    }
+    assert_eq!(rig.errors(), [None; 3]);
+}
+
+#[test]
+fn a_refusal_fits_into_a_response() {
+    let refusal = Rig::new("").coordinator.describe_streams_group(&"€".repeat(10_922)).unwrap_err();
+    assert!(i16::try_from(refusal.message.unwrap().len()).is_ok());
 }

@@ -17,9 +17,10 @@ use odradek_records::TransactionMarker;
 
 use super::consumer_script::{self, Topics, show_assignment, topic_id};
 use super::journal::{self, Entry};
+use super::streams_script;
 use crate::coordinator::GroupCoordinator;
 use crate::messages::*;
-use crate::records::{ConsumerRecord, RecordKey, decode_group_value, decode_offset_value};
+use crate::records::{RecordKey, decode_group_value, decode_offset_value};
 use crate::{GroupEffect, GroupSettings, Job, PlantedBug};
 
 struct Script {
@@ -136,7 +137,7 @@ impl Script {
                 }
             }
             "max-assignment" => {
-                self.settings.consumer.max_assignment_bytes = first.parse().expect("a size");
+                self.settings.max_assignment_bytes = first.parse().expect("a size");
                 self.restart();
             }
             "groups" => {
@@ -215,7 +216,11 @@ impl Script {
                 member_id,
                 group_instance_id: instance,
             }),
-            "beat" => consumer_script::heartbeat(args).into(),
+            "beat" => match consumer_script::heartbeat(args) {
+                request if request.check_regex().is_ok() => request.into(),
+                _ => return self.out.push_str("  invalid regex\n"),
+            },
+            "thread" => streams_script::heartbeat(args).into(),
             "leave" => {
                 let members = args.get("members").copied().unwrap_or("").split(',');
                 let members = members.map(|member| match member.split_once('@') {
@@ -304,9 +309,9 @@ impl Script {
                 GroupEffect::Act(job) => self.jobs.push_back(job),
                 append => {
                     let (token, entries) = journal::appended(&append).expect("all other effects are appends");
-                    let is_other = |entry: &&Entry| !matches!(entry, Entry::Record { record, .. } if matches!(ConsumerRecord::decode(&record.key, None), Ok(Some(_))));
+                    let is_other = |entry: &&Entry| !matches!(entry, Entry::Record { record, .. } if RecordKey::decode(&record.key).is_err());
                     if !entries.iter().all(|entry| is_other(&entry)) {
-                        writeln!(self.out, "  append records of a consumer group").expect("text");
+                        writeln!(self.out, "  append records of a modern group").expect("text");
                     }
                     for entry in entries.iter().filter(is_other) {
                         let text = match entry {
@@ -373,6 +378,8 @@ impl Script {
                 None => format!("sync {:?}", show_assignment(&r.assignment)),
             },
             GroupResponse::Heartbeat(error) => format!("heartbeat {}", outcome(*error)),
+            GroupResponse::StreamsHeartbeat(Ok(response)) => streams_script::show_response(response),
+            GroupResponse::StreamsHeartbeat(Err(refusal)) => format!("thread {:?}", refusal.error),
             GroupResponse::ConsumerHeartbeat(Ok(response)) => consumer_script::show_response(response),
             GroupResponse::ConsumerHeartbeat(Err(refusal)) => format!("beat {:?}", refusal.error),
             GroupResponse::Leave(r) => {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Moves topics, users, ACLs, quotas and running clients from the newest Apache Kafka to Odradek, and the clients back.
+//! Moves topics, users, ACLs, quotas and running clients from Apache Kafka to Odradek, and the clients back.
 //! The commands are those of docs/guides/migrate.md; a command on the page that does not run here is an error.
 
 mod clients;
@@ -217,7 +217,7 @@ fn account(cluster: &str) -> String {
 
 fn start_kafka() -> Result<(Broker, Migration)> {
     let security = TLS_AND_SCRAM.map(str::to_owned).into();
-    let options = StartOptions { is_newest: true, security, settings: &KAFKA_SETTINGS, ..StartOptions::default() };
+    let options = StartOptions { has_small_jvm: true, security, settings: &KAFKA_SETTINGS, ..StartOptions::default() };
     let (shell, kafka) = (Shell::new()?, Broker::start_with(Flavor::ApacheKafka, options)?);
     let login = std::fs::read_to_string(kafka.client_properties())?;
     shell.write("admin.properties", &format!("bootstrap.servers={}\n{login}", kafka.bootstrap()))?;

@@ -25,6 +25,12 @@ pub(crate) enum Isolation {
 }
 
 impl Topic {
+    /// Creates the topic with three replicas.
+    pub(crate) fn create(bootstrap: &str, name: &'static str, partitions: i32) -> Result<Self> {
+        native::create_replicated_topic(bootstrap, name, partitions, 3, &[])?;
+        Ok(Self { bootstrap: bootstrap.to_owned(), name, partitions })
+    }
+
     /// A consumer of all partitions from their starts.
     pub(crate) fn reader(&self, isolation: Isolation) -> Result<BaseConsumer> {
         let level = match isolation {

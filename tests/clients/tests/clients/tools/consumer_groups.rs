@@ -4,13 +4,28 @@
 use super::script::{Script, args, joined};
 use super::steps::produce;
 use crate::consumer_groups::group::{Client, Group, Protocol};
-use anyhow::Result;
+use anyhow::{Context, Result};
 use odradek_client_tests::native;
 use odradek_harness::tools::{CONFIGS, CONSUMER_GROUPS, GROUPS};
 
 /// The names of these steps, and of no others, start with it.
 pub(crate) const PREFIX: &str = "KIP-848: ";
 const MEMBER: Client<'static> = Client::Librdkafka(Protocol::Consumer);
+const SETTINGS: GroupSettings = GroupSettings {
+    valid: ["consumer.session.timeout.ms=50000", "consumer.heartbeat.interval.ms=6000"],
+    invalid: &[
+        "consumer.session.timeout.ms=1000",
+        "consumer.heartbeat.interval.ms=20000",
+        "consumer.session.timeout.ms=long",
+        "no.such.setting=1",
+    ],
+};
+
+/// Settings of one type of group, each as `name=value`.
+pub(crate) struct GroupSettings {
+    pub(crate) valid: [&'static str; 2],
+    pub(crate) invalid: &'static [&'static str],
+}
 
 fn name(step: &str) -> String {
     format!("{PREFIX}{step}")
@@ -27,7 +42,7 @@ pub(crate) fn all_steps(script: &mut Script<'_>) -> Result<()> {
     group.leave(member)?;
     without_members(script)?;
     migration(script)?;
-    settings(script)
+    settings(script, name, &SETTINGS)
 }
 
 fn describe(script: &mut Script<'_>, state: &str) -> Result<()> {
@@ -107,28 +122,23 @@ fn migration(script: &mut Script<'_>) -> Result<()> {
 }
 
 /// The group does not exist.
-fn settings(script: &mut Script<'_>) -> Result<()> {
+pub(crate) fn settings(script: &mut Script<'_>, name: fn(&str) -> String, settings: &GroupSettings) -> Result<()> {
     let groups = args(&[&["--entity-type", "groups"]]);
     let group = joined(&[&groups, &["--entity-name", "tuned"]]);
     let alter = |option, value| joined(&[&group, &["--alter", option, value]]);
     let describe = joined(&[&group, &["--describe"]]);
     script.step(&name("configs, none"), CONFIGS, &describe)?;
-    let both = alter("--add-config", "consumer.session.timeout.ms=50000,consumer.heartbeat.interval.ms=6000");
-    script.expect(&name("configs, set"), CONFIGS, &both, &["Completed"])?;
-    let set = ["consumer.session.timeout.ms=50000"];
+    let both = settings.valid.join(",");
+    script.expect(&name("configs, set"), CONFIGS, &alter("--add-config", &both), &["Completed"])?;
+    let set = [settings.valid[0]];
     script.until(&name("configs, describe"), CONFIGS, &describe, &set)?;
     script.until(&name("configs, with defaults"), CONFIGS, &joined(&[&describe, &["--all"]]), &set)?;
     script.until(&name("configs, all groups"), CONFIGS, &joined(&[&groups, &["--describe"]]), &set)?;
-    for setting in [
-        "consumer.session.timeout.ms=1000",
-        "consumer.heartbeat.interval.ms=20000",
-        "consumer.session.timeout.ms=long",
-        "no.such.setting=1",
-    ] {
+    for setting in settings.invalid {
         let step = name(&format!("configs, {setting}"));
         script.refused(&step, CONFIGS, &alter("--add-config", setting), "InvalidConfigurationException")?;
     }
-    let delete = alter("--delete-config", "consumer.session.timeout.ms");
+    let delete = alter("--delete-config", set[0].split_once('=').context("a name and a value")?.0);
     script.expect(&name("configs, delete"), CONFIGS, &delete, &["Completed"])?;
     script.until_not(&name("configs, deleted"), CONFIGS, &describe, set[0]).map(drop)
 }

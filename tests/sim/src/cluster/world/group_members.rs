@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Connects the members of the consumer group with their checker.
+//! Connects the members of the group with their checker.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use odradek_model::{LeaderEpoch, OFFSETS_TOPIC, TopicIdPartition};
 
 use super::World;
 use crate::cluster::workload::Client;
-use crate::groups::{GROUP, MemberEvent, Topics};
+use crate::groups::{GROUP, MemberEvent, STANDBY_REPLICAS, Topics};
 
 impl World {
     /// Gives the members the topics of the newest image.
@@ -17,6 +17,8 @@ impl World {
         for topic in self.newest_image.topics() {
             topics.set(topic.name.as_str(), Some((topic.id, topic.partitions.len() as i32)));
         }
+        topics.standby_replicas =
+            self.newest_image.group_settings(GROUP).and_then(|all| all.get(STANDBY_REPLICAS)).cloned();
         self.member_topics = Arc::new(topics);
         for client in &mut self.clients {
             if let Client::GroupMember(member) = client {

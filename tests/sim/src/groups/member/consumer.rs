@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use odradek_groups::{ConsumerHeartbeat, GroupError, GroupRequest, GroupResponse, Requester, TopicCommit};
-use odradek_model::TopicIdPartition;
+use odradek_groups::{ConsumerHeartbeat, GroupError, GroupRequest, GroupResponse, Requester};
 
 use super::session::{GROUP, Protocol, REBALANCE_TIMEOUT_MS, RETRY_MS, Session, is_retriable, is_subset};
 use crate::groups::subscription::Subscription;
@@ -80,9 +79,7 @@ impl Protocol for ConsumerProtocol {
     }
 
     fn leave(&self, session: &Session) -> Option<GroupRequest> {
-        let is_static = session.instance_id.is_some();
-        let epoch = if is_static { ConsumerHeartbeat::STATIC_LEAVE_EPOCH } else { ConsumerHeartbeat::LEAVE_EPOCH };
-        Some(heartbeat(session, epoch).into())
+        Some(heartbeat(session, session.leave_epoch()).into())
     }
 
     fn late_copy(&mut self, session: &mut Session) -> Option<GroupRequest> {
@@ -90,19 +87,11 @@ impl Protocol for ConsumerProtocol {
         if self.sent.is_none() || self.must_acknowledge {
             return None;
         }
-        let (epoch, owned) = (session.epoch, &session.owned);
-        let has_released = |topic: &TopicCommit| {
-            topic
-                .partitions
-                .iter()
-                .any(|one| !owned.contains(TopicIdPartition { topic: topic.topic_id, partition: one.partition }))
-        };
-        let commit =
-            session.last_commit.take_if(|old| old.generation_id < epoch && old.topics.iter().any(has_released));
+        let (commit, epoch, owned) = (session.take_outdated_commit(), session.epoch, &session.owned);
         let is_outdated = |old: &mut ConsumerHeartbeat| {
             old.member_epoch < epoch && old.owned.iter().any(|old| !is_subset(old, owned))
         };
-        commit.map(GroupRequest::from).or_else(|| self.reports[0].take_if(is_outdated).map(GroupRequest::from))
+        commit.or_else(|| self.reports[0].take_if(is_outdated).map(GroupRequest::from))
     }
 }
 

@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a running consumer does with either protocol: it takes and revokes partitions, and commits and fetches offsets.
+//! What a running consumer does with any protocol: it takes and revokes partitions, and commits and fetches offsets.
 
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use odradek_coordinator_runtime::ClusterMetadata;
 use odradek_groups::{
-    GroupError, GroupRequest, GroupResponse, OffsetCommit, OffsetFetch, PartitionCommit, Partitions, TopicCommit,
-    TopicFetch,
+    ConsumerHeartbeat, GroupError, GroupRequest, GroupResponse, OffsetCommit, OffsetFetch, PartitionCommit, Partitions,
+    TaskRole, Tasks, TopicCommit, TopicFetch,
 };
+use odradek_model::TopicIdPartition;
 
 use crate::Random;
 use crate::groups::subscription::{PERMANENT, Subscription};
@@ -58,10 +59,13 @@ pub(super) struct Session {
     pub(super) assigned: Partitions,
     /// Includes those that it still has to revoke.
     pub(super) owned: Partitions,
+    /// In a streams group. The partitions are the inputs of the active tasks.
+    pub(super) assigned_tasks: Tasks,
+    pub(super) owned_tasks: Tasks,
     pub(super) is_closing: bool,
     /// Whether it has got a fatal error.
     pub(super) has_failed: bool,
-    pub(super) last_commit: Option<OffsetCommit>,
+    last_commit: Option<OffsetCommit>,
     /// When the running revocation ends.
     revoked_at: Option<u64>,
     next_commit: u64,
@@ -86,6 +90,8 @@ impl Session {
             epoch: 0,
             assigned: Partitions::default(),
             owned: Partitions::default(),
+            assigned_tasks: Tasks::default(),
+            owned_tasks: Tasks::default(),
             is_closing: false,
             has_failed: false,
             last_commit: None,
@@ -103,20 +109,46 @@ impl Session {
         self.assigned = assigned;
     }
 
+    /// Takes the new tasks at once. An active task becomes a standby only with its revocation.
+    pub(super) fn assign_tasks(&mut self, assigned: Tasks) {
+        let all: Tasks = self.owned_tasks.iter().chain(assigned.iter()).collect();
+        self.owned_tasks = all
+            .iter()
+            .filter(|task| task.role == TaskRole::Active || !all.contains(task.in_role(TaskRole::Active)))
+            .collect();
+        self.assigned_tasks = assigned;
+    }
+
+    pub(super) fn leave_epoch(&self) -> i32 {
+        if self.instance_id.is_some() { ConsumerHeartbeat::STATIC_LEAVE_EPOCH } else { ConsumerHeartbeat::LEAVE_EPOCH }
+    }
+
+    /// The last commit, if it has an earlier epoch and a partition that the member has released since.
+    pub(super) fn take_outdated_commit(&mut self) -> Option<GroupRequest> {
+        let has_released = |topic: &TopicCommit| {
+            let mut indexes = topic.partitions.iter().map(|one| one.partition);
+            indexes.any(|partition| !self.owned.contains(TopicIdPartition { topic: topic.topic_id, partition }))
+        };
+        self.last_commit
+            .take_if(|old| old.generation_id < self.epoch && old.topics.iter().any(has_released))
+            .map(Into::into)
+    }
+
     /// Gives up all partitions without a commit (`onPartitionsLost`).
     pub(super) fn lose_partitions(&mut self) {
-        (self.assigned, self.owned) = Default::default();
+        (self.assigned, self.owned, self.assigned_tasks, self.owned_tasks) = Default::default();
         (self.epoch, self.revoked_at, self.last_commit) = (0, None, None);
     }
 
     pub(super) fn is_revoking(&self) -> bool {
-        self.owned != self.assigned
+        self.owned != self.assigned || self.owned_tasks != self.assigned_tasks
     }
 
     /// Begins a revocation with a commit, or ends it. Returns whether it has released partitions.
     pub(super) fn revoke(&mut self, now: u64, may_be_slow: bool) -> bool {
         if self.revoked_at.take_if(|end| *end <= now || !may_be_slow).is_some() {
             self.owned = if self.is_closing { Partitions::default() } else { self.assigned.clone() };
+            self.owned_tasks = if self.is_closing { Tasks::default() } else { self.assigned_tasks.clone() };
             return true;
         }
         if self.revoked_at.is_none() && (self.is_revoking() || self.is_closing) {

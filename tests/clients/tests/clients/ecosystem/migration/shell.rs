@@ -16,8 +16,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The scripts of Kafka's tools, with their main classes.
 const SCRIPTS: [(&str, &str); 5] = [
-    // Kafka 4.4 has moved this class.
-    ("kafka-configs.sh", "org.apache.kafka.tools.ConfigCommand"),
+    ("kafka-configs.sh", tools::CONFIGS),
     ("kafka-delete-records.sh", tools::DELETE_RECORDS),
     ("kafka-producer-perf-test.sh", "org.apache.kafka.tools.ProducerPerformance"),
     ("kafka-verifiable-consumer.sh", "org.apache.kafka.tools.VerifiableConsumer"),

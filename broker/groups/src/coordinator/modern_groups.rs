@@ -1,64 +1,96 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs consumer groups: creates them, appends their batches, responds, and keeps the timers of their members.
+//! Runs consumer and streams groups: appends their batches, responds, and keeps the timers of their members.
 
 use std::sync::Arc;
 
-use odradek_coordinator_runtime::{Growth, JournalRecord, JournalValue, RequestToken};
+use odradek_coordinator_runtime::{JournalRecord, RequestToken};
 use odradek_model::{MonotonicTime, Timestamp};
 use tracing::{debug, info};
 
 use super::journal_change::JournalChange;
 use super::journalling::Completion;
 use super::{GroupCoordinator, GroupEffect, Timer};
-use crate::GroupError;
-use crate::consumer::{
-    ConsumerGroup, Context, JobResult, QueuedRequest, Snapshot, Successor, upgrade, validate_heartbeat,
-};
-use crate::group::Group;
-use crate::messages::{ConsumerHeartbeat, GroupRequest, GroupResponse, Refusal, SyncGroupResponse};
+use crate::consumer::Consumer;
+use crate::group::{Group, Variant, match_group};
+use crate::job::{Job, JobResult, Output};
+use crate::messages::{ConsumerHeartbeat, GroupRequest, GroupResponse, SyncGroupResponse};
+use crate::modern::{Context, JobId, Member, MemberState, ModernGroup, QueuedRequest, Snapshot, Successor};
 use crate::planted::PlantedBug;
-use crate::records::{ConsumerRecord, MemberState, encode_group_value};
+use crate::records::encode_group_value;
+use crate::status::GroupType;
+use crate::streams::Streams;
+use crate::{GroupError, RecordError};
 
 /// Pause while the journal has no space: about the time in which it replicates a large batch.
 const BUSY_BACKOFF_MS: i64 = 50;
 /// Pause after a failed append. Its cause, such as a missing replica, lasts for seconds, and each failure is logged.
 const FAILURE_BACKOFF_MS: i64 = 1_000;
+/// Looking an item up counts like storing it with its epoch, also if no record results.
+const BYTES_PER_VISITED_ITEM: usize = 8;
+
+/// [`GroupCoordinator::with_group`] for a modern group of any type.
+macro_rules! with_modern_group {
+    ($coordinator:expr, $id:expr, $f:expr) => {
+        match $coordinator.groups.get($id) {
+            Some(Group::Consumer(_)) => $coordinator.with_group::<Consumer>($id, $f),
+            Some(Group::Streams(_)) => $coordinator.with_group::<Streams>($id, $f),
+            Some(Group::Classic(_)) | None => {}
+        }
+    };
+}
 
 impl GroupCoordinator {
     /// Continues with the result of a [`Job`](crate::Job). Ignores it unless a group of this coordinator waits for it.
     pub fn job_completed(&mut self, result: JobResult, now: MonotonicTime, wall_ms: Timestamp) -> Vec<GroupEffect> {
         (self.now, self.wall_ms) = (now, wall_ms);
         let id = result.group_id().to_owned();
-        self.with_consumer_group(&id, |this, group| {
-            let next = group.job_completed(result, &mut this.context(&group.id));
-            this.effects.extend(next.map(GroupEffect::Act));
-        });
+        match result.output {
+            Output::ConsumerTarget(target) => {
+                self.with_group(&id, |_, group| group.target_computed(&result.id, target));
+            }
+            Output::StreamsTarget(target) => self.with_group(&id, |_, group| group.target_computed(&result.id, target)),
+            Output::Search(search, topics) => self.with_group::<Consumer>(&id, |this, group| {
+                let next = group.search_step_completed(&result.id, search, topics, &mut this.context(&group.id));
+                this.start_job(group, next);
+            }),
+            Output::Cancelled => {}
+        }
         self.take_effects()
     }
 
-    pub(super) fn is_consumer_group(&self, id: &str) -> bool {
-        matches!(self.groups.get(id), Some(Group::Consumer(_)))
+    fn start_job<K: Variant>(&mut self, group: &ModernGroup<K>, job: Option<(JobId, K::Job)>) {
+        let job = job.map(|(id, input)| Job::new(id, K::JOB(input), &self.context(&group.id)));
+        self.effects.extend(job.map(GroupEffect::Act));
     }
 
-    /// Calls `f` if there is such a consumer group, and then appends its next batch if that is due.
-    pub(super) fn with_consumer_group(&mut self, id: &str, f: impl FnOnce(&mut Self, &mut ConsumerGroup)) {
-        if let Some(mut group) = self.take_consumer_group(id) {
+    pub(super) fn is_modern_group(&self, id: &str) -> bool {
+        self.groups.get(id).is_some_and(|group| group.as_classic().is_none())
+    }
+
+    /// Does what is due.
+    pub(super) fn wake_modern_group(&mut self, id: &str) {
+        with_modern_group!(self, id, |_, _| {});
+    }
+
+    /// Deletes the group with its next batch, unless a member joins first.
+    pub(super) fn expire_modern_group(&mut self, id: &str) {
+        with_modern_group!(self, id, |_, group| group.is_expired = true);
+    }
+
+    /// Calls `f` if there is such a group of this type, and then appends its next batch if that is due.
+    fn with_group<K: Variant>(&mut self, id: &str, f: impl FnOnce(&mut Self, &mut ModernGroup<K>)) {
+        if let Some(mut group) = self.take_modern_group(id) {
             f(self, &mut group);
-            self.continue_consumer_group(group);
+            self.continue_modern_group(group);
         }
     }
 
-    fn take_consumer_group(&mut self, id: &str) -> Option<Box<ConsumerGroup>> {
-        match self.groups.remove_entry(id)? {
-            (_, Group::Consumer(group)) => Some(group),
-            (key, other) => {
-                self.groups.insert(key, other);
-                None
-            }
-        }
+    fn take_modern_group<K: Variant>(&mut self, id: &str) -> Option<Box<ModernGroup<K>>> {
+        let (key, group) = self.groups.remove_entry(id)?;
+        K::from_group(group).map_err(|other| self.groups.insert(key, other)).ok()
     }
 
-    fn context(&mut self, group_id: &Arc<str>) -> Context<'_> {
+    pub(super) fn context(&mut self, group_id: &Arc<str>) -> Context<'_> {
         Context {
             group_id: Arc::clone(group_id),
             settings: &self.settings,
@@ -71,22 +103,34 @@ impl GroupCoordinator {
         }
     }
 
-    pub(super) fn replay_consumer_record(&mut self, id: &str, record: ConsumerRecord) {
-        let taken = self.take_consumer_group(id);
+    /// Returns whether the record is of a modern group.
+    pub(super) fn replay_modern_record(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<bool, RecordError> {
+        Ok(self.replay_as::<Consumer>(key, value)? || self.replay_as::<Streams>(key, value)?)
+    }
+
+    /// A value replaces a group of another type: that group has ended, and compaction has removed its tombstones.
+    fn replay_as<K: Variant>(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<bool, RecordError> {
+        let Some((id, record)) = K::decode(key, value)? else { return Ok(false) };
+        let taken = self.take_modern_group(id);
+        let is_hidden = self.planted.has(PlantedBug::OffsetsHideStreamsGroup)
+            && K::TYPE == GroupType::Streams
+            && taken.is_none()
+            && self.offsets.contains_key(id);
         let mut group =
-            taken.unwrap_or_else(|| Box::new(ConsumerGroup::new(id.into(), Snapshot::default(), true, &self.settings)));
+            taken.unwrap_or_else(|| Box::new(ModernGroup::new(id.into(), Snapshot::default(), true, &self.settings)));
         group.committed.apply(record);
-        if group.committed.records().next().is_some() {
-            self.groups.insert(Arc::clone(&group.id), Group::Consumer(group));
+        if group.committed.records().next().is_some() && !is_hidden {
+            self.groups.insert(Arc::clone(&group.id), K::GROUP(group));
         }
+        Ok(true)
     }
 
     /// Starts the timers of the loaded groups, whose timeouts are in the metadata.
-    pub(super) fn start_consumer_groups(&mut self) {
+    pub(super) fn start_modern_groups(&mut self) {
         for id in self.groups.keys().cloned().collect::<Vec<_>>() {
-            self.with_consumer_group(&id, |this, group| {
+            with_modern_group!(self, &id, |this, group| {
                 group.commit(group.committed.clone());
-                group.check_topics(&this.context(&id));
+                group.check_metadata(&this.context(&id));
                 if !this.planted.has(PlantedBug::SessionsNotRestarted) {
                     group.committed.members().for_each(|(member, _)| this.update_member_timers(group, member));
                 }
@@ -94,74 +138,14 @@ impl GroupCoordinator {
         }
     }
 
-    pub(super) fn consumer_heartbeat(&mut self, token: RequestToken, request: ConsumerHeartbeat) {
-        let refuse = |this: &mut Self, refusal| this.reply(token, GroupResponse::ConsumerHeartbeat(Err(refusal)));
-        if let Err(refusal) = validate_heartbeat(&request, &self.settings.consumer) {
-            return refuse(self, refusal);
-        }
-        let id = Arc::clone(&request.group_id);
-        match self.groups.get(&id) {
-            Some(Group::Consumer(_)) => self.submit_to_consumer_group(&id, token, request.into()),
-            // The expiry of this member may have caused a downgrade. Kafka's error would end the client.
-            Some(Group::Classic(group))
-                if group.is_of_consumers() && (1..=group.generation).contains(&request.member_epoch) =>
-            {
-                refuse(self, GroupError::UnknownMemberId.into());
-            }
-            _ if request.member_epoch != ConsumerHeartbeat::JOIN_EPOCH => refuse(self, self.no_consumer_group(&id)),
-            _ if self.values.get(&id).is_some_and(JournalValue::is_changing) || !self.bytes_in_flight.admits_any() => {
-                self.wait_for_appends(token, request.into());
-            }
-            _ => match self.initial_snapshot(&id) {
-                Ok(snapshot) => self.create_consumer_group(token, request, snapshot),
-                Err(refusal) => refuse(self, refusal),
-            },
-        }
-    }
-
-    pub(super) fn no_consumer_group(&self, id: &str) -> Refusal {
-        let problem = if self.groups.contains_key(id) { "is not a consumer group" } else { "not found" };
-        Refusal::new(GroupError::GroupIdNotFound, format!("Group {id} {problem}."))
-    }
-
-    /// The consumer group before its first member with the consumer protocol.
-    fn initial_snapshot(&mut self, id: &Arc<str>) -> Result<Snapshot, Refusal> {
-        let empty = Snapshot::empty(1, self.wall_ms);
-        let converted = self.with_classic_group(id, |this, classic| {
-            if classic.members.is_empty() {
-                return Ok(empty.clone());
-            } else if this.rewrite_delay(classic).is_some() {
-                return Err(GroupError::JournalBusy.into());
-            }
-            // A refused conversion also reads the whole group.
-            this.charge_rewrite(classic, classic.bytes.max(this.record_bytes(id)));
-            upgrade(classic, &this.context(id))
-        });
-        converted
-            .unwrap_or_else(|| self.reserve_for_group(id).then_some(empty).ok_or(GroupError::MemoryLimitReached.into()))
-    }
-
-    /// A classic group stays as it is if the member is refused.
-    fn create_consumer_group(&mut self, token: RequestToken, request: ConsumerHeartbeat, snapshot: Snapshot) {
-        let id = Arc::clone(&request.group_id);
-        let mut group = Box::new(ConsumerGroup::new(Arc::clone(&id), snapshot, false, &self.settings));
-        if !self.memory.reserve(Growth::Transient(group.bytes()), self.now) {
-            return self.reply(token, GroupResponse::ConsumerHeartbeat(Err(GroupError::MemoryLimitReached.into())));
-        }
-        if let Some((_, response)) = group.submit(token, request.into(), &mut self.context(&id)) {
-            return self.reply(token, response);
-        }
-        if group.committed.size() > 0 {
-            info!(group = %id, members = group.committed.size(), "converting the classic group to a consumer group");
-        }
-        self.drop_classic_group(&id, GroupError::RebalanceInProgress);
-        self.continue_consumer_group(group);
-    }
-
-    pub(super) fn submit_to_consumer_group(&mut self, id: &str, token: RequestToken, request: GroupRequest) {
-        self.with_consumer_group(id, |this, group| {
+    pub(super) fn submit_to_modern_group(&mut self, id: &str, token: RequestToken, request: GroupRequest) {
+        with_modern_group!(self, id, |this, group| {
             let mut context = this.context(&group.id);
-            group.check_topics(&context);
+            // A refusal must stay cheap.
+            let is_join = request.sender().is_some_and(|sender| sender.member_epoch == ConsumerHeartbeat::JOIN_EPOCH);
+            if is_join || request.member_id().is_some_and(|id| group.committed.member(id).is_some()) {
+                group.check_metadata(&context);
+            }
             if let Some((queued, response)) = group.submit(token, request, &mut context) {
                 this.respond(group, &queued, response);
             }
@@ -175,7 +159,7 @@ impl GroupCoordinator {
     }
 
     /// Appends the next batch if it is due, sets the timer of the group, and puts the group back.
-    fn continue_consumer_group(&mut self, mut group: Box<ConsumerGroup>) {
+    pub(super) fn continue_modern_group<K: Variant>(&mut self, mut group: Box<ModernGroup<K>>) {
         while let Some(queued) = group.pop_overdue(self.now) {
             self.reply(queued.token, queued.request.error_response(GroupError::CoordinatorNotAvailable));
         }
@@ -186,18 +170,18 @@ impl GroupCoordinator {
                 group.next_append = MonotonicTime(self.now.0.saturating_add(BUSY_BACKOFF_MS));
             }
         }
-        let timer = Timer::ConsumerGroup(Arc::clone(&group.id));
+        let timer = Timer::ModernGroup(Arc::clone(&group.id));
         match group.waiting_requests().take(1).map(|queued| queued.deadline).chain(group.next_batch_time()).min() {
             Some(time) => self.timers.schedule(timer, time),
             None => self.timers.cancel(&timer),
         }
-        self.groups.insert(Arc::clone(&group.id), Group::Consumer(group));
+        self.groups.insert(Arc::clone(&group.id), K::GROUP(group));
     }
 
-    fn append_batch(&mut self, group: &mut ConsumerGroup) {
+    fn append_batch<K: Variant>(&mut self, group: &mut ModernGroup<K>) {
         let id = Arc::clone(&group.id);
         let (records, job) = group.build_batch(&mut self.context(&id));
-        self.effects.extend(job.map(GroupEffect::Act));
+        self.start_job(group, job);
         let Some(batch) = group.in_flight.as_ref().filter(|_| !records.is_empty()) else {
             for (queued, response) in group.in_flight.take().into_iter().flat_map(|batch| batch.replies) {
                 self.respond(group, &queued, response);
@@ -206,19 +190,31 @@ impl GroupCoordinator {
         };
         let received: usize = batch.replies.iter().map(|(queued, _)| queued.request.approximate_bytes()).sum();
         let bytes: usize = records.iter().map(JournalRecord::size).sum();
-        group.next_append = self.rewrite_limit.charge(bytes.saturating_sub(received), self.now);
+        let work = BYTES_PER_VISITED_ITEM * std::mem::take(&mut group.visited_items);
+        group.next_append = self.rewrite_limit.charge(bytes.saturating_sub(received).max(work), self.now);
         let classic = |value| JournalChange::Group { group: Arc::clone(&id), value };
         let mut changes = Vec::from_iter(self.values.contains_key(&id).then(|| classic(None)));
-        changes.extend(records.into_iter().map(JournalChange::ConsumerGroup));
+        changes.extend(records.into_iter().map(JournalChange::ModernGroup));
         if let Successor::Classic(value) = &batch.successor {
             changes.push(classic(Some(encode_group_value(value))));
         }
-        self.append(changes, Completion::ConsumerGroup(id));
+        self.append(changes, Completion::ModernGroup(id));
     }
 
     /// Handles the outcome of the group's batch.
     pub(super) fn complete_batch(&mut self, id: &Arc<str>, error: Option<GroupError>) {
-        let mut group = self.take_consumer_group(id).expect("a group stays until its batch has an outcome");
+        match_group!(self.groups.remove(id).expect("a group stays until its batch has an outcome"), {
+            Classic(_) => unreachable!("a group keeps its type until its batch has an outcome"),
+            Modern(group) => self.complete_batch_of(id, group, error),
+        });
+    }
+
+    fn complete_batch_of<K: Variant>(
+        &mut self,
+        id: &Arc<str>,
+        mut group: Box<ModernGroup<K>>,
+        error: Option<GroupError>,
+    ) {
         let batch = group.in_flight.take().expect("the batch is in flight");
         let has_ended = if let Some(error) = error {
             for (queued, _) in batch.replies {
@@ -228,10 +224,12 @@ impl GroupCoordinator {
             group.next_append = group.next_append.max(MonotonicTime(self.now.0.saturating_add(FAILURE_BACKOFF_MS)));
             group.departures.extend(batch.departures);
             group.discard_batch();
+            K::batch_ended(&mut group, &batch.changed_members, false);
             !group.is_stored
         } else {
             let before = group.committed.clone();
             group.commit(batch.snapshot);
+            K::batch_ended(&mut group, &batch.changed_members, true);
             let (epoch, members) = (group.committed.target_epoch().epoch, group.committed.size());
             if epoch != before.target_epoch().epoch {
                 self.rebalances += 1;
@@ -249,14 +247,14 @@ impl GroupCoordinator {
             for (queued, response) in batch.replies {
                 self.respond(&mut group, &queued, response);
             }
-            !matches!(batch.successor, Successor::Consumer)
+            !matches!(batch.successor, Successor::Same)
         };
-        if has_ended { self.end_consumer_group(*group) } else { self.continue_consumer_group(group) }
+        if has_ended { self.end_modern_group(*group) } else { self.continue_modern_group(group) }
     }
 
     /// Continues with the classic group of the journal, if there is one.
-    fn end_consumer_group(&mut self, group: ConsumerGroup) {
-        self.timers.cancel(&Timer::ConsumerGroup(Arc::clone(&group.id)));
+    fn end_modern_group<K: Variant>(&mut self, group: ModernGroup<K>) {
+        self.timers.cancel(&Timer::ModernGroup(Arc::clone(&group.id)));
         group.committed.members().for_each(|(member, _)| self.cancel_member_timers(&group, member));
         if group.is_stored && group.committed.size() > 0 {
             info!(group = %group.id, members = group.committed.size(), "converted the consumer group to a classic group");
@@ -270,18 +268,16 @@ impl GroupCoordinator {
     }
 
     /// Sends a response that agrees with the committed state, and restarts the timers of an accepted member.
-    fn respond(&mut self, group: &mut ConsumerGroup, queued: &QueuedRequest, mut response: GroupResponse) {
+    fn respond<K: Variant>(&mut self, group: &mut ModernGroup<K>, queued: &QueuedRequest, mut response: GroupResponse) {
+        if let Some(sender) = queued.request.sender().filter(|sender| sender.member_epoch >= 0)
+            && response.heartbeat_outcome() == Some(Ok(()))
+        {
+            let job = K::complete_response(group, &queued.request, &mut response, &self.context(&group.id));
+            self.start_job(group, job);
+            self.renew_member_session(group, sender.member_id);
+        }
         let rebalance = |member: &Arc<str>| Timer::Rebalance(Arc::clone(&group.id), Arc::clone(member));
         match (&queued.request, &mut response) {
-            (GroupRequest::ConsumerHeartbeat(request), GroupResponse::ConsumerHeartbeat(Ok(response)))
-                if request.member_epoch >= 0 =>
-            {
-                let context = self.context(&group.id);
-                response.heartbeat_interval_ms = context.heartbeat_interval_ms(group.is_rebalancing());
-                let job = group.refresh_regex(request, &context);
-                self.effects.extend(job.map(GroupEffect::Act));
-                self.renew_member_session(group, &request.member_id);
-            }
             // A classic member has its rebalance timeout to sync after a join, and to join after it is told to.
             (_, GroupResponse::Join(response)) if response.error.is_none() => {
                 self.timers.cancel(&rebalance(&response.member_id));
@@ -312,7 +308,7 @@ impl GroupCoordinator {
         self.reply(queued.token, response);
     }
 
-    fn update_member_timers(&mut self, group: &ConsumerGroup, id: &Arc<str>) {
+    fn update_member_timers<K: Variant>(&mut self, group: &ModernGroup<K>, id: &Arc<str>) {
         if group.committed.member(id).is_none() {
             return self.cancel_member_timers(group, id);
         }
@@ -322,22 +318,23 @@ impl GroupCoordinator {
         }
     }
 
-    fn renew_member_session(&mut self, group: &ConsumerGroup, id: &Arc<str>) {
+    fn renew_member_session<K: Variant>(&mut self, group: &ModernGroup<K>, id: &Arc<str>) {
         if let Some(member) = group.committed.member(id) {
-            let timeout_ms = self.context(&group.id).session_timeout_ms(member);
+            let timeout_ms =
+                member.classic_session_timeout_ms().unwrap_or_else(|| K::session_timeout_ms(&self.context(&group.id)));
             self.schedule(Timer::Session(Arc::clone(&group.id), Arc::clone(id)), timeout_ms.into());
         }
     }
 
     /// Does not restart a running timer.
-    fn start_rebalance_timer(&mut self, group: &ConsumerGroup, id: &Arc<str>) {
+    fn start_rebalance_timer<K: Variant>(&mut self, group: &ModernGroup<K>, id: &Arc<str>) {
         let timer = Timer::Rebalance(Arc::clone(&group.id), Arc::clone(id));
         if let Some(member) = group.committed.member(id).filter(|_| !self.timers.is_scheduled(&timer)) {
-            self.schedule(timer, member.rebalance_timeout_ms.into());
+            self.schedule(timer, member.rebalance_timeout_ms().into());
         }
     }
 
-    fn cancel_member_timers(&mut self, group: &ConsumerGroup, id: &Arc<str>) {
+    fn cancel_member_timers<K: Variant>(&mut self, group: &ModernGroup<K>, id: &Arc<str>) {
         for timer in [Timer::Session, Timer::Rebalance] {
             self.timers.cancel(&timer(Arc::clone(&group.id), Arc::clone(id)));
         }
@@ -345,7 +342,7 @@ impl GroupCoordinator {
 
     /// Removes a member with the next batch. `timer` is the kind of timer that has expired.
     pub(super) fn expire_member(&mut self, group_id: &str, id: Arc<str>, timer: fn(Arc<str>, Arc<str>) -> Timer) {
-        self.with_consumer_group(group_id, |this, group| {
+        with_modern_group!(self, group_id, |this, group| {
             let timer = timer(Arc::clone(&group.id), Arc::clone(&id));
             // The member may have done its part in time, and only the journal is late.
             if group.is_changing(&id) {

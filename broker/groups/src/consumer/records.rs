@@ -5,48 +5,27 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use odradek_coordinator_runtime::{JournalRecord, MalformedRecord, RecordReader, RecordWriter};
+use odradek_coordinator_runtime::{JournalRecord, RecordReader, RecordWriter};
 use odradek_model::{Timestamp, TopicId, TopicIdPartition};
 use uuid::Uuid;
 
-use super::{RecordError, version};
+use super::{Consumer, CurrentAssignment};
+use crate::RecordError;
 use crate::messages::Protocol;
+use crate::modern::{Format, GroupEpoch, MemberState, Record, TargetEpoch};
 use crate::partitions::Partitions;
+use crate::records::fields::{
+    Read, decode, encode, encode_key, read_epoch, read_first_tag, read_numbers, skip_tags, write_epoch,
+    write_first_tag, write_no_tags, write_nullable_text, write_numbers,
+};
 use crate::subscription::Subscription;
 
-const WHAT: &str = "consumer group value";
 const GROUP_EPOCH: i16 = 3;
 const MEMBER: i16 = 5;
 const TARGET_EPOCH: i16 = 6;
 const TARGET: i16 = 7;
 const CURRENT: i16 = 8;
 const REGEX: i16 = 16;
-
-/// A record without the name of its group. The strings are member ids, or the regex. `None` is a tombstone.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum ConsumerRecord {
-    GroupEpoch(Option<GroupEpoch>),
-    Member(Arc<str>, Option<Arc<MemberMetadata>>),
-    TargetEpoch(Option<TargetEpoch>),
-    Target(Arc<str>, Option<Partitions>),
-    Current(Arc<str>, Option<Arc<CurrentAssignment>>),
-    Regex(Arc<str>, Option<ResolvedRegex>),
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(crate) struct GroupEpoch {
-    pub(crate) epoch: i32,
-    /// Of the topics from which the target assignment was computed.
-    pub(crate) metadata_hash: i64,
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(crate) struct TargetEpoch {
-    pub(crate) epoch: i32,
-    /// When the target was computed, or the last member left.
-    pub(crate) timestamp: Timestamp,
-}
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct MemberMetadata {
@@ -69,92 +48,36 @@ pub(crate) struct ClassicMetadata {
     pub(crate) protocols: Vec<Protocol>,
 }
 
-/// The numbers are stored.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum MemberState {
-    /// Has the target of its epoch.
-    Stable = 0,
-    /// Has to revoke partitions before it gets the next epoch.
-    Unrevoked = 1,
-    /// Waits for partitions that other members still own.
-    Unreleased = 2,
-    /// Written by a newer program.
-    Unknown = 127,
-}
-
-/// Partitions in ascending order, each with the member epoch in which it was assigned (KIP-1251).
-pub(crate) type AssignedPartitions = Vec<(TopicIdPartition, i32)>;
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct CurrentAssignment {
-    pub(crate) epoch: i32,
-    pub(crate) previous_epoch: i32,
-    pub(crate) state: MemberState,
-    pub(crate) assigned: AssignedPartitions,
-    pub(crate) revoking: AssignedPartitions,
-}
-
-impl CurrentAssignment {
-    /// The partitions that the member may go on using.
-    pub(crate) fn assignment(&self) -> Partitions {
-        self.assigned.iter().map(|(partition, _)| *partition).collect()
-    }
-
-    /// The partitions that no other member may get.
-    pub(crate) fn owned(&self) -> impl Iterator<Item = TopicIdPartition> {
-        self.assigned.iter().chain(&self.revoking).map(|(partition, _)| *partition)
-    }
-
-    /// `None` unless the member owns the partition.
-    pub(crate) fn assignment_epoch(&self, partition: TopicIdPartition) -> Option<i32> {
-        [&self.assigned, &self.revoking]
-            .into_iter()
-            .find_map(|list| Some(list[list.binary_search_by_key(&partition, |(key, _)| *key).ok()?].1))
-    }
-}
-
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ResolvedRegex {
     pub(crate) topics: Arc<Subscription>,
     pub(crate) timestamp: Timestamp,
 }
 
-impl ConsumerRecord {
-    pub(crate) fn into_tombstone(self) -> Self {
-        match self {
-            Self::GroupEpoch(_) => Self::GroupEpoch(None),
-            Self::Member(id, _) => Self::Member(id, None),
-            Self::TargetEpoch(_) => Self::TargetEpoch(None),
-            Self::Target(id, _) => Self::Target(id, None),
-            Self::Current(id, _) => Self::Current(id, None),
-            Self::Regex(regex, _) => Self::Regex(regex, None),
-        }
-    }
+impl Format for Consumer {
+    type Member = MemberMetadata;
+    type Item = TopicIdPartition;
+    /// A regex.
+    type OwnKey = Arc<str>;
+    type OwnValue = ResolvedRegex;
 
-    pub(crate) fn encode(&self, group: &str) -> JournalRecord {
-        let (record_type, name, value) = match self {
-            Self::GroupEpoch(value) => {
+    fn encode(record: &Record<Self>, group: &str) -> JournalRecord {
+        let (record_type, name, value) = match record {
+            Record::GroupEpoch(value) => {
                 (GROUP_EPOCH, None, encode(value.map(|value| (value.epoch, value.metadata_hash)), write_epoch))
             }
-            Self::Member(id, value) => (MEMBER, Some(id), encode(value.as_deref(), write_member)),
-            Self::TargetEpoch(value) => {
+            Record::Member(id, value) => (MEMBER, Some(id), encode(value.as_deref(), write_member)),
+            Record::TargetEpoch(value) => {
                 (TARGET_EPOCH, None, encode(value.map(|value| (value.epoch, value.timestamp)), write_epoch))
             }
-            Self::Target(id, value) => (TARGET, Some(id), encode(value.as_ref(), write_target)),
-            Self::Current(id, value) => (CURRENT, Some(id), encode(value.as_deref(), write_current)),
-            Self::Regex(regex, value) => (REGEX, Some(regex), encode(value.as_ref(), write_regex)),
+            Record::Target(id, value) => (TARGET, Some(id), encode(value.as_ref(), write_target)),
+            Record::Current(id, value) => (CURRENT, Some(id), encode(value.as_deref(), write_current)),
+            Record::Own(regex, value) => (REGEX, Some(regex), encode(value.as_ref(), write_regex)),
         };
-        let mut key = RecordWriter::default();
-        key.i16(record_type);
-        key.plain_text(group);
-        if let Some(name) = name {
-            key.plain_text(name);
-        }
-        JournalRecord { key: key.finish(), value }
+        JournalRecord { key: encode_key(record_type, group, name.map(Arc::as_ref)), value }
     }
 
-    /// Returns the group and its record; `None` for other types of records.
-    pub(crate) fn decode<'a>(key: &'a [u8], value: Option<&[u8]>) -> Result<Option<(&'a str, Self)>, RecordError> {
+    fn decode<'a>(key: &'a [u8], value: Option<&[u8]>) -> Result<Option<(&'a str, Record<Self>)>, RecordError> {
         let mut key = RecordReader::new("record key", key);
         let record_type = key.i16()?;
         if ![GROUP_EPOCH, MEMBER, TARGET_EPOCH, TARGET, CURRENT, REGEX].contains(&record_type) {
@@ -163,82 +86,19 @@ impl ConsumerRecord {
         let group = key.text(false)?;
         let mut name = || key.text(false).map(Arc::from);
         let record = match record_type {
-            GROUP_EPOCH => Self::GroupEpoch(
+            GROUP_EPOCH => Record::GroupEpoch(
                 decode(value, read_epoch)?.map(|(epoch, metadata_hash)| GroupEpoch { epoch, metadata_hash }),
             ),
-            MEMBER => Self::Member(name()?, decode(value, read_member)?.map(Arc::new)),
-            TARGET_EPOCH => {
-                Self::TargetEpoch(decode(value, read_epoch)?.map(|(epoch, timestamp)| TargetEpoch { epoch, timestamp }))
-            }
-            TARGET => Self::Target(name()?, decode(value, read_target)?),
-            CURRENT => Self::Current(name()?, decode(value, read_current)?.map(Arc::new)),
-            _ => Self::Regex(name()?, decode(value, read_regex)?),
+            MEMBER => Record::Member(name()?, decode(value, read_member)?.map(Arc::new)),
+            TARGET_EPOCH => Record::TargetEpoch(
+                decode(value, read_epoch)?.map(|(epoch, timestamp)| TargetEpoch { epoch, timestamp }),
+            ),
+            TARGET => Record::Target(name()?, decode(value, read_target)?),
+            CURRENT => Record::Current(name()?, decode(value, read_current)?.map(Arc::new)),
+            _ => Record::Own(name()?, decode(value, read_regex)?),
         };
         Ok(Some((group, record)))
     }
-}
-
-fn encode<T>(value: Option<T>, write: impl FnOnce(&mut RecordWriter, T)) -> Option<Bytes> {
-    let (value, mut writer) = (value?, RecordWriter::default());
-    writer.i16(0);
-    write(&mut writer, value);
-    Some(writer.finish())
-}
-
-type Read<T> = Result<T, MalformedRecord>;
-
-fn decode<T>(value: Option<&[u8]>, read: fn(&mut RecordReader<'_>) -> Read<T>) -> Result<Option<T>, RecordError> {
-    let Some(bytes) = value else { return Ok(None) };
-    let mut reader = RecordReader::new(WHAT, bytes);
-    version(&mut reader, WHAT, 0)?;
-    Ok(Some(read(&mut reader)?))
-}
-
-fn write_no_tags(writer: &mut RecordWriter) {
-    writer.unsigned_varint(0);
-}
-
-fn skip_tags(reader: &mut RecordReader<'_>) -> Read<()> {
-    reader.tags(|_, _| Ok(()))
-}
-
-/// Ends a struct whose only tagged field has the tag 0.
-fn write_first_tag<T>(writer: &mut RecordWriter, value: Option<T>, write: impl FnOnce(&mut RecordWriter, T)) {
-    let Some(value) = value else { return write_no_tags(writer) };
-    let mut field = RecordWriter::default();
-    write(&mut field, value);
-    let field = field.finish();
-    for number in [1, 0, u32::try_from(field.len()).expect("records are far below 4 GiB")] {
-        writer.unsigned_varint(number);
-    }
-    writer.raw(&field);
-}
-
-fn read_first_tag<'a, T>(reader: &mut RecordReader<'a>, read: fn(&mut RecordReader<'a>) -> Read<T>) -> Read<Option<T>> {
-    let mut value = None;
-    reader.tags(|tag, field| {
-        if tag == 0 {
-            value = Some(read(field)?);
-        }
-        Ok(())
-    })?;
-    Ok(value)
-}
-
-fn write_nullable_text(writer: &mut RecordWriter, text: Option<&str>) {
-    match text {
-        Some(text) => writer.compact_text(text),
-        None => writer.unsigned_varint(0),
-    }
-}
-
-fn write_numbers(writer: &mut RecordWriter, numbers: impl ExactSizeIterator<Item = i32>) {
-    writer.compact_count(numbers.len());
-    numbers.for_each(|number| writer.i32(number));
-}
-
-fn read_numbers(reader: &mut RecordReader<'_>) -> Read<Vec<i32>> {
-    (0..reader.nullable_count(true)?.unwrap_or(0)).map(|_| reader.i32()).collect()
 }
 
 fn write_topics(writer: &mut RecordWriter, topics: &Subscription) {
@@ -249,15 +109,6 @@ fn write_topics(writer: &mut RecordWriter, topics: &Subscription) {
 fn read_topics(reader: &mut RecordReader<'_>) -> Read<Arc<Subscription>> {
     let names = (0..reader.count(true)?).map(|_| reader.text(true)).collect::<Read<BTreeSet<_>>>()?;
     Ok(Arc::new(Subscription::new(names)))
-}
-
-fn write_epoch(writer: &mut RecordWriter, (epoch, tagged): (i32, i64)) {
-    writer.i32(epoch);
-    write_first_tag(writer, (tagged != 0).then_some(tagged), RecordWriter::i64);
-}
-
-fn read_epoch(reader: &mut RecordReader<'_>) -> Read<(i32, i64)> {
-    Ok((reader.i32()?, read_first_tag(reader, RecordReader::i64)?.unwrap_or(0)))
 }
 
 fn write_member(writer: &mut RecordWriter, member: &MemberMetadata) {

@@ -6,7 +6,7 @@ use std::borrow::Borrow;
 use rpds::RedBlackTreeMapSync;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Counts<K: Ord>(RedBlackTreeMapSync<K, usize>);
+pub(crate) struct Counts<K: Ord>(RedBlackTreeMapSync<K, usize>);
 
 impl<K: Ord> Default for Counts<K> {
     fn default() -> Self {
@@ -15,7 +15,7 @@ impl<K: Ord> Default for Counts<K> {
 }
 
 impl<K: Ord> Counts<K> {
-    pub(super) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> usize
+    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> usize
     where
         K: Borrow<Q>,
     {
@@ -23,16 +23,21 @@ impl<K: Ord> Counts<K> {
     }
 
     /// The number of distinct keys.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.size()
     }
 
-    pub(super) fn keys(&self) -> impl Iterator<Item = &K> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
         self.0.keys()
     }
 
+    /// The keys from `first` on, in ascending order.
+    pub(crate) fn keys_from(&self, first: K) -> impl Iterator<Item = &K> {
+        self.0.range(first..).map(|(key, _)| key)
+    }
+
     /// Counts the keys of a new value instead of those of the old one. Keys of both cost nothing if they are sorted.
-    pub(super) fn replace<T: Ord + Into<K>, I: IntoIterator<Item = T>>(&mut self, [old, new]: [Option<I>; 2]) {
+    pub(crate) fn replace<T: Ord + Into<K>, I: IntoIterator<Item = T>>(&mut self, [old, new]: [Option<I>; 2]) {
         let mut old = old.into_iter().flatten().peekable();
         for key in new.into_iter().flatten() {
             while let Some(removed) = old.next_if(|removed| *removed < key) {

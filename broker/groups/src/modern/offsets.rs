@@ -1,20 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Which members of a consumer group may commit and fetch offsets (`ConsumerGroup.validateOffsetCommit`).
+//! Which members of a group may commit and fetch offsets (`ConsumerGroup.validateOffsetCommit`).
 
-use odradek_model::TopicIdPartition;
-
-use super::snapshot::Snapshot;
+use super::record::Member;
+use super::snapshot::{Schema, Snapshot};
 use crate::GroupError;
 use crate::messages::{OffsetCommit, TopicCommit, TxnOffsetCommit};
 use crate::planted::{Planted, PlantedBug};
 
-impl Snapshot {
+impl<S: Schema> Snapshot<S> {
     pub(crate) fn check_commit(&self, request: &OffsetCommit, planted: Planted) -> Result<(), GroupError> {
         if request.generation_id < 0 && self.size() == 0 {
             return Ok(());
         }
         let has_member_epoch = request.knows_group_id_not_found;
-        if !has_member_epoch && self.member(&request.member_id).is_some_and(|member| member.classic.is_none()) {
+        if !has_member_epoch && self.member(&request.member_id).is_some_and(|member| !member.is_classic()) {
             return Err(GroupError::UnsupportedVersion);
         }
         self.check_owner(&request.member_id, request.generation_id, &request.topics, planted)
@@ -42,8 +41,8 @@ impl Snapshot {
     fn check_owner(&self, id: &str, epoch: i32, topics: &[TopicCommit], planted: Planted) -> Result<(), GroupError> {
         let current = self.current(id);
         let is_owned = |topic: &TopicCommit| {
-            let partition = |index| TopicIdPartition { topic: topic.topic_id, partition: index };
-            let mut epochs = topic.partitions.iter().map(|one| current.assignment_epoch(partition(one.partition)));
+            let items = topic.partitions.iter().map(|one| S::item_of(self.index(), topic, one.partition));
+            let mut epochs = items.map(|item| current.assignment_epoch(&item?));
             epochs.all(|since| since.is_some_and(|since| since <= epoch))
                 || planted.has(PlantedBug::RevokedPartitionCommitted)
         };
@@ -55,13 +54,8 @@ impl Snapshot {
         match self.member(id) {
             None => Err(GroupError::UnknownMemberId),
             Some(_) if self.current(id).epoch == epoch => Ok(()),
-            Some(member) if member.classic.is_some() => Err(GroupError::IllegalGeneration),
+            Some(member) if member.is_classic() => Err(GroupError::IllegalGeneration),
             Some(_) => Err(GroupError::StaleMemberEpoch),
         }
-    }
-
-    /// Whether the offsets of the topic must be kept. A regex may match any topic until it is resolved.
-    pub(crate) fn may_be_subscribed(&self, topic: &str) -> bool {
-        self.has_unresolved_regex() || self.is_subscribed(topic)
     }
 }

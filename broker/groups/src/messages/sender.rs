@@ -1,0 +1,14 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The member that sends a heartbeat to a modern group.
+
+use std::sync::Arc;
+
+/// The fields that the heartbeats of all types have.
+pub(crate) struct Sender<'a> {
+    pub(crate) group_id: &'a Arc<str>,
+    pub(crate) member_id: &'a Arc<str>,
+    pub(crate) member_epoch: i32,
+    pub(crate) instance_id: Option<&'a Arc<str>>,
+    pub(crate) rack_id: Option<&'a Arc<str>>,
+    pub(crate) rebalance_timeout_ms: Option<i32>,
+}

@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What the requests of groups with assignments by the broker have in common (KIP-848, KIP-1071).
+use std::collections::HashSet;
+
+use odradek_groups::{GroupType, Refusal};
+use odradek_metadata::Feature;
+use odradek_security::acl::{Operation, ResourceType};
+use odradek_wire::field::Field;
+use odradek_wire::{ErrorCode, Text};
+
+use super::FEATURE_LEVEL;
+use crate::authorization::{Access, RefusedItems, refuse};
+use crate::broker::Broker;
+use crate::error_table::group_code;
+use crate::request_memory::ASK_FOR_FEWER;
+
+/// A heartbeat with more topics is expensive. Validating, indexing and storing one takes a few microseconds.
+pub(super) const FEW_TOPICS: usize = 32;
+/// A heartbeat with more partitions, tasks or other small items is expensive. Copying and sorting one takes some 0.2 µs.
+pub(super) const FEW_ITEMS: usize = 500;
+
+/// The error of a heartbeat, or of one described group.
+#[derive(Clone)]
+pub(super) struct Failure {
+    pub(super) error_code: i16,
+    pub(super) error_message: Option<Text>,
+}
+
+impl Failure {
+    pub(super) fn new(code: ErrorCode, message: impl Into<Text>) -> Self {
+        Self { error_code: code.code(), error_message: Some(message.into()) }
+    }
+}
+
+impl From<ErrorCode> for Failure {
+    fn from(code: ErrorCode) -> Self {
+        Self { error_code: code.code(), error_message: None }
+    }
+}
+
+impl From<Refusal> for Failure {
+    fn from(Refusal { error, message }: Refusal) -> Self {
+        Self { error_code: group_code(Some(error)), error_message: message.map(Into::into) }
+    }
+}
+
+/// Fails with `UNSUPPORTED_VERSION` and the remedy.
+fn check_enabled(broker: &Broker, group_type: GroupType) -> Result<(), Failure> {
+    const PROTOCOLS: &str = "group.coordinator.rebalance.protocols";
+    let name = group_type.name();
+    let remedy = if !broker.has_feature(Feature::ConsumerGroups) {
+        format!("raise {FEATURE_LEVEL} to {}", Feature::ConsumerGroups.level())
+    } else if broker.settings.text(PROTOCOLS).split(',').all(|protocol| protocol != name) {
+        format!("add {name} to {PROTOCOLS}")
+    } else {
+        return Ok(());
+    };
+    let message = format!("the {name} protocol is disabled in this cluster: set group.protocol=classic, or {remedy}");
+    Err(Failure::new(ErrorCode::UnsupportedVersion, message))
+}
+
+/// The first checks of a heartbeat, in the order of `KafkaApis`.
+pub(super) fn authorize_member(
+    broker: &Broker,
+    access: &Access,
+    group_type: GroupType,
+    group_id: &str,
+) -> Result<(), Failure> {
+    check_enabled(broker, group_type)?;
+    if access.group(Operation::Read, group_id) { Ok(()) } else { Err(ErrorCode::GroupAuthorizationFailed.into()) }
+}
+
+/// Fails unless the client may describe all topics.
+pub(super) fn authorize_topics(access: &Access, mut topics: impl Iterator<Item: AsRef<str>>) -> Result<(), Failure> {
+    if topics.all(|name| access.topic(Operation::Describe, name.as_ref())) {
+        return Ok(());
+    }
+    Err(Failure::new(ErrorCode::TopicAuthorizationFailed, "the group uses a topic that the client may not describe"))
+}
+
+/// Removes the groups that the client may not describe.
+pub(super) fn refuse_groups<G>(
+    ids: &mut Vec<Text>,
+    access: &Access,
+    failed: fn(Text, Failure) -> G,
+) -> RefusedItems<G> {
+    refuse(
+        ids,
+        |id| access.group(Operation::Describe, id),
+        |id| failed(id.detached(), ErrorCode::GroupAuthorizationFailed.into()),
+    )
+}
+
+/// Describes each group once, as long as the response has space.
+pub(super) fn describe_groups<G: Field>(
+    broker: &Broker,
+    group_type: GroupType,
+    ids: &[Text],
+    failed: fn(Text, Failure) -> G,
+    describe: impl Fn(&Text) -> Result<G, Failure>,
+) -> Vec<G> {
+    let enabled = check_enabled(broker, group_type);
+    let mut space = broker.request_memory.response();
+    let mut distinct = HashSet::new();
+    let groups = ids.iter().filter(|id| distinct.insert(&***id)).map(|id| {
+        let described = if space.is_full() {
+            // The Java client requests the group again, without those that were answered.
+            Err(Failure::new(ErrorCode::CoordinatorLoadInProgress, Text::from_static(ASK_FOR_FEWER)))
+        } else {
+            enabled.clone().and_then(|()| describe(id))
+        };
+        let described = described.unwrap_or_else(|failure| failed(id.clone(), failure));
+        space.take(&described);
+        described
+    });
+    groups.collect()
+}
+
+pub(super) fn authorized_operations(access: &Access, group_id: &str, is_requested: bool) -> i32 {
+    if is_requested { access.operations(ResourceType::Group, group_id) } else { i32::MIN }
+}

@@ -1,0 +1,143 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Creates the repartition topics and changelogs of a group, by CreateTopics requests in the name of a member. They take
+//! the path of the member's own requests, so that its ACLs and its quota of mutations apply.
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use odradek_groups::InternalTopic;
+use odradek_metadata::MAX_PARTITIONS_PER_REQUEST;
+use odradek_net::{ConnectionContext, RequestOutcome, ResponsePart, StartedRequest};
+use odradek_process::failure::catch_panic;
+use odradek_wire::messages::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse};
+use odradek_wire::{ApiKey, ErrorCode, RequestHeader, frame};
+use tokio::time::timeout;
+
+use crate::broker::Broker;
+use crate::streams_creations::CreationError;
+
+/// The first version of CreateTopics that the controller refuses beyond the quota (KIP-599).
+const VERSION: i16 = 6;
+/// The response has some 1.2 KB of settings for each topic. A later heartbeat starts the creation of further topics.
+const MAX_TOPICS_PER_REQUEST: usize = 200;
+/// The `request.timeout.ms` of clients.
+const CREATION_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Starts the request in a frame without its size, as if the connection had received it.
+pub(crate) type StartRequest = fn(&Arc<Broker>, Bytes, &ConnectionContext) -> StartedRequest;
+
+/// The sender of a heartbeat.
+#[derive(Clone)]
+pub(super) struct Member {
+    pub(super) broker: Arc<Broker>,
+    pub(super) connection: ConnectionContext,
+    pub(super) client_id: Arc<str>,
+    pub(super) group_id: Arc<str>,
+    pub(super) start_request: StartRequest,
+}
+
+impl Member {
+    /// Starts a creation unless the member has to wait. Returns the last error, if its topic is still missing.
+    pub(super) fn create_in_background(&self, missing: &Arc<[InternalTopic]>) -> Option<CreationError> {
+        if missing.is_empty() {
+            return None;
+        }
+        let creations = &self.broker.streams_creations;
+        if creations.try_start(&self.group_id, &self.connection, self.broker.clock.monotonic()) {
+            let mut member = self.clone();
+            // An exceeded quota must not delay the heartbeats.
+            member.connection.throttle = Arc::default();
+            #[expect(clippy::disallowed_methods, reason = "a panic ends only this creation")]
+            tokio::spawn(member.create(Arc::clone(missing)));
+        }
+        creations.last_error(&self.group_id).filter(|error| missing.iter().any(|topic| topic.name == error.topic))
+    }
+
+    async fn create(self, missing: Arc<[InternalTopic]>) {
+        let error = match timeout(CREATION_TIMEOUT, catch_panic(self.send(Arc::clone(&missing)))).await {
+            Ok(Ok(Some(outcome))) => outcome.err(),
+            _ => Some(CreationError::new(&missing[0].name, "the request to the controller failed")),
+        };
+        let Self { broker, connection, group_id, .. } = self;
+        if let Some(error) = &error
+            && broker.streams_creations.last_error(&group_id).as_ref() != Some(error)
+            && let Some(suppressed) = broker.streams_warnings.admit()
+        {
+            tracing::warn!(
+                group = &*group_id, principal = %connection.principal(), host = %connection.address.ip(),
+                topic = &*error.topic, error = &*error.reason, suppressed,
+                "cannot create an internal topic of a streams group; its members wait, and the broker retries"
+            );
+        }
+        broker.streams_creations.finish(&group_id, error, broker.clock.monotonic());
+    }
+
+    /// `None` without a response.
+    async fn send(&self, missing: Arc<[InternalTopic]>) -> Option<Result<(), CreationError>> {
+        let (threads, flow) = (&self.broker.request_threads, self.connection.flow());
+        let client_id = Arc::clone(&self.client_id);
+        let request = threads.run(&flow, move || encode(&client_id, &missing)).await?;
+        let outcome = (self.start_request)(&self.broker, request, &self.connection).outcome().await;
+        let this = self.clone();
+        threads.run(&flow, move || decode(outcome).map(|response| this.check(&response))).await
+    }
+
+    /// Logs the created topics, and returns the first error.
+    fn check(&self, response: &CreateTopicsResponse) -> Result<(), CreationError> {
+        let created = response.topics.iter().filter(|topic| topic.error_code == 0).count();
+        if created > 0 {
+            let (group, principal) = (&*self.group_id, self.connection.principal());
+            tracing::info!(group, %principal, topics = created, "created internal topics of a streams group");
+        }
+        response.topics.iter().try_for_each(|topic| {
+            let reason = match ErrorCode::from_code(topic.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+                ErrorCode::None | ErrorCode::TopicAlreadyExists => return Ok(()),
+                ErrorCode::TopicAuthorizationFailed => "the client is not authorized to CREATE it",
+                ErrorCode::ThrottlingQuotaExceeded => "the client has exceeded its controller_mutation_rate",
+                other => topic.error_message.as_deref().unwrap_or(other.name()),
+            };
+            Err(CreationError::new(&topic.name, reason))
+        })
+    }
+}
+
+/// The first topics that fit into one request, and at least one.
+fn encode(client_id: &str, missing: &[InternalTopic]) -> Option<Bytes> {
+    let mut request =
+        CreateTopicsRequest { timeout_ms: CREATION_TIMEOUT.as_millis() as i32, ..CreateTopicsRequest::default() };
+    let mut partitions = 0;
+    for topic in missing.iter().take(MAX_TOPICS_PER_REQUEST) {
+        partitions += topic.partitions as usize;
+        if partitions > MAX_PARTITIONS_PER_REQUEST && !request.topics.is_empty() {
+            break;
+        }
+        let configs = topic.configs.iter();
+        let configs =
+            configs.map(|(name, value)| CreatableTopicConfig { name: (**name).into(), value: Some((**value).into()) });
+        request.topics.push(CreatableTopic {
+            name: (*topic.name).into(),
+            num_partitions: topic.partitions,
+            replication_factor: if topic.replication_factor == 0 { -1 } else { topic.replication_factor },
+            assignments: Vec::new(),
+            configs: configs.collect(),
+        });
+    }
+    let header = RequestHeader {
+        key: ApiKey::CreateTopics,
+        version: VERSION,
+        correlation_id: 0,
+        client_id: Some(client_id.into()),
+    };
+    Some(Bytes::from(frame::encode_request(&header, &request).ok()?.concat()).slice(frame::SIZE_LENGTH..))
+}
+
+fn decode(outcome: RequestOutcome) -> Option<CreateTopicsResponse> {
+    let RequestOutcome::Reply(reply) = outcome else { return None };
+    let mut bytes = Vec::new();
+    for part in &reply.parts {
+        let ResponsePart::Bytes(part) = part else { return None };
+        bytes.extend_from_slice(part);
+    }
+    let decoded = frame::decode_response(Bytes::from(bytes).slice(frame::SIZE_LENGTH..), ApiKey::CreateTopics, VERSION);
+    decoded.ok().map(|(_, response)| response)
+}
