@@ -279,7 +279,7 @@ fn a_newer_feature_level_is_refused_by_name() {
     let record = FeatureLevelRecord { level: SUPPORTED_FEATURE_LEVEL + 1 }.into();
     let error = apply(&Image::empty(), 1, &record).expect_err("newer");
     assert_eq!(error, ApplyError::NewerFeatureLevel { found: SUPPORTED_FEATURE_LEVEL + 1 });
-    assert!(error.to_string().contains("feature level is 6"), "{error}");
+    assert!(error.to_string().contains(&format!("feature level is {}", SUPPORTED_FEATURE_LEVEL + 1)), "{error}");
 }
 
 #[test]

@@ -142,7 +142,7 @@ fn the_encoding_does_not_change() {
     let half = [0x12, 1, b'k', 0x19, 0, 0, 0, 0, 0, 0, 0xe0, 0x3f];
     assert_eq!(bytes[15], [&[22, 23][..], &user, &half].concat());
     let kinds: Vec<u8> = bytes.iter().map(|b| b[0]).collect();
-    assert_eq!(kinds, [1, 2, 3, 4, 6, 9, 8, 7, 10, 5, 11, 12, 13, 20, 21, 22]);
+    assert_eq!(kinds, [1, 2, 3, 4, 6, 9, 8, 7, 10, 5, 11, 12, 13, 20, 21, 22, 23]);
 }
 
 #[test]
