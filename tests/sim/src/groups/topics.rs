@@ -16,6 +16,8 @@ pub struct Topics {
     names: BTreeMap<TopicId, String>,
     /// The only config of groups.
     pub(crate) standby_replicas: Option<String>,
+    /// Whether so many brokers are cordoned that no topic can be created.
+    pub(crate) lacks_brokers: bool,
 }
 
 impl Topics {

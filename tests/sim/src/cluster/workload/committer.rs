@@ -152,7 +152,9 @@ impl Committer {
                 outputs.push(ClientOutput::Observed(Observation::OffsetCommitted { offset }));
                 (self.committed, self.next, self.has_fetched) = (offset, None, false);
             }
-            (Pending::Fetch, Some(GroupResponse::Fetch(response))) if response.error.is_none() => {
+            (Pending::Fetch, Some(GroupResponse::Fetch(response)))
+                if response.error.is_none() && response.topics[0].partitions[0].error.is_none() =>
+            {
                 let offset = response.topics[0].partitions[0].offset;
                 outputs.push(ClientOutput::Observed(Observation::OffsetFetched { key, offset }));
                 self.has_fetched = true;

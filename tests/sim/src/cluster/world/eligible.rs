@@ -48,7 +48,9 @@ impl World {
                 let registered = self.registered(leader);
                 registered.is_none_or(|(broker, machine)| broker.directory_id != machine.voter.directory_id)
             };
-            if earlier.is_none() && partition.leader.is_some_and(lost_folder) {
+            // No other replica is known to be complete: the partition is new, or they have lost power meanwhile.
+            let has_no_other = earlier.is_none() || (partition.isr.len() == 1 && self.may_lose_records.contains(&key));
+            if has_no_other && partition.leader.is_some_and(lost_folder) {
                 self.may_stay_leaderless.insert(key);
             }
         }
@@ -101,7 +103,14 @@ impl World {
             let candidates = last_known.chain(earlier.elr.iter().copied());
             let candidates = candidates.filter(|broker| !has_timed_out && image.broker(*broker).is_some());
             let (machines, folder) = (&self.machines, log_folder(&topic.name, key.partition));
-            let log_of = |broker: BrokerId| entries_on_disk(&machines[broker.0 as usize].disk, &folder);
+            let on_disk = |broker: BrokerId| entries_on_disk(&machines[broker.0 as usize].disk, &folder);
+            // A loss of power hides damage: the log ends there. If it was compacted beyond that point, it also lacks the
+            // records that the lost ones had replaced. It must still be the longest.
+            let has_holes = self.has_unreported_damage(leader.0 as usize, key) && self.oracle.records.is_compacted(key);
+            let last = has_holes.then(|| on_disk(leader).last().map(|entry| entry.offset)).flatten();
+            let log_of = |broker| {
+                on_disk(broker).into_iter().filter(|entry| broker == leader || Some(entry.offset) > last).collect()
+            };
             let elected = (leader, earlier.leader_epoch + 1);
             self.sim.check(self.oracle.records.recover(key, elected, candidates, log_of));
         }

@@ -19,6 +19,8 @@ impl World {
         }
         topics.standby_replicas =
             self.newest_image.group_settings(GROUP).and_then(|all| all.get(STANDBY_REPLICAS)).cloned();
+        topics.lacks_brokers =
+            self.newest_image.brokers().filter(|broker| !broker.cordoned).count() < self.profile.replicas;
         self.member_topics = Arc::new(topics);
         for client in &mut self.clients {
             if let Client::GroupMember(member) = client {

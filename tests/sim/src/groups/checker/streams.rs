@@ -91,7 +91,10 @@ impl Checker {
     pub(super) fn check_tasks_converged(&self, application: Application, topics: &Topics) -> Result<(), String> {
         let tasks = application.tasks(topics);
         let problem = tasks.as_ref().err().copied();
-        ensure!(problem != Some(StatusCode::MissingInternalTopics), "the internal topics are not created");
+        ensure!(
+            problem != Some(StatusCode::MissingInternalTopics) || topics.lacks_brokers,
+            "the internal topics are not created"
+        );
         for (index, MemberView { thread, .. }) in &self.members {
             ensure!(thread.process.is_some(), "member {index} has not joined the streams group");
             ensure!(thread.problem == problem, "member {index} has status {:?} instead of {problem:?}", thread.problem);
