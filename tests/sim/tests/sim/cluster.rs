@@ -164,7 +164,9 @@ fn every_mistake_of_groups_is_found() {
         planted: is_planted.then_some(Planted::Groups(bug)),
         ..Profile::with(seed, Emphasis::Restarts).with_group(&crate::groups::profile_for(seed, bug))
     };
-    crate::histories::find_mistakes(crate::groups::mistakes(), profile_of, run);
+    // This one needs a load of a compacted journal in which offsets come first, which only `groups` causes often enough.
+    let mistakes = crate::groups::mistakes().filter(|bug| *bug != GroupBug::OffsetsHideStreamsGroup);
+    crate::histories::find_mistakes(mistakes, profile_of, run);
 }
 
 #[test]
