@@ -16,7 +16,7 @@ pub struct Topics {
     names: BTreeMap<TopicId, String>,
     /// The only config of groups.
     pub(crate) standby_replicas: Option<String>,
-    /// Whether so many brokers are cordoned that no topic can be created.
+    /// Whether cordons leave too few brokers for a new topic.
     pub(crate) lacks_brokers: bool,
 }
 
