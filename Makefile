@@ -33,9 +33,10 @@ log-model: setup-base ## Compares 100,000 random histories of a log with its mod
 	$(BUILD) ODRADEK_LOG_SEEDS=$(or $(SEEDS),0..100000) cargo_test_optimised --test log -- --nocapture model:: --skip cleaner::
 
 .PHONY: sim
-sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every planted mistake; the same for consumer and streams groups; 10,000 of whole clusters.
+sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every planted mistake; the same for consumer, streams and share groups; 10,000 of whole clusters.
 	$(BUILD) ODRADEK_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --include-ignored --nocapture quorum::
 	$(BUILD) ODRADEK_GROUP_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture groups::
+	$(BUILD) ODRADEK_QUEUE_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture queues::
 	$(BUILD) ODRADEK_CLUSTER_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture cluster::
 
 .PHONY: sim-mistakes
@@ -133,6 +134,10 @@ check-clients-failover: setup-clients ## Five clients with default settings, 20 
 .PHONY: check-groups
 check-groups: setup-frameworks setup-streams ## Consumer and streams groups: each client, migration, and twice ten minutes of faults (ODRADEK_CHECK_KILLS=30); ARGS=name.
 	tools/checks/run groups $(ARGS)
+
+.PHONY: check-queues
+check-queues: setup-clients ## Share groups with Java, Python and franz-go: 200,000 jobs while workers and brokers are killed; back-off and delays; ARGS=name.
+	tools/checks/run queues $(ARGS)
 
 .PHONY: check-tools
 check-tools: setup-streams ## Kafka's administration tools against three brokers and three of Kafka's, outputs compared.

@@ -53,12 +53,12 @@ spec:
             properties:
               access:
                 description: |-
-                  Which other namespaces may have Topics and Users of this Cluster, and with which names. Without it, only those in
+                  Which other namespaces may have Topics, Groups and Users of this Cluster, and with which names. Without it, only those in
                   the namespace of the Cluster are allowed.
                 items:
                   description: >-
-                    Admits Topics and Users of other namespaces. All their names in Kafka have to
-                    begin with the prefixes of one entry.
+                    Admits Topics, Groups and Users of other namespaces. All their names in Kafka
+                    have to begin with the prefixes of one entry.
                   properties:
                     limits:
                       description: What each of the namespaces may use.
@@ -130,7 +130,7 @@ spec:
                       description: What the names have to begin with.
                       properties:
                         groups:
-                          description: Prefixes of consumer groups in access control lists.
+                          description: Prefixes of groups, also in access control lists.
                           items:
                             maxLength: 249
                             minLength: 1
@@ -140,7 +140,9 @@ spec:
                           type: array
                           x-kubernetes-list-type: set
                         topics:
-                          description: Prefixes of topics, also in access control lists.
+                          description: >-
+                            Prefixes of topics, also in access control lists and as dead letter topics of
+                            Groups.
                           items:
                             maxLength: 249
                             minLength: 1
@@ -939,7 +941,7 @@ spec:
               paused:
                 description: |-
                   If true, the operator applies no changes of the spec, and neither restarts brokers nor moves replicas. It still renews
-                  certificates. Topics and Users of the Cluster are paused too.
+                  certificates. Topics, Groups and Users of the Cluster are paused too.
                 type: boolean
               rack:
                 description: Distributes the brokers over zones.
@@ -1881,6 +1883,175 @@ spec:
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  name: groups.odradek.dev
+spec:
+  group: odradek.dev
+  names:
+    categories:
+    - odradek
+    kind: Group
+    plural: groups
+    shortNames:
+    - odg
+    singular: group
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - jsonPath: .status.groupName
+      name: Group
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: >-
+          The settings of a consumer, share or streams group of a Kafka cluster managed
+          by Odradek.
+        properties:
+          spec:
+            description: The desired state.
+            properties:
+              clusterRef:
+                description: The Cluster of the group. It cannot change once the settings are applied.
+                properties:
+                  name:
+                    description: Name of the Cluster.
+                    maxLength: 32
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: |-
+                      Namespace of the Cluster. Defaults to the namespace of this resource. The Cluster has to admit others in
+                      spec.access.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              config:
+                additionalProperties:
+                  x-kubernetes-preserve-unknown-fields: true
+                description: Kafka's group settings. Values are strings, numbers or booleans.
+                maxProperties: 256
+                type: object
+              deletionPolicy:
+                description: What happens to the data when the resource is deleted.
+                enum:
+                - Retain
+                - Delete
+                type: string
+              groupName:
+                description: >-
+                  The group.id of the clients. Defaults to metadata.name. It cannot change once
+                  the settings are applied.
+                maxLength: 253
+                minLength: 1
+                type: string
+              paused:
+                description: If true, the operator changes nothing in the group.
+                type: boolean
+            required:
+            - clusterRef
+            type: object
+          status:
+            default:
+              conditions:
+              - lastTransitionTime: "1970-01-01T00:00:00Z"
+                message: waiting for the operator to reconcile this resource
+                reason: NotReconciled
+                status: Unknown
+                type: Ready
+            description: The observed state.
+            properties:
+              conditions:
+                default:
+                - lastTransitionTime: "1970-01-01T00:00:00Z"
+                  message: waiting for the operator to reconcile this resource
+                  reason: NotReconciled
+                  status: Unknown
+                  type: Ready
+                description: Ready, Reconciling and Stalled.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      description: Time of the last change of the status.
+                      format: date-time
+                      type: string
+                    message:
+                      description: Human-readable details, and how to fix a problem.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: Generation of the spec that the condition describes.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the last transition.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: True, False or Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition.
+                      maxLength: 316
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              groupName:
+                description: Name of the group in Kafka, once this resource has applied its settings.
+                maxLength: 253
+                type: string
+              observedGeneration:
+                description: Generation of the spec that this status describes.
+                format: int64
+                type: integer
+            type: object
+        required:
+        - spec
+        title: Group
+        type: object
+        x-kubernetes-validations:
+        - message: clusterRef cannot change once the settings are applied; create another Group
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.groupName) || self.spec.clusterRef == oldSelf.spec.clusterRef"
+        - message: groupName cannot change once the settings are applied; create another Group
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.groupName) || (has(self.spec.groupName) ? self.spec.groupName : self.metadata.name) == (has(oldSelf.spec.groupName) ? oldSelf.spec.groupName : oldSelf.metadata.name)"
+    selectableFields:
+    - jsonPath: .spec.groupName
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
   name: users.odradek.dev
 spec:
   group: odradek.dev
@@ -2267,13 +2438,13 @@ metadata:
     app.kubernetes.io/part-of: odradek
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics]
+  resources: [clusters, topics, groups]
   verbs: [get, list, watch, patch]
 - apiGroups: [odradek.dev]
   resources: [users]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [odradek.dev]
-  resources: [clusters/status, topics/status, users/status]
+  resources: [clusters/status, topics/status, groups/status, users/status]
   verbs: [patch]
 - apiGroups: [odradek.dev]
   resources: [clusters/finalizers, topics/finalizers, users/finalizers]

@@ -26,13 +26,13 @@ metadata:
     app.kubernetes.io/part-of: odradek
 rules:
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics]
+  resources: [clusters, topics, groups]
   verbs: [get, list, watch, patch]
 - apiGroups: [odradek.dev]
   resources: [users]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [odradek.dev]
-  resources: [clusters/status, topics/status, users/status]
+  resources: [clusters/status, topics/status, groups/status, users/status]
   verbs: [patch]
 - apiGroups: [odradek.dev]
   resources: [clusters/finalizers, topics/finalizers, users/finalizers]

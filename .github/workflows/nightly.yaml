@@ -35,6 +35,7 @@ jobs:
           - check-isolation
           - check-monitoring
           - check-outages
+          - check-queues
           - check-speed
           - check-tools
           - check-upgrade

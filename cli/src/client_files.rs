@@ -82,14 +82,14 @@ struct Outcome {
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
-    let (kubectl, object) = (&arguments.kubectl, Kind::User.named(&arguments.user));
+    let (kubectl, object) = (&arguments.kubectl, Object::new(Kind::User, &arguments.user));
     let user: User = read(kubectl, &object).await?;
-    let mut secret: Secret = read(kubectl, &Kind::Secret.named(secret_name(&user, &object)?)).await?;
+    let mut secret: Secret = read(kubectl, &Object::secret(secret_name(&user, &object)?)).await?;
     let mut warnings = warnings(&user, &object, &secret);
     let reference = &user.spec.cluster_ref;
     let of_cluster = reference.namespace.as_ref().map_or_else(|| kubectl.clone(), |name| kubectl.in_namespace(name));
     let mut listener = None;
-    match read::<Cluster>(&of_cluster, &Kind::Cluster.named(&reference.name)).await {
+    match read::<Cluster>(&of_cluster, &Object::new(Kind::Cluster, &reference.name)).await {
         Ok(cluster) => {
             let (name, adapted) = for_listener(&user, &secret, &cluster, arguments.listener.as_deref())?;
             (listener, secret) = (Some(name), adapted);

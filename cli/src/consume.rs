@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek consume`: reads the records of a topic, alone or as a member of a group.
+//! `odradek consume`: reads the records of a topic, alone, as a member of a group, or as a worker of a queue.
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufWriter, IsTerminal as _, Write as _};
 use std::ops::ControlFlow;
@@ -22,8 +22,10 @@ use crate::output::{self, ClosedOutput, Output, UsageError, check_output};
 use odradek_admin::position;
 
 mod format;
+mod queue;
 
 use format::{PLACEHOLDERS, RecordFormat};
+use queue::{Acknowledgement, Worker};
 
 /// How long the command takes at most to commit offsets and to leave the group when it ends.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,6 +33,8 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// a partition that loses its leader later.
 const LEADER_TIMEOUT: Duration = Duration::from_mins(1);
 const LEADER_INTERVAL: Duration = Duration::from_millis(500);
+/// The brokers choose the records of a worker.
+const NOT_FOR_QUEUES: [&str; 7] = ["from", "until", "ranges", "partitions", "filter", "group", "isolation"];
 
 const EXAMPLES: &str = "\
 Examples:
@@ -52,6 +56,10 @@ Examples:
 
   Share the records with other members of a group:
     odradek consume orders --group billing
+
+  Take jobs from a queue, or move its next job to the dead letters:
+    odradek consume emails --queue mailers
+    odradek consume emails --queue mailers -n 1 --acknowledge reject
 ";
 
 const FILTERS: &str = "\
@@ -94,10 +102,19 @@ pub(crate) struct Arguments {
     /// end, after their records were printed.
     #[arg(short, long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: Option<String>,
+    /// Be a worker of this share group: each record is a job for one worker, and is acknowledged after it was printed. A new
+    /// group starts at the end, unless `odradek group alter` has set share.auto.offset.reset.
+    #[arg(short, long, value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = NOT_FOR_QUEUES)]
+    queue: Option<String>,
+    /// Whether a printed job is finished, is delivered again until it has no attempts left, or is dead.
+    #[arg(long, value_enum, value_name = "OUTCOME", default_value_t = Acknowledgement::Accept)]
+    #[arg(requires = "queue", conflicts_with_all = NOT_FOR_QUEUES)]
+    acknowledge: Acknowledgement,
     /// End after this number of records was printed.
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     max_messages: Option<u64>,
-    /// End at the records that exist now, instead of waiting for new ones.
+    /// End at the records that exist now, instead of waiting for new ones. A worker ends when no job waits.
     #[arg(short, long)]
     exit_at_end: bool,
     /// Whether records in transactions are printed only after a commit, or at once, also those of aborted transactions.
@@ -131,6 +148,16 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         IsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
     });
     let mut stop = StopSignals::listen()?;
+    let format = match arguments.output {
+        Output::Text => arguments.format.unwrap_or_else(|| RecordFormat::lines(arguments.key_separator.as_deref())),
+        Output::Json => RecordFormat::Json,
+    };
+    if let Some(group) = arguments.queue {
+        let Arguments { topic, acknowledge: acknowledgement, max_messages: left, exit_at_end, .. } = arguments;
+        let worker = Worker { group, topic, format, acknowledgement, left, exit_at_end };
+        let outcome = worker.run(&mut client, &mut stop).await;
+        return suggest_name(&mut client, outcome.map(|()| ExitCode::SUCCESS)).await;
+    }
     let mut reader = Reader {
         topic: arguments.topic.clone(),
         from: arguments.from,
@@ -138,10 +165,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         ranges: arguments.ranges,
         left: arguments.max_messages,
         filter: arguments.filter.unwrap_or_default(),
-        format: match arguments.output {
-            Output::Text => arguments.format.unwrap_or_else(|| RecordFormat::lines(arguments.key_separator.as_deref())),
-            Output::Json => RecordFormat::Json,
-        },
+        format,
         consumer: Consumer::new(BTreeMap::new()),
         committed: BTreeMap::new(),
         ends: BTreeMap::new(),
@@ -370,7 +394,7 @@ impl Reader {
                 if !self.filter.matches(&record) {
                     return Ok(ControlFlow::Continue(()));
                 }
-                check_output(format.write(&mut out, is_terminal, &fetched.partition, &record))?;
+                check_output(format.write(&mut out, is_terminal, &fetched.partition, &record, None))?;
                 if let Some(left) = left.as_mut() {
                     *left -= 1;
                 }

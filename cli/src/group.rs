@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek group`: lists, describes, resets and deletes consumer groups.
+//! `odradek group`: administers consumer groups and queues.
 mod describe;
 mod lag;
+mod redrive;
 
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -10,13 +11,15 @@ use clap::{ArgGroup, Args, Subcommand};
 use odradek_admin::group;
 use odradek_admin::position;
 use odradek_admin::reset::{self, PartitionOffset, ResetRequest, Selection, Target};
+use odradek_admin::settings::group_settings;
 use odradek_client::Client;
 use odradek_model::TopicName;
 use serde_json::json;
 
 use crate::connection::ClusterOptions;
 use crate::next_steps::suggest_name;
-use crate::output::{self, Output, escaped, or_dash};
+use crate::output::{self, Output, escaped, joined, or_dash};
+use crate::settings;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -24,6 +27,7 @@ Examples:
   odradek group lag --topic orders
   odradek group describe billing
   odradek group reset billing --to 2h --dry-run
+  odradek group redrive mailers --dry-run
   odradek group delete billing
 
   The total lag of a group, with jq:
@@ -45,7 +49,15 @@ Examples:
     odradek group reset billing --offsets orders:0=120,orders:1=97
 ";
 
-/// List, describe, reset and delete consumer groups.
+const ALTER_EXAMPLES: &str = "\
+Examples:
+  Let a new queue start with the jobs that exist already:
+    odradek group alter mailers --set share.auto.offset.reset=earliest
+
+  Keep its failed jobs, in a topic with errors.deadletterqueue.group.enable=true:
+    odradek group alter mailers --set errors.deadletterqueue.topic.name=dlq.emails";
+
+/// List, describe, change and delete consumer groups and queues.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -72,14 +84,44 @@ enum Command {
         topic: Option<TopicName>,
     },
     /// Describe a group: members, committed offsets, unread records (lag), and what a rebalance waits for.
+    ///
+    /// For a queue (a share group) it shows the waiting, locked, delayed and dead jobs, and the age of the oldest one.
     #[command(after_help = "Example:\n  odradek group describe billing")]
     Describe {
         /// Name of the group.
         group: String,
     },
+    /// List all settings of a group with their sources, its own ones first. The group need not exist.
+    #[command(after_help = "Example:\n  odradek group settings mailers")]
+    Settings {
+        /// Name of the group.
+        group: String,
+    },
+    /// Change the settings of a group. The group need not exist.
+    #[command(after_help = ALTER_EXAMPLES)]
+    Alter(Alter),
     /// Change the committed offsets of a group that has no running members.
+    ///
+    /// A queue then delivers all jobs from the new offsets on, also finished ones. `--to end` purges it.
     #[command(after_help = format!("{RESET_EXAMPLES}\n{}", position::FORMS))]
     Reset(Reset),
+    /// Send the dead letters of a queue back to their topics.
+    ///
+    /// All groups of these topics get the copies. Letters that name a topic which the queue does not read are skipped. The
+    /// letters stay in their topic; the group GROUP.redrive keeps the position for the next run.
+    Redrive(redrive::Arguments),
+    /// Let a queue without running workers forget topics, and its unfinished jobs in them.
+    #[command(after_help = "Example:\n  odradek group delete-offsets mailers --topic emails --yes")]
+    DeleteOffsets {
+        /// Name of the share group.
+        group: String,
+        /// A topic; may be repeated.
+        #[arg(long = "topic", value_name = "TOPIC", required = true, value_parser = TopicName::new)]
+        topics: Vec<TopicName>,
+        /// Do not ask for a confirmation.
+        #[arg(short, long)]
+        yes: bool,
+    },
     /// Delete groups and their committed offsets. They must have no running members.
     #[command(after_help = "Example:\n  odradek group delete billing --yes")]
     Delete {
@@ -117,6 +159,22 @@ struct Reset {
     yes: bool,
 }
 
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("changes").required(true).multiple(true).args(["set", "unset"]))]
+struct Alter {
+    /// Name of the group.
+    group: String,
+    /// A group setting; may be repeated.
+    #[arg(long, value_name = "NAME=VALUE", visible_alias = "config", value_parser = settings::parse)]
+    set: Vec<(String, String)>,
+    /// A setting to remove, so that the brokers' default applies; may be repeated.
+    #[arg(long, value_name = "NAME", visible_alias = "delete-config")]
+    unset: Vec<String>,
+    /// Only check whether the changes are possible.
+    #[arg(long)]
+    dry_run: bool,
+}
+
 fn check_position(text: &str) -> Result<String, String> {
     position::parse(text).map(|_| text.to_owned())
 }
@@ -134,7 +192,13 @@ async fn execute(client: &mut Client, output: Output, command: Command) -> anyho
         Command::Describe { group } => {
             output::print_result(output, &group::describe(client, &group).await?, describe::text)?;
         }
+        Command::Settings { group } => {
+            output::print_result(output, &group_settings(client, &group).await?, |all| settings::table(all))?;
+        }
+        Command::Alter(alter) => self::alter(client, output, alter).await?,
         Command::Reset(reset) => self::reset(client, output, reset).await?,
+        Command::Redrive(arguments) => redrive::run(client, output, arguments).await?,
+        Command::DeleteOffsets { group, topics, yes } => delete_offsets(client, output, &group, &topics, yes).await?,
         Command::Delete { groups, yes } => delete(client, output, &groups, yes).await?,
     }
     Ok(ExitCode::SUCCESS)
@@ -154,6 +218,15 @@ async fn list(client: &mut Client, output: Output) -> anyhow::Result<()> {
         });
         output::table(["GROUP", "STATE", "TYPE", "PROTOCOL", "COORDINATOR"], rows)
     })
+}
+
+async fn alter(client: &mut Client, output: Output, Alter { group, set, unset, dry_run }: Alter) -> anyhow::Result<()> {
+    let set = set.into_iter().map(|(name, value)| (name, Some(value)));
+    let changes: Vec<_> = set.chain(unset.into_iter().map(|name| (name, None))).collect();
+    client.change_group_settings(&group, &changes, dry_run).await?;
+    let verb = if dry_run { "can change" } else { "changed" };
+    let result = json!({"name": group, "changed": !dry_run});
+    output::print_result(output, &result, |_| format!("{verb} group {}\n", escaped(&group)))
 }
 
 async fn reset(client: &mut Client, output: Output, arguments: Reset) -> anyhow::Result<()> {
@@ -184,6 +257,20 @@ async fn reset(client: &mut Client, output: Output, arguments: Reset) -> anyhow:
         }
     }
     Ok(())
+}
+
+async fn delete_offsets(
+    client: &mut Client,
+    output: Output,
+    group: &str,
+    topics: &[TopicName],
+    yes: bool,
+) -> anyhow::Result<()> {
+    let offsets = format!("the offsets of group {} in {}", escaped(group), joined(topics));
+    output::confirm(&format!("Delete {offsets}?"), yes)?;
+    group::delete_offsets(client, group, topics).await?;
+    let result = json!({"name": group, "deleted": topics.iter().map(TopicName::as_str).collect::<Vec<_>>()});
+    output::print_result(output, &result, |_| format!("deleted {offsets}\n"))
 }
 
 async fn delete(client: &mut Client, output: Output, groups: &[String], yes: bool) -> anyhow::Result<()> {

@@ -19,7 +19,9 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-pub(crate) use object::{Kind, Object};
+pub(crate) use object::Object;
+use object::ObjectKind;
+pub(crate) use odradek_crds::Kind;
 use resource::{Metadata, Resource};
 
 /// Field manager of all changes. Flux removes the fields of managers whose names begin with `kubectl`.
@@ -103,7 +105,7 @@ impl KubectlOptions {
         let (resources, name) = (object.kind.resource(), Some(&*object.name));
         let call = Call { verb: "get", resources, options: &["--show-managed-fields"], name };
         match self.run(&call, &object.to_string()).await {
-            Err(error) if error.is::<NotFound>() && object.kind != Kind::Secret => {
+            Err(error) if error.is::<NotFound>() && object.kind != ObjectKind::Secret => {
                 Err(NotFound(format!("{error}; {}", self.existing(object).await)).into())
             }
             output => parse(&output?, &object.to_string()),

@@ -49,7 +49,7 @@ Examples:
 
 const PAUSE_EXAMPLES: &str = "\
 Examples:
-  Pause a Cluster with its Topics and Users, and wait until the operator has noticed it:
+  Pause a Cluster with its Topics, Groups and Users, and wait until the operator has noticed it:
     odradek pause orders --wait
 
   odradek pause orders --only rebalance
@@ -90,17 +90,17 @@ pub(crate) enum Command {
         #[command(flatten)]
         options: Options,
     },
-    /// Stop the operator from changing a Cluster, Topic or User. Brokers keep running. Needs kubectl.
+    /// Stop the operator from changing a Cluster, Topic, Group or User. Brokers keep running. Needs kubectl.
     #[command(after_help = PAUSE_EXAMPLES)]
     Pause(PauseArguments),
-    /// End the pause of a Cluster, Topic or User. Needs kubectl.
+    /// End the pause of a Cluster, Topic, Group or User. Needs kubectl.
     #[command(after_help = RESUME_EXAMPLES)]
     Resume(PauseArguments),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct PauseArguments {
-    /// Name of a Cluster, topic/NAME or user/NAME.
+    /// Name of a Cluster, topic/NAME, group/NAME or user/NAME.
     resource: Object,
     /// Only this work of the operator on a Cluster.
     #[arg(long, value_enum, value_name = "PART")]
@@ -150,16 +150,16 @@ struct Outcome<'a> {
 pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
     let (object, action, dry_run, yes, options) = match command {
         Command::Restart { cluster, dry_run, yes, options } => {
-            (Kind::Cluster.named(&cluster), Action::Restart, dry_run, yes, options)
+            (Object::new(Kind::Cluster, &cluster), Action::Restart, dry_run, yes, options)
         }
         Command::Rebalance { cluster, dry_run, options } => {
             let action = if dry_run { Action::PreviewRebalance } else { Action::Rebalance };
-            (Kind::Cluster.named(&cluster), action, false, false, options)
+            (Object::new(Kind::Cluster, &cluster), action, false, false, options)
         }
         Command::Pause(pause) => (pause.resource, Action::Pause(pause.only), pause.dry_run, false, pause.options),
         Command::Resume(pause) => (pause.resource, Action::Resume(pause.only), pause.dry_run, false, pause.options),
     };
-    if object.kind != Kind::Cluster && matches!(action, Action::Pause(Some(_)) | Action::Resume(Some(_))) {
+    if !object.is_cluster() && matches!(action, Action::Pause(Some(_)) | Action::Resume(Some(_))) {
         return Err(UsageError(format!("--only is for Clusters; omit it for {object}")).into());
     }
     let change = Change::new(object, action, options.kubectl.clone(), Timestamp::now());

@@ -1,8 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The settings of a topic or a broker as text.
+//! The settings of a topic, a group or a broker as text.
 use odradek_admin::settings::Setting;
 
 use crate::output::{self, escaped, or_dash};
+
+/// The value of `--set`.
+pub(crate) fn parse(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, for example retention.ms=3600000")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
 
 /// A table with the value last, since values can be long.
 pub(crate) fn table(settings: &[Setting]) -> String {

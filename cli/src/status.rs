@@ -19,7 +19,7 @@ use clap::Args;
 use jiff::Timestamp;
 use odradek_runtime::signals::StopSignals;
 
-use crate::kubectl::{Kind, KubectlOptions};
+use crate::kubectl::{Kind, KubectlOptions, Object};
 use crate::output::{self, Output};
 use crate::{next_steps, plugin};
 pub(crate) use console::for_console;
@@ -79,7 +79,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 }
 
 async fn read(arguments: &Arguments) -> anyhow::Result<Summary> {
-    Ok(Summary::new(arguments.kubectl.get(&Kind::Cluster.named(&arguments.cluster)).await?))
+    Ok(Summary::new(arguments.kubectl.get(&Object::new(Kind::Cluster, &arguments.cluster)).await?))
 }
 
 /// The latest known state.

@@ -116,7 +116,7 @@ struct Create {
     #[arg(short, long, value_name = "N", visible_alias = "replication-factor", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
     /// A topic setting; may be repeated.
-    #[arg(long, value_name = "NAME=VALUE", visible_alias = "config", value_parser = parse_setting)]
+    #[arg(long, value_name = "NAME=VALUE", visible_alias = "config", value_parser = settings::parse)]
     set: Vec<(String, String)>,
     /// Succeed if the topic exists already, and leave it unchanged.
     #[arg(long)]
@@ -137,7 +137,7 @@ struct Alter {
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
     /// A topic setting; may be repeated.
-    #[arg(long, value_name = "NAME=VALUE", visible_alias = "config", value_parser = parse_setting)]
+    #[arg(long, value_name = "NAME=VALUE", visible_alias = "config", value_parser = settings::parse)]
     set: Vec<(String, String)>,
     /// A setting to remove, so that the brokers' default applies; may be repeated.
     #[arg(long, value_name = "NAME", visible_alias = "delete-config")]
@@ -148,11 +148,6 @@ struct Alter {
     /// Do not ask for a confirmation if the topic keeps fewer records afterwards.
     #[arg(short, long)]
     yes: bool,
-}
-
-fn parse_setting(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, for example retention.ms=3600000")?;
-    Ok((name.to_owned(), value.to_owned()))
 }
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {

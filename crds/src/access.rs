@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `spec.access` of a Cluster: which other namespaces may have Topics and Users of it. Types and validation rules only.
+//! `spec.access` of a Cluster: which other namespaces may have Topics, Groups and Users of it. Types and validation rules only.
 
 // The schema derive repeats each struct inside of a function, where `pub` is unreachable.
 #![allow(unreachable_pub)]
@@ -8,7 +8,7 @@ use kube_derive::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Admits Topics and Users of other namespaces. All their names in Kafka have to begin with the prefixes of one entry.
+/// Admits Topics, Groups and Users of other namespaces. All their names in Kafka have to begin with the prefixes of one entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessRule {
@@ -80,11 +80,11 @@ pub enum NamespacesFrom {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessPrefixes {
-    /// Prefixes of topics, also in access control lists.
+    /// Prefixes of topics, also in access control lists and as dead letter topics of Groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 249), regex(pattern = r"^[a-zA-Z0-9.-][a-zA-Z0-9._-]*$")), extend("x-kubernetes-list-type" = "set"))]
     pub topics: Vec<String>,
-    /// Prefixes of consumer groups in access control lists.
+    /// Prefixes of groups, also in access control lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 249), regex(pattern = r"^[a-zA-Z0-9.-][a-zA-Z0-9._-]*$")), extend("x-kubernetes-list-type" = "set"))]
     pub groups: Vec<String>,

@@ -139,7 +139,7 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub template: Option<Template>,
 
-    /// Which other namespaces may have Topics and Users of this Cluster, and with which names. Without it, only those in
+    /// Which other namespaces may have Topics, Groups and Users of this Cluster, and with which names. Without it, only those in
     /// the namespace of the Cluster are allowed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
@@ -150,7 +150,7 @@ pub struct ClusterSpec {
     pub console: Option<Console>,
 
     /// If true, the operator applies no changes of the spec, and neither restarts brokers nor moves replicas. It still renews
-    /// certificates. Topics and Users of the Cluster are paused too.
+    /// certificates. Topics, Groups and Users of the Cluster are paused too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
 

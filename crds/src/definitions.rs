@@ -5,16 +5,22 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube_core::CustomResourceExt;
 use serde_json::{Value, json};
 
-use crate::{Cluster, Topic, User};
+use crate::{Cluster, Group, Kind, Topic, User};
 
 /// All definitions, in the order of their installation.
 ///
 /// Completes the derived schemas: removes `nullable`, since the API server drops null values anyway, and gives
 /// `status` a default, so that a new resource has the condition `Ready=Unknown` from its creation on.
 pub fn definitions() -> Vec<CustomResourceDefinition> {
-    [Cluster::crd(), Topic::crd(), User::crd()]
+    Kind::ALL
         .into_iter()
-        .map(|derived| {
+        .map(|kind| {
+            let derived = match kind {
+                Kind::Cluster => Cluster::crd(),
+                Kind::Topic => Topic::crd(),
+                Kind::Group => Group::crd(),
+                Kind::User => User::crd(),
+            };
             let mut json = serde_json::to_value(derived).expect("a CustomResourceDefinition is plain JSON");
             let schema = &mut json["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
             drop_nullable(schema);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The custom resources `Cluster`, `Topic` and `User`: types, schema, validation rules, the names of derived objects, and
+//! The custom resources `Cluster`, `Topic`, `Group` and `User`: types, schema, validation rules, the names of derived objects, and
 //! the generated YAML files. Does no I/O.
 //!
 //! A field is added only together with the operator code that implements it.
@@ -17,6 +17,8 @@ pub mod access;
 pub mod cluster;
 pub mod console;
 mod definitions;
+pub mod group;
+mod kind;
 pub mod listener;
 pub mod logging;
 pub mod names;
@@ -31,6 +33,8 @@ pub mod user;
 
 pub use cluster::{Cluster, ClusterSpec, ClusterStatus};
 pub use definitions::definitions;
+pub use group::{Group, GroupSpec, GroupStatus};
+pub use kind::Kind;
 pub use topic::{Topic, TopicSpec, TopicStatus};
 pub use user::{User, UserSpec, UserStatus};
 

@@ -154,6 +154,17 @@ impl<'a> Clients<'a> {
         lines_of(command).await
     }
 
+    /// Takes and accepts `count` jobs of a share group with `odradek consume`.
+    pub async fn take_jobs(&self, topic: &str, group: &str, count: usize) -> Result<Vec<String>> {
+        let mut command = self.command(odradek_harness::program("odradek", "ODRADEK_BIN")?)?;
+        command.args(["consume", topic, "--queue", group, "--max-messages", &count.to_string()]);
+        command.env("ODRADEK_BOOTSTRAP_SERVER", &self.bootstrap);
+        if self.files.is_some() {
+            command.args(["--command-config", "client.properties"]);
+        }
+        lines_of(command).await
+    }
+
     /// Reads all records of a topic without a group.
     pub async fn read_all(&self, topic: &str) -> Result<Vec<String>> {
         lines_of(self.kcat(&["-q", "-C", "-t", topic, "-o", "beginning", "-e", "-f", "%s\n"])?).await

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use odradek_crds::Kind;
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -15,7 +16,6 @@ use crate::tools;
 
 /// Timeout for deleting a namespace, whose pods have a grace period of up to two minutes.
 const TIMEOUT: Duration = Duration::from_mins(4);
-const DEFINITIONS: [&str; 2] = ["clusters.odradek.dev", "topics.odradek.dev"];
 
 /// A given cluster.
 #[derive(Debug)]
@@ -63,8 +63,11 @@ impl GivenCluster {
         // Helm keeps the definitions, so that an uninstall deletes no data. The namespace is last, since its label
         // marks all of this as created by tests.
         self.kubectl(
-            &[&["delete", "customresourcedefinitions", "--ignore-not-found", "--timeout=60s"], &DEFINITIONS[..]]
-                .concat(),
+            &[
+                &["delete", "customresourcedefinitions", "--ignore-not-found", "--timeout=60s"],
+                &Kind::ALL.map(Kind::resource)[..],
+            ]
+            .concat(),
         )
         .await?;
         self.kubectl(&["delete", "namespace", OPERATOR_NAMESPACE, "--ignore-not-found", "--timeout=180s"]).await?;

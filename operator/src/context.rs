@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
-use odradek_crds::{Cluster, Topic, User};
+use odradek_crds::{Cluster, Group, Topic, User};
 use odradek_plan::OPERATOR;
 use odradek_plan::cluster::validate::OperatorSettings;
 use odradek_plan::kafka::Kafka;
@@ -49,6 +49,8 @@ pub struct Context {
     pub clusters: Cache<Cluster>,
     /// The Topics of all watched namespaces.
     pub topics: Cache<Topic>,
+    /// The Groups of all watched namespaces.
+    pub groups: Cache<Group>,
     /// The Users of all watched namespaces.
     pub users: Cache<User>,
     /// The users that the brokers may know.
@@ -84,6 +86,7 @@ impl Context {
             stalled_clusters: StalledClusters::default(),
             clusters: Cache::default(),
             topics: Cache::default(),
+            groups: Cache::default(),
             users: Cache::default(),
             known_users: KnownUsers::default(),
             certificate_checks: CertificateChecks::default(),

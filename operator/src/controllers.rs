@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Sets up the watches and the work queues: maps each change to the resources that have to be reconciled.
 //!
-//! Only Clusters, Topics and Users are cached, without managed fields. Other watches receive metadata only. An object
+//! Only Clusters, Topics, Groups and Users are cached, without managed fields. Other watches receive metadata only. An object
 //! that cannot be deserialized does not stop a watch.
 
 mod dependents;
@@ -24,10 +24,11 @@ use kube::runtime::controller::{Action, ReconcileRequest, trigger_with};
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::{Config, WatchStreamExt, applier, watcher};
 use kube::{Client, Resource, ResourceExt};
-use odradek_crds::{Cluster, Topic, User, names};
+use odradek_crds::{Cluster, User, names};
 use odradek_plan::cluster::reference::{ClusterState, ReferencedCluster};
 use odradek_plan::kafka::ClusterKey;
-use odradek_plan::{topic as topics, user as users};
+use odradek_plan::managed::resource::{cluster_key, is_reconciled};
+use odradek_plan::user as users;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -35,14 +36,15 @@ use tracing::{debug, warn};
 
 use crate::caches::Cache;
 use crate::context::Context;
+use crate::managed::{self, Reconcile};
 use crate::metrics::Metrics;
 use crate::reconcile_error::ReconcileError;
 use crate::triggers::{self, ChangeTracker, NamespacedName};
-use crate::{cluster, topic, unreadable, user};
+use crate::{cluster, unreadable, user};
 
 /// Maximum number of concurrent reconciliations of Clusters. Each makes about 20 calls and mostly waits.
 const CLUSTER_CONCURRENCY: u16 = 8;
-/// Maximum number of concurrent reconciliations of Topics, and of Users. Each makes a few calls and mostly waits.
+/// Maximum number of concurrent reconciliations of Topics, of Groups, and of Users. Each makes a few calls and mostly waits.
 const CONCURRENCY: u16 = 16;
 /// How many of them may check resources that are reconciled already, as all are after a start. The other workers stay free for
 /// new and changed resources.
@@ -99,12 +101,13 @@ impl Scope {
     }
 }
 
-/// Runs the controllers for Clusters, Topics and Users. Never returns.
+/// Runs the controllers for Clusters, Topics, Groups and Users. Never returns.
 pub async fn run(scope: Scope, context: Arc<Context>) {
     // A task for each kind, so that thousands of Users do not delay a Topic.
     let mut controllers = JoinSet::new();
     controllers.spawn(run_clusters(scope.clone(), Arc::clone(&context)));
-    controllers.spawn(run_topics(scope.clone(), Arc::clone(&context)));
+    controllers.spawn(run_managed(scope.clone(), Arc::clone(&context), dependents::of_topics(Arc::clone(&context))));
+    controllers.spawn(run_managed(scope.clone(), Arc::clone(&context), dependents::of_groups(Arc::clone(&context))));
     controllers.spawn(run_users(scope, context));
     controllers.join_all().await;
 }
@@ -132,23 +135,23 @@ async fn run_clusters(scope: Scope, context: Arc<Context>) {
     .await;
 }
 
-async fn run_topics(scope: Scope, context: Arc<Context>) {
-    let (store, queue) =
-        watch(topic::KIND, &scope, &context, &context.topics, dependents::of_topics(Arc::clone(&context)));
-    let is_routine = |topic: &Topic| {
-        !context.topics.take_changed(&NamespacedName::of(topic)) && topics::status::is_reconciled(topic)
-    };
-    work(topic::KIND, CONCURRENCY, &context, store, queue, is_routine, move |topic, context| {
+/// Runs the controller for Topics or for Groups.
+async fn run_managed<K: Reconcile>(
+    scope: Scope,
+    context: Arc<Context>,
+    on_event: impl FnMut(&watcher::Event<Guarded<K>>) + Send + 'static,
+) {
+    let (kind, cache) = (K::KIND.name(), K::cache(&context));
+    let (store, queue) = watch(kind, &scope, &context, cache, on_event);
+    let is_routine = |resource: &K| !cache.take_changed(&NamespacedName::of(resource)) && is_reconciled(resource);
+    work(kind, CONCURRENCY, &context, store, queue, is_routine, move |resource, context| {
         let scope = scope.clone();
         Box::pin(async move {
-            let Some(cluster) = referenced_cluster(&topics::validate::cluster_key(&topic), &scope, &context).await
-            else {
+            let Some(cluster) = referenced_cluster(&cluster_key(&*resource), &scope, &context).await else {
                 return Ok(Action::requeue(ERROR_RETRY));
             };
-            context.topics.wait_until_ready().await;
-            let is_sibling =
-                |other: &Topic| topics::validate::is_same_topic(&topic, other) && other.uid() != topic.uid();
-            topic::reconcile(&topic, &context.topics.select(is_sibling), &cluster, &context).await
+            K::cache(&context).wait_until_ready().await;
+            managed::reconcile(&*resource, &cluster, &context).await
         })
     })
     .await;
@@ -227,7 +230,7 @@ async fn work<K>(
         .await;
 }
 
-/// State of the Cluster that a Topic or User refers to. `None` before the first list of its own controller is complete, since each
+/// State of the Cluster that a Topic, Group or User refers to. `None` before the first list of its own controller is complete, since each
 /// Cluster would seem to be missing.
 async fn referenced_cluster(key: &ClusterKey, scope: &Scope, context: &Context) -> Option<ClusterState> {
     context.clusters.wait_until_ready().await;

@@ -22,7 +22,7 @@ pub use self::conditions::Resources;
 /// Label with the kind of the resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct KindLabel {
-    /// `Cluster`, `Topic` or `User`.
+    /// `Cluster`, `Topic`, `Group` or `User`.
     pub kind: &'static str,
 }
 

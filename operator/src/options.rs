@@ -17,7 +17,7 @@ pub struct CommandLine {
 /// The subcommands.
 #[derive(Subcommand, Debug)]
 pub enum Command {
-    /// Run the operator: watch and reconcile Clusters, Topics and Users.
+    /// Run the operator: watch and reconcile Clusters, Topics, Groups and Users.
     #[command(after_help = RUN_EXAMPLES)]
     Run(Box<Options>),
     /// Print the CustomResourceDefinitions as YAML.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Why the reconciliation of a Cluster, Topic or User was aborted.
+//! Why the reconciliation of a Cluster, Topic, Group or User was aborted.
 
 use std::time::Duration;
 

@@ -1,18 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes the finalizer and the status of a Cluster, Topic or User.
+//! Writes the finalizer and the status of a Cluster, Topic, Group or User.
 
 use std::fmt::Debug;
 
 use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{Api, Patch, PatchParams};
+use kube::runtime::events::EventType;
 use kube::{Client, Resource, ResourceExt};
 use odradek_crds::names;
-use odradek_plan::OPERATOR;
+use odradek_plan::summary::DELETION_FAILED;
+use odradek_plan::{OPERATOR, conditions};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::calls::{CallError, with_timeout};
+use crate::context::Context;
 
 /// Adds or removes the operator's finalizer, if that changes anything. A deleted resource needs none.
 pub async fn sync_finalizer<K>(resource: &K, wanted: bool, client: &Client) -> Result<(), CallError>
@@ -50,6 +54,32 @@ where
     )
     .await;
     is_written(written)
+}
+
+/// Writes the status if it has changed, and publishes a warning for each new problem; true if it has changed.
+pub async fn update_status<K, S: PartialEq + Serialize>(
+    resource: &K,
+    previous: Option<&S>,
+    status: &S,
+    conditions_of: fn(&S) -> &[Condition],
+    context: &Context,
+) -> Result<bool, CallError>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
+{
+    if previous == Some(status) {
+        return Ok(false);
+    }
+    if !write_status(resource, status, &context.client).await? {
+        return Ok(true);
+    }
+    for new in conditions::changed(previous.map(conditions_of).unwrap_or_default(), conditions_of(status)) {
+        if new.status == "True" && (new.type_ == "Stalled" || new.reason == DELETION_FAILED) {
+            let (about, note) = (resource.object_ref(&()), format!("{}=True: {}", new.type_, new.message));
+            context.publish_event(&about, None, EventType::Warning, &new.reason, "Reconcile", note).await;
+        }
+    }
+    Ok(true)
 }
 
 fn api<K>(resource: &K, client: &Client) -> Api<K>

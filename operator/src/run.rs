@@ -126,12 +126,13 @@ async fn run_controllers(options: &Options, settings: &OperatorSettings, client:
     metrics.report_conditions(Resources {
         clusters: context.clusters.clone(),
         topics: context.topics.clone(),
+        groups: context.groups.clone(),
         users: context.users.clone(),
     });
     let scopes = match options.namespaces() {
         None => vec![Scope::All],
         Some(namespaces) => namespaces.into_iter().map(Scope::Namespace).collect(),
     };
-    info!(?scopes, "watching Clusters, Topics and Users");
+    info!(?scopes, "watching Clusters, Topics, Groups and Users");
     futures::future::join_all(scopes.into_iter().map(|scope| controllers::run(scope, Arc::clone(&context)))).await;
 }

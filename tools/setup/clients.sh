@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 # Kafka's own programs, for the client checks, the codec's differential test and the benchmarks: Apache Kafka's
-# jars from Maven Central, a JDK, and kcat. `tools/setup/install clients` sources this file; it also runs alone.
+# jars from Maven Central, a JDK, kcat, and the client for Python.
+# `tools/setup/install clients` sources this file; it also runs alone.
 #
 # usage: tools/setup/clients.sh [--jars | --clients-jar | --connect-jars | --connect-plugins | --streams-jars |
-#                         --flink-jars | --spring-jars | --postgres]
+#                         --flink-jars | --spring-jars | --postgres | --python]
 #   (nothing)           install what is missing; says nothing when all is there
 #   --jars              print the folder of Apache Kafka's jars, whether they are there or not
 #   --clients-jar       print the path of the kafka-clients jar (ODRADEK_KAFKA_CLIENTS_JAR)
@@ -14,10 +15,12 @@
 #   --flink-jars        print the folder of Apache Flink's jars
 #   --spring-jars       print the folder of Spring Boot's jars
 #   --postgres          print the folder of PostgreSQL's server programs
+#   --python            print the path of the Python that has confluent-kafka
 if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   set -euo pipefail
   . "$(dirname "${BASH_SOURCE[0]}")/cache.sh"
   . "$setup/packages.sh"
+  . "$setup/python.sh"
   . "$setup/toolchains.sh"
 fi
 
@@ -34,6 +37,7 @@ streams_folder() { jars_folder streams; }
 flink_folder() { jars_folder flink; }
 spring_folder() { jars_folder spring; }
 plugins_folder() { jars_folder debezium-postgres debezium-jdbc; }
+python_folder() { echo "$cache/python-$(key "" "$setup/clients-requirements.txt")"; }
 
 clients_jar() {
   local version
@@ -62,11 +66,13 @@ install_clients() {
   need "openjdk-$java_minimum-jdk-headless" javac
   need kcat kcat
   need jq jq
+  need_python
   [[ -d "$clients" && -d "$connect" ]] || need maven mvn
   packages_present
   java_present
   [ -d "$clients" ] || locked jars fetch_jars "$clients" "Apache Kafka (about 55 MB)" kafka
   [ -d "$connect" ] || locked jars fetch_jars "$connect" "Kafka Connect (about 35 MB)" connect
+  locked python fetch_python_packages "$(python_folder)" "confluent-kafka (about 5 MB)" "$setup/clients-requirements.txt"
 }
 
 # Kafka Streams, for the checks of transactions and streams groups.
@@ -118,6 +124,7 @@ if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   --spring-jars) echo "$(spring_folder)/spring" ;;
   --connect-plugins) plugins_folder ;;
   --postgres) postgres_programs ;;
+  --python) echo "$(python_folder)/bin/python3" ;;
   *)
     sed -n '3,/^if/s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" | grep -v '^if' >&2
     exit 2

@@ -8,24 +8,12 @@ lint_tools() {
   echo "$cache/lint-$(key "" "$setup/lint-requirements.txt")"
 }
 
-fetch_lint_tools() {
-  local folder="$1"
-  [ -e "$folder/complete" ] && return
-  python3 -m venv "$folder"
-  step lint "downloading typos and taplo" \
-    "$folder/bin/pip" install --disable-pip-version-check -r "$setup/lint-requirements.txt"
-  touch "$folder/complete"
-}
-
 install_lint() {
   need shellcheck shellcheck
-  need python3 python3
-  if ! python3 -c 'import ensurepip' 2>/dev/null; then
-    missing+=(python3-venv)
-  fi
+  need_python
   packages_present
   rust_present
-  locked lint fetch_lint_tools "$(lint_tools)"
+  locked lint fetch_python_packages "$(lint_tools)" "typos and taplo" "$setup/lint-requirements.txt"
   "$setup/tool" cargo-deny >/dev/null
   "$setup/tool" actionlint >/dev/null
 }

@@ -7,7 +7,7 @@ use odradek_coordinator_runtime::MemoryBudget;
 use odradek_groups::{
     Assignor, ConsumerGroupDescription, ConsumerSettings, GroupCoordinator, GroupDefault, GroupDescription, GroupError,
     GroupRequest, GroupResponse, GroupSettings, GroupSummary, GroupType, MigrationPolicy, Refusal,
-    StreamsGroupDescription, StreamsSettings, TypedRequest,
+    ShareGroupDescription, ShareSettings, StreamsGroupDescription, StreamsSettings, TypedRequest,
 };
 use odradek_metadata::BrokerSettings;
 use odradek_model::{BrokerSetting, GroupSetting, TopicId};
@@ -35,6 +35,13 @@ pub fn group_settings(settings: &BrokerSettings, memory_bytes: usize) -> GroupSe
         memory: MemoryBudget::new(memory_bytes),
         consumer: consumer_settings(settings),
         streams: streams_settings(settings),
+        share: ShareSettings {
+            session_timeout_ms: group_default(settings, "share.session.timeout.ms"),
+            heartbeat_interval_ms: group_default(settings, "share.heartbeat.interval.ms"),
+            assignment_interval_ms: group_default(settings, "share.assignment.interval.ms"),
+            max_size: number("group.share.max.size") as usize,
+            initialize_retry_interval_ms: number("group.share.initialize.retry.interval.ms") as i32,
+        },
         ..GroupSettings::default()
     }
 }
@@ -196,6 +203,8 @@ impl GroupCoordinators {
             | GroupRequest::Heartbeat(_)
             | GroupRequest::ConsumerHeartbeat(_)
             | GroupRequest::StreamsHeartbeat(_)
+            | GroupRequest::ShareHeartbeat(_)
+            | GroupRequest::ShareOffsets(_)
             | GroupRequest::Fetch(_) => false,
         };
         is_write.then(|| Instant::now() + Duration::from_millis(self.settings.offsets_commit_timeout_ms.max(0) as u64))
@@ -255,6 +264,15 @@ impl GroupCoordinators {
     pub fn describe_streams_group(&self, group_id: &str) -> Result<StreamsGroupDescription, Refusal> {
         let hosted = self.coordinator_of(group_id).ok_or(GroupError::NotCoordinator)?;
         hosted.lock().coordinator.machine().describe_streams_group(group_id)
+    }
+
+    /// Describes one share group.
+    ///
+    /// # Errors
+    /// As [`Self::describe`].
+    pub fn describe_share_group(&self, group_id: &str) -> Result<ShareGroupDescription, Refusal> {
+        let hosted = self.coordinator_of(group_id).ok_or(GroupError::NotCoordinator)?;
+        hosted.lock().coordinator.machine().describe_share_group(group_id)
     }
 
     /// `None` unless this broker has the group.

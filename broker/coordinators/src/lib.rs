@@ -15,6 +15,7 @@ mod leadership;
 mod load_times;
 mod metadata;
 mod offset_read;
+mod share_state;
 mod transactions;
 
 use std::collections::VecDeque;
@@ -43,6 +44,7 @@ pub use self::leadership::LoadMode;
 use self::load_times::LoadTimes;
 pub use self::metadata::MetadataChange;
 pub use self::offset_read::{BarrierRead, LeadershipUnconfirmed, OffsetRead};
+pub use self::share_state::ShareCoordinators;
 pub use self::transactions::{TransactionCoordinators, transaction_settings};
 
 /// Maximum sleep of the timer task, which is also woken for earlier deadlines.

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The assignors of consumer groups, as pure functions (`ConsumerGroupPartitionAssignor`).
+//! The assignors of consumer and share groups, as pure functions (`ConsumerGroupPartitionAssignor`).
 
 mod range;
+pub(crate) mod simple;
 #[cfg(test)]
 mod tests;
 mod uniform;

@@ -18,8 +18,9 @@ mod snapshot;
 mod subscriptions;
 
 pub(crate) use assignment::compute;
+pub(crate) use description::describe_members;
 pub use description::{ConsumerGroupDescription, ConsumerMemberDescription};
-pub(crate) use heartbeat::validate_heartbeat;
+pub(crate) use heartbeat::{validate_heartbeat, validate_topic_names};
 pub(crate) use job::ConsumerJob;
 pub(crate) use migration::upgrade;
 use odradek_model::TopicIdPartition;

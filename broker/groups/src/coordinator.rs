@@ -333,6 +333,8 @@ impl GroupCoordinator {
             }
             GroupRequest::ConsumerHeartbeat(request) => self.consumer_heartbeat(token, request),
             GroupRequest::StreamsHeartbeat(request) => self.streams_heartbeat(token, request),
+            GroupRequest::ShareHeartbeat(request) => self.share_heartbeat(token, request),
+            GroupRequest::ShareOffsets(request) => self.change_share_offsets(token, request),
             GroupRequest::Join(request) => self.join(token, request),
             GroupRequest::Sync(request) => self.sync(token, request),
             GroupRequest::Heartbeat(request) => self.heartbeat(token, &request),

@@ -10,6 +10,7 @@ use crate::consumer::Consumer;
 use crate::job::Input;
 use crate::modern::{GroupKind, ModernGroup, Schema};
 use crate::records::CommittedOffset;
+use crate::share::Share;
 use crate::status::GroupState;
 use crate::streams::Streams;
 
@@ -18,6 +19,7 @@ pub(crate) enum Group {
     Classic(Box<ClassicGroup>),
     Consumer(Box<ModernGroup<Consumer>>),
     Streams(Box<ModernGroup<Streams>>),
+    Share(Box<ModernGroup<Share>>),
 }
 
 /// A `match` on a [`Group`] with one arm for all types of modern groups.
@@ -27,6 +29,7 @@ macro_rules! match_group {
             $crate::group::Group::Classic($classic) => $if_classic,
             $crate::group::Group::Consumer($modern) => $if_modern,
             $crate::group::Group::Streams($modern) => $if_modern,
+            $crate::group::Group::Share($modern) => $if_modern,
         }
     };
 }
@@ -59,6 +62,15 @@ impl Variant for Streams {
     }
 }
 
+impl Variant for Share {
+    const GROUP: fn(Box<ModernGroup<Self>>) -> Group = Group::Share;
+    const JOB: fn(Self::Job) -> Input = Input::Share;
+
+    fn from_group(group: Group) -> Result<Box<ModernGroup<Self>>, Group> {
+        if let Group::Share(group) = group { Ok(group) } else { Err(group) }
+    }
+}
+
 impl From<ClassicGroup> for Group {
     fn from(group: ClassicGroup) -> Self {
         Self::Classic(Box::new(group))
@@ -75,6 +87,7 @@ impl Group {
             Self::Classic(group) => GroupState::Classic(group.state),
             Self::Consumer(group) => GroupState::Consumer(group.committed.state()),
             Self::Streams(group) => GroupState::Streams(group.state()),
+            Self::Share(group) => GroupState::Share(group.state()),
         }
     }
 

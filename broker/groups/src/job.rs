@@ -1,16 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Work that takes too long for a thread that serves clients.
+//! Work that takes too long for a thread that serves clients, or needs other brokers.
 
 use std::sync::Arc;
 
 use odradek_coordinator_runtime::ClusterMetadata;
+use odradek_share_state::StateError;
 
 use crate::consumer::{self, Consumer, ConsumerJob, Search};
 use crate::modern::{ComputedTarget, Context, JobId};
+use crate::share::{self, Share, ShareJob, StateCall, StateResults};
 use crate::streams::{AssignmentInput, Streams};
 use crate::subscription::Subscription;
 
-/// A large assignment, or a step of a search for topics. A group waits for at most one of each.
+/// A large assignment, a step of a search for topics, or calls to share coordinators. A group waits for at most one of each.
 #[derive(Clone, Debug)]
 pub struct Job {
     id: JobId,
@@ -23,6 +25,7 @@ pub struct Job {
 pub(crate) enum Input {
     Consumer(ConsumerJob),
     Streams(Box<AssignmentInput>),
+    Share(ShareJob),
 }
 
 /// For [`GroupCoordinator::job_completed`](crate::GroupCoordinator::job_completed).
@@ -37,6 +40,8 @@ pub struct JobResult {
 pub(crate) enum Output {
     ConsumerTarget(Box<ComputedTarget<Consumer>>),
     StreamsTarget(Box<ComputedTarget<Streams>>),
+    ShareTarget(Box<ComputedTarget<Share>>),
+    StateResults(StateResults),
     /// With the topics if the search is complete.
     Search(Box<Search>, Option<Arc<Subscription>>),
     Cancelled,
@@ -57,10 +62,26 @@ impl Job {
         matches!(&self.input, Input::Consumer(ConsumerJob::Search(search)) if search.position.is_some())
     }
 
+    /// If there are any, the caller makes these calls in any order, and then uses [`Self::answered`] instead of [`Self::run`].
+    pub fn state_calls(&self) -> &[StateCall] {
+        if let Input::Share(ShareJob::StateCalls(calls)) = &self.input { calls } else { &[] }
+    }
+
+    /// Takes the results in the order of [`Self::state_calls`]. A call without one has failed.
+    pub fn answered(self, results: Vec<Result<(), StateError>>) -> JobResult {
+        let results = results.into_iter().chain(std::iter::repeat(Err(StateError::Unavailable)));
+        let output = Output::StateResults(self.state_calls().iter().cloned().zip(results).collect());
+        JobResult { id: self.id, group_id: self.group_id, output }
+    }
+
     /// Computes for up to 400 ms, without I/O. Returns at once if its group no longer waits for it.
     pub fn run(self) -> JobResult {
         let output = match self.input {
             _ if self.id.is_cancelled() => Output::Cancelled,
+            Input::Share(ShareJob::StateCalls(_)) => return self.answered(Vec::new()),
+            Input::Share(ShareJob::Assignment(group)) => {
+                Output::ShareTarget(Box::new(Ok(share::compute(&group, &*self.metadata))))
+            }
             Input::Streams(input) => Output::StreamsTarget(Box::new(input.compute())),
             Input::Consumer(ConsumerJob::Assignment(group, assignor)) => {
                 Output::ConsumerTarget(Box::new(consumer::compute(&group, assignor, &*self.metadata)))

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The group coordinator: classic, consumer and streams groups and committed offsets, as a state machine without I/O.
+//! The group coordinator: classic, consumer, streams and share groups and committed offsets, as a state machine without I/O.
 //!
 //! One [`GroupCoordinator`] holds the groups of one partition of `__consumer_offsets`, which is its journal. It is the
 //! [`CoordinatorMachine`](odradek_coordinator_runtime::CoordinatorMachine) that the runtime of all coordinators drives.
@@ -23,6 +23,7 @@ mod partitions;
 mod planted;
 mod records;
 mod settings;
+mod share;
 mod status;
 mod streams;
 mod subscription;
@@ -40,18 +41,19 @@ pub use error::{GroupError, Refusal};
 pub use heartbeat_interval::MemberCount;
 pub use job::{Job, JobResult};
 pub use messages::{
-    ConsumerHeartbeat, ConsumerHeartbeatResponse, DeleteGroup, DeletedOffsets, Endpoint, EndpointPartitions, Endpoints,
-    FetchedOffset, GroupRequest, GroupResponse, Heartbeat, JoinGroup, JoinGroupResponse, JoinedMember, LeaveGroup,
-    LeaveGroupResponse, MemberIdentity, OffsetCommit, OffsetCommitResponse, OffsetDelete, OffsetDeleteResponse,
-    OffsetFetch, OffsetFetchResponse, PartitionCommit, Protocol, Requester, Status, StatusCode, StreamsHeartbeat,
-    StreamsHeartbeatResponse, SyncGroup, SyncGroupResponse, TopicCommit, TopicCommitResult, TopicFetch, TopicOffsets,
-    TopicPermissions, TxnOffsetCommit, TypedRequest,
+    ChangeShareOffsets, ConsumerHeartbeat, ConsumerHeartbeatResponse, DeleteGroup, DeletedOffsets, Endpoint,
+    EndpointPartitions, Endpoints, FetchedOffset, GroupRequest, GroupResponse, Heartbeat, JoinGroup, JoinGroupResponse,
+    JoinedMember, LeaveGroup, LeaveGroupResponse, MemberIdentity, OffsetCommit, OffsetCommitResponse, OffsetDelete,
+    OffsetDeleteResponse, OffsetFetch, OffsetFetchResponse, OffsetsChange, PartitionCommit, Protocol, Requester,
+    ShareHeartbeat, Status, StatusCode, StreamsHeartbeat, StreamsHeartbeatResponse, SyncGroup, SyncGroupResponse,
+    TopicCommit, TopicCommitResult, TopicFetch, TopicOffsets, TopicPermissions, TxnOffsetCommit, TypedRequest,
 };
 pub use partitions::{Partitions, SortedSet};
 #[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;
 pub use records::RecordError;
-pub use settings::{ConsumerSettings, GroupDefault, GroupSettings, MigrationPolicy, StreamsSettings};
+pub use settings::{ConsumerSettings, GroupDefault, GroupSettings, MigrationPolicy, ShareSettings, StreamsSettings};
+pub use share::{MAX_SHARE_PARTITIONS, ShareGroupDescription, StateCall};
 pub use status::{ClassicState, GroupState, GroupType, ModernState};
 pub use streams::{StreamsGroupDescription, StreamsMemberDescription};
 pub use task::{MAX_SUBTOPOLOGY_ID_BYTES, MAX_TASKS, Task, TaskOffset, TaskRole, Tasks};

@@ -5,6 +5,7 @@
 mod consumer;
 mod errors;
 mod sender;
+mod share;
 mod streams;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ pub(crate) use errors::{fetch_error, join_error, offset_delete_error, refused_co
 use odradek_model::{LeaderEpoch, Offset, ProducerIdAndEpoch, TopicId, TopicIdPartition};
 use odradek_records::TransactionMarker;
 pub(crate) use sender::Sender;
+pub use share::{ChangeShareOffsets, OffsetsChange, ShareHeartbeat};
 pub(crate) use streams::EndpointSource;
 pub use streams::{
     Endpoint, EndpointPartitions, Endpoints, Status, StatusCode, StreamsHeartbeat, StreamsHeartbeatResponse,
@@ -76,6 +78,10 @@ requests! {
     ConsumerHeartbeat(ConsumerHeartbeat) -> Result<ConsumerHeartbeatResponse, Refusal>,
     /// StreamsGroupHeartbeat.
     StreamsHeartbeat(StreamsHeartbeat) -> Result<StreamsHeartbeatResponse, Refusal>,
+    /// ShareGroupHeartbeat.
+    ShareHeartbeat(ShareHeartbeat) -> Result<ConsumerHeartbeatResponse, Refusal>,
+    /// AlterShareGroupOffsets and DeleteShareGroupOffsets.
+    ShareOffsets(ChangeShareOffsets) -> Result<(), Refusal>,
     /// OffsetCommit.
     Commit(OffsetCommit) -> OffsetCommitResponse,
     /// TxnOffsetCommit.
@@ -116,6 +122,7 @@ impl GroupRequest {
         match self {
             Self::ConsumerHeartbeat(request) => Some(request.sender()),
             Self::StreamsHeartbeat(request) => Some(request.sender()),
+            Self::ShareHeartbeat(request) => Some(request.sender()),
             _ => None,
         }
     }
@@ -137,6 +144,8 @@ impl GroupRequest {
                 request.topic_names.iter().flatten().map(text).chain(owned).sum()
             }
             Self::StreamsHeartbeat(request) => request.approximate_bytes(),
+            Self::ShareHeartbeat(request) => request.topic_names.iter().flatten().map(text).sum(),
+            Self::ShareOffsets(request) => request.change.approximate_bytes(),
             _ => 0,
         }
     }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What consumer groups and streams groups share: members with epochs, whose assignment the broker computes. Kafka calls
+//! Common to consumer, streams and share groups: members with epochs, whose assignment the broker computes. Kafka calls
 //! such groups modern.
 //!
 //! A [`Snapshot`] is the result of a group's records. Requests write records into a [`Draft`], a copy of the committed snapshot,

@@ -33,12 +33,13 @@ pub struct GroupSettings {
     pub new_member_join_timeout_ms: i64,
     /// The memory for groups and offsets, which all group coordinators of a broker share.
     pub memory: MemoryBudget,
-    /// The members of consumer and streams groups, which all group coordinators of a broker count together.
+    /// The members of consumer, streams and share groups, which all group coordinators of a broker count together.
     pub members: MemberCount,
     /// Maximum size of the records of a target assignment. Not configurable: with those of members it fits into a batch.
     pub max_assignment_bytes: usize,
     pub consumer: ConsumerSettings,
     pub streams: StreamsSettings,
+    pub share: ShareSettings,
 }
 
 impl Default for GroupSettings {
@@ -58,6 +59,7 @@ impl Default for GroupSettings {
             max_assignment_bytes: 4 << 20,
             consumer: ConsumerSettings::default(),
             streams: StreamsSettings::default(),
+            share: ShareSettings::default(),
         }
     }
 }
@@ -126,6 +128,31 @@ impl Default for StreamsSettings {
             task_offset_interval_ms: GroupDefault { value: 60_000, min: 15_000, max: i32::MAX },
             acceptable_recovery_lag: 10_000,
             rack_aware_assignment_tags: String::new(),
+        }
+    }
+}
+
+/// The settings `group.share.*` (KIP-932) that concern the coordinator. The first four are as in [`ConsumerSettings`].
+#[derive(Clone, Debug)]
+pub struct ShareSettings {
+    pub session_timeout_ms: GroupDefault,
+    pub heartbeat_interval_ms: GroupDefault,
+    pub assignment_interval_ms: GroupDefault,
+    pub max_size: usize,
+    /// How often a group with members initialises lost state again. Less than a second counts as a second.
+    pub initialize_retry_interval_ms: i32,
+}
+
+impl Default for ShareSettings {
+    fn default() -> Self {
+        let ConsumerSettings { session_timeout_ms, heartbeat_interval_ms, assignment_interval_ms, .. } =
+            ConsumerSettings::default();
+        Self {
+            session_timeout_ms,
+            heartbeat_interval_ms,
+            assignment_interval_ms,
+            max_size: 200,
+            initialize_retry_interval_ms: 30_000,
         }
     }
 }

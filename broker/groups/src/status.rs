@@ -10,6 +10,8 @@ pub enum GroupType {
     Consumer,
     /// KIP-1071.
     Streams,
+    /// KIP-932.
+    Share,
 }
 
 impl GroupType {
@@ -19,6 +21,7 @@ impl GroupType {
             Self::Classic => "classic",
             Self::Consumer => "consumer",
             Self::Streams => "streams",
+            Self::Share => "share",
         }
     }
 }
@@ -82,11 +85,13 @@ pub enum GroupState {
     Classic(ClassicState),
     Consumer(ModernState),
     Streams(ModernState),
+    /// Empty or stable.
+    Share(ModernState),
 }
 
 impl GroupState {
     /// Each state of each type.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::Classic(ClassicState::Empty),
         Self::Classic(ClassicState::PreparingRebalance),
         Self::Classic(ClassicState::CompletingRebalance),
@@ -100,13 +105,15 @@ impl GroupState {
         Self::Streams(ModernState::Assigning),
         Self::Streams(ModernState::Reconciling),
         Self::Streams(ModernState::Stable),
+        Self::Share(ModernState::Empty),
+        Self::Share(ModernState::Stable),
     ];
 
     /// Kafka's name of the state.
     pub fn name(self) -> &'static str {
         match self {
             Self::Classic(state) => state.name(),
-            Self::Consumer(state) | Self::Streams(state) => state.name(),
+            Self::Consumer(state) | Self::Streams(state) | Self::Share(state) => state.name(),
         }
     }
 
@@ -115,6 +122,7 @@ impl GroupState {
             Self::Classic(_) => GroupType::Classic,
             Self::Consumer(_) => GroupType::Consumer,
             Self::Streams(_) => GroupType::Streams,
+            Self::Share(_) => GroupType::Share,
         }
     }
 
@@ -122,7 +130,10 @@ impl GroupState {
     pub fn is_empty(self) -> bool {
         matches!(
             self,
-            Self::Classic(ClassicState::Empty) | Self::Consumer(ModernState::Empty) | Self::Streams(ModernState::Empty)
+            Self::Classic(ClassicState::Empty)
+                | Self::Consumer(ModernState::Empty)
+                | Self::Streams(ModernState::Empty)
+                | Self::Share(ModernState::Empty)
         )
     }
 }

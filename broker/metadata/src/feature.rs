@@ -2,7 +2,7 @@
 //! What each feature level adds. At level 1 a cluster has one broker, which registers unfenced and has no session.
 
 /// The highest feature level that this version supports.
-pub const SUPPORTED_FEATURE_LEVEL: u32 = Feature::ConsumerGroups.level();
+pub const SUPPORTED_FEATURE_LEVEL: u32 = Feature::ShareGroups.level();
 
 /// A capability that a cluster uses only once all its brokers have it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,6 +20,9 @@ pub enum Feature {
     /// The groups of KIP-848 and KIP-1071, and settings of groups. An older coordinator would skip their records and lose
     /// the members.
     ConsumerGroups = 6,
+    /// Share groups (KIP-932) with dead letters (KIP-1191). An older broker would neither serve their partitions nor store
+    /// their state.
+    ShareGroups = 7,
 }
 
 impl Feature {

@@ -13,6 +13,7 @@
 
 mod broker_settings;
 mod controller;
+mod dead_letter_topic;
 mod feature;
 mod image;
 mod log;
@@ -39,6 +40,7 @@ pub use controller::{
     default_min_isr, default_min_isr_for_replicas, default_replication_factor, effective_min_isr,
     is_topic_setting_supported, leaderless_logs, may_stop, ongoing_reassignments, typed_reply,
 };
+pub use dead_letter_topic::{ACCEPTS_DEAD_LETTERS, creates_dead_letter_topic, dead_letter_topic};
 pub use feature::{Feature, SUPPORTED_FEATURE_LEVEL};
 pub use image::{
     ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, ControllerImage, Endpoint, Image, LastKnownReplica,

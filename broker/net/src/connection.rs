@@ -363,8 +363,12 @@ async fn serve_requests<S: Service>(
             biased;
             outcome = pipeline.next(), if has_unanswered => {
                 let Some(outcome) = outcome else { continue };
+                if !reading && connection.end.is_watched() && transport.is_closed_by_client().await {
+                    connection.end.note_lost_response();
+                }
                 let write = pin!(write_response(transport, outcome, limits, connection));
                 if let Some(reason) = pipeline.advance_during(write).await {
+                    connection.end.note_lost_response();
                     return reason;
                 }
                 last_request = Instant::now();

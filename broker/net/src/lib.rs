@@ -3,6 +3,7 @@
 //! Must not depend on the content of requests, nor on partitions, groups or metadata.
 pub mod budget;
 pub mod connection;
+pub mod connection_end;
 pub mod connection_quota;
 pub mod eviction;
 mod flow;
@@ -29,6 +30,7 @@ use std::time::Duration;
 
 use budget::Charge;
 use bytes::Bytes;
+use connection_end::ConnectionEnd;
 use eviction::Eviction;
 use odradek_model::Principal;
 use odradek_wire::RequestEffect;
@@ -59,6 +61,8 @@ pub struct ConnectionContext {
     pub throttle: Arc<ConnectionThrottle>,
     /// Closes the connection when a limit that it shares with others requires that.
     pub eviction: Arc<Eviction>,
+    /// Reports that the connection is closed.
+    pub end: Arc<ConnectionEnd>,
     /// Why the client was refused, for the log.
     refusal: Arc<OnceLock<String>>,
     /// See [`Self::reconnects_when_broker_silent`].
@@ -82,6 +86,7 @@ impl ConnectionContext {
             requires_cluster_secret: false,
             throttle: Arc::default(),
             eviction: Arc::default(),
+            end: Arc::default(),
             refusal: Arc::default(),
             reconnects_when_broker_silent: Arc::default(),
             principal: Arc::default(),

@@ -76,6 +76,14 @@ pub enum PeerLane {
     Admin,
     /// Questions of group coordinators to leaders, for the metrics.
     ConsumerLag,
+    /// Calls to share coordinators.
+    ShareState,
+    /// Calls that initialise, reset or delete a share partition, to its leader.
+    ShareControl,
+    /// Questions about share partitions for which a leader may have to read.
+    ShareQuestions,
+    /// Dead letters for a partition that another broker leads.
+    DeadLetters,
     /// Client requests forwarded to the controller.
     Forwarding(u8),
     /// Fetches of followers that are in sync or nearly so, and other requests to leaders.
@@ -99,6 +107,10 @@ impl PeerLane {
             | Self::Markers
             | Self::Admin
             | Self::ConsumerLag
+            | Self::ShareState
+            | Self::ShareControl
+            | Self::ShareQuestions
+            | Self::DeadLetters
             | Self::Forwarding(_) => frame::MAX_REQUEST_SIZE,
         }
     }

@@ -12,6 +12,8 @@ mod lost_leaders;
 mod metadata_publisher;
 mod partition_health;
 mod reconnections;
+mod share_leaders;
+mod share_state;
 mod shared_responses;
 mod transactions;
 
@@ -54,6 +56,10 @@ pub(crate) use self::coordinator_kinds::CoordinatorDescription;
 pub(crate) use self::lost_leaders::TopicSelection;
 use self::partition_health::HealthCache;
 use self::reconnections::Reconnections;
+use self::share_leaders::ShareLeaders;
+pub(crate) use self::share_leaders::{AcknowledgementWaiter, Shard, ShardState};
+use self::share_state::ShareStateParts;
+pub(crate) use self::share_state::{MAX_LETTER_BYTES, MAX_QUEUED_CALLS, QueuedCall, SHARE_CALL_TIMEOUT_MS};
 pub(crate) use self::transactions::TransactionInbox;
 pub use self::transactions::Transactions;
 
@@ -81,6 +87,10 @@ pub struct Broker {
     pub coordinators: Arc<GroupCoordinators>,
     /// The transaction coordinators.
     pub transactions: Transactions,
+    /// The share partitions that this broker leads, and its share sessions.
+    pub(crate) share_leaders: ShareLeaders,
+    /// The share coordinators.
+    pub(crate) share_state: ShareStateParts,
     /// The metadata node of this process, which may be the active controller.
     pub controller: ControllerHandle,
     /// The client of the active controller, on any broker.
@@ -157,7 +167,7 @@ pub struct BrokerParts {
     pub controller: ControllerHandle,
     pub peers: Arc<Peers>,
     pub reads: Arc<Budget>,
-    /// Bytes of memory for all groups, and as many for all transactional ids.
+    /// Bytes of memory for all groups, as many for all transactional ids, and half as many for stored share partitions.
     pub coordinator_memory: usize,
     pub folder: Arc<ReplicaFolder>,
     pub runtime: Handle,
@@ -177,6 +187,9 @@ impl Broker {
             Arc::clone(&parts.clock),
             parts.runtime.clone(),
         );
+        let share_state =
+            ShareStateParts::new(parts.coordinator_memory / 2, Arc::clone(&parts.clock), parts.runtime.clone());
+        let share_leaders = ShareLeaders::new(&parts.settings, parts.coordinator_memory);
         let replica_manager = ReplicaManager::new(ReplicaManagerParts {
             id: parts.id,
             settings: parts.settings.clone(),
@@ -210,6 +223,8 @@ impl Broker {
             replica_manager,
             coordinators,
             transactions,
+            share_leaders,
+            share_state,
             controller_client: Arc::new(ControllerClient::new(parts.controller.clone(), Arc::clone(&parts.peers))),
             controller: parts.controller,
             peers: parts.peers,
@@ -299,7 +314,7 @@ impl Broker {
             self.failure.spawn(&self.runtime, "coordinator timers", timers);
         }
         if let Some(jobs) = self.group_jobs.lock().unwrap_or_else(PoisonError::into_inner).take() {
-            let run = Arc::clone(&self.coordinators).run_jobs(jobs, stopping.clone());
+            let run = Arc::clone(&self.coordinators).run_jobs(jobs, self.share_state.jobs.clone(), stopping.clone());
             self.failure.spawn(&self.runtime, "group jobs", tasks.track_future(run));
         }
         // Twice per `replica.lag.time.max.ms` (`ReplicaManager.startup`).

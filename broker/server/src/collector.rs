@@ -6,12 +6,14 @@
 //! - `text`: the formats.
 //! - `broker_series`, `request_series`, `process`: the series whose number does not depend on the topics.
 //! - `snapshot`: the topics, partitions and groups that this broker owns. `topic_series`, `group_series`: their series.
+//! - `share_series`: share groups.
 //! - `measurements`: what needs the disk, a lock or another broker.
 mod broker_series;
 mod group_series;
 mod measurements;
 mod process;
 mod request_series;
+mod share_series;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -68,6 +70,7 @@ impl Collector {
         broker_series::write(&mut text, self, &controller, &measurements);
         request_series::write(&mut text, &broker.metrics, &mut history.requests);
         process::write(&mut text);
+        share_series::write(&mut text, broker, &measurements.queues);
         let snapshot = Snapshot::of(broker, controller.is_controller, measurements.lag);
         let series_max = broker.settings.number("metrics.partition.series.max") as usize;
         write_snapshot(&mut text, &snapshot, series_max, &mut history.is_by_partition);

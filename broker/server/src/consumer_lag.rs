@@ -26,7 +26,7 @@ pub(crate) use self::leader::answer;
 use self::questions::{Answer, apply_answers, requests};
 #[cfg(test)]
 pub(crate) use self::report::JournalCounts;
-pub(crate) use self::report::{GroupLag, LagReport, PartitionLag, TopicLag};
+pub(crate) use self::report::{GroupLag, LagReport, MAX_GROUP_ID_BYTES, MAX_GROUP_TOPICS, PartitionLag, TopicLag};
 use crate::broker::Broker;
 
 /// Time for a response, with a new connection (2 s) and the leader's lookups. A silent leader delays the results of the

@@ -13,6 +13,8 @@ use odradek_partition::{
 use odradek_peers::controller::ControllerError;
 use odradek_records::ProduceError;
 use odradek_security::quota::InvalidQuotaFilter;
+use odradek_share::ShareError;
+use odradek_share_state::StateError;
 use odradek_transactions::TransactionError;
 use odradek_wire::ErrorCode;
 
@@ -307,6 +309,28 @@ pub(crate) fn leadership_code(error: &LeadershipError) -> ErrorCode {
         LeadershipError::NotLeader | LeadershipError::Closed => ErrorCode::NotLeaderOrFollower,
         LeadershipError::Fenced { .. } => ErrorCode::FencedLeaderEpoch,
         LeadershipError::Unknown { .. } => ErrorCode::UnknownLeaderEpoch,
+    }
+}
+
+/// The code of a failure on the leader of a share partition (`SharePartition.fetchPersisterError` for its state).
+pub(crate) fn share_code(error: ShareError) -> ErrorCode {
+    match error {
+        ShareError::SessionNotFound => ErrorCode::ShareSessionNotFound,
+        ShareError::InvalidSessionEpoch => ErrorCode::InvalidShareSessionEpoch,
+        ShareError::SessionLimitReached => ErrorCode::ShareSessionLimitReached,
+        ShareError::InvalidRecordState => ErrorCode::InvalidRecordState,
+        ShareError::InvalidRequest(_) => ErrorCode::InvalidRequest,
+        ShareError::NotLeader
+        | ShareError::State(
+            StateError::FencedStateEpoch { .. } | StateError::FencedLeaderEpoch | StateError::FencedWriter,
+        ) => ErrorCode::NotLeaderOrFollower,
+        ShareError::State(StateError::NotInitialized | StateError::UnknownPartition) => {
+            ErrorCode::UnknownTopicOrPartition
+        }
+        ShareError::State(StateError::Unavailable | StateError::Full | StateError::EpochEndNeeded { .. }) => {
+            ErrorCode::CoordinatorNotAvailable
+        }
+        ShareError::State(StateError::Invalid) => ErrorCode::UnknownServerError,
     }
 }
 

@@ -45,6 +45,16 @@ pub struct TransactionMetrics {
     pub waiting_markers: Gauge,
 }
 
+/// Metrics of the share partitions that this broker leads.
+#[derive(Debug, Default)]
+pub struct ShareMetrics {
+    pub expired_locks: Counter,
+    pub dead_letters: Counter,
+    /// Failed attempts to write a batch of dead letters.
+    pub dead_letter_failures: Counter,
+    pub fetches_at_range_limit: Counter,
+}
+
 /// The connections of a listener.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ListenerCounts {
@@ -77,6 +87,7 @@ pub(crate) struct LabelledCounts {
 pub struct Metrics {
     pub replicas: Arc<ReplicaMetrics>,
     pub transactions: TransactionMetrics,
+    pub share: ShareMetrics,
     /// The label and the number of requests, by API key.
     pub(crate) requests: BTreeMap<i16, (&'static str, Counter)>,
     pub(crate) request_times: RequestTimes,

@@ -93,7 +93,8 @@ impl<C, O> SharedResponses<C, O> {
         Self::new(VERIFICATION_TIMEOUT_MS)
     }
 
-    fn new(sender_timeout_ms: i64) -> Self {
+    /// For requests whose sender waits this long.
+    pub fn new(sender_timeout_ms: i64) -> Self {
         // The rest is for the network.
         let max_wait_ms = sender_timeout_ms * 4 / 5;
         Self { max_wait_ms, requests: BTreeMap::new(), last_request: 0, slow: BTreeMap::new(), planted: None }

@@ -53,12 +53,12 @@ spec:
             properties:
               access:
                 description: |-
-                  Which other namespaces may have Topics and Users of this Cluster, and with which names. Without it, only those in
+                  Which other namespaces may have Topics, Groups and Users of this Cluster, and with which names. Without it, only those in
                   the namespace of the Cluster are allowed.
                 items:
                   description: >-
-                    Admits Topics and Users of other namespaces. All their names in Kafka have to
-                    begin with the prefixes of one entry.
+                    Admits Topics, Groups and Users of other namespaces. All their names in Kafka
+                    have to begin with the prefixes of one entry.
                   properties:
                     limits:
                       description: What each of the namespaces may use.
@@ -130,7 +130,7 @@ spec:
                       description: What the names have to begin with.
                       properties:
                         groups:
-                          description: Prefixes of consumer groups in access control lists.
+                          description: Prefixes of groups, also in access control lists.
                           items:
                             maxLength: 249
                             minLength: 1
@@ -140,7 +140,9 @@ spec:
                           type: array
                           x-kubernetes-list-type: set
                         topics:
-                          description: Prefixes of topics, also in access control lists.
+                          description: >-
+                            Prefixes of topics, also in access control lists and as dead letter topics of
+                            Groups.
                           items:
                             maxLength: 249
                             minLength: 1
@@ -939,7 +941,7 @@ spec:
               paused:
                 description: |-
                   If true, the operator applies no changes of the spec, and neither restarts brokers nor moves replicas. It still renews
-                  certificates. Topics and Users of the Cluster are paused too.
+                  certificates. Topics, Groups and Users of the Cluster are paused too.
                 type: boolean
               rack:
                 description: Distributes the brokers over zones.

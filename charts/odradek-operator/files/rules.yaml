@@ -110,6 +110,29 @@ groups:
     annotations:
       summary: "Group {{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in topic {{ $labels.topic }}, and the lag grows."
       runbook_url: docs/guides/alerts.md#odradekgroupfallsbehind
+  # A group GROUP.redrive is only the position of `odradek group redrive` in a dead letter topic.
+  - alert: OdradekOldJobs
+    expr: |
+      max by (namespace, odradek_cluster, group, topic) (
+        max_over_time(odradek_share_oldest_due_age_seconds{group!~".+[.]redrive"}[2m])
+      ) > 900
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Queue {{ $labels.group }} has an unfinished job in topic {{ $labels.topic }} that is {{ $value | humanizeDuration }} old."
+      runbook_url: docs/guides/alerts.md#odradekoldjobs
+  # A busy queue can have pending letters at every scrape, so writes must fail too.
+  - alert: OdradekDeadLettersNotWritten
+    expr: |
+      max by (namespace, odradek_cluster, group, topic) (max_over_time(odradek_share_pending_dead_letters[2m])) > 0
+      and on (namespace, odradek_cluster) rate(odradek_share_dead_letter_failures_total[5m]) > 0
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Queue {{ $labels.group }} cannot write the dead letters of topic {{ $labels.topic }}."
+      runbook_url: docs/guides/alerts.md#odradekdeadlettersnotwritten
   - alert: OdradekSlowProduce
     expr: |
       histogram_quantile(

@@ -21,13 +21,13 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{/* What the operator may do where Clusters, Topics and Users are: the same in a ClusterRole and a Role. */}}
 {{- define "odradek-operator.rules" -}}
 - apiGroups: [odradek.dev]
-  resources: [clusters, topics]
+  resources: [clusters, topics, groups]
   verbs: [get, list, watch, patch]
 - apiGroups: [odradek.dev]
   resources: [users]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [odradek.dev]
-  resources: [clusters/status, topics/status, users/status]
+  resources: [clusters/status, topics/status, groups/status, users/status]
   verbs: [patch]
 - apiGroups: [odradek.dev]
   resources: [clusters/finalizers, topics/finalizers, users/finalizers]

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts the topics, users, ACLs and quotas of a running Kafka cluster.
+//! Converts the topics, group settings, users, ACLs and quotas of a running Kafka cluster.
 //!
 //! Writes no Cluster: Kafka's protocol reveals neither volumes nor certificates. The findings say what it needs.
 
@@ -13,7 +13,8 @@ use odradek_admin::quota::Quota;
 use odradek_admin::settings::Setting;
 use odradek_admin::topic::ListedTopic;
 use odradek_admin::user::User;
-use odradek_model::{BROKER_SETTINGS, GroupSetting, SettingSupport};
+use odradek_crds::Kind;
+use odradek_model::{BROKER_SETTINGS, SettingSupport};
 use serde_json::{Map, Value, json};
 
 use crate::resource::{self, Target};
@@ -68,14 +69,15 @@ impl Options {
         self.target.cluster.as_deref().unwrap_or(DEFAULT_CLUSTER)
     }
 
-    /// A Topic or User of the Cluster.
-    fn resource(&self, kind: &str, name: &str, mut spec: Value) -> Value {
+    /// A Topic, Group or User of the Cluster.
+    fn resource(&self, kind: Kind, name: &str, mut spec: Value) -> Value {
         spec["clusterRef"] = json!({"name": self.cluster()});
         resource::new(kind, name, self.target.namespace.as_deref(), spec)
     }
 }
 
-/// Returns a Topic for each topic and a User for each principal, as far as resources can express them.
+/// Returns a Topic for each topic, a Group for each group with settings, and a User for each principal, as far as resources can
+/// express them.
 pub fn convert(source: &Source, options: &Options) -> Conversion {
     let mut conversion = Conversion::default();
     report_cluster(source, options, &mut conversion);
@@ -84,7 +86,7 @@ pub fn convert(source: &Source, options: &Options) -> Conversion {
         convert_topic(topic, has_mirror_maker, options, &mut conversion);
     }
     for (group, settings) in &source.group_settings {
-        report_group(group, settings.as_ref(), &mut conversion);
+        convert_group(group, settings.as_ref(), options, &mut conversion);
     }
     users::convert(source, options, &mut conversion);
     conversion
@@ -138,22 +140,45 @@ fn report_cluster(source: &Source, options: &Options, conversion: &mut Conversio
     }
 }
 
-/// No resource has the settings of a group, and MirrorMaker does not copy them.
-fn report_group(group: &str, settings: Option<&BTreeMap<String, String>>, conversion: &mut Conversion) {
+/// MirrorMaker does not copy the settings of a group.
+fn convert_group(
+    group: &str,
+    settings: Option<&BTreeMap<String, String>>,
+    options: &Options,
+    conversion: &mut Conversion,
+) {
     let object = format!("group {group}");
     let Some(settings) = settings else {
         let message = "has settings that the account may not describe; allow it DescribeConfigs on the group, and \
                        convert again";
         return conversion.report(Severity::Lost, &object, "", message);
     };
-    for (name, value) in settings {
-        let advice = if GroupSetting::find(name).is_some() {
-            "set it in the new cluster with kafka-configs --entity-type groups"
+    let config = convert_settings(Kind::Group, &object, settings, conversion);
+    let name = names::resource_name(group);
+    let spec = json!({"groupName": (name != group).then_some(group), "config": config});
+    conversion.add(&object, options.resource(Kind::Group, &name, spec), Severity::Lost);
+}
+
+/// `spec.config` of a Topic or Group; null if it is empty.
+fn convert_settings(
+    kind: Kind,
+    object: &str,
+    settings: &BTreeMap<String, String>,
+    conversion: &mut Conversion,
+) -> Value {
+    let mut config = Map::new();
+    for (setting, value) in settings {
+        let value = json!(value);
+        if setting.ends_with(".replication.throttled.replicas") {
+            conversion.report(Severity::Note, object, setting, "is omitted, since it refers to the old brokers");
+        } else if let Err(reason) = validate::setting(kind, setting, &value) {
+            let message = format!("is omitted; check that the applications do not depend on it: {reason}");
+            conversion.report(Severity::Lost, object, setting, message);
         } else {
-            "Odradek does not have this setting"
-        };
-        conversion.report(Severity::Lost, &object, name, format!("is {value}; {advice}"));
+            config.insert(setting.clone(), value);
+        }
     }
+    resource::compact(Value::Object(config))
 }
 
 /// Whether Odradek accepts a setting of brokers, but does not use it.
@@ -185,27 +210,15 @@ fn convert_topic(topic: &SourceTopic, has_mirror_maker: bool, options: &Options,
                        on the topic, and convert again";
         return conversion.report(Severity::Lost, &object, "", message);
     };
-    let mut config = Map::new();
-    for (setting, value) in settings {
-        let value = json!(value);
-        if setting.ends_with(".replication.throttled.replicas") {
-            conversion.report(Severity::Note, &object, setting, "is omitted, since it refers to the old brokers");
-        } else if let Err(reason) = validate::topic_setting(setting, &value) {
-            let message = format!("is omitted; check that the applications do not depend on it: {reason}");
-            conversion.report(Severity::Lost, &object, setting, message);
-        } else {
-            config.insert(setting.clone(), value);
-        }
-    }
+    let config = convert_settings(Kind::Topic, &object, settings, conversion);
     let resource_name = names::resource_name(name);
     let topic_name = (resource_name != *name).then_some(name);
     if topic_name.is_some() {
         let message = format!("is no name for Kubernetes, so its Topic is {resource_name}; the topic keeps its name");
         conversion.report(Severity::Note, &object, "", message);
     }
-    let config = resource::compact(Value::Object(config));
     let spec = json!({"topicName": topic_name, "partitions": partitions, "replicas": replicas, "config": config});
-    conversion.add(&object, options.resource("Topic", &resource_name, spec), Severity::Lost);
+    conversion.add(&object, options.resource(Kind::Topic, &resource_name, spec), Severity::Lost);
 }
 
 #[cfg(test)]

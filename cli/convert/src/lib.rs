@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts the description of another Kafka cluster into the resources `Cluster`, `Topic` and `User`, and reports all
+//! Converts the description of another Kafka cluster into the resources `Cluster`, `Topic`, `Group` and `User`, and reports all
 //! that these lack. Does no I/O.
 //!
 //! A [`Conversion`] has only resources that the API server and the operator accept, and no secret values.

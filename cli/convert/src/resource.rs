@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Builds resources as JSON values.
 
-use odradek_crds::{GROUP, VERSION};
+use odradek_crds::{GROUP, Kind, VERSION};
 use serde_json::{Value, json};
 
 /// Where the resources go, as far as the user has chosen it.
@@ -14,7 +14,7 @@ pub struct Target {
 }
 
 /// A resource of this kind, without the fields that are null.
-pub fn new(kind: &str, name: &str, namespace: Option<&str>, spec: Value) -> Value {
+pub fn new(kind: Kind, name: &str, namespace: Option<&str>, spec: Value) -> Value {
     let mut resource = json!({
         "apiVersion": format!("{GROUP}/{VERSION}"),
         "kind": kind,

@@ -4,35 +4,39 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{LazyLock, Mutex, PoisonError};
 
-use odradek_crds::{GROUP, VERSION};
+use odradek_crds::{GROUP, Kind, VERSION};
 use regex::Regex;
 use serde_json::Value;
 
-static DEFINITIONS: LazyLock<Vec<Value>> = LazyLock::new(|| {
-    let definitions = odradek_crds::definitions();
-    definitions.into_iter().map(|definition| serde_json::to_value(definition).unwrap_or_default()).collect()
+static DEFINITIONS: LazyLock<BTreeMap<Kind, Value>> = LazyLock::new(|| {
+    let definitions =
+        odradek_crds::definitions().into_iter().map(|definition| serde_json::to_value(definition).unwrap_or_default());
+    Kind::ALL.into_iter().zip(definitions).collect()
 });
 
-/// The schema of `spec` for a kind; `None` if the resource is not one of Odradek's.
-pub fn of(api_version: &str, kind: &str) -> Option<&'static Value> {
-    let definition = DEFINITIONS.iter().find(|definition| definition["spec"]["names"]["kind"] == kind)?;
-    (api_version.split_once('/') == Some((GROUP, VERSION)))
-        .then(|| &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"])
+/// The kind of a document; `None` if it is not one of Odradek's.
+pub fn kind_of(document: &Value) -> Option<Kind> {
+    let is_own = document["apiVersion"].as_str()?.split_once('/') == Some((GROUP, VERSION));
+    Kind::from_name(document["kind"].as_str()?).filter(|_| is_own)
+}
+
+/// The schema of `spec` for a kind.
+pub fn of(kind: Kind) -> &'static Value {
+    &DEFINITIONS[&kind]["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
 }
 
 /// The schema of a field below `spec`, such as `listeners.port`; for a list that of the list.
 ///
 /// # Panics
 /// If the kind has no such field.
-pub(crate) fn of_field(kind: &str, path: &str) -> &'static Value {
-    let spec = of(&format!("{GROUP}/{VERSION}"), kind).expect("the kind is one of Odradek's");
-    path.split('.').fold(spec, |schema, name| {
+pub(crate) fn of_field(kind: Kind, path: &str) -> &'static Value {
+    path.split('.').fold(of(kind), |schema, name| {
         schema.get("items").unwrap_or(schema)["properties"].get(name).expect("the schema has the field")
     })
 }
 
 /// Whether a field, named as for [`of_field`], can have the value.
-pub(crate) fn accepts(kind: &str, path: &str, value: &Value) -> bool {
+pub(crate) fn accepts(kind: Kind, path: &str, value: &Value) -> bool {
     let mut errors = Vec::new();
     check(value, of_field(kind, path), "", &mut errors);
     errors.is_empty()
@@ -151,16 +155,16 @@ mod tests {
 
     use super::*;
 
-    fn errors(kind: &str, spec: &Value) -> Vec<String> {
+    fn errors(kind: Kind, spec: &Value) -> Vec<String> {
         let mut errors = Vec::new();
-        check(spec, of("odradek.dev/v1alpha1", kind).unwrap(), "spec", &mut errors);
+        check(spec, of(kind), "spec", &mut errors);
         errors
     }
 
     #[test]
     fn each_error_has_the_path_of_its_field() {
         let topic = json!({"clusterRef": {"name": "demo"}, "partitions": 3, "config": {"retention.ms": 1, "x": "y"}});
-        assert_eq!(errors("Topic", &topic), [""; 0]);
+        assert_eq!(errors(Kind::Topic, &topic), [""; 0]);
         let topic = json!({"partition": 3, "partitions": 0, "replicas": "3", "deletionPolicy": "Keep"});
         let expected = [
             "spec.clusterRef: required",
@@ -169,13 +173,13 @@ mod tests {
             "spec.partitions: 0 is out of range; 1 to 100000 is allowed",
             "spec.replicas: expected a value of type integer, not \"3\"",
         ];
-        assert_eq!(errors("Topic", &topic), expected);
+        assert_eq!(errors(Kind::Topic, &topic), expected);
         let user = json!({
             "clusterRef": {"name": "demo"},
             "authentication": {"type": "tls"},
             "authorization": {"type": "simple", "acls": [{"resource": {"type": "topic"}, "operations": []}]},
         });
-        assert_eq!(errors("User", &user), ["spec.authorization.acls[0].operations: 1 to 12 entries are allowed"]);
+        assert_eq!(errors(Kind::User, &user), ["spec.authorization.acls[0].operations: 1 to 12 entries are allowed"]);
     }
 
     #[test]
@@ -193,7 +197,7 @@ mod tests {
             "spec.listeners[1].name: must match ^[a-z][a-z0-9]{0,10}$",
             "spec.resources.limits.cpu: expected an integer or a string",
         ];
-        assert_eq!(errors("Cluster", &cluster), expected);
+        assert_eq!(errors(Kind::Cluster, &cluster), expected);
     }
 
     #[test]
@@ -203,14 +207,14 @@ mod tests {
             json!({"replicas": 1, "listeners": listeners, "storage": {"type": "ephemeral"}, "template": {"pod": pod}})
         };
         let pod = json!({"affinity": {"nodeAffinity": {}}, "sidecars": [{"name": "logs", "image": "logs:1"}]});
-        assert_eq!(errors("Cluster", &cluster(pod)), [""; 0]);
+        assert_eq!(errors(Kind::Cluster, &cluster(pod)), [""; 0]);
         let pod = json!({"env": [{"value": "1"}]});
-        assert_eq!(errors("Cluster", &cluster(pod)), ["spec.template.pod.env[0].name: required"]);
+        assert_eq!(errors(Kind::Cluster, &cluster(pod)), ["spec.template.pod.env[0].name: required"]);
     }
 
     #[test]
     fn resources_of_other_groups_are_unknown() {
-        assert_eq!(of("postgresql.cnpg.io/v1", "Cluster"), None);
-        assert_eq!(of("odradek.dev/v1alpha1", "Connector"), None);
+        assert_eq!(kind_of(&json!({"apiVersion": "postgresql.cnpg.io/v1", "kind": "Cluster"})), None);
+        assert_eq!(kind_of(&json!({"apiVersion": "odradek.dev/v1alpha1", "kind": "Connector"})), None);
     }
 }

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeSet;
 
-use odradek_crds::{Cluster, Topic, User};
+use odradek_crds::{Cluster, Group, Kind, Topic, User};
 use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::reference::ClusterState;
 use odradek_plan::cluster::validate::{self as clusters, OperatorSettings, ValidatedCluster, ValidationError};
 use odradek_plan::cluster::{ObservedCluster, settings};
-use odradek_plan::{topic, user};
+use odradek_plan::{group, topic, user};
 use serde_json::{Map, Value, json};
 
 use crate::{names, resource, schema};
@@ -23,15 +23,15 @@ const MAX_ANNOTATION_BYTES: usize = 256 << 10;
 
 /// Why the resource would be refused, each with the path of a field; empty if it is accepted.
 pub fn refusals(resource: &Value) -> Vec<String> {
-    let (kind, spec) = (resource["kind"].as_str().unwrap_or_default(), &resource["spec"]);
-    let Some(schema) = schema::of(resource["apiVersion"].as_str().unwrap_or_default(), kind) else {
+    let spec = &resource["spec"];
+    let Some(kind) = schema::kind_of(resource) else {
         return vec!["kind: unknown".to_owned()];
     };
     let mut errors = Vec::new();
-    schema::check(spec, schema, "spec", &mut errors);
+    schema::check(spec, schema::of(kind), "spec", &mut errors);
     let metadata = &resource["metadata"];
     let name = metadata["name"].as_str().unwrap_or_default();
-    if !(if kind == "Cluster" { names::is_cluster_name(name) } else { names::is_name(name) }) {
+    if !(if kind == Kind::Cluster { names::is_cluster_name(name) } else { names::is_name(name) }) {
         errors.push(format!("metadata.name: not valid for a {kind}"));
     }
     if spec["authentication"]["type"] == "tls" && name.len() > MAX_COMMON_NAME_LENGTH {
@@ -53,15 +53,19 @@ pub fn refusals(resource: &Value) -> Vec<String> {
     }
 }
 
-fn by_operator(kind: &str, resource: Value) -> serde_json::Result<Vec<ValidationError>> {
+fn by_operator(kind: Kind, resource: Value) -> serde_json::Result<Vec<ValidationError>> {
     let state = ClusterState::NotFound;
     Ok(match kind {
-        "Cluster" => cluster(resource)?.errors,
-        "Topic" => {
+        Kind::Cluster => cluster(resource)?.errors,
+        Kind::Topic => {
             let topic: Topic = serde_json::from_value(resource)?;
             topic::validate::validate(&topic, &[], &state).err().unwrap_or_default()
         }
-        _ => {
+        Kind::Group => {
+            let group: Group = serde_json::from_value(resource)?;
+            group::validate::validate(&group, &[], &state).err().unwrap_or_default()
+        }
+        Kind::User => {
             let user: User = serde_json::from_value(resource)?;
             user::validate::validate(&user, &[], &state).err().unwrap_or_default()
         }
@@ -96,7 +100,7 @@ fn cluster_with(fields: &[(&str, Value)]) -> Value {
     for (name, value) in fields {
         spec[name] = value.clone();
     }
-    resource::new("Cluster", "cluster", None, spec)
+    resource::new(Kind::Cluster, "cluster", None, spec)
 }
 
 /// The first refusal, without `path`.
@@ -126,8 +130,13 @@ pub(crate) fn pod_field(name: &str, value: &Value) -> Result<(), String> {
 
 /// Checks one setting of a Topic. The error says what is wrong.
 pub fn topic_setting(name: &str, value: &Value) -> Result<(), String> {
+    setting(Kind::Topic, name, value)
+}
+
+/// Checks one setting of a Topic or a Group. The error says what is wrong.
+pub(crate) fn setting(kind: Kind, name: &str, value: &Value) -> Result<(), String> {
     let spec = json!({"clusterRef": {"name": "cluster"}, "config": {name: value}});
-    let checked = first_refusal(&resource::new("Topic", "topic", None, spec), &format!("spec.config[{name:?}]"));
+    let checked = first_refusal(&resource::new(kind, "name", None, spec), &format!("spec.config[{name:?}]"));
     // The list of all settings is too long for a line of a report.
     checked.map_err(|problem| problem.split("; known:").next().unwrap_or_default().to_owned())
 }
@@ -144,7 +153,7 @@ pub fn acl_rule(rule: &Value) -> Result<(), String> {
         "authentication": {"type": "oauth"},
         "authorization": {"type": "simple", "acls": [rule]},
     });
-    first_refusal(&resource::new("User", "user", None, spec), "spec.authorization.acls[0]")
+    first_refusal(&resource::new(Kind::User, "user", None, spec), "spec.authorization.acls[0]")
 }
 
 /// Whether a rule for this type of resource can have the operation, as in the rule of `AclRule`.

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::kubectl::{Kind, KubectlOptions};
+use crate::kubectl::{Kind, KubectlOptions, Object};
 use crate::{next_steps, status};
 
 /// Where Kubernetes mounts the credentials of a pod.
@@ -74,7 +74,7 @@ impl Kubernetes {
     async fn read_status(&self) -> Result<ClusterStatus> {
         let resource = match &self.api_server {
             Some(server) => server.get(self.kubectl.namespace(), &format!("clusters/{}", self.cluster)).await?,
-            None => self.kubectl.get(&Kind::Cluster.named(&self.cluster)).await?,
+            None => self.kubectl.get(&Object::new(Kind::Cluster, &self.cluster)).await?,
         };
         Ok(status::for_console(resource))
     }
@@ -86,7 +86,7 @@ impl Kubernetes {
             add_owners(&mut owners, &self.cluster, list.items);
             return Ok(owners);
         };
-        for plural in ["topics", "users"] {
+        for plural in [Kind::Topic, Kind::User].map(Kind::plural) {
             let mut next = String::new();
             loop {
                 // The token is base64 for URLs.
@@ -121,10 +121,11 @@ fn add_owners(owners: &mut Owners, cluster: &str, items: Vec<Item>) {
             continue;
         }
         // As `Topic::topic_name` and `User::username`.
-        let (owned, kafka_name) = match kind.as_str() {
-            "Topic" => (&mut owners.topics, spec["topicName"].as_str().unwrap_or(&name).to_owned()),
-            _ if spec["authentication"]["type"] == "tls" => (&mut owners.users, format!("CN={name}")),
-            _ => (&mut owners.users, name.clone()),
+        let (owned, kafka_name) = match Kind::from_name(&kind) {
+            Some(Kind::Topic) => (&mut owners.topics, spec["topicName"].as_str().unwrap_or(&name).to_owned()),
+            Some(Kind::User) if spec["authentication"]["type"] == "tls" => (&mut owners.users, format!("CN={name}")),
+            Some(Kind::User) => (&mut owners.users, name.clone()),
+            Some(Kind::Cluster | Kind::Group) | None => continue,
         };
         owned.insert(kafka_name, Arc::new(Owner { kind, name, namespace: Some(namespace), spec }));
     }

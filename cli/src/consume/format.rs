@@ -6,6 +6,7 @@ use std::str::FromStr;
 use jiff::Timestamp;
 use odradek_admin::records::{Masked, Record};
 use odradek_model::TopicPartition;
+use serde::Serialize;
 
 use crate::output::{escaped_json, escaped_lines};
 
@@ -39,6 +40,16 @@ pub(super) enum Part {
     Headers,
     Milliseconds,
     Date,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct JsonLine {
+    #[serde(flatten)]
+    record: Record,
+    /// Only for the job of a queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delivery_count: Option<i16>,
 }
 
 impl FromStr for RecordFormat {
@@ -92,9 +103,11 @@ impl RecordFormat {
         is_terminal: bool,
         partition: &TopicPartition,
         record: &Masked<'_>,
+        delivery_count: Option<i16>,
     ) -> io::Result<()> {
         let Self::Text(parts) = self else {
-            let line = serde_json::to_string(&Record::new(partition, record, usize::MAX))?;
+            let record = Record::new(partition, record, usize::MAX);
+            let line = serde_json::to_string(&JsonLine { record, delivery_count })?;
             return writeln!(out, "{}", if is_terminal { escaped_json(&line) } else { line });
         };
         let write_bytes = |out: &mut W, bytes: Option<&[u8]>| match bytes.unwrap_or_default() {
@@ -146,7 +159,7 @@ mod tests {
         let partition = TopicPartition { topic: TopicName::new("t").unwrap(), partition: 0 };
         for (is_terminal, expected) in [(true, "\\u{1b}[2J\n\n"), (false, "\u{1b}[2J\n\n")] {
             let mut out = Vec::new();
-            RecordFormat::lines(None).write(&mut out, is_terminal, &partition, &record).unwrap();
+            RecordFormat::lines(None).write(&mut out, is_terminal, &partition, &record, None).unwrap();
             assert_eq!(out, expected.as_bytes());
         }
     }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek dev --file`: brokers that behave as the `Cluster`, `Topic` and `User` resources in YAML files say, by the
+//! `odradek dev --file`: brokers that behave as the `Cluster`, `Topic`, `Group` and `User` resources in YAML files say, by the
 //! code of the operator, without Kubernetes. Reads the files; `reconciler` applies them.
 mod cluster;
 pub(super) mod resources;
@@ -22,7 +22,7 @@ const USERS_SUFFIX: &str = "-users";
 
 #[derive(Debug, Args)]
 pub(super) struct FileOptions {
-    /// Folder or YAML file with Cluster, Topic and User resources, as for Kubernetes; may be repeated. Brokers, topics
+    /// Folder or YAML file with Cluster, Topic, Group and User resources, as for Kubernetes; may be repeated. Brokers, topics
     /// and users become as the files say, also when these change. A Cluster determines the ports, unless --listen has
     /// port 0.
     #[arg(

@@ -16,12 +16,14 @@ use odradek_console::Owners;
 use odradek_crds::{DeletionPolicy, names};
 use odradek_plan::cluster::reference::ClusterState;
 use odradek_plan::cluster::validate::ValidationError;
+use odradek_plan::group::status::{GroupOutcome, GroupState};
 use odradek_plan::kafka::wire::WireKafka;
-use odradek_plan::kafka::{ClusterKey, Kafka as _, KafkaError};
-use odradek_plan::topic::status::TopicOutcome;
+use odradek_plan::kafka::{ClusterKey, KafkaError};
+use odradek_plan::managed::resource::{Fields, ManagedResource};
+use odradek_plan::topic::status::{TopicOutcome, TopicState};
 use odradek_plan::user::status::UserOutcome;
 use odradek_plan::user::validate::former_name;
-use odradek_plan::{topic, user};
+use odradek_plan::{group, topic, user};
 use tokio::sync::watch;
 
 use self::broker_access::BrokerAccess;
@@ -56,7 +58,7 @@ pub(super) struct Reconciler {
 }
 
 impl Reconciler {
-    /// Validates Topics and Users. The brokers may start later.
+    /// Validates Topics, Groups and Users. The brokers may start later.
     pub(super) fn new(mut files: Files, plan: &Plan, cluster: Arc<Cluster>) -> Result<Self> {
         let certificates = SecretFolder(plan.security.folder.clone());
         files.cluster.set_addresses(&plan.listeners(), &certificates)?;
@@ -76,9 +78,7 @@ impl Reconciler {
             tokio::time::sleep(RETRY_INTERVAL).await;
             self.reconcile().await?;
         }
-        let topics = self.desired.topics.iter().map(|managed| (&managed.source, managed.progress));
-        let users = self.desired.users.iter().map(|managed| (&managed.source, managed.progress));
-        let failed = topics.chain(users).find(|(_, progress)| *progress != Progress::Done);
+        let failed = self.desired.progress().find(|(_, progress)| *progress != Progress::Done);
         match failed {
             Some((source, _)) if is_strict => bail!("{source}: not applied, for the reason above"),
             _ => Ok(()),
@@ -156,9 +156,8 @@ impl Reconciler {
     }
 
     fn is_pending(&self) -> bool {
-        let topics = self.desired.topics.iter().map(|managed| managed.progress);
-        let mut all = topics.chain(self.desired.users.iter().map(|managed| managed.progress));
-        all.any(|progress| progress == Progress::Pending) || self.desired.removed != Applied::default()
+        self.desired.progress().any(|(_, progress)| progress == Progress::Pending)
+            || self.desired.removed != Applied::default()
     }
 
     /// Reconciles all pending resources once.
@@ -166,6 +165,7 @@ impl Reconciler {
         let before = self.desired.applied();
         self.remove().await;
         self.reconcile_topics().await;
+        self.reconcile_groups().await;
         self.reconcile_users().await;
         let applied = self.desired.applied();
         if applied == before { Ok(()) } else { applied.write(&self.applied_file) }
@@ -183,13 +183,36 @@ impl Reconciler {
                 print(&change.note);
             }
             managed.progress = match &outcome {
-                TopicOutcome::Managed { remaining, .. } if remaining.is_empty() => Progress::Done,
-                TopicOutcome::Managed { .. } | TopicOutcome::Invalid(_) | TopicOutcome::Rejected { .. } => {
-                    Progress::Refused
-                }
+                TopicOutcome::Applied(TopicState::Managed { remaining, .. }) if remaining.is_empty() => Progress::Done,
+                TopicOutcome::Applied(TopicState::Managed { .. })
+                | TopicOutcome::Invalid(_)
+                | TopicOutcome::Rejected { .. } => Progress::Refused,
                 _ => Progress::Pending,
             };
             let status = topic::status::status(&managed.resource, &outcome, &Time(Timestamp::now()));
+            let previous = managed.resource.status.replace(status.clone()).unwrap_or_default();
+            if let Some(problem) = new_problem(&previous.conditions, &status.conditions) {
+                print(&format!("{}: {problem}", managed.source));
+            }
+        }
+    }
+
+    async fn reconcile_groups(&mut self) {
+        let awaits_topics = self.desired.topics.iter().any(|managed| managed.progress == Progress::Pending);
+        for managed in self.desired.groups.iter_mut().filter(|managed| managed.progress == Progress::Pending) {
+            let mut changes = Vec::new();
+            let outcome =
+                group::reconcile::reconcile(&managed.resource, &managed.valid, &self.kafka, &mut changes).await;
+            for change in &changes {
+                print(&change.note);
+            }
+            managed.progress = match &outcome {
+                GroupOutcome::Applied(GroupState::Complete) => Progress::Done,
+                GroupOutcome::Applied(_) if awaits_topics => Progress::Pending,
+                GroupOutcome::Retrying { .. } => Progress::Pending,
+                _ => Progress::Refused,
+            };
+            let status = group::status::status(&managed.resource, &outcome, &Time(Timestamp::now()));
             let previous = managed.resource.status.replace(status.clone()).unwrap_or_default();
             if let Some(problem) = new_problem(&previous.conditions, &status.conditions) {
                 print(&format!("{}: {problem}", managed.source));
@@ -242,22 +265,29 @@ impl Reconciler {
         }
     }
 
-    /// Deletes what the files have no more: topics with `deletionPolicy: Delete`, and the access of users.
-    async fn remove(&mut self) {
-        let Applied { topics, users } = std::mem::take(&mut self.desired.removed);
-        for topic in topics {
-            let id = topic.status.as_ref().and_then(|status| status.topic_id.as_deref());
-            let deleted = match id.filter(|_| topic.deletion_policy() == DeletionPolicy::Delete) {
-                Some(id) => self.kafka.delete_topic(&self.key, id).await,
-                None => Ok(false),
+    /// Deletes the topics or groups with `deletionPolicy: Delete`. Returns the resources to retry.
+    async fn delete<K: ManagedResource>(&self, removed: Vec<K>) -> Vec<K> {
+        let (noun, mut remaining) = (K::OBJECT.description(), Vec::new());
+        for resource in removed {
+            let Fields { name, id: Some(id), deletion_policy: DeletionPolicy::Delete, .. } = resource.fields() else {
+                continue;
             };
+            let deleted = K::delete(&self.kafka, &self.key, id).await;
             match deleted {
-                Ok(true) => print(&format!("deleted topic {}", topic.topic_name())),
+                Ok(true) => print(&format!("deleted {noun} {name}")),
                 Ok(false) => {}
-                Err(error) if is_final(&error) => print(&format!("topic {} is kept: {error}", topic.topic_name())),
-                Err(_) => self.desired.removed.topics.push(topic),
+                Err(error) if is_final(&error) => print(&format!("{noun} {name} is kept: {error}")),
+                Err(_) => remaining.push(resource),
             }
         }
+        remaining
+    }
+
+    /// Deletes what the files have no more: topics and groups by their policy, and the access of users.
+    async fn remove(&mut self) {
+        let Applied { topics, groups, users } = std::mem::take(&mut self.desired.removed);
+        self.desired.removed.groups = self.delete(groups).await;
+        self.desired.removed.topics = self.delete(topics).await;
         for user in users {
             let username = user.username();
             match user::reconcile::revoke(&self.key, &username, &self.kafka).await {

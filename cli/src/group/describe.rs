@@ -2,15 +2,20 @@
 //! The text of `odradek group describe`.
 use std::fmt::Write as _;
 
+use odradek_admin::format_duration;
 use odradek_admin::group::{DescribedGroup, DescribedMember, GroupPartition};
-use odradek_admin::overview::{format_partitions, format_tasks};
+use odradek_admin::overview::{Jobs, format_partitions, format_tasks};
 
 use super::lag;
 use crate::output::{self, count, escaped, or_dash};
 use crate::settings;
 
 pub(super) fn text(group: &DescribedGroup) -> String {
-    let mut text = heading(group);
+    let (mut text, is_queue) = (heading(group), group.group_type == "share");
+    if let Some(Jobs { waiting, locked, delayed, dead, oldest_age_ms, .. }) = group.queue {
+        let oldest = oldest_age_ms.map(|ms| format!("; the oldest is {} old", format_duration(ms))).unwrap_or_default();
+        let _ = writeln!(text, "jobs: {waiting} waiting, {locked} locked, {delayed} delayed, {dead} dead{oldest}");
+    }
     for verdict in &group.verdicts {
         let _ = writeln!(text, "\n{}\n  {}", escaped(&verdict.summary), escaped(&verdict.explanation));
     }
@@ -22,12 +27,19 @@ pub(super) fn text(group: &DescribedGroup) -> String {
             let _ = writeln!(text, "  {}", escaped(sentence));
         }
         if let Some(members @ [first, ..]) = group.members.as_deref() {
-            let table = if first.streams.is_some() { streams_table(members) } else { consumer_table(members) };
+            let table = if is_queue {
+                worker_table(members)
+            } else if first.streams.is_some() {
+                streams_table(members)
+            } else {
+                consumer_table(members)
+            };
             let _ = write!(text, "\n{table}");
         }
     }
     if !group.partitions.is_empty() {
-        let _ = write!(text, "\n{}", partition_table(&group.partitions));
+        let table = if is_queue { job_table(&group.partitions) } else { partition_table(&group.partitions) };
+        let _ = write!(text, "\n{table}");
     }
     if !group.settings.is_empty() {
         let _ = write!(text, "\n{}", settings::table(&group.settings));
@@ -81,6 +93,32 @@ fn streams_table(members: &[DescribedMember]) -> String {
         ])
     });
     output::table(["MEMBER", "INSTANCE", "PROCESS", "HOST", "EPOCH", "TASKS", "TARGET"], rows)
+}
+
+fn worker_table(members: &[DescribedMember]) -> String {
+    let rows = members.iter().map(|DescribedMember { member, partitions, epoch, .. }| {
+        let partitions = or_dash(format_partitions(partitions));
+        [member.id.clone(), member.client.clone(), member.host.clone(), or_dash(*epoch), partitions]
+    });
+    output::table(["MEMBER", "CLIENT", "HOST", "EPOCH", "PARTITIONS"], rows)
+}
+
+fn job_table(partitions: &[GroupPartition]) -> String {
+    let rows = partitions.iter().map(|row| {
+        [
+            row.topic.clone(),
+            row.partition.to_string(),
+            or_dash(row.committed),
+            or_dash(row.end),
+            or_dash(row.lag),
+            or_dash(row.queue.map(|jobs| jobs.waiting)),
+            or_dash(row.queue.map(|jobs| jobs.locked)),
+            or_dash(row.queue.map(|jobs| jobs.delayed)),
+            or_dash(row.queue.map(|jobs| jobs.dead)),
+            or_dash(row.queue.and_then(|jobs| jobs.oldest_age_ms).map(format_duration)),
+        ]
+    });
+    output::table(["TOPIC", "PARTITION", "START", "END", "LAG", "WAITING", "LOCKED", "DELAYED", "DEAD", "OLDEST"], rows)
 }
 
 fn partition_table(partitions: &[GroupPartition]) -> String {

@@ -3,53 +3,56 @@
 use std::fmt;
 use std::str::FromStr;
 
+use odradek_crds::Kind;
+
 /// The kinds that commands use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Cluster,
-    Topic,
-    User,
+pub(crate) enum ObjectKind {
+    Custom(Kind),
     Secret,
 }
 
-impl Kind {
+impl ObjectKind {
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Cluster => "Cluster",
-            Self::Topic => "Topic",
-            Self::User => "User",
+            Self::Custom(kind) => kind.name(),
             Self::Secret => "Secret",
         }
     }
 
-    /// The resource with its group: other projects have `clusters` too.
+    /// The name for kubectl.
     pub(crate) fn resource(self) -> &'static str {
         match self {
-            Self::Cluster => "clusters.odradek.dev",
-            Self::Topic => "topics.odradek.dev",
-            Self::User => "users.odradek.dev",
+            Self::Custom(kind) => kind.resource(),
             Self::Secret => "secrets",
         }
-    }
-
-    /// The object of this kind with a name.
-    pub(crate) fn named(self, name: &str) -> Object {
-        Object { kind: self, name: name.to_owned() }
     }
 }
 
 /// An object in the namespace of a command. Messages show it as `Cluster orders`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Object {
-    pub(crate) kind: Kind,
+    pub(crate) kind: ObjectKind,
     pub(crate) name: String,
 }
 
 impl Object {
+    pub(crate) fn new(kind: Kind, name: &str) -> Self {
+        Self { kind: ObjectKind::Custom(kind), name: name.to_owned() }
+    }
+
+    pub(crate) fn secret(name: &str) -> Self {
+        Self { kind: ObjectKind::Secret, name: name.to_owned() }
+    }
+
+    pub(crate) fn is_cluster(&self) -> bool {
+        self.kind == ObjectKind::Custom(Kind::Cluster)
+    }
+
     /// The text that [`Self::from_str`] reads.
     pub(crate) fn argument(&self) -> String {
         match self.kind {
-            Kind::Cluster => self.name.clone(),
+            ObjectKind::Custom(Kind::Cluster) => self.name.clone(),
             kind => format!("{}/{}", kind.name().to_lowercase(), self.name),
         }
     }
@@ -61,18 +64,17 @@ impl fmt::Display for Object {
     }
 }
 
-/// Reads the name of a Cluster, or `KIND/NAME` with the names that kubectl has for Clusters, Topics and Users.
+/// Reads the name of a Cluster, or `KIND/NAME` with the names that kubectl has for Odradek's kinds.
 impl FromStr for Object {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (kind, name) = text.split_once('/').unwrap_or(("cluster", text));
-        match kind.to_lowercase().trim_end_matches(".odradek.dev") {
-            "cluster" | "clusters" | "odc" => Ok(Kind::Cluster.named(name)),
-            "topic" | "topics" | "odt" => Ok(Kind::Topic.named(name)),
-            "user" | "users" | "odu" => Ok(Kind::User.named(name)),
-            _ => Err("expected the name of a Cluster, topic/NAME or user/NAME"),
-        }
+        let kind = kind.to_lowercase();
+        let word = kind.trim_end_matches(".odradek.dev");
+        let is_meant = |kind: &Kind| [&kind.name().to_lowercase(), kind.plural(), kind.short_name()].contains(&word);
+        let kind = Kind::ALL.into_iter().find(is_meant);
+        Ok(Self::new(kind.ok_or("expected the name of a Cluster, topic/NAME, group/NAME or user/NAME")?, name))
     }
 }
 
@@ -82,9 +84,14 @@ mod tests {
 
     #[test]
     fn the_names_that_kubectl_prints_and_reads_are_understood() {
-        for (text, kind) in [("a.b", Kind::Cluster), ("topic.odradek.dev/a.b", Kind::Topic), ("odu/a.b", Kind::User)] {
-            assert_eq!(text.parse(), Ok(kind.named("a.b")));
-            assert_eq!(kind.named("a.b").argument().parse(), Ok(kind.named("a.b")));
+        for (text, kind) in [
+            ("a.b", Kind::Cluster),
+            ("topic.odradek.dev/a.b", Kind::Topic),
+            ("Groups/a.b", Kind::Group),
+            ("odu/a.b", Kind::User),
+        ] {
+            assert_eq!(text.parse(), Ok(Object::new(kind, "a.b")));
+            assert_eq!(Object::new(kind, "a.b").argument().parse(), Ok(Object::new(kind, "a.b")));
         }
         assert!("secret/a".parse::<Object>().is_err());
     }

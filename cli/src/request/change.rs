@@ -7,7 +7,7 @@ use odradek_crds::names::{REBALANCE_ANNOTATION, RESTART_ANNOTATION};
 use serde_json::{Value, json};
 
 use crate::kubectl::resource::{ManagedFields, Resource};
-use crate::kubectl::{FIELD_MANAGER, Kind, KubectlOptions, Object};
+use crate::kubectl::{FIELD_MANAGER, KubectlOptions, Object};
 
 /// Begins a value of [`REBALANCE_ANNOTATION`] that moves nothing.
 const DRY_RUN: &str = "dry-run";
@@ -220,7 +220,7 @@ impl Change {
     /// The command that shows the state of the resource.
     pub(super) fn status_command(&self) -> String {
         let Object { kind, name } = &self.object;
-        if *kind == Kind::Cluster {
+        if self.object.is_cluster() {
             return self.kubectl.command("status", name).flag("--watch").to_string();
         }
         let namespace = self.kubectl.namespace().map(|name| format!(" --namespace {name}")).unwrap_or_default();

@@ -8,7 +8,7 @@ const ID: &str = "1970-01-01T00:00:00Z";
 
 fn change(action: Action) -> Change {
     let kubectl = KubectlOptions::default().in_namespace("shop");
-    Change::new(Kind::Cluster.named("orders"), action, kubectl, Timestamp::UNIX_EPOCH)
+    Change::new(Object::new(Kind::Cluster, "orders"), action, kubectl, Timestamp::UNIX_EPOCH)
 }
 
 fn condition(type_: &str, status: &str, reason: &str) -> Value {

@@ -6,6 +6,7 @@ mod demo;
 mod environment;
 mod faults;
 mod files;
+mod groups;
 mod several;
 
 use std::io::{BufRead as _, BufReader, Read as _};

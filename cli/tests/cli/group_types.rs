@@ -53,7 +53,10 @@ impl FakeBroker {
         match request {
             AnyRequest::ApiVersions(_) => {
                 let optional = [ApiKey::ConsumerGroupDescribe, ApiKey::StreamsGroupDescribe];
-                let keys = ApiKey::ALL.iter().filter(|key| self.refusal.is_some() || !optional.contains(key));
+                let keys = ApiKey::ALL
+                    .iter()
+                    .filter(|key| **key != ApiKey::ShareGroupDescribe)
+                    .filter(|key| self.refusal.is_some() || !optional.contains(key));
                 let versions =
                     |key: &ApiKey| ApiVersion { api_key: key.code(), min_version: 0, max_version: key.max_version() };
                 ApiVersionsResponse { api_keys: keys.map(versions).collect(), ..Default::default() }.into()
@@ -114,15 +117,15 @@ impl FakeBroker {
 #[test]
 fn groups_of_other_types_are_shown_without_members() {
     for refusal in [None, Some(ErrorCode::UnsupportedVersion), Some(ErrorCode::GroupIdNotFound)] {
-        let broker = FakeBroker { groups: &[("old", ""), ("queue", "share")], refusal };
+        let broker = FakeBroker { groups: &[("old", ""), ("other", "future")], refusal };
         let lag: Value = serde_json::from_str(&broker.run(&["lag", "-o", "json"])).unwrap();
         let groups: Value =
             lag["groups"].as_array().unwrap().iter().map(|one| json!([one["type"], one["members"]])).collect();
-        assert_eq!(groups, json!([["classic", []], ["share", null]]));
+        assert_eq!(groups, json!([["classic", []], ["future", null]]));
         assert_eq!(lag["missing"], json!([]));
         assert_has(
-            &broker.run(&["describe", "queue"]),
-            "Stable, members unknown, coordinated by broker 0\ntype share\n",
+            &broker.run(&["describe", "other"]),
+            "Stable, members unknown, coordinated by broker 0\ntype future\n",
         );
     }
 }

@@ -83,6 +83,7 @@ fn the_examples_for_clients_run() -> Result<()> {
     let dev = Dev::start(&[
         "--brokers=3",
         ONE_OFFSETS_PARTITION,
+        "--set=share.coordinator.state.topic.num.partitions=1",
         "--set=group.initial.rebalance.delay.ms=0",
         "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "--set=super.users=User:ANONYMOUS",
@@ -92,6 +93,10 @@ fn the_examples_for_clients_run() -> Result<()> {
     terminal.run(
         "for topic in orders orders-dead returns scores; do odradek topic create $topic --partitions 4; done
         for topic in orders orders-dead; do for index in 0 2 3; do seq 200 | odradek produce $topic -p $index; done; done
+        seq 3 | odradek produce emails --create
+        odradek topic create dlq.emails --set errors.deadletterqueue.group.enable=true
+        odradek group alter mailers --set share.auto.offset.reset=earliest --set errors.deadletterqueue.topic.name=dlq.emails
+        odradek consume emails --queue mailers -n 2 --acknowledge reject
         odradek group reset billing --topic orders --to beginning",
     ).expect("the cluster is prepared");
     let producer = TransactionalProducer::start(dev.bootstrap(), "billing-1")?;

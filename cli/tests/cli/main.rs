@@ -18,7 +18,9 @@ mod lag;
 mod login;
 mod options;
 mod process;
+mod queues;
 mod records;
+mod redrive;
 mod security;
 mod status;
 mod streams_groups;
@@ -151,6 +153,9 @@ fn wrong_arguments_have_exit_code_2() {
         &["transaction", "abort", "--partition", "t:0"],
         &["transaction", "abort", "id", "--partition", "t:0", "--offset", "1"],
         &["consume", "t", "--from", "soon"],
+        &["consume", "t", "--queue", "q", "--from", "end"],
+        &["consume", "t", "--acknowledge", "reject"],
+        &["group", "redrive", "q", "--rate", "0"],
         &["consume", "t", "--format", "%x"],
         &["consume", "t", "--format", "json"],
         &["topic", "trim", "t"],
@@ -185,6 +190,10 @@ fn every_command_has_examples_and_completions() {
         &["group", "describe"],
         &["group", "reset"],
         &["group", "delete"],
+        &["group", "alter"],
+        &["group", "settings"],
+        &["group", "redrive"],
+        &["group", "delete-offsets"],
         &["transaction"],
         &["transaction", "list"],
         &["transaction", "describe"],

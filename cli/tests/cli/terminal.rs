@@ -15,7 +15,7 @@ pub(crate) const PROGRAMS: &str = ".cache/odradek/target/debug";
 
 /// Gives servers a free port, and ends a consumer that would wait for new records.
 const ODRADEK: &str = r#"case "$* " in
-  "dev broker "* | *" --listen "* | *" -e "* | *" --exit-at-end "*) ;;
+  "dev broker "* | *" --listen "* | *" -e "* | *" --exit-at-end "* | *" --queue "*" --max-messages "*) ;;
   "dev "* | "console "*) set -- "$1" --listen 127.0.0.1:0 "${@:2}" ;;
   "consume "*) set -- "$@" -e ;;
 esac

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The commands of the README and of the tutorial for a laptop. `e2e` runs the tutorial for Kubernetes.
-use anyhow::Result;
+//! The commands of the README, the tutorial for a laptop and the guide to queues. `e2e` runs the tutorial for Kubernetes.
+use anyhow::{Context as _, Result};
 use odradek_harness::documented::read_steps;
-use odradek_harness::{TIMEOUT, eventually};
+use odradek_harness::{TIMEOUT, checkout, eventually, jars};
 
 use crate::terminal::{PROGRAMS, Terminal};
 
@@ -32,4 +32,23 @@ fn the_commands_of_the_readme_run() -> Result<()> {
 #[test]
 fn the_tutorial_for_a_laptop_runs() -> Result<()> {
     follow("docs/tutorials/laptop.md")
+}
+
+#[test]
+fn the_guide_to_queues_runs() -> Result<()> {
+    const PAGE: &str = "docs/guides/queues.md";
+    let page = std::fs::read_to_string(checkout().join(PAGE))?;
+    let program =
+        page.split("```").find_map(|block| block.strip_prefix("python\n")).context("the page has no Python")?;
+    let mut terminal = Terminal::open()?;
+    terminal.write_script(&format!("{PROGRAMS}/python3"), &format!("exec '{}' \"$@\"", jars::python()?.display()))?;
+    terminal.run(&format!("export PATH=~/{PROGRAMS}:$PATH"))?;
+    terminal.serve("odradek dev")?;
+    terminal.run(&format!("cat > worker.py <<'END'\n{program}END"))?;
+    for step in read_steps(PAGE)?.iter().filter(|step| step.heading != "On Kubernetes") {
+        let mut run = || step.check_output(&terminal.run(&step.commands)?);
+        // Single commands only read. A reader is slower than this test, so the dead letters are written.
+        if step.commands.lines().count() == 1 { eventually(TIMEOUT, run)? } else { run()? }
+    }
+    Ok(())
 }

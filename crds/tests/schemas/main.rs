@@ -10,6 +10,17 @@ fn each_definition_is_under_100_kb() {
 }
 
 #[test]
+fn each_kind_has_the_names_of_its_definition() {
+    for (kind, definition) in odradek_crds::Kind::ALL.into_iter().zip(odradek_crds::definitions()) {
+        let names = definition.spec.names;
+        assert_eq!(odradek_crds::Kind::from_name(&names.kind), Some(kind));
+        assert_eq!(definition.metadata.name.as_deref(), Some(kind.resource()));
+        assert_eq!(names.plural, kind.plural());
+        assert_eq!(names.short_names.unwrap_or_default(), [kind.short_name()]);
+    }
+}
+
+#[test]
 fn the_default_status_is_not_reconciled() {
     for definition in odradek_crds::definitions() {
         let json = serde_json::to_value(&definition).expect("plain JSON");

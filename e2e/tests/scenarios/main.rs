@@ -131,6 +131,7 @@ const RIGHTS_WITHOUT_REQUESTS: &[&str] = &[
     // For `deletionPolicy: Delete`, which the operator's own tests cover.
     "patch odradek.dev/clusters",
     "patch odradek.dev/topics",
+    "patch odradek.dev/groups",
     "delete /persistentvolumeclaims",
     // Needed only if another client creates the same object concurrently.
     "get apps/statefulsets",

@@ -10,9 +10,11 @@ use futures::future::try_join_all;
 use odradek_e2e::clients::Clients;
 use odradek_e2e::cluster::Cluster;
 use odradek_e2e::command::output;
+use odradek_e2e::documented::DocumentedCommands;
 use odradek_e2e::product;
 use odradek_e2e::tools;
 use odradek_e2e::wait::until;
+use odradek_harness::checkout;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -74,10 +76,26 @@ pub(crate) async fn a_user_needs_only_its_secret(cluster: &Cluster) -> Result<()
         refused(write(&clients, "secrets")?, "Not authorized to access topics: [secrets]").await?;
         refused(read(&clients, "other")?, "Not authorized to access group: other").await?;
     }
+    a_late_worker_gets_all_jobs(cluster).await.context("the sample of a queue")?;
     clients_connect_from_outside(cluster).await?;
     strangers_get_no_answer(cluster).await?;
     a_new_password_replaces_the_old_one(cluster).await?;
     access_ends_with_the_user(cluster).await
+}
+
+/// Applies `manifests/queue.yaml` as the guide does, and writes jobs before the group has ever had a member.
+async fn a_late_worker_gets_all_jobs(cluster: &Cluster) -> Result<()> {
+    let sample = std::fs::read_to_string(checkout().join("manifests/queue.yaml"))?.replace("demo", NAME);
+    let commands = DocumentedCommands::new(cluster, "guides/queues.md", NAMESPACE).await?;
+    commands.run_text(&format!("mkdir manifests; cat >manifests/queue.yaml <<'END'\n{sample}END")).await?;
+    commands.run("On Kubernetes", 0).await?;
+    let clients = Clients::of_user(cluster, NAMESPACE, "mailer").await?;
+    let jobs: Vec<String> = (0..100).map(|number| format!("job {number:02}")).collect();
+    clients.produce_with_kcat("emails", &jobs).await?;
+    let mut taken = clients.take_jobs("emails", "mailers", jobs.len()).await?;
+    taken.sort();
+    ensure!(taken == jobs, "the worker got {taken:?}");
+    Ok(())
 }
 
 /// A console producer.

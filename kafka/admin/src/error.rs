@@ -119,6 +119,12 @@ pub fn explain(error: &ClientError) -> String {
              odradek.level=5` raises it"
         );
     }
+    if let ClientError::Unsupported { api: ApiKey::ShareGroupHeartbeat } = error {
+        return format!(
+            "{error}; queues need Kafka 4.2, or Odradek with feature level 7: `kafka-features.sh upgrade --feature \
+             odradek.level=7` raises it"
+        );
+    }
     let ClientError::Refused { subject, .. } = error else { return error.to_string() };
     match (subject, error.code()) {
         (Subject::Topic(topic), Some(ErrorCode::UnknownTopicOrPartition)) => format!(

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Lists, describes and deletes consumer groups.
+//! Lists, describes and deletes groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_client::{Client, Subject};
+use odradek_client::{Client, GroupDescription, Subject};
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
 use schemars::JsonSchema;
@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::command::Command;
 use crate::error::Error;
 use crate::overview::{
-    ConsumerMember, Group, GroupMember, LagAccuracy, MemberReader, PartitionLag, PartitionName, Rebalance,
+    ConsumerMember, Group, GroupMember, Jobs, LagAccuracy, MemberReader, PartitionLag, PartitionName, Rebalance,
     StreamsMember, Survey, Verdict,
 };
 use crate::position::now_ms;
@@ -30,7 +30,7 @@ pub struct ListedGroup {
     pub protocol_type: String,
     /// Kafka's name of the state, such as `Stable` or `Empty`.
     pub state: String,
-    /// The rebalance protocol, such as `classic`, `consumer` or `streams`. Empty before Kafka 3.8.
+    /// The rebalance protocol, such as `classic`, `consumer`, `streams` or `share`. Empty before Kafka 3.8.
     #[serde(rename = "type")]
     pub group_type: String,
 }
@@ -52,7 +52,7 @@ pub async fn list(client: &mut Client) -> Result<Vec<ListedGroup>, Error> {
 pub struct DescribedGroup {
     /// Id of the broker that coordinates the group.
     pub coordinator: i32,
-    /// Null if they are unknown, as for share groups.
+    /// Null if they are unknown.
     pub members: Option<Vec<DescribedMember>>,
     /// Name of the group.
     pub name: String,
@@ -71,8 +71,11 @@ pub struct DescribedGroup {
     pub assignor: Option<String>,
     /// See [`Group::rebalance`].
     pub rebalance: Option<Rebalance>,
-    /// Empty unless the type is `consumer` or `streams`.
+    /// Empty for a classic group.
     pub settings: Vec<Setting>,
+    /// See [`Group::queue`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queue: Option<Jobs>,
 }
 
 /// A running member of a group.
@@ -110,7 +113,7 @@ impl From<GroupMember> for DescribedMember {
 pub struct GroupPartition {
     /// Client id of the member that reads the partition, or null.
     pub client: Option<String>,
-    /// Null without a committed offset.
+    /// See [`PartitionLag::committed`].
     pub committed: Option<Offset>,
     /// Offset behind the last record; null if no leader has reported it.
     pub end: Option<Offset>,
@@ -124,27 +127,29 @@ pub struct GroupPartition {
     pub topic: String,
     /// How `lag` relates to the true number.
     pub lag_accuracy: LagAccuracy,
+    /// See [`PartitionLag::queue`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queue: Option<Jobs>,
 }
 
 /// Describes a group. Waits for its coordinator, but not for leaders.
 pub async fn describe(client: &mut Client, name: &str) -> Result<DescribedGroup, Error> {
     let described = client.describe_group(name).await?;
-    let partitions = client.committed_offsets(name).await?.into_iter().map(|(one, offset)| PartitionLag {
-        topic: one.topic.to_string(),
-        partition: one.partition,
-        committed: Some(offset),
-        ..PartitionLag::default()
-    });
-    let mut group =
-        Group { name: name.to_owned(), partitions: partitions.collect(), are_offsets_known: true, ..Group::default() };
+    let mut group = Group { name: name.to_owned(), are_offsets_known: true, ..Group::default() };
+    if matches!(described, Some(GroupDescription::Share(_))) {
+        group.set_share_offsets(&client.share_offsets(name).await?, now_ms());
+    } else {
+        let partitions = client.committed_offsets(name).await?.into_iter().map(|(one, offset)| PartitionLag {
+            topic: one.topic.to_string(),
+            partition: one.partition,
+            committed: Some(offset),
+            ..PartitionLag::default()
+        });
+        group.partitions = partitions.collect();
+    }
     if described.as_ref().is_none_or(|one| one.error_code() != 0) {
         let listed = client.groups().await?.into_iter().find(|(listed, _)| listed.group_id == name);
-        let unknown = || odradek_client::Error::Refused {
-            subject: Subject::Group(name.to_owned()),
-            code: ErrorCode::GroupIdNotFound.code(),
-            message: None,
-        };
-        group.set_listed(&listed.ok_or_else(unknown)?.0);
+        group.set_listed(&listed.ok_or_else(|| not_found(name))?.0);
     }
     let coordinator = client.coordinator(name).await?;
     let (mut survey, now) = (Survey::new(client), now_ms());
@@ -156,17 +161,17 @@ pub async fn describe(client: &mut Client, name: &str) -> Result<DescribedGroup,
     survey.read_lag(&mut groups).await?;
     survey.count_unread(&mut groups, now, |_, _| true).await;
     survey.add_verdicts(&mut groups, now).await;
-    let [Group { name, state, members, partitions, verdicts, group_type, assignor, rebalance, .. }] = groups;
+    let [Group { name, state, members, partitions, verdicts, group_type, assignor, rebalance, queue, .. }] = groups;
     let mut owners = BTreeMap::new();
     for member in members.iter().flatten() {
         owners.extend(member.partitions.iter().map(|one| ((one.topic.as_str(), one.partition), member)));
     }
     let partitions = partitions.into_iter().map(|one| {
         let lag_accuracy = one.accuracy();
-        let PartitionLag { topic, partition, committed, end, lag, .. } = one;
+        let PartitionLag { topic, partition, committed, end, lag, queue, .. } = one;
         let owner = owners.get(&(topic.as_str(), partition));
         let (client, host) = owner.map(|member| (member.client.clone(), member.host.clone())).unzip();
-        GroupPartition { client, committed, end, host, lag, partition, topic, lag_accuracy }
+        GroupPartition { client, committed, end, host, lag, partition, topic, lag_accuracy, queue }
     });
     let (partitions, missing) = (partitions.collect(), survey.missing().to_vec());
     let members = members.map(|members| members.into_iter().map(DescribedMember::from).collect());
@@ -182,7 +187,22 @@ pub async fn describe(client: &mut Client, name: &str) -> Result<DescribedGroup,
         assignor,
         rebalance,
         settings,
+        queue,
     })
+}
+
+fn not_found(group: &str) -> Error {
+    let (subject, code) = (Subject::Group(group.to_owned()), ErrorCode::GroupIdNotFound.code());
+    odradek_client::Error::Refused { subject, code, message: None }.into()
+}
+
+/// Fails unless the group is a share group.
+pub(crate) async fn check_is_queue(client: &mut Client, group: &str) -> Result<(), Error> {
+    match client.describe_group(group).await? {
+        Some(GroupDescription::Share(_)) => Ok(()),
+        Some(_) => Err(Error::Conflict(format!("group {group} is not a queue; this needs a group of the type share"))),
+        None => Err(not_found(group)),
+    }
 }
 
 /// Those partitions that exist and that the account may describe: a group keeps the offsets of deleted topics for a
@@ -205,14 +225,28 @@ pub(crate) async fn existing_partitions(
 
 /// The running members of a group; none if there is no such group, or if they are unknown.
 pub async fn members(client: &mut Client, group: &str) -> Result<Vec<Member>, Error> {
-    let described = client.describe_group(group).await?;
-    let members = described.iter().flat_map(|described| MemberReader::default().read(described));
-    Ok(members.map(|member| DescribedMember::from(member).member).collect())
+    Ok(members_of(client.describe_group(group).await?.as_ref()))
+}
+
+pub(crate) fn members_of(described: Option<&GroupDescription>) -> Vec<Member> {
+    let members = described.into_iter().flat_map(|described| MemberReader::default().read(described));
+    members.map(|member| DescribedMember::from(member).member).collect()
 }
 
 /// Deletes a group without members, and its committed offsets.
 pub async fn delete(client: &mut Client, group: &str) -> Result<(), Error> {
     Ok(client.delete_group(group).await?)
+}
+
+/// Deletes the state of these topics in a share group without members.
+pub async fn delete_offsets(client: &mut Client, group: &str, topics: &[TopicName]) -> Result<(), Error> {
+    check_is_queue(client, group).await?;
+    // Brokers report such a topic as one that does not exist.
+    let known = client.share_offsets(group).await?;
+    if let Some(topic) = topics.iter().find(|topic| !known.iter().any(|one| one.topic_name == topic.as_str())) {
+        return Err(Error::invalid("topic", format!("group {group} has no offsets in topic {topic}")));
+    }
+    Ok(client.delete_share_offsets(group, topics).await?)
 }
 
 /// The command that deletes a group, after a confirmation.

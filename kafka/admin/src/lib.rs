@@ -20,6 +20,7 @@ pub mod position;
 pub mod quota;
 pub mod reassignment;
 pub mod records;
+pub mod redrive;
 pub mod reset;
 pub mod retention;
 pub mod rights;

@@ -9,6 +9,7 @@
 mod brokers;
 mod groups;
 mod health;
+mod jobs;
 mod lag;
 mod layout;
 mod members;
@@ -30,6 +31,8 @@ pub use odradek_records::UnreadRecords;
 pub use self::brokers::{Broker, BrokerDetails, BrokerState, BrokerTopic, Volume};
 pub use self::groups::{Group, GroupList};
 pub use self::health::{Health, PartitionName, Problem, ProblemKind, Since};
+pub use self::jobs::Jobs;
+pub(crate) use self::jobs::REDRIVE_SUFFIX;
 pub use self::lag::{LAGGING_MS, LagAccuracy, LagSource, LagTime, PartitionLag, TotalLag};
 pub use self::layout::PartitionEnd;
 pub(crate) use self::members::MemberReader;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
-use odradek_client::{Client, Position};
+use odradek_client::{Client, GroupDescription, Position};
 use odradek_model::{Offset, TopicName, TopicPartition};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -153,6 +153,9 @@ pub struct ResetPlan {
     pub adjustment: Option<String>,
     /// The existing offsets that the group skips in the topics in which it has committed offsets.
     pub skipped: i64,
+    /// Whether the offsets are the start offsets of a share group. All jobs behind them are delivered, also finished ones.
+    #[serde(skip)]
+    pub is_queue: bool,
 }
 
 impl ResetPlan {
@@ -192,7 +195,10 @@ type Offsets = BTreeMap<TopicPartition, Offset>;
 /// Finds the new offsets. Changes nothing.
 pub async fn plan(client: &mut Client, request: &ResetRequest) -> Result<ResetPlan, Error> {
     let group = &request.group;
-    let committed = client.committed_offsets(group).await?;
+    let described = client.describe_group(group).await?;
+    let is_queue = matches!(described, Some(GroupDescription::Share(_)));
+    let committed =
+        if is_queue { client.share_start_offsets(group).await? } else { client.committed_offsets(group).await? };
     let mut requested = Offsets::new();
     let offsets = match &request.target {
         Target::To(text) => {
@@ -226,14 +232,14 @@ pub async fn plan(client: &mut Client, request: &ResetRequest) -> Result<ResetPl
     let adjustment = adjustment(&requested, &offsets);
     let starts = client.offsets(&offsets.keys().cloned().collect(), Position::Beginning).await?;
     let skipped = count_skipped(&committed, &starts, &offsets);
-    let members = group::members(client, group).await?;
+    let members = group::members_of(described.as_ref());
     let partitions = offsets.into_iter().map(|(partition, after)| OffsetChange {
         after,
         before: committed.get(&partition).copied(),
         partition: partition.partition,
         topic: partition.topic.to_string(),
     });
-    Ok(ResetPlan { group: group.clone(), partitions: partitions.collect(), members, adjustment, skipped })
+    Ok(ResetPlan { group: group.clone(), partitions: partitions.collect(), members, adjustment, skipped, is_queue })
 }
 
 /// A partition without a committed offset is unread from its start. The first offsets in a topic skip nothing: they say
@@ -317,6 +323,9 @@ async fn clamp(client: &mut Client, mut offsets: Offsets) -> Result<Offsets, Err
 /// Commits the new offsets of a plan. The coordinator refuses that while the group has members.
 pub async fn execute(client: &mut Client, plan: &ResetPlan) -> Result<(), Error> {
     let offsets = check_offsets(&plan.offsets(|change| Some(change.after)))?;
+    if plan.is_queue {
+        return Ok(client.reset_share_offsets(&plan.group, &offsets).await?);
+    }
     Ok(client.reset_offsets(&plan.group, &offsets).await?)
 }
 
@@ -351,8 +360,14 @@ mod tests {
     fn the_undo_command_has_the_offsets_that_existed() {
         let change = |partition, before| OffsetChange { after: 0, before, partition, topic: "orders".to_owned() };
         let partitions = vec![change(0, Some(7)), change(1, None), change(2, Some(9))];
-        let mut plan =
-            ResetPlan { group: "a b".to_owned(), partitions, members: Vec::new(), adjustment: None, skipped: 0 };
+        let mut plan = ResetPlan {
+            group: "a b".to_owned(),
+            partitions,
+            members: Vec::new(),
+            adjustment: None,
+            skipped: 0,
+            is_queue: false,
+        };
         assert_eq!(plan.command().to_string(), "odradek group reset 'a b' --offsets orders:0=0,orders:1=0,orders:2=0");
         assert_eq!(
             plan.undo_command().unwrap().to_string(),

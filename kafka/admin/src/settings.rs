@@ -75,6 +75,12 @@ pub async fn group_settings(client: &mut Client, group: &str) -> Result<Vec<Sett
     Ok(convert(client.group_settings(group).await?, |source| source == SettingSource::Group))
 }
 
+/// The dead letter topic that the settings of a group name (KIP-1191).
+pub fn dead_letter_topic(settings: &[Setting]) -> Option<&str> {
+    let setting = settings.iter().find(|setting| setting.name == "errors.deadletterqueue.topic.name")?;
+    setting.value.as_deref().map(str::trim).filter(|name| !name.is_empty())
+}
+
 /// All settings of a running broker: the changed ones first, then by name. Needs DescribeConfigs on the cluster.
 pub async fn broker_settings(client: &mut Client, broker: i32) -> Result<Vec<Setting>, Error> {
     Ok(convert(client.broker_settings(broker).await?, |source| source != SettingSource::Default))

@@ -24,21 +24,21 @@ pub use fetched::{ConsumedRecord, Fetched, LargeBatch};
 use leader_connection::LeaderConnection;
 
 /// How long a partition may fail before reading ends.
-const FAILURE_TIMEOUT: Duration = Duration::from_mins(1);
+pub(crate) const FAILURE_TIMEOUT: Duration = Duration::from_mins(1);
 /// Time between two requests for metadata while a partition has no working leader. Also the longest wait for a response
 /// in one call.
-const LOOKUP_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const LOOKUP_INTERVAL: Duration = Duration::from_millis(500);
 /// Time for a broker's metadata, with a new connection. No partition is read meanwhile.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A leader that takes longer may have been replaced. It responds within [`MAX_WAIT_MS`] also without records.
 const LATE_AFTER: Duration = Duration::from_secs(2);
 /// How long a leader waits for new records.
-const MAX_WAIT_MS: i32 = 500;
+pub(crate) const MAX_WAIT_MS: i32 = 500;
 /// Maximum size of the batches of a partition in a response (Kafka's `max.partition.fetch.bytes`). A larger first batch
 /// is returned whole.
 const PARTITION_BYTES: i32 = 1 << 20;
 /// Default maximum size of all batches in a response.
-const RESPONSE_BYTES: i32 = 8 << 20;
+pub(crate) const RESPONSE_BYTES: i32 = 8 << 20;
 
 /// The outcome of a request to a leader.
 type FetchOutcome = (i32, Result<(FetchResponse, LeaderConnection), Error>);

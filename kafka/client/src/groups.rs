@@ -7,9 +7,9 @@ use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::consumer_protocol::{self, Assignment};
 use odradek_wire::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, DescribedConsumerGroup, DescribedGroup,
-    DescribedGroupMember, DescribedStreamsGroup, ListGroupsRequest, ListedGroup, OffsetCommitRequest,
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetFetchRequest, OffsetFetchRequestGroup,
-    StreamsGroupDescribeRequest,
+    DescribedGroupMember, DescribedShareGroup, DescribedStreamsGroup, ListGroupsRequest, ListedGroup,
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetFetchRequest,
+    OffsetFetchRequestGroup, ShareGroupDescribeRequest, StreamsGroupDescribeRequest,
 };
 use odradek_wire::{ErrorCode, Request};
 
@@ -33,6 +33,8 @@ pub enum GroupDescription {
     Consumer(DescribedConsumerGroup),
     /// KIP-1071. Has only that error unless the account may describe all topics of the topology.
     Streams(DescribedStreamsGroup),
+    /// KIP-932. Has that error in the same case as a consumer group.
+    Share(DescribedShareGroup),
 }
 
 impl GroupDescription {
@@ -41,6 +43,7 @@ impl GroupDescription {
             Self::Classic(group) => &group.group_id,
             Self::Consumer(group) => &group.group_id,
             Self::Streams(group) => &group.group_id,
+            Self::Share(group) => &group.group_id,
         }
     }
 
@@ -51,6 +54,7 @@ impl GroupDescription {
             Self::Classic(group) => group.error_code,
             Self::Consumer(group) => group.error_code,
             Self::Streams(group) => group.error_code,
+            Self::Share(group) => group.error_code,
         }
     }
 
@@ -60,6 +64,7 @@ impl GroupDescription {
             Self::Classic(group) => group.error_message.as_deref(),
             Self::Consumer(group) => group.error_message.as_deref(),
             Self::Streams(group) => group.error_message.as_deref(),
+            Self::Share(group) => group.error_message.as_deref(),
         }
     }
 
@@ -69,6 +74,7 @@ impl GroupDescription {
             Self::Classic(group) => group.authorized_operations,
             Self::Consumer(group) => group.authorized_operations,
             Self::Streams(group) => group.authorized_operations,
+            Self::Share(group) => group.authorized_operations,
         }
     }
 }
@@ -89,7 +95,7 @@ impl Client {
         Ok(groups)
     }
 
-    /// State and members of a group; `None` if there is no such group, or if it has another type, such as `share`.
+    /// State and members of a group; `None` if there is no such group, or if it has an unknown type.
     pub async fn describe_group(&mut self, group: &str) -> Result<Option<GroupDescription>, Error> {
         let names = || vec![group.into()];
         let classic = |version| DescribeGroupsRequest { groups: names(), include_authorized_operations: version >= 3 };
@@ -110,6 +116,12 @@ impl Client {
         if found.is_none() {
             found = self
                 .describe_with(group, streams, |all| all.groups.first().cloned().map(GroupDescription::Streams))
+                .await?;
+        }
+        if found.is_none() {
+            let share = |_| ShareGroupDescribeRequest { group_ids: names(), include_authorized_operations: true };
+            found = self
+                .describe_with(group, share, |all| all.groups.first().cloned().map(GroupDescription::Share))
                 .await?;
         }
         Ok(found)

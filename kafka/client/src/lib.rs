@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A client for Kafka-compatible clusters: topics, groups, transactions, a producer and a consumer.
+//! A client for Kafka-compatible clusters: topics, groups, transactions, a producer, a consumer and a share consumer.
 //!
 //! [`Client`] finds the broker for each request: any broker, the leader of a partition or the coordinator of a group
 //! or a transactional id.
@@ -29,6 +29,8 @@ mod propagation;
 mod retry;
 mod sasl;
 mod security_failure;
+mod share_consumer;
+mod share_offsets;
 mod tls;
 mod topics;
 mod transactions;
@@ -49,6 +51,7 @@ pub use partitioner::partition_of;
 pub use producer::{Acks, NewRecord, Producer, ProducerOptions, Written};
 pub use sasl::Sasl;
 pub use security_failure::SecurityFailure;
+pub use share_consumer::{Acquired, ShareConsumer, ShareOptions};
 pub use tls::{InvalidTls, Tls};
 pub use topics::NewTopic;
 pub use transactions::{OPEN_STATES, OpenTransaction};

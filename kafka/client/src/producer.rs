@@ -131,6 +131,11 @@ impl Producer {
         Ok(producer)
     }
 
+    /// Changes the codec of later batches.
+    pub fn set_compression(&mut self, compression: Compression) {
+        self.compression = compression;
+    }
+
     /// What was written so far, by partition.
     pub fn written(&self) -> &BTreeMap<i32, Written> {
         &self.written

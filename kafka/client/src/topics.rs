@@ -161,7 +161,27 @@ impl Client {
         }
         if !validate_only {
             let request = requests::describe_topic_settings(topic);
-            self.await_change(request, |response| has_settings(response, changes)).await;
+            self.await_change(request, |response| has_settings(response, ConfigSource::Topic, changes)).await;
+        }
+        Ok(())
+    }
+
+    /// As [`Self::change_topic_settings`], for a group, which need not exist.
+    pub async fn change_group_settings(
+        &mut self,
+        group: &str,
+        changes: &[(String, Option<String>)],
+        validate_only: bool,
+    ) -> Result<(), Error> {
+        let borrowed = changes.iter().map(|(name, value)| (name.as_str(), value.as_deref()));
+        let request = requests::alter_settings(ConfigResourceType::Group, group, borrowed);
+        let response = self.call(|_| IncrementalAlterConfigsRequest { validate_only, ..request.clone() }).await?;
+        for result in response.responses {
+            check(|| Subject::Group(group.into()), result.error_code, result.error_message.as_deref())?;
+        }
+        if !validate_only {
+            let request = settings_request(ConfigResourceType::Group, group, 0);
+            self.await_change(request, |response| has_settings(response, ConfigSource::Group, changes)).await;
         }
         Ok(())
     }
@@ -229,9 +249,13 @@ impl Client {
     }
 }
 
-/// Whether a broker has these changes of a topic's settings. Settings that it does not report count as changed.
-fn has_settings(response: &DescribeConfigsResponse, changes: &[(String, Option<String>)]) -> bool {
-    let own = i8::from(ConfigSource::Topic);
+/// Whether a broker has these changes of settings. Settings that it does not report count as changed.
+fn has_settings(
+    response: &DescribeConfigsResponse,
+    source: ConfigSource,
+    changes: &[(String, Option<String>)],
+) -> bool {
+    let own = i8::from(source);
     response.results.iter().flat_map(|result| &result.configs).all(|setting| {
         let Some((_, wanted)) = changes.iter().find(|(name, _)| setting.name == *name) else { return true };
         let Some(wanted) = wanted.as_deref() else { return setting.config_source != own };

@@ -5,13 +5,15 @@
 mod general;
 mod groups;
 mod setting;
+mod share_groups;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 pub use self::general::CORDONED_LOG_DIRS;
-pub use self::groups::{GROUP_SETTINGS, GroupSetting, check_group_settings};
-pub use self::setting::{BrokerSetting, DynamicScope};
+pub use self::groups::{GROUP_SETTINGS, check_group_settings};
+pub use self::setting::{BrokerSetting, DynamicScope, GroupSetting};
+pub use self::share_groups::{DEAD_LETTER_TOPIC, ShareGroupConfig};
 use crate::{SettingKind, TopicSettings};
 
 /// Topic settings that the controller applies, so that all brokers need the same default.

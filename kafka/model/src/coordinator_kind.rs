@@ -5,6 +5,8 @@
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// Internal topic with the state of transactions.
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+/// Internal topic with the state of share partitions.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 /// Generates the enum and its lists from one table.
 macro_rules! kinds {
@@ -33,4 +35,5 @@ macro_rules! kinds {
 kinds! {
     Group => OFFSETS_TOPIC,
     Transaction => TRANSACTIONS_TOPIC,
+    Share => SHARE_STATE_TOPIC,
 }

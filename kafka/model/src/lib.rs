@@ -7,6 +7,7 @@
 mod broker_settings;
 mod coordinator_kind;
 mod identity;
+mod offset_reset;
 mod operator_settings;
 mod principal;
 mod producer;
@@ -18,13 +19,14 @@ mod topic_name;
 mod topic_settings;
 
 pub use broker_settings::{
-    BROKER_SETTINGS, BrokerSetting, CORDONED_LOG_DIRS, DynamicScope, GROUP_SETTINGS, GroupSetting,
-    check_broker_settings, check_group_settings, dynamic_broker_setting,
+    BROKER_SETTINGS, BrokerSetting, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting,
+    ShareGroupConfig, check_broker_settings, check_group_settings, dynamic_broker_setting,
 };
-pub use coordinator_kind::{CoordinatorKind, MANAGED_TOPICS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+pub use coordinator_kind::{CoordinatorKind, MANAGED_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 pub use identity::{
     BrokerId, ClusterId, ClusterIdError, DirectoryId, NamedPartition, TopicId, TopicIdPartition, TopicPartition,
 };
+pub use offset_reset::OffsetReset;
 pub use operator_settings::{LOG_LEVEL, OPERATOR_RESOURCE, operator_setting};
 pub use principal::{InvalidPrincipal, Principal};
 pub use producer::{

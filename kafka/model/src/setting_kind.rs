@@ -2,7 +2,7 @@
 //! Types and valid values of settings (`ConfigDef.Type` and `ConfigDef.Validator` in Kafka), and whether they are
 //! obeyed.
 
-use crate::{Principal, ThrottledReplicas};
+use crate::{OffsetReset, Principal, ThrottledReplicas};
 
 /// Of [`SettingKind::Names`]. Kafka Streams allows five client tags, with keys of 20 characters.
 const MAX_NAMES_BYTES: usize = 256;
@@ -46,6 +46,8 @@ pub enum SettingKind {
     Principals,
     /// Paths of log directories, separated by commas and without duplicates, or `*` for all of them. It may be empty.
     LogDirs,
+    /// The start of a share group ([`OffsetReset`]).
+    OffsetReset,
 }
 
 /// Whether a setting is obeyed.
@@ -117,6 +119,8 @@ impl SettingKind {
                 // Debug writes 1.0 as Java does, not 1.
                 ratio.map(|ratio| format!("{ratio:?}")).ok_or_else(|| "must be a number from 0 to 1".to_owned())
             }
+            Self::OffsetReset if OffsetReset::parse(value).is_some() => Ok(value.to_owned()),
+            Self::OffsetReset => Err("must be earliest, latest, or a duration such as by_duration:PT1H".to_owned()),
             Self::Text => Ok(value.to_owned()),
             Self::OneOf(choices) if choices.contains(&value) => Ok(value.to_owned()),
             Self::OneOf(["", choices @ ..]) => Err(format!("must be empty or {}", choices.join(", "))),

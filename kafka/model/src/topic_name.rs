@@ -61,7 +61,7 @@ impl TopicName {
 
     /// Whether this is one of Kafka's internal topics, to which clients cannot write.
     pub fn is_internal(&self) -> bool {
-        MANAGED_TOPICS.contains(&self.as_str()) || self.as_str() == "__share_group_state"
+        MANAGED_TOPICS.contains(&self.as_str())
     }
 
     /// The name with `_` instead of `.`. It must be unique, since metric names cannot distinguish the two.

@@ -100,6 +100,8 @@ pub struct TopicSettings {
     pub follower_throttled: ThrottledReplicas,
     /// `unclean.leader.election.enable`: whether a replica that may lack acknowledged records can become leader.
     pub unclean_leader_election: bool,
+    /// `errors.deadletterqueue.group.enable`: whether share groups may write dead letters to the topic.
+    pub accepts_dead_letters: bool,
 }
 
 /// Defaults of topic settings that the configuration of the brokers determines (`log.*` and others).
@@ -206,6 +208,7 @@ impl Default for TopicSettings {
             leader_throttled: ThrottledReplicas::NONE,
             follower_throttled: ThrottledReplicas::NONE,
             unclean_leader_election: false,
+            accepts_dead_letters: false,
         }
     }
 }
@@ -303,6 +306,7 @@ impl TopicSettings {
                 }
             }
             "delete.retention.ms" => self.delete_retention_ms = long(),
+            "errors.deadletterqueue.group.enable" => self.accepts_dead_letters = is_true(),
             "flush.messages" => self.flush_messages = Some(long()).filter(|n| *n != i64::MAX).map(|n| n as u64),
             "flush.ms" => self.flush_ms = Some(long()).filter(|ms| *ms != i64::MAX),
             "follower.replication.throttled.replicas" => self.follower_throttled = replicas(&value),

@@ -78,10 +78,30 @@ pub struct NewTopic {
 /// A pending request.
 pub type KafkaFuture<'a, T> = BoxFuture<'a, Result<T, KafkaError>>;
 
+/// Requests about groups of any type. A group can have settings before its first member joins. All calls have a timeout.
+pub trait KafkaGroups: Send + Sync {
+    /// The settings of the group itself, without the brokers' defaults.
+    fn group_settings<'a>(
+        &'a self,
+        cluster: &'a ClusterKey,
+        group: &'a str,
+    ) -> KafkaFuture<'a, BTreeMap<String, String>>;
+    /// Changes settings, all of them or none. `None` removes a setting.
+    fn alter_group_settings<'a>(
+        &'a self,
+        cluster: &'a ClusterKey,
+        group: &'a str,
+        changes: &'a BTreeMap<String, Option<String>>,
+    ) -> KafkaFuture<'a, ()>;
+    /// Deletes a group with its offsets and settings; false if it has neither. While it has members, the error is retriable and
+    /// nothing changes.
+    fn delete_group<'a>(&'a self, cluster: &'a ClusterKey, group: &'a str) -> KafkaFuture<'a, bool>;
+}
+
 /// Requests to Kafka clusters. All calls have a timeout.
 ///
 /// `ask` lists the ids of the brokers that may be asked, those that are most likely to answer first.
-pub trait Kafka: KafkaUsers + Send + Sync {
+pub trait Kafka: KafkaGroups + KafkaUsers + Send + Sync {
     /// Describes the cluster.
     fn view<'a>(&'a self, cluster: &'a ClusterKey, ask: &'a [i32]) -> KafkaFuture<'a, ClusterView>;
     /// Asks the controller whether a broker may stop; `None` if no such broker is registered.

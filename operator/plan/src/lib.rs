@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decisions about `Cluster`, `Topic` and `User` resources: validates them, builds their objects, plans actions, and
+//! Decisions about `Cluster`, `Topic`, `Group` and `User` resources: validates them, builds their objects, plans actions, and
 //! derives statuses. Must not depend on a Kubernetes client, which takes minutes to compile.
 //!
 //! Only [`kafka`], the client of the brokers, does I/O.
@@ -8,7 +8,9 @@ pub mod certificates;
 pub mod cluster;
 pub mod conditions;
 pub mod fingerprint;
+pub mod group;
 pub mod kafka;
+pub mod managed;
 pub mod ownership;
 pub mod placement;
 pub mod summary;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The conditions Ready, Reconciling and Stalled of a Topic or User. Does no I/O.
+//! The conditions Ready, Reconciling and Stalled of a Topic, Group or User. Does no I/O.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
@@ -11,6 +11,8 @@ use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
 pub const BROKERS_UNREACHABLE: &str = "BrokersUnreachable";
 /// Reason if the brokers returned an error.
 pub const BROKERS_REJECTED: &str = "BrokersRejected";
+/// Reason while the API server or the brokers fail during a deletion.
+pub const DELETION_FAILED: &str = "DeletionFailed";
 
 /// The resource matches its spec.
 pub fn reconciled(message: &str) -> Vec<NewCondition> {
@@ -19,6 +21,12 @@ pub fn reconciled(message: &str) -> Vec<NewCondition> {
         new_condition("Reconciling", false, "Reconciled", ""),
         new_condition("Stalled", false, "Reconciled", ""),
     ]
+}
+
+/// Whether the resource is ready and not paused.
+pub fn is_reconciled(current: &[Condition]) -> bool {
+    conditions::find(current, "Ready").is_some_and(|ready| ready.status == "True")
+        && conditions::find(current, "Paused").is_none()
 }
 
 /// The operator continues by itself.

@@ -9,12 +9,14 @@ use kube::core::{DeserializeGuard, PartialObjectMeta};
 use kube::runtime::watcher::Event;
 use kube::{Resource, ResourceExt};
 use odradek_crds::user::AuthenticationType;
-use odradek_crds::{Cluster, Topic, User, names};
+use odradek_crds::{Cluster, Group, Topic, User, names};
 use odradek_plan::cluster::client_access::clients_authority;
 use odradek_plan::cluster::reference::{Claim, ClusterState};
 use odradek_plan::kafka::ClusterKey;
-use odradek_plan::{topic, user};
+use odradek_plan::managed::resource::{self, ManagedResource};
+use odradek_plan::{group, topic, user};
 
+use crate::caches::Cache;
 use crate::cluster;
 use crate::context::Context;
 use crate::planted::PlantedBug;
@@ -26,6 +28,7 @@ struct ClusterHashes {
     uid: u64,
     /// All Users follow each change: new listeners change their Secrets, and brokers that were all gone may have lost them.
     for_users: u64,
+    /// Groups follow the same changes as Topics.
     for_all_topics: u64,
     for_waiting_topics: u64,
 }
@@ -61,20 +64,26 @@ pub(super) fn of_clusters(context: Arc<Context>) -> impl FnMut(&Event<Deserializ
                 context.users.trigger(|user| belongs_to(user, &key));
             }
             let concerns_all = differs(|hashes| hashes.for_all_topics);
-            context.topics.trigger(|topic| {
-                topic.spec.cluster_ref.name == key.name
-                    && topic::validate::cluster_key(topic) == key
-                    && (concerns_all || !topic::status::is_reconciled(topic))
-            });
+            trigger_managed(&context.topics, &key, concerns_all);
+            trigger_managed(&context.groups, &key, concerns_all);
         }
     }
+}
+
+/// Triggers all Topics or Groups of a Cluster, or only those that wait.
+fn trigger_managed<K: ManagedResource>(cache: &Cache<K>, cluster: &ClusterKey, concerns_all: bool) {
+    cache.trigger(|of| {
+        of.fields().cluster_ref.name == cluster.name
+            && resource::cluster_key(of) == *cluster
+            && (concerns_all || !resource::is_reconciled(of))
+    });
 }
 
 fn belongs_to(user: &User, cluster: &ClusterKey) -> bool {
     user.spec.cluster_ref.name == cluster.name && user::validate::cluster_key(user) == *cluster
 }
 
-/// What decides between the resources for one topic or user.
+/// What decides between the resources for one topic, group or user.
 #[derive(Clone, PartialEq)]
 struct Rank {
     cluster: ClusterKey,
@@ -85,14 +94,11 @@ struct Rank {
 }
 
 /// Triggers the other Topics for the same topic, also for the one that a Topic has named before. After a deletion also those
-/// that wait for room in the limits of its namespace.
+/// that wait for room in the limits of its namespace. Also triggers the Groups that have the topic for their dead letters.
 pub(super) fn of_topics(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGuard<Topic>>) + Send {
-    use topic::validate::{claim, cluster_key};
-    let rank =
-        |of: &Topic| Rank { cluster: cluster_key(of), name: of.topic_name().into(), claim: claim(of), uid: of.uid() };
     let mut tracker = ChangeTracker::default();
     move |event| {
-        let changes = tracker.changes(event, |topic| topic.0.as_ref().ok().map(rank));
+        let changes = tracker.changes(event, |topic| topic.0.as_ref().ok().map(managed_rank));
         let deleted = changes.iter().filter(|change| change.after.is_none());
         for namespace in deleted.map(|change| &change.key.namespace).collect::<BTreeSet<_>>() {
             context.topics.trigger(|other| {
@@ -101,11 +107,36 @@ pub(super) fn of_topics(context: Arc<Context>) -> impl FnMut(&Event<DeserializeG
         }
         let changed = by_name(changes);
         if !changed.is_empty() {
-            context
-                .topics
-                .trigger(|other| changed.get(other.topic_name()).is_some_and(|ranks| has_rival(ranks, &rank(other))));
+            trigger_rivals(&context.topics, &changed);
+            context.groups.trigger(|of| {
+                group::validate::named_dead_letter_topic(of).is_some_and(|topic| changed.contains_key(topic))
+            });
         }
     }
+}
+
+/// Triggers the other Groups for the same group, also for the one that a Group has named before.
+pub(super) fn of_groups(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGuard<Group>>) + Send {
+    let mut tracker = ChangeTracker::default();
+    move |event| {
+        let changed = by_name(tracker.changes(event, |group| group.0.as_ref().ok().map(managed_rank)));
+        if !changed.is_empty() {
+            trigger_rivals(&context.groups, &changed);
+        }
+    }
+}
+
+fn managed_rank<K: ManagedResource>(of: &K) -> Rank {
+    Rank {
+        cluster: resource::cluster_key(of),
+        name: of.fields().name.into(),
+        claim: resource::claim(of),
+        uid: of.uid(),
+    }
+}
+
+fn trigger_rivals<K: ManagedResource>(cache: &Cache<K>, changed: &BTreeMap<String, Vec<Rank>>) {
+    cache.trigger(|other| changed.get(other.fields().name).is_some_and(|ranks| has_rival(ranks, &managed_rank(other))));
 }
 
 /// Triggers the other Users with the same name, and the revocations once a User no longer needs its name.

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Resource;
-use odradek_crds::{Cluster, Topic, User};
+use odradek_crds::{Cluster, Group, Topic, User};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder};
 use prometheus_client::metrics::MetricType;
@@ -22,6 +22,8 @@ pub struct Resources {
     pub clusters: Cache<Cluster>,
     /// One series for each Topic, that of `Stalled`, since there may be thousands.
     pub topics: Cache<Topic>,
+    /// As for Topics.
+    pub groups: Cache<Group>,
     /// As for Topics.
     pub users: Cache<User>,
 }
@@ -39,13 +41,14 @@ impl ConditionCollector {
 impl Collector for ConditionCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let Some(resources) = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone() else { return Ok(()) };
-        let help = "1 for the present status of each condition of a Cluster, and of Stalled of a Topic or User";
+        let help = "1 for the present status of each condition of a Cluster, and of Stalled of a Topic, Group or User";
         let mut series = encoder.encode_descriptor("condition", help, None, MetricType::Gauge)?;
         // The API server accepts any text as a type, also from other programs, and labels are not escaped.
         let is_plain = |type_: &str| !type_.contains(['"', '\\', '\n']);
         let is_stalled = |type_: &str| type_ == STALLED;
         encode(&mut series, &resources.clusters, |cluster| Some(&cluster.status.as_ref()?.conditions), is_plain)?;
         encode(&mut series, &resources.topics, |topic| Some(&topic.status.as_ref()?.conditions), is_stalled)?;
+        encode(&mut series, &resources.groups, |group| Some(&group.status.as_ref()?.conditions), is_stalled)?;
         encode(&mut series, &resources.users, |user| Some(&user.status.as_ref()?.conditions), is_stalled)
     }
 }

@@ -19,12 +19,11 @@ use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::user::AuthenticationType;
-use odradek_crds::{User, UserStatus, names};
+use odradek_crds::{Kind, User, UserStatus, names};
 use odradek_plan::cluster::certificates::text_of;
 use odradek_plan::cluster::client_access::ClientListener;
 use odradek_plan::cluster::reference::{self, CLUSTER_NOT_AVAILABLE, ClusterState, ReferencedCluster};
 use odradek_plan::cluster::validate::ValidationError;
-use odradek_plan::conditions;
 use odradek_plan::kafka::KafkaError;
 use odradek_plan::kafka::users::{UserChanges, UserView};
 use odradek_plan::user::client_files::{self, Login, Proof};
@@ -43,7 +42,7 @@ use crate::reconcile_error::ReconcileError;
 use crate::{live_cluster, random, resource_writes};
 
 /// Name of the kind in logs and metrics.
-pub const KIND: &str = "User";
+pub const KIND: &str = Kind::User.name();
 
 /// Requeue interval if there is nothing to do, to detect changes made in Kafka.
 const RESYNC: Duration = Duration::from_mins(5);
@@ -360,7 +359,9 @@ async fn write_secret(
 /// Writes the status and returns when to reconcile again.
 async fn update_status(user: &User, outcome: &UserOutcome, context: &Context) -> Result<Action, ReconcileError> {
     let (namespace, name) = (user.namespace().unwrap_or_default(), user.name_any());
-    let changed = write_status(user, &status::status(user, outcome, &Context::now()), context).await?;
+    let status = status::status(user, outcome, &Context::now());
+    let changed =
+        resource_writes::update_status(user, user.status.as_ref(), &status, |of| &of.conditions, context).await?;
     let is_retrying = matches!(outcome, UserOutcome::Retrying { .. } | UserOutcome::Rejected { .. });
     if changed || !is_retrying {
         context.backoff.reset(KIND, &namespace, &name);
@@ -372,21 +373,4 @@ async fn update_status(user: &User, outcome: &UserOutcome, context: &Context) ->
         UserOutcome::Retrying { reason: WAITING_FOR_AUTHORIZER, .. } => MIN_INTERVAL,
         UserOutcome::Retrying { .. } | UserOutcome::Rejected { .. } => context.backoff.next(KIND, &namespace, &name),
     }))
-}
-
-/// Writes the status and publishes events if it has changed; true if so.
-async fn write_status(user: &User, status: &UserStatus, context: &Context) -> Result<bool, ReconcileError> {
-    if user.status.as_ref() == Some(status) {
-        return Ok(false);
-    }
-    if !resource_writes::write_status(user, status, &context.client).await? {
-        return Ok(true);
-    }
-    let previous = user.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
-    let changed = conditions::changed(previous, &status.conditions).into_iter();
-    for stalled in changed.filter(|condition| condition.type_ == "Stalled" && condition.status == "True") {
-        let (about, note) = (user.object_ref(&()), format!("Stalled=True: {}", stalled.message));
-        context.publish_event(&about, None, EventType::Warning, &stalled.reason, "Reconcile", note).await;
-    }
-    Ok(true)
 }

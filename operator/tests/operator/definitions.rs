@@ -6,7 +6,7 @@
 use kube::Client;
 use kube::api::{Api, DynamicObject, PostParams};
 use kube::core::ApiResource;
-use odradek_crds::{Cluster, Topic, User};
+use odradek_crds::{Cluster, Group, Kind, Topic, User};
 use odradek_e2e::control_plane::ControlPlane;
 use odradek_harness::checkout;
 
@@ -90,11 +90,11 @@ async fn bad_samples_are_refused_with_the_expected_error(test: &TestEnvironment)
 
 fn parse(client: &Client, namespace: &str, yaml: &str) -> (Api<DynamicObject>, DynamicObject) {
     let object: DynamicObject = serde_yaml::from_str(yaml).unwrap();
-    let resource = match object.types.as_ref().unwrap().kind.as_str() {
-        "Cluster" => ApiResource::erase::<Cluster>(&()),
-        "Topic" => ApiResource::erase::<Topic>(&()),
-        "User" => ApiResource::erase::<User>(&()),
-        other => panic!("no kind of ours: {other}"),
+    let resource = match Kind::from_name(&object.types.as_ref().unwrap().kind).unwrap() {
+        Kind::Cluster => ApiResource::erase::<Cluster>(&()),
+        Kind::Topic => ApiResource::erase::<Topic>(&()),
+        Kind::Group => ApiResource::erase::<Group>(&()),
+        Kind::User => ApiResource::erase::<User>(&()),
     };
     (Api::namespaced_with(client.clone(), namespace, &resource), object)
 }

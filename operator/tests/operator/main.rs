@@ -12,6 +12,7 @@ mod console;
 mod converted;
 mod definitions;
 mod gitops;
+mod groups;
 mod histories;
 mod listeners;
 mod placement;

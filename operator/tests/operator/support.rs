@@ -2,6 +2,7 @@
 //! Shared by the tests with a real API server: installs the definitions, creates namespaces, fakes Kafka, and
 //! writes the status that StatefulSet controller, kubelet and volume provisioner would write.
 
+mod groups;
 pub(crate) mod nodes;
 pub(crate) mod plain_install;
 pub(crate) mod users;
@@ -18,7 +19,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, OwnerReference};
 use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Client, ResourceExt};
-use odradek_crds::{Cluster, Topic, User, names};
+use odradek_crds::{Cluster, Group, Topic, User, names};
 use odradek_harness::eventually_async;
 use odradek_operator::caches::Cache;
 use odradek_operator::cluster;
@@ -57,6 +58,7 @@ pub(crate) async fn install_definitions(client: &Client) {
     until("the resources are served", async || {
         clusters.list(&all).await.ok()?;
         topics.list(&all).await.ok()?;
+        Api::<Group>::all(client.clone()).list(&all).await.ok()?;
         users.list(&all).await.ok()
     })
     .await;
@@ -78,6 +80,7 @@ struct FakeState {
     topics: HashMap<(ClusterKey, String), TopicView>,
     layouts: HashMap<ClusterKey, Layout>,
     users: HashMap<(ClusterKey, String), users::FakeUser>,
+    groups: HashMap<(ClusterKey, String), groups::FakeGroup>,
     creations: u32,
     deletions: u32,
 }

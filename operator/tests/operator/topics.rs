@@ -15,7 +15,7 @@ use odradek_e2e::control_plane::ControlPlane;
 use odradek_harness::eventually_async;
 use odradek_operator::controllers::{self, Scope};
 use odradek_plan::kafka::TopicView;
-use odradek_plan::topic::status::is_reconciled;
+use odradek_plan::managed::resource::is_reconciled;
 use serde_json::json;
 
 use crate::scenario::scenario;
@@ -252,7 +252,7 @@ async fn a_thousand_topics_are_created_at_once(test: &TestEnvironment) {
     let created = begun.elapsed();
     until_all("Topics are ready", COUNT, async || {
         let topics = test.api::<Topic>().list(&ListParams::default()).await.unwrap();
-        topics.iter().filter(|topic| topic.name_any().starts_with("many-") && is_reconciled(topic)).count()
+        topics.iter().filter(|topic| topic.name_any().starts_with("many-") && is_reconciled(*topic)).count()
     })
     .await;
     println!("{COUNT} Topics: created in {created:?}, all ready after {:?}", begun.elapsed());

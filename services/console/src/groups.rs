@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The list of groups, also as a page of a topic.
 mod group;
+mod queue;
 
 use axum::Extension;
 use axum::extract::{Path, Query};

@@ -9,6 +9,7 @@ mod floor;
 mod groups;
 mod load;
 mod machine;
+mod queues;
 mod report;
 mod secured;
 mod simulation;
@@ -59,6 +60,8 @@ enum Part {
     Secured,
     /// One broker: rebalances and idle members of consumer groups (KIP-848); about 10 minutes.
     Groups,
+    /// One broker: share groups (KIP-932); about 4 minutes.
+    Queues,
 }
 
 const EXAMPLES: &str = "\
@@ -86,8 +89,8 @@ struct Arguments {
     /// Parts to measure, separated by commas [default: all].
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
-    /// Runs of the parts `single`, `replication`, `stall`, `transactions`, `cleaner`, `secured` and `groups` [default: 5, 3, 3, 3,
-    /// 3, 1 and 1; 1 with --quick].
+    /// Runs of the parts `single`, `replication`, `stall`, `transactions`, `cleaner`, `secured`, `groups` and `queues` [default: 5,
+    /// 3, 3, 3, 3, 1, 1 and 1; 1 with --quick].
     #[arg(long)]
     runs: Option<u32>,
     /// Megabytes (10^6 bytes) that the part `single` writes and reads in each run [default: 2000; 200 with --quick].
@@ -179,6 +182,11 @@ impl Arguments {
                 let mut plan = groups::GroupsPlan::new(quick);
                 plan.runs = self.runs.unwrap_or(plan.runs).max(1);
                 (groups::settings(&plan), groups::measure(&plan, self.alone)?)
+            }
+            Part::Queues => {
+                let mut plan = queues::QueuesPlan::new(quick);
+                plan.runs = self.runs.unwrap_or(plan.runs).max(1);
+                (queues::settings(&plan), queues::measure(&plan, self.alone)?)
             }
         })
     }

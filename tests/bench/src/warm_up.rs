@@ -14,7 +14,7 @@ pub(crate) const BROKER_SETTINGS: &[(&str, &str)] = &[("log.segment.delete.delay
 /// After this time the files of the last round are removed, and their removal does not count in a measurement.
 pub(crate) const DELETION_DURATION: Duration = Duration::from_secs(3);
 /// The cost of a JVM falls in steps, so it can look stable before this time. Measured on two processors.
-const MIN_JVM_DURATION: Duration = Duration::from_mins(2);
+pub(crate) const MIN_JVM_DURATION: Duration = Duration::from_mins(2);
 /// A noisy machine must not keep a warm-up running.
 const MAX_DURATION: Duration = Duration::from_mins(6);
 /// Three for each of the medians that are compared, and three before them.

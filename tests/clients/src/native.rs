@@ -135,14 +135,26 @@ pub fn topic_setting(bootstrap: &str, topic: &str, name: &str) -> Result<String>
 /// # Errors
 /// The broker refuses, or does not respond.
 pub fn set_topic_settings(bootstrap: &str, topic: &str, settings: &[(&str, &str)]) -> Result<()> {
+    set_settings(bootstrap, ResourceSpecifier::Topic(topic), settings)
+}
+
+/// Replaces all settings of a group.
+///
+/// # Errors
+/// The broker refuses, or does not respond.
+pub fn set_group_settings(bootstrap: &str, group: &str, settings: &[(&str, &str)]) -> Result<()> {
+    set_settings(bootstrap, ResourceSpecifier::Group(group), settings)
+}
+
+fn set_settings(bootstrap: &str, resource: ResourceSpecifier<'_>, settings: &[(&str, &str)]) -> Result<()> {
     let admin: AdminClient<_> = configuration(bootstrap).create()?;
     let options = AdminOptions::new().request_timeout(Some(TIMEOUT));
-    let mut change = AlterConfig::new(ResourceSpecifier::Topic(topic));
+    let mut change = AlterConfig::new(resource);
     for (name, value) in settings {
         change = change.set(name, value);
     }
     for result in block_on(admin.alter_configs([&change], &options))? {
-        result.map_err(|(_, code)| KafkaError::AdminOp(code)).with_context(|| format!("settings of {topic}"))?;
+        result.map_err(|(_, code)| KafkaError::AdminOp(code)).with_context(|| format!("settings of {resource:?}"))?;
     }
     Ok(())
 }

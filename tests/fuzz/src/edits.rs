@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use arbitrary::{Result, Unstructured};
+use odradek_coordinator_runtime::JournalRecord;
 use odradek_disk::{Disk as _, OpenMode, SimulatedDisk, read_small_file};
 
 /// More edits of one value rarely leave anything that a parser accepts.
@@ -95,4 +96,24 @@ impl Files {
         }
         disk
     }
+}
+
+/// Removes, moves and edits some records of a coordinator.
+pub(crate) fn edit_journal(input: &mut Unstructured<'_>, records: &mut Vec<JournalRecord>) -> Result<()> {
+    for _ in 0..input.int_in_range(0..=6)? {
+        let mut record = records.remove(input.choose_index(records.len())?);
+        let part = match input.int_in_range(0..=4)? {
+            0 => continue,
+            1 => None,
+            2 => Some(&mut record.key),
+            _ => record.value.as_mut(),
+        };
+        if let Some(part) = part {
+            let mut bytes = part.to_vec();
+            edit(input, &mut bytes)?;
+            *part = bytes.into();
+        }
+        records.insert(input.int_in_range(0..=records.len())?, record);
+    }
+    Ok(())
 }

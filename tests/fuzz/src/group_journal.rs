@@ -8,15 +8,15 @@ use std::sync::{Arc, LazyLock};
 use arbitrary::{Result, Unstructured};
 use odradek_coordinator_runtime::{ClusterMetadata, CoordinatorMachine as _, Effect, JournalRecord, RequestToken};
 use odradek_groups::{
-    ConsumerHeartbeat, CopartitionGroup, Endpoint, GroupCoordinator, GroupEffect, GroupRequest, GroupSettings,
-    InternalTopic, JoinGroup, Partitions, Protocol, Requester, StreamsHeartbeat, Subtopology, Tasks, TopicPermissions,
-    Topology,
+    ChangeShareOffsets, ConsumerHeartbeat, CopartitionGroup, DeleteGroup, Endpoint, GroupCoordinator, GroupEffect,
+    GroupRequest, GroupSettings, InternalTopic, JoinGroup, OffsetsChange, Partitions, Protocol, Requester,
+    ShareHeartbeat, StreamsHeartbeat, Subtopology, Tasks, TopicPermissions, Topology,
 };
-use odradek_model::{MonotonicTime, TopicId};
+use odradek_model::{MonotonicTime, TopicId, TopicIdPartition};
 use odradek_wire::consumer_protocol::{self, PROTOCOL_TYPE, Subscription};
 use uuid::Uuid;
 
-use crate::edits::edit;
+use crate::edits::edit_journal;
 
 const GROUP: &str = "g";
 const TOPIC: &str = "t";
@@ -27,35 +27,21 @@ const TOPICS: [&str; 3] = [TOPIC, REPARTITION, CHANGELOG];
 /// Longer than the interval between assignments.
 const STEP_MS: i64 = 2_000;
 /// All use the same group id, so that a gap mixes the records of several types of groups.
-const MEMBERS: [fn(&mut Driver); 2] = [run_consumers, run_stream_threads];
+const MEMBERS: [fn(&mut Driver); 3] = [run_consumers, run_stream_threads, run_workers];
 
 /// The target.
 pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     static VALID: LazyLock<Vec<JournalRecord>> = LazyLock::new(|| {
         let journal = |members| serve(GroupCoordinator::new(GroupSettings::default()), members);
         let records = MEMBERS.map(journal).concat();
-        for kind in [2, 3, 5, 6, 7, 8, 16, 17, 19, 20, 21, 22, 23] {
+        for kind in [2, 3, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16, 17, 19, 20, 21, 22, 23] {
             assert!(records.iter().any(|record| record.key.starts_with(&[0, kind])), "no record of type {kind}");
         }
         records
     });
     let mut records = VALID[..=input.choose_index(VALID.len())?].to_vec();
     let members = *input.choose(&MEMBERS)?;
-    for _ in 0..input.int_in_range(0..=6)? {
-        let mut record = records.remove(input.choose_index(records.len())?);
-        let part = match input.int_in_range(0..=4)? {
-            0 => continue,
-            1 => None,
-            2 => Some(&mut record.key),
-            _ => record.value.as_mut(),
-        };
-        if let Some(part) = part {
-            let mut bytes = part.to_vec();
-            edit(input, &mut bytes)?;
-            *part = bytes.into();
-        }
-        records.insert(input.int_in_range(0..=records.len())?, record);
-    }
+    edit_journal(input, &mut records)?;
     let [mut first, mut next] = [(); 2].map(|()| GroupCoordinator::new(GroupSettings::default()));
     records.retain(|record| first.replay(None, &record.key, record.value.as_deref()).is_ok());
     for record in records.iter().chain(&serve(first, members)) {
@@ -103,6 +89,19 @@ fn run_stream_threads(driver: &mut Driver) {
     driver.send_heartbeats();
 }
 
+fn run_workers(driver: &mut Driver) {
+    driver.send(ShareHeartbeat { rack_id: Some("r".into()), ..share_join("a") });
+    driver.send(share_join("b"));
+    driver.send_heartbeats();
+    for member in ["a", "b"] {
+        driver.send(ShareHeartbeat { member_epoch: ConsumerHeartbeat::LEAVE_EPOCH, ..share_join(member) });
+    }
+    let (topic, _) = FixedTopics.topic(TOPIC).expect("the topic exists");
+    let change = OffsetsChange::Reset([(TopicIdPartition { topic, partition: 1 }, 5)].into());
+    driver.send(ChangeShareOffsets { group_id: GROUP.into(), change });
+    driver.send(DeleteGroup { group_id: GROUP.into() });
+}
+
 /// Commits each append and runs each job at once.
 struct Driver {
     coordinator: GroupCoordinator,
@@ -116,6 +115,11 @@ impl Driver {
             for member in group.members() {
                 let (member_epoch, owned) = (member.member_epoch, Some(member.assignment));
                 self.send(StreamsHeartbeat { member_epoch, owned, topology: None, ..streams_join(member.member_id) });
+            }
+        }
+        if let Ok(group) = self.coordinator.describe_share_group(GROUP) {
+            for member in group.members() {
+                self.send(ShareHeartbeat { member_epoch: member.member_epoch, ..share_join(member.member_id) });
             }
         }
         let Ok(group) = self.coordinator.describe_consumer_group(GROUP) else { return };
@@ -141,7 +145,11 @@ impl Driver {
                     self.journal.extend(records);
                     effects.extend(self.coordinator.appended(token, Ok(()), now, now.0));
                 }
-                Effect::Act(job) => effects.extend(self.coordinator.job_completed(job.run(), now, now.0)),
+                Effect::Act(job) => {
+                    let results = vec![Ok(()); job.state_calls().len()];
+                    let result = if results.is_empty() { job.run() } else { job.answered(results) };
+                    effects.extend(self.coordinator.job_completed(result, now, now.0));
+                }
                 Effect::Reply { .. } | Effect::AppendMarker { .. } => {}
             }
         }
@@ -164,6 +172,12 @@ fn join(member: &str) -> ConsumerHeartbeat {
         client_host: "h".into(),
         requester: Requester(Arc::new(FixedTopics)),
     }
+}
+
+fn share_join(member: &str) -> ShareHeartbeat {
+    let ConsumerHeartbeat { group_id, member_id, member_epoch, rack_id, client_id, client_host, topic_names, .. } =
+        join(member);
+    ShareHeartbeat { group_id, member_id, member_epoch, rack_id, client_id, client_host, topic_names }
 }
 
 fn streams_join(member: &str) -> StreamsHeartbeat {

@@ -13,6 +13,7 @@ pub mod log_files;
 pub mod metadata_log;
 pub mod requests;
 pub mod sasl;
+pub mod share_journal;
 
 use arbitrary::Unstructured;
 
@@ -20,7 +21,7 @@ use arbitrary::Unstructured;
 pub type Target = fn(&mut Unstructured<'_>) -> arbitrary::Result<()>;
 
 /// The targets, by the names of their programs and of their folders in `tests/fuzz/corpus`.
-pub const TARGETS: [(&str, Target); 7] = [
+pub const TARGETS: [(&str, Target); 8] = [
     ("batches", batches::check),
     ("frames", frames::check),
     ("group_journal", group_journal::check),
@@ -28,6 +29,7 @@ pub const TARGETS: [(&str, Target); 7] = [
     ("metadata_log", metadata_log::check),
     ("requests", requests::check),
     ("sasl", sasl::check),
+    ("share_journal", share_journal::check),
 ];
 
 /// Runs a target with one input.

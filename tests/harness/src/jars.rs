@@ -76,6 +76,13 @@ pub fn postgres_programs() -> Result<PathBuf> {
     Ok(programs)
 }
 
+/// The Python that has the package confluent-kafka.
+pub fn python() -> Result<PathBuf> {
+    let python = folder("--python")?;
+    ensure!(python.is_file(), "{} is missing: run `tools/setup/install clients`", python.display());
+    Ok(python)
+}
+
 /// `java` with `jars` as its class path and quiet logs.
 pub fn java(jars: &[PathBuf]) -> Result<Command> {
     let mut command = Command::new("java");
@@ -88,7 +95,7 @@ pub fn java(jars: &[PathBuf]) -> Result<Command> {
 }
 
 /// Compiles `tests/clients/java/<name>.java` for each name into a folder.
-pub(crate) fn compile_classes(jars: &[PathBuf], names: &[&str], folder: &Path) -> Result<()> {
+pub fn compile_classes(jars: &[PathBuf], names: &[&str], folder: &Path) -> Result<()> {
     let output = Command::new("javac")
         .args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-nowarn", "-proc:none", "-d"])
         .arg(folder)

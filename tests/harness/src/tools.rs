@@ -9,6 +9,14 @@ pub const CONFIGS: &str = "org.apache.kafka.tools.ConfigCommand";
 pub const CONSUMER_GROUPS: &str = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
 /// `kafka-streams-groups`.
 pub const STREAMS_GROUPS: &str = "org.apache.kafka.tools.streams.StreamsGroupCommand";
+/// `kafka-share-groups`.
+pub const SHARE_GROUPS: &str = "org.apache.kafka.tools.consumer.group.ShareGroupCommand";
+/// `kafka-console-share-consumer`.
+pub const CONSOLE_SHARE_CONSUMER: &str = "org.apache.kafka.tools.consumer.ConsoleShareConsumer";
+/// `kafka-verifiable-share-consumer`.
+pub const VERIFIABLE_SHARE_CONSUMER: &str = "org.apache.kafka.tools.VerifiableShareConsumer";
+/// `kafka-share-consumer-perf-test`.
+pub const SHARE_CONSUMER_PERFORMANCE: &str = "org.apache.kafka.tools.ShareConsumerPerformance";
 /// `kafka-groups`.
 pub const GROUPS: &str = "org.apache.kafka.tools.GroupsCommand";
 /// `kafka-delete-records`.

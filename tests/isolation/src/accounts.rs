@@ -38,6 +38,8 @@ pub(crate) const PUBLIC_TOPIC: &str = "public";
 pub(crate) const VICTIM_TOPIC: &str = "victim";
 /// The victim's consumer group.
 pub(crate) const VICTIM_GROUP: &str = "victim";
+/// The victim's share group. The number gives it the journal of [`VICTIM_GROUP`].
+pub(crate) const VICTIM_QUEUE: &str = "victim-queue-41";
 /// See [`Account::Member`].
 pub(crate) const OWN_PREFIX: &str = "own-";
 /// The password of all accounts. The cluster exists for one test, and only on the loopback address.

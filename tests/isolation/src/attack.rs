@@ -11,6 +11,7 @@ mod controller;
 mod held_connections;
 mod large_state;
 mod logged_in;
+mod share_groups;
 mod streams_groups;
 mod wrong_passwords;
 
@@ -25,6 +26,7 @@ use odradek_harness::launched_by;
 use odradek_wire::ApiKey;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
+pub(crate) use share_groups::ShareGroupAttack;
 use std::io::{BufRead, BufReader, Write};
 use std::net::Ipv4Addr;
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -61,6 +63,8 @@ pub(crate) enum Attack {
     ConsumerGroups(ConsumerGroupAttack),
     /// The same with streams groups.
     StreamsGroups(StreamsGroupAttack),
+    /// Joins share groups, and misuses their locks, sessions and stored state.
+    ShareGroups(ShareGroupAttack),
     /// Builds large metadata, and repeats small requests to the controller on many connections.
     Controller(ControllerAttack),
     /// Opens more connections than the broker accepts.
@@ -85,6 +89,9 @@ impl Attack {
             Self::LargeState(state) => *state != LargeState::RepeatedPartitions,
             Self::ConsumerGroups(attack) => *attack != ConsumerGroupAttack::LargeSubscriptions,
             Self::StreamsGroups(attack) => *attack != StreamsGroupAttack::NewTopologies,
+            Self::ShareGroups(attack) => {
+                matches!(attack, ShareGroupAttack::JoinsAndLeaves | ShareGroupAttack::NewSessions)
+            }
             _ => false,
         };
         is_limited.then_some((24 << 20) + seconds * (3 << 20))
@@ -187,6 +194,7 @@ fn prepare(order: &Order) -> Result<Start> {
         Attack::LargeState(state) => large_state::build_and_repeat(sources, state),
         Attack::ConsumerGroups(attack) => consumer_groups::build_and_repeat(sources, attack),
         Attack::StreamsGroups(attack) => streams_groups::build_and_repeat(sources, attack),
+        Attack::ShareGroups(attack) => share_groups::build_and_repeat(sources, attack),
         Attack::Controller(attack) => controller::build_and_repeat(sources, attack),
         Attack::WrongPasswords => wrong_passwords::send(sources),
         attack => held_connections::hold(sources, attack),

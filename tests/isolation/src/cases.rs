@@ -2,7 +2,7 @@
 //! The cases of a check: each has an attack, and clients that must not notice it.
 
 use crate::accounts::Account;
-use crate::attack::{Attack, ConsumerGroupAttack, ControllerAttack, LargeState, StreamsGroupAttack};
+use crate::attack::{Attack, ConsumerGroupAttack, ControllerAttack, LargeState, ShareGroupAttack, StreamsGroupAttack};
 use crate::requests::request_names;
 use crate::victim::Operation;
 use odradek_wire::api_versions;
@@ -86,6 +86,9 @@ pub(crate) fn all(separately: bool) -> Vec<Case> {
     for (name, attack) in StreamsGroupAttack::ALL {
         let attack = Some(Attack::StreamsGroups(attack));
         cases.push(Case::new(format!("streams-groups/{name}"), attack, Operation::WITH_GROUP_AND_CONTROLLER));
+    }
+    for (name, attack) in ShareGroupAttack::ALL {
+        cases.push(Case::new(format!("share-groups/{name}"), Some(Attack::ShareGroups(attack)), Operation::WITH_QUEUE));
     }
     for (name, attack) in ControllerAttack::ALL {
         cases.push(Case::new(

@@ -227,7 +227,7 @@ fn rights_for_coordinators() -> [AclCreation; 7] {
         (Account::Member, topic, PUBLIC_TOPIC, literal, read),
         (Account::Victim, topic, VICTIM_TOPIC, literal, read),
         (Account::Victim, topic, VICTIM_TOPIC, literal, create),
-        (Account::Victim, group, VICTIM_GROUP, literal, read),
+        (Account::Victim, group, VICTIM_GROUP, prefixed, read),
     ]
     .map(|(account, resource_type, name, resource_pattern_type, operation)| AclCreation {
         resource_type,

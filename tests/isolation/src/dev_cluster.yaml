@@ -52,7 +52,7 @@ spec:
     type: simple
     acls:
     - {resource: {type: topic, name: victim}, operations: [Create, Read, Write]}
-    - {resource: {type: group, name: victim}, operations: [Read]}
+    - {resource: {type: group, name: victim, patternType: prefix}, operations: [Read]}
 ---
 apiVersion: odradek.dev/v1alpha1
 kind: User

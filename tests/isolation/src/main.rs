@@ -12,6 +12,7 @@ mod dev_cluster;
 mod report;
 mod requests;
 mod victim;
+mod worker;
 
 use accounts::Account;
 use anyhow::{Context, Result, ensure};

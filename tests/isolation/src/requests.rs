@@ -8,6 +8,7 @@ mod administration;
 mod frame_space;
 mod groups;
 mod records;
+mod share_groups;
 mod transactions;
 
 use crate::accounts::PUBLIC_TOPIC;
@@ -88,7 +89,13 @@ fn contents(key: ApiKey) -> Vec<Content> {
         ApiKey::ConsumerGroupDescribe => groups::consumer_group_describe(),
         ApiKey::ListConfigResources => administration::list_config_resources(),
         ApiKey::DescribeTopicPartitions => records::describe_topic_partitions(),
-        ApiKey::ShareGroupHeartbeat => groups::share_group_heartbeat(),
+        ApiKey::ShareGroupHeartbeat => share_groups::heartbeat(),
+        ApiKey::ShareGroupDescribe => share_groups::describe(),
+        ApiKey::ShareFetch => share_groups::fetch(),
+        ApiKey::ShareAcknowledge => share_groups::acknowledge(),
+        ApiKey::DescribeShareGroupOffsets => share_groups::describe_offsets(),
+        ApiKey::AlterShareGroupOffsets => share_groups::alter_offsets(),
+        ApiKey::DeleteShareGroupOffsets => share_groups::delete_offsets(),
         ApiKey::StreamsGroupHeartbeat => groups::streams_group_heartbeat(),
         ApiKey::StreamsGroupDescribe => groups::streams_group_describe(),
         ApiKey::AddPartitionsToTxn => transactions::add_partitions_to_txn(),

@@ -4,15 +4,16 @@
 //! Each operation starts at fixed times, and its latency counts from the planned start. So an operation that blocks for
 //! a second delays all that were planned for this second, as it would delay as many independent clients.
 
-use crate::accounts::{Account, Endpoints, PASSWORD, VICTIM_GROUP, VICTIM_TOPIC};
+use crate::accounts::{Account, Endpoints, PASSWORD, VICTIM_GROUP, VICTIM_QUEUE, VICTIM_TOPIC};
 use crate::connection::{Connection, connect};
+use crate::worker::{FINAL_EPOCH, Worker};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use odradek_harness::{TIMEOUT, http};
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::messages::{
-    ApiVersionsRequest, CreatableTopic, CreateTopicsRequest, OffsetCommitRequest, OffsetCommitRequestPartition,
-    OffsetCommitRequestTopic, PartitionProduceData, ProduceRequest, TopicProduceData,
+    AcknowledgeType, ApiVersionsRequest, CreatableTopic, CreateTopicsRequest, OffsetCommitRequest,
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use odradek_wire::{ErrorCode, Message as _};
 use serde::Serialize;
@@ -47,6 +48,8 @@ pub(crate) enum Operation {
     Produce,
     /// Commits an offset on an open connection.
     OffsetCommit,
+    /// Writes a job, and accepts it as a member of a share group in a new session: four requests on an open connection.
+    Job,
     /// Asks the controller to create a topic that exists, on an open connection.
     CreateTopics,
     /// Logs in with SCRAM.
@@ -81,6 +84,8 @@ impl Operation {
     pub(crate) const WITH_ACCOUNT: &[Self] = &[Self::ApiVersions, Self::Produce];
     /// Those of a client that also uses a group coordinator.
     pub(crate) const WITH_GROUP: &[Self] = &[Self::ApiVersions, Self::Produce, Self::OffsetCommit];
+    /// Those of a client that also has a share group.
+    pub(crate) const WITH_QUEUE: &[Self] = &[Self::ApiVersions, Self::Produce, Self::OffsetCommit, Self::Job];
     /// Those of a client that also uses the controller.
     pub(crate) const WITH_CONTROLLER: &[Self] = &[Self::ApiVersions, Self::Produce, Self::CreateTopics];
     /// Streams groups use the controller for their internal topics.
@@ -95,6 +100,7 @@ impl Operation {
             Self::ApiVersions => "ApiVersions",
             Self::Produce => "Produce",
             Self::OffsetCommit => "OffsetCommit",
+            Self::Job => "job",
             Self::CreateTopics => "CreateTopics",
             Self::ScramLogin => "SCRAM login",
             Self::PlainLogin => "PLAIN login",
@@ -108,7 +114,7 @@ impl Operation {
             Self::ApiVersions | Self::Produce | Self::OffsetCommit => {
                 Limit { percentile: 99, latency: Duration::from_millis(250) }
             }
-            Self::CreateTopics | Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => {
+            Self::Job | Self::CreateTopics | Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => {
                 Limit { percentile: 99, latency: Duration::from_millis(500) }
             }
             Self::Livez => Limit { percentile: 100, latency: PROBE_TIMEOUT },
@@ -118,7 +124,9 @@ impl Operation {
     fn interval(self, duration: Duration) -> Duration {
         match self {
             Self::ApiVersions | Self::Produce | Self::OffsetCommit => REQUEST_INTERVAL,
-            Self::CreateTopics | Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => LOGIN_INTERVAL,
+            Self::Job | Self::CreateTopics | Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => {
+                LOGIN_INTERVAL
+            }
             Self::Livez => duration / PROBES,
         }
     }
@@ -135,11 +143,15 @@ impl Operation {
             Self::ApiVersions => on_open_connection(scram, request_versions),
             Self::Produce => {
                 let records = batch(&vec![b'x'; RECORD_BYTES]);
-                on_open_connection(scram, move |connection| produce(connection, &records))
+                on_open_connection(scram, move |connection| produce(connection, VICTIM_TOPIC, 0, &records))
             }
             Self::OffsetCommit => {
                 scram()?.with_coordinator(VICTIM_GROUP, false, commit_offset)?;
                 on_open_connection(scram, commit_offset)
+            }
+            Self::Job => {
+                let mut worker = Worker::join(&mut scram()?, VICTIM_QUEUE.into(), VICTIM_TOPIC, 1)?;
+                on_open_connection(scram, move |connection| finish_job(connection, &mut worker, timeout))
             }
             Self::CreateTopics => on_open_connection(scram, create_existing_topic),
             Self::ScramLogin => Box::new(move || request_versions(&mut scram()?)),
@@ -173,7 +185,7 @@ type Run = Box<dyn FnMut() -> Result<()> + Send>;
 /// Calls `call` with a connection that stays open until a call fails.
 fn on_open_connection(
     connect: impl Fn() -> Result<Connection> + Send + 'static,
-    call: impl Fn(&mut Connection) -> Result<()> + Send + 'static,
+    mut call: impl FnMut(&mut Connection) -> Result<()> + Send + 'static,
 ) -> Run {
     let mut open = None;
     Box::new(move || {
@@ -198,24 +210,36 @@ fn request_versions(connection: &mut Connection) -> Result<()> {
     Ok(())
 }
 
+pub(crate) fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
+}
+
 /// A batch with one record.
 fn batch(value: &[u8]) -> Bytes {
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
     let mut batch = BatchBuilder::new(BatchOptions::default());
-    batch.append(now_ms, None, Some(value), &[]);
+    batch.append(now_ms(), None, Some(value), &[]);
     batch.build()
 }
 
-fn produce(connection: &mut Connection, records: &Bytes) -> Result<()> {
-    let partition = PartitionProduceData { index: 0, records: Some(records.clone()) };
-    let topic =
-        TopicProduceData { name: VICTIM_TOPIC.into(), partition_data: vec![partition], ..TopicProduceData::default() };
+pub(crate) fn produce(connection: &mut Connection, topic: &str, index: i32, records: &Bytes) -> Result<()> {
+    let partition = PartitionProduceData { index, records: Some(records.clone()) };
+    let topic = TopicProduceData { name: topic.into(), partition_data: vec![partition], ..TopicProduceData::default() };
     let request = ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data: vec![topic], ..ProduceRequest::default() };
     let response = connection.call(&request, PRODUCE_VERSION)?;
     let errors = response.responses.iter().flat_map(|topic| &topic.partition_responses).map(|answer| answer.error_code);
     let errors: Vec<i16> = errors.collect();
     ensure!(errors == [0], "Produce: errors {errors:?}");
     Ok(())
+}
+
+fn finish_job(connection: &mut Connection, worker: &mut Worker, timeout: Duration) -> Result<()> {
+    produce(connection, VICTIM_TOPIC, 0, &batch(b"job"))?;
+    worker.send_heartbeat(connection)?;
+    worker.session_epoch = 0;
+    let jobs = worker.fetch(connection, i32::MAX, timeout.as_millis() as i32 / 2)?;
+    ensure!(!jobs.is_empty(), "ShareFetch: no job in time");
+    worker.session_epoch = FINAL_EPOCH;
+    worker.acknowledge(connection, &jobs, &[AcknowledgeType::Accept])
 }
 
 fn commit_offset(connection: &mut Connection) -> Result<()> {

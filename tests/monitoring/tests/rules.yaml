@@ -227,6 +227,50 @@ tests:
         summary: Group stopped is 16m 0s behind in topic orders, and the lag grows.
         runbook_url: docs/guides/alerts.md#odradekgroupfallsbehind
 
+- name: a job is old, also when another broker begins to report it
+  interval: 1m
+  input_series:
+  - series: odradek_share_oldest_due_age_seconds{odradek_cluster="bad",instance="bad-0-0",group="stopped",topic="jobs"}
+    values: 960+60x4 stale
+  - series: odradek_share_oldest_due_age_seconds{odradek_cluster="bad",instance="bad-1-0",group="stopped",topic="jobs"}
+    values: _x6 1320+60x10
+  - series: odradek_share_oldest_due_age_seconds{odradek_cluster="bad",instance="bad-0-0",group="busy",topic="jobs"}
+    values: 60x20
+  - series: odradek_share_oldest_due_age_seconds{odradek_cluster="bad",instance="bad-0-0",group="busy.redrive",topic="dlq.jobs"}
+    values: 9000x20
+  alert_rule_test:
+  - {alertname: OdradekOldJobs, eval_time: 9m, exp_alerts: []}
+  - alertname: OdradekOldJobs
+    eval_time: 11m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad, group: stopped, topic: jobs}
+      exp_annotations:
+        summary: Queue stopped has an unfinished job in topic jobs that is 27m 0s old.
+        runbook_url: docs/guides/alerts.md#odradekoldjobs
+
+- name: dead letters are pending, and their writes fail
+  interval: 1m
+  input_series:
+  - series: odradek_share_pending_dead_letters{odradek_cluster="bad",instance="bad-0-0",group="stuck",topic="jobs"}
+    values: 3x20
+  - series: odradek_share_pending_dead_letters{odradek_cluster="bad",instance="bad-0-0",group="other",topic="jobs"}
+    values: 0x20
+  - series: odradek_share_dead_letter_failures_total{odradek_cluster="bad",instance="bad-1-0"}
+    values: 0+2x20
+  - series: odradek_share_pending_dead_letters{odradek_cluster="good",instance="good-0-0",group="busy",topic="jobs"}
+    values: 3x20
+  - series: odradek_share_dead_letter_failures_total{odradek_cluster="good",instance="good-0-0"}
+    values: 5x20
+  alert_rule_test:
+  - {alertname: OdradekDeadLettersNotWritten, eval_time: 9m, exp_alerts: []}
+  - alertname: OdradekDeadLettersNotWritten
+    eval_time: 12m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad, group: stuck, topic: jobs}
+      exp_annotations:
+        summary: Queue stuck cannot write the dead letters of topic jobs.
+        runbook_url: docs/guides/alerts.md#odradekdeadlettersnotwritten
+
 - name: more than one in a hundred Produce requests is slow
   interval: 1m
   input_series:

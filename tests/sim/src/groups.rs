@@ -19,7 +19,6 @@
 mod application;
 mod checker;
 mod consumer_protocol;
-mod journal;
 mod member;
 mod run;
 mod subscription;

@@ -6,6 +6,7 @@
 //! - [`quorum`]: the quorum of the metadata log, [`odradek_quorum::quorum::QuorumMember`] on simulated disks.
 //! - [`cluster`]: whole clusters, with replicated topics and clients.
 //! - [`groups`]: a consumer group on one group coordinator.
+//! - [`queues`]: share groups, with their leaders and both coordinators.
 //!
 //! The simulations have the same surroundings: `simulation` is time, events and processes, with their messages and
 //! their requests to the API server; `network` is the state of the links, `lease` that of the controller Lease. A seed
@@ -16,9 +17,11 @@
 
 pub mod cluster;
 pub mod groups;
+mod journal;
 mod lease;
 pub mod model;
 mod network;
+pub mod queues;
 pub mod quorum;
 mod random;
 mod simulation;

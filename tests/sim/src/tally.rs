@@ -193,6 +193,30 @@ happenings! {
         ClassicGroupReplaced,
         StreamsGroupReplaced,
     }
+    /// In the simulation of share groups.
+    QUEUES {
+        JobDelivered,
+        /// A broker could not send the jobs that it had locked.
+        JobsGivenBack,
+        /// Retention moved the start of a log.
+        JobsExpired,
+        /// A new leader lacked the end of the log.
+        JobsTruncated,
+        AcknowledgementConfirmed,
+        AcknowledgementFailed,
+        LockExpired,
+        FetchAtRangeLimit,
+        DeadLettersWritten,
+        DeadLettersFailed,
+        DeposedLeaderDelivered,
+        /// The share coordinator refused an old leader epoch.
+        ShareLeaderFenced,
+        ClockSetBack,
+        DelaysSwitched,
+        QueueReset,
+        QueueDeleted,
+        QueueTopicRecreated,
+    }
 }
 
 /// Counts.

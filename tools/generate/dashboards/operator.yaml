@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # tools/generate/src/monitoring/dashboard.rs describes the fields. `make generate` writes the file for Grafana.
 title: Odradek / Operator
-description: The state of all Clusters, Topics and Users, the operator's reconciliations, and certificates.
+description: The state of all Clusters, Topics, Groups and Users, the operator's reconciliations, and certificates.
 rows:
 - title: Overview
   panels:

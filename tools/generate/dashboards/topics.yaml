@@ -116,3 +116,43 @@ rows:
     queries:
     - legend: rebalances
       expr: sum(rate(odradek_group_rebalances_total{$scope}[$__rate_interval]))
+- title: Queues
+  panels:
+  - title: Age of the oldest job
+    description: Of the jobs that are due and unfinished. The 20 largest.
+    unit: s
+    queries:
+    - legend: "{{group}}: {{topic}}"
+      expr: topk(20, max by (group, topic) (odradek_share_oldest_due_age_seconds{$scope,group=~"$group",topic=~"$topic"}))
+  - title: Waiting jobs
+    description: Jobs that a worker can take now. The 20 largest.
+    queries:
+    - legend: "{{group}}: {{topic}}"
+      expr: topk(20, sum by (group, topic) (odradek_share_waiting_records{$scope,group=~"$group",topic=~"$topic"}))
+  - title: Locked jobs
+    description: Jobs that workers have. The 20 largest.
+    queries:
+    - legend: "{{group}}: {{topic}}"
+      expr: topk(20, sum by (group, topic) (odradek_share_locked_records{$scope,group=~"$group",topic=~"$topic"}))
+  - title: Delayed jobs
+    description: Jobs in back-off, or before their timestamp. The 20 largest.
+    queries:
+    - legend: "{{group}}: {{topic}}"
+      expr: topk(20, sum by (group, topic) (odradek_share_delayed_records{$scope,group=~"$group",topic=~"$topic"}))
+  - title: Pending dead letters
+    description: Failed jobs whose dead letter is not written yet. The 20 largest.
+    queries:
+    - legend: "{{group}}: {{topic}}"
+      expr: topk(20, sum by (group, topic) (odradek_share_pending_dead_letters{$scope,group=~"$group",topic=~"$topic"}))
+  - title: Failures
+    description: Of all queues of the cluster.
+    unit: ops
+    queries:
+    - legend: expired locks
+      expr: sum(rate(odradek_share_expired_locks_total{$scope}[$__rate_interval]))
+    - legend: dead letters
+      expr: sum(rate(odradek_share_dead_letters_total{$scope}[$__rate_interval]))
+    - legend: failed writes of dead letters
+      expr: sum(rate(odradek_share_dead_letter_failures_total{$scope}[$__rate_interval]))
+    - legend: fetches at the limit of ranges
+      expr: sum(rate(odradek_share_fetches_at_range_limit_total{$scope}[$__rate_interval]))

@@ -3,8 +3,12 @@
 
 use std::sync::Arc;
 
+use odradek_model::TopicIdPartition;
+
 use super::Snapshot;
+use super::records::MemberMetadata;
 use crate::assignors::Assignor;
+use crate::modern::{self, Schema};
 use crate::partitions::Partitions;
 use crate::status::ModernState;
 
@@ -45,21 +49,27 @@ pub struct ConsumerMemberDescription<'a> {
 impl ConsumerGroupDescription {
     /// In the order of their ids.
     pub fn members(&self) -> impl Iterator<Item = ConsumerMemberDescription<'_>> {
-        self.snapshot.members().map(|(id, member)| {
-            let current = self.snapshot.current(id);
-            ConsumerMemberDescription {
-                member_id: id,
-                instance_id: member.instance_id.as_deref(),
-                rack_id: member.rack_id.as_deref(),
-                member_epoch: current.epoch,
-                client_id: &member.client_id,
-                client_host: &member.client_host,
-                topic_names: member.topic_names.iter().collect(),
-                topic_regex: member.topic_regex.as_deref(),
-                assignment: current.owned().collect(),
-                target: self.snapshot.target(id),
-                is_classic: member.classic.is_some(),
-            }
-        })
+        describe_members(&self.snapshot)
     }
+}
+
+pub(crate) fn describe_members<S: Schema<Member = MemberMetadata, Item = TopicIdPartition>>(
+    group: &modern::Snapshot<S>,
+) -> impl Iterator<Item = ConsumerMemberDescription<'_>> {
+    group.members().map(|(id, member)| {
+        let current = group.current(id);
+        ConsumerMemberDescription {
+            member_id: id,
+            instance_id: member.instance_id.as_deref(),
+            rack_id: member.rack_id.as_deref(),
+            member_epoch: current.epoch,
+            client_id: &member.client_id,
+            client_host: &member.client_host,
+            topic_names: member.topic_names.iter().collect(),
+            topic_regex: member.topic_regex.as_deref(),
+            assignment: current.owned().collect(),
+            target: group.target(id),
+            is_classic: member.classic.is_some(),
+        }
+    })
 }

@@ -54,17 +54,21 @@ pub(crate) fn validate_heartbeat(request: &ConsumerHeartbeat, settings: &Consume
             return invalid("A member that joins must send topic names or a regular expression.");
         }
     }
-    let names = request.topic_names.as_deref().unwrap_or_default();
-    if names.len() > MAX_TOPIC_NAMES || names.iter().any(|name| name.len() > MAX_TOPIC_NAME_BYTES) {
-        return invalid(&format!(
-            "A member can subscribe to {MAX_TOPIC_NAMES} names of up to {MAX_TOPIC_NAME_BYTES} bytes."
-        ));
-    }
+    validate_topic_names(request.topic_names.as_deref().unwrap_or_default())?;
     request.check_regex_length()?;
     let assignors = || settings.assignors.iter().map(|assignor| assignor.name());
     if request.assignor.as_deref().is_some_and(|wanted| assignors().all(|name| name != wanted)) {
         let message = format!("Set group.remote.assignor to one of: {}.", assignors().collect::<Vec<_>>().join(", "));
         return Err(Refusal::new(GroupError::UnsupportedAssignor, message));
+    }
+    Ok(())
+}
+
+pub(crate) fn validate_topic_names(names: &[Arc<str>]) -> Result<(), Refusal> {
+    if names.len() > MAX_TOPIC_NAMES || names.iter().any(|name| name.len() > MAX_TOPIC_NAME_BYTES) {
+        let message =
+            format!("A member can subscribe to {MAX_TOPIC_NAMES} names of up to {MAX_TOPIC_NAME_BYTES} bytes.");
+        return Err(Refusal::new(GroupError::InvalidRequest, message));
     }
     Ok(())
 }

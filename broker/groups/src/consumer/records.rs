@@ -101,12 +101,12 @@ impl Format for Consumer {
     }
 }
 
-fn write_topics(writer: &mut RecordWriter, topics: &Subscription) {
+pub(crate) fn write_topics(writer: &mut RecordWriter, topics: &Subscription) {
     writer.compact_count(topics.len());
     topics.iter().for_each(|topic| writer.compact_text(topic));
 }
 
-fn read_topics(reader: &mut RecordReader<'_>) -> Read<Arc<Subscription>> {
+pub(crate) fn read_topics(reader: &mut RecordReader<'_>) -> Read<Arc<Subscription>> {
     let names = (0..reader.count(true)?).map(|_| reader.text(true)).collect::<Read<BTreeSet<_>>>()?;
     Ok(Arc::new(Subscription::new(names)))
 }
@@ -162,7 +162,7 @@ fn read_classic(reader: &mut RecordReader<'_>) -> Read<Option<ClassicMetadata>> 
     Ok(Some(ClassicMetadata { session_timeout_ms, protocols }))
 }
 
-fn write_target(writer: &mut RecordWriter, target: &Partitions) {
+pub(crate) fn write_target(writer: &mut RecordWriter, target: &Partitions) {
     let topics: Vec<_> = target.by_topic().collect();
     writer.compact_count(topics.len());
     for (topic, partitions) in topics {
@@ -173,7 +173,7 @@ fn write_target(writer: &mut RecordWriter, target: &Partitions) {
     write_no_tags(writer);
 }
 
-fn read_target(reader: &mut RecordReader<'_>) -> Read<Partitions> {
+pub(crate) fn read_target(reader: &mut RecordReader<'_>) -> Read<Partitions> {
     let mut partitions = Vec::new();
     for _ in 0..reader.count(true)? {
         partitions.extend(read_partitions_of_topic(reader)?);

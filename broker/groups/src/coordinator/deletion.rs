@@ -113,7 +113,7 @@ impl GroupCoordinator {
     fn group_with_deletable_offsets(&self, id: &str) -> Result<&Group, GroupError> {
         match self.groups.get(id) {
             _ if id.is_empty() => Err(GroupError::InvalidGroupId),
-            None => Err(GroupError::GroupIdNotFound),
+            None | Some(Group::Share(_)) => Err(GroupError::GroupIdNotFound),
             Some(Group::Classic(group)) if group.state != ClassicState::Empty && !group.is_of_consumers() => {
                 Err(GroupError::NonEmptyGroup)
             }

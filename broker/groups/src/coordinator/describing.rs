@@ -10,6 +10,7 @@ use crate::classic::Member;
 use crate::consumer::ConsumerGroupDescription;
 use crate::error::{GroupError, Refusal};
 use crate::group::{Group, match_group};
+use crate::share::ShareGroupDescription;
 use crate::status::{ClassicState, GroupState, GroupType};
 use crate::streams::StreamsGroupDescription;
 
@@ -114,6 +115,18 @@ impl GroupCoordinator {
         match self.groups.get(group_id) {
             Some(Group::Streams(group)) => Ok(group.describe()),
             _ => Err(self.no_group_of_type(group_id, GroupType::Streams)),
+        }
+    }
+
+    /// Describes one share group.
+    ///
+    /// # Errors
+    /// As [`Self::describe`].
+    pub fn describe_share_group(&self, group_id: &str) -> Result<ShareGroupDescription, Refusal> {
+        self.check_serving()?;
+        match self.groups.get(group_id) {
+            Some(Group::Share(group)) => Ok(group.describe()),
+            _ => Err(self.no_group_of_type(group_id, GroupType::Share)),
         }
     }
 

@@ -17,7 +17,9 @@ use super::offset_value::OffsetValue;
 use super::tombstones::Tombstones;
 use super::{GroupCoordinator, GroupEffect, Phase, Timer};
 use crate::group::Group;
+use crate::modern::GroupKind;
 use crate::records::CommittedOffset;
+use crate::share::Share;
 
 /// Pause after a failed append. Its cause, such as a missing replica, lasts for seconds, and each failure is logged.
 const RETRY_BACKOFF_MS: i64 = 10_000;
@@ -150,6 +152,9 @@ impl GroupCoordinator {
 
     fn collect_expired(&mut self, id: &Arc<str>, batch: &mut Tombstones) {
         let Some(group) = self.groups.get(id) else { return };
+        if matches!(group, Group::Share(group) if Share::has_external_state(group.latest())) {
+            return self.with_group::<Share>(id, |this, group| group.forget_deleted_topics(&this.context(id)));
+        }
         if self.collect_expired_offsets(id, group, batch) && group.state().is_empty() {
             if let Some(empty_since) = group.empty_since() {
                 // A member that was only paused must find its group: `GROUP_ID_NOT_FOUND` ends its client.

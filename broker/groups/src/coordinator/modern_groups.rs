@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs consumer and streams groups: appends their batches, responds, and keeps the timers of their members.
+//! Runs consumer, streams and share groups: appends their batches, responds, and keeps the timers of their members.
 
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use crate::messages::{ConsumerHeartbeat, GroupRequest, GroupResponse, SyncGroupR
 use crate::modern::{Context, JobId, Member, MemberState, ModernGroup, QueuedRequest, Snapshot, Successor};
 use crate::planted::PlantedBug;
 use crate::records::encode_group_value;
+use crate::share::Share;
 use crate::status::GroupType;
 use crate::streams::Streams;
 use crate::{GroupError, RecordError};
@@ -34,6 +35,7 @@ macro_rules! with_modern_group {
         match $coordinator.groups.get($id) {
             Some(Group::Consumer(_)) => $coordinator.with_group::<Consumer>($id, $f),
             Some(Group::Streams(_)) => $coordinator.with_group::<Streams>($id, $f),
+            Some(Group::Share(_)) => $coordinator.with_group::<Share>($id, $f),
             Some(Group::Classic(_)) | None => {}
         }
     };
@@ -52,6 +54,10 @@ impl GroupCoordinator {
             Output::Search(search, topics) => self.with_group::<Consumer>(&id, |this, group| {
                 let next = group.search_step_completed(&result.id, search, topics, &mut this.context(&group.id));
                 this.start_job(group, next);
+            }),
+            Output::ShareTarget(target) => self.with_group(&id, |_, group| group.target_computed(&result.id, target)),
+            Output::StateResults(results) => self.with_group::<Share>(&id, |this, group| {
+                group.calls_answered(&result.id, results, &this.context(&group.id));
             }),
             Output::Cancelled => {}
         }
@@ -78,7 +84,7 @@ impl GroupCoordinator {
     }
 
     /// Calls `f` if there is such a group of this type, and then appends its next batch if that is due.
-    fn with_group<K: Variant>(&mut self, id: &str, f: impl FnOnce(&mut Self, &mut ModernGroup<K>)) {
+    pub(super) fn with_group<K: Variant>(&mut self, id: &str, f: impl FnOnce(&mut Self, &mut ModernGroup<K>)) {
         if let Some(mut group) = self.take_modern_group(id) {
             f(self, &mut group);
             self.continue_modern_group(group);
@@ -105,7 +111,9 @@ impl GroupCoordinator {
 
     /// Returns whether the record is of a modern group.
     pub(super) fn replay_modern_record(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<bool, RecordError> {
-        Ok(self.replay_as::<Consumer>(key, value)? || self.replay_as::<Streams>(key, value)?)
+        Ok(self.replay_as::<Consumer>(key, value)?
+            || self.replay_as::<Streams>(key, value)?
+            || self.replay_as::<Share>(key, value)?)
     }
 
     /// A value replaces a group of another type: that group has ended, and compaction has removed its tombstones.
@@ -163,19 +171,41 @@ impl GroupCoordinator {
         while let Some(queued) = group.pop_overdue(self.now) {
             self.reply(queued.token, queued.request.error_response(GroupError::CoordinatorNotAvailable));
         }
+        self.start_due_job(&mut group);
         while group.next_batch_time().is_some_and(|time| time <= self.now) {
             if self.bytes_in_flight.admits_any() {
                 self.append_batch(&mut group);
+                self.start_due_job(&mut group);
             } else {
                 group.next_append = MonotonicTime(self.now.0.saturating_add(BUSY_BACKOFF_MS));
             }
         }
         let timer = Timer::ModernGroup(Arc::clone(&group.id));
-        match group.waiting_requests().take(1).map(|queued| queued.deadline).chain(group.next_batch_time()).min() {
+        let times = group.next_batch_time().into_iter().chain(K::next_job_time(&group));
+        match group.waiting_requests().take(1).map(|queued| queued.deadline).chain(times).min() {
             Some(time) => self.timers.schedule(timer, time),
             None => self.timers.cancel(&timer),
         }
         self.groups.insert(Arc::clone(&group.id), K::GROUP(group));
+    }
+
+    fn start_due_job<K: Variant>(&mut self, group: &mut ModernGroup<K>) {
+        let context = self.context(&group.id);
+        let job = K::start_due_job(group, &context);
+        self.start_job(group, job);
+    }
+
+    /// Responds to the requests whose jobs are done. A deletion is handled again, before all other requests, and ends the group.
+    fn continue_awaiting<K: Variant>(&mut self, group: &mut ModernGroup<K>) {
+        for (queued, response) in std::mem::take(&mut group.awaiting).into_iter().rev() {
+            if K::awaits_job(&group.committed, &queued.request) {
+                group.awaiting.push_front((queued, response));
+            } else if matches!(queued.request, GroupRequest::DeleteGroup(_)) {
+                group.queue.push_front(queued);
+            } else {
+                self.reply(queued.token, response);
+            }
+        }
     }
 
     fn append_batch<K: Variant>(&mut self, group: &mut ModernGroup<K>) {
@@ -245,8 +275,13 @@ impl GroupCoordinator {
                 self.update_member_timers(&group, member);
             }
             for (queued, response) in batch.replies {
-                self.respond(&mut group, &queued, response);
+                if matches!(response, GroupResponse::ShareOffsets(Ok(())) | GroupResponse::DeleteGroup(None)) {
+                    group.awaiting.push_back((queued, response));
+                } else {
+                    self.respond(&mut group, &queued, response);
+                }
             }
+            self.continue_awaiting(&mut group);
             !matches!(batch.successor, Successor::Same)
         };
         if has_ended { self.end_modern_group(*group) } else { self.continue_modern_group(group) }

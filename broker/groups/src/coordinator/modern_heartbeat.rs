@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the group for a ConsumerGroupHeartbeat or StreamsGroupHeartbeat. The first join creates it, or converts a classic group.
+//! Finds the group for a heartbeat or a change of share offsets. The first join or reset creates it, or converts a classic group.
 
 use std::sync::Arc;
 
@@ -10,8 +10,12 @@ use super::GroupCoordinator;
 use crate::consumer::{self, Consumer};
 use crate::error::{GroupError, Refusal};
 use crate::group::{Group, Variant};
-use crate::messages::{ConsumerHeartbeat, GroupRequest, GroupResponse, StreamsHeartbeat};
+use crate::messages::{
+    ChangeShareOffsets, ConsumerHeartbeat, GroupRequest, GroupResponse, OffsetsChange, ShareHeartbeat, StreamsHeartbeat,
+};
 use crate::modern::{ModernGroup, Record, Snapshot};
+use crate::records::MAX_KEY_TEXT;
+use crate::share::Share;
 use crate::status::GroupType;
 use crate::streams::{self, Streams};
 
@@ -53,6 +57,38 @@ impl GroupCoordinator {
         });
     }
 
+    pub(super) fn share_heartbeat(&mut self, token: RequestToken, request: ShareHeartbeat) {
+        let names = request.topic_names.as_deref().unwrap_or_default();
+        let validated = if request.member_epoch == ConsumerHeartbeat::JOIN_EPOCH && names.is_empty() {
+            Err(Refusal::new(GroupError::InvalidRequest, "A member that joins must send topic names."))
+        } else {
+            request.sender().validate().and_then(|()| consumer::validate_topic_names(names))
+        };
+        match validated {
+            Ok(()) => self.route_heartbeat(token, request.into(), |this, id| this.new_share_group(id)),
+            Err(refusal) => self.reply(token, GroupResponse::ShareHeartbeat(Err(refusal))),
+        }
+    }
+
+    pub(super) fn change_share_offsets(&mut self, token: RequestToken, request: ChangeShareOffsets) {
+        let id = Arc::clone(&request.group_id);
+        if id.trim().is_empty() || id.len() > MAX_KEY_TEXT {
+            return self.reply(token, GroupResponse::ShareOffsets(Err(GroupError::InvalidGroupId.into())));
+        }
+        let may_create = matches!(request.change, OffsetsChange::Reset(_));
+        self.route(&id, token, request.into(), may_create, |this, id| this.new_share_group(id));
+    }
+
+    /// Replaces a classic group only if that has neither members nor offsets. An interrupted deletion leaves such a group.
+    fn new_share_group(&self, id: &str) -> Result<Snapshot<Share>, Refusal> {
+        let has_members =
+            self.classic_group(id).is_some_and(|group| !group.members.is_empty() || !group.pending_join.is_empty());
+        if has_members || self.offsets.contains_key(id) {
+            return Err(self.no_group_of_type(id, GroupType::Share));
+        }
+        Ok(Snapshot::empty(1, self.wall_ms))
+    }
+
     /// `initial_snapshot` returns the group before its first member with this protocol.
     fn route_heartbeat<K: Variant>(
         &mut self,
@@ -62,26 +98,35 @@ impl GroupCoordinator {
     ) {
         let sender = request.sender().expect("the request is a heartbeat");
         let (id, epoch) = (Arc::clone(sender.group_id), sender.member_epoch);
-        let refusal = match self.groups.get(&id) {
+        self.route(&id, token, request, epoch == ConsumerHeartbeat::JOIN_EPOCH, initial_snapshot);
+    }
+
+    fn route<K: Variant>(
+        &mut self,
+        id: &Arc<str>,
+        token: RequestToken,
+        request: GroupRequest,
+        may_create: bool,
+        initial_snapshot: impl FnOnce(&mut Self, &Arc<str>) -> Result<Snapshot<K>, Refusal>,
+    ) {
+        let refusal = match self.groups.get(id) {
             Some(group) if group.state().group_type() == K::TYPE => {
-                return self.submit_to_modern_group(&id, token, request);
+                return self.submit_to_modern_group(id, token, request);
             }
             // The expiry of this member may have caused a downgrade. Kafka's error would end the client.
             Some(Group::Classic(group))
                 if K::TYPE == GroupType::Consumer
                     && group.is_of_consumers()
-                    && (1..=group.generation).contains(&epoch) =>
+                    && request.sender().is_some_and(|sender| (1..=group.generation).contains(&sender.member_epoch)) =>
             {
                 GroupError::UnknownMemberId.into()
             }
-            _ if epoch != ConsumerHeartbeat::JOIN_EPOCH || self.is_modern_group(&id) => {
-                self.no_group_of_type(&id, K::TYPE)
-            }
-            _ if self.values.get(&id).is_some_and(JournalValue::is_changing) || !self.bytes_in_flight.admits_any() => {
+            _ if !may_create || self.is_modern_group(id) => self.no_group_of_type(id, K::TYPE),
+            _ if self.values.get(id).is_some_and(JournalValue::is_changing) || !self.bytes_in_flight.admits_any() => {
                 return self.wait_for_appends(token, request);
             }
-            _ => match initial_snapshot(self, &id) {
-                Ok(snapshot) => return self.create_modern_group(&id, token, request, snapshot),
+            _ => match initial_snapshot(self, id) {
+                Ok(snapshot) => return self.create_modern_group(id, token, request, snapshot),
                 Err(refusal) => refusal,
             },
         };

@@ -12,6 +12,7 @@ mod large_state;
 mod limits;
 mod property;
 mod script;
+mod share_groups;
 mod streams_script;
 mod unknown_records;
 

@@ -76,7 +76,7 @@ impl ConsumerHeartbeat {
     }
 }
 
-/// The successful response to [`ConsumerHeartbeat`].
+/// The successful response to [`ConsumerHeartbeat`] and [`ShareHeartbeat`](crate::ShareHeartbeat).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsumerHeartbeatResponse {
     pub member_id: Arc<str>,

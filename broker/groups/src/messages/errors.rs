@@ -66,6 +66,8 @@ impl GroupRequest {
             Self::Leave(_) => GroupResponse::Leave(LeaveGroupResponse { error: Some(error), members: Vec::new() }),
             Self::ConsumerHeartbeat(_) => GroupResponse::ConsumerHeartbeat(Err(error.into())),
             Self::StreamsHeartbeat(_) => GroupResponse::StreamsHeartbeat(Err(error.into())),
+            Self::ShareHeartbeat(_) => GroupResponse::ShareHeartbeat(Err(error.into())),
+            Self::ShareOffsets(_) => GroupResponse::ShareOffsets(Err(error.into())),
             Self::Commit(request) => GroupResponse::Commit(refused_commit(&request.topics, error)),
             Self::CommitInTransaction(request) => {
                 GroupResponse::CommitInTransaction(refused_commit(&request.topics, error))
@@ -82,6 +84,8 @@ impl GroupRequest {
         match self {
             Self::ConsumerHeartbeat(_) => GroupResponse::ConsumerHeartbeat(Err(refusal)),
             Self::StreamsHeartbeat(_) => GroupResponse::StreamsHeartbeat(Err(refusal)),
+            Self::ShareHeartbeat(_) => GroupResponse::ShareHeartbeat(Err(refusal)),
+            Self::ShareOffsets(_) => GroupResponse::ShareOffsets(Err(refusal)),
             _ => self.error_response(refusal.error),
         }
     }
@@ -91,8 +95,12 @@ impl GroupResponse {
     /// `None` unless the request was a heartbeat for a modern group.
     pub(crate) fn heartbeat_outcome(&self) -> Option<Result<(), GroupError>> {
         match self {
-            Self::ConsumerHeartbeat(Ok(_)) | Self::StreamsHeartbeat(Ok(_)) => Some(Ok(())),
-            Self::ConsumerHeartbeat(Err(refusal)) | Self::StreamsHeartbeat(Err(refusal)) => Some(Err(refusal.error)),
+            Self::ConsumerHeartbeat(Ok(_)) | Self::StreamsHeartbeat(Ok(_)) | Self::ShareHeartbeat(Ok(_)) => {
+                Some(Ok(()))
+            }
+            Self::ConsumerHeartbeat(Err(refusal))
+            | Self::StreamsHeartbeat(Err(refusal))
+            | Self::ShareHeartbeat(Err(refusal)) => Some(Err(refusal.error)),
             _ => None,
         }
     }
@@ -107,6 +115,8 @@ pub(crate) fn with_error(response: GroupResponse, error: GroupError) -> GroupRes
         GroupResponse::Leave(_) => GroupResponse::Leave(LeaveGroupResponse { error: Some(error), members: Vec::new() }),
         GroupResponse::ConsumerHeartbeat(_) => GroupResponse::ConsumerHeartbeat(Err(error.into())),
         GroupResponse::StreamsHeartbeat(_) => GroupResponse::StreamsHeartbeat(Err(error.into())),
+        GroupResponse::ShareHeartbeat(_) => GroupResponse::ShareHeartbeat(Err(error.into())),
+        GroupResponse::ShareOffsets(_) => GroupResponse::ShareOffsets(Err(error.into())),
         GroupResponse::Commit(response) => GroupResponse::Commit(commit_error(response, error)),
         GroupResponse::CommitInTransaction(response) => {
             GroupResponse::CommitInTransaction(commit_error(response, error))

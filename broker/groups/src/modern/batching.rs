@@ -20,7 +20,7 @@ use crate::classic::CONSUMER;
 use crate::messages::{GroupRequest, GroupResponse};
 use crate::planted::PlantedBug;
 use crate::records::GroupValue;
-use crate::status::ModernState;
+use crate::status::{GroupType, ModernState};
 
 /// A batch takes no more requests from this size on: some 500 joins, which are a few milliseconds of work.
 const FULL_BATCH_BYTES: usize = 128 << 10;
@@ -159,7 +159,11 @@ impl<K: GroupKind> ModernGroup<K> {
         {
             draft.raise_group_epoch();
         }
-        if std::mem::take(&mut self.is_expired) && draft.group.size() == 0 && self.queue.is_empty() {
+        if std::mem::take(&mut self.is_expired)
+            && draft.group.size() == 0
+            && self.queue.is_empty()
+            && !K::has_external_state(&draft.group)
+        {
             successor = Successor::Deleted;
         } else if let Some(value) = K::downgrade(&draft.group, draft.context) {
             successor = Successor::Classic(value);
@@ -259,6 +263,8 @@ impl<K: GroupKind> Draft<'_, '_, K> {
     /// `None` if the group is empty, and has to become a classic group that handles the request.
     fn handle(&mut self, request: &GroupRequest) -> Option<GroupResponse> {
         Some(match request {
+            GroupRequest::Join(_) if K::TYPE == GroupType::Share => K::handle(self, request),
+            GroupRequest::DeleteGroup(_) if K::has_external_state(&self.group) => K::handle(self, request),
             GroupRequest::Join(join) if self.group.size() == 0 && !join.member_id.is_empty() => {
                 request.error_response(GroupError::UnknownMemberId)
             }

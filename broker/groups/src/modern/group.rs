@@ -65,6 +65,8 @@ pub(crate) struct ModernGroup<K: Schema> {
     pub(crate) in_flight: Option<Batch<K>>,
     /// At most one request of each member. Ordered by deadline.
     pub(crate) queue: VecDeque<QueuedRequest>,
+    /// Requests whose records are committed, and that wait for jobs. Ordered by deadline.
+    pub(crate) awaiting: VecDeque<(QueuedRequest, GroupResponse)>,
     pub(crate) departures: Departures,
     /// Whether the next batch deletes the group, unless it has members.
     pub(crate) is_expired: bool,
@@ -93,6 +95,7 @@ impl<K: Schema> ModernGroup<K> {
             is_stored,
             in_flight: None,
             queue: VecDeque::new(),
+            awaiting: VecDeque::new(),
             departures: Departures::new(),
             is_expired: false,
             visited_items: 0,
@@ -161,11 +164,15 @@ impl<K: Schema> ModernGroup<K> {
 
     /// The requests without a response, ordered by deadline.
     pub(crate) fn waiting_requests(&self) -> impl Iterator<Item = &QueuedRequest> {
-        self.in_flight.iter().flat_map(|batch| &batch.replies).map(|(queued, _)| queued).chain(&self.queue)
+        let appended = self.in_flight.iter().flat_map(|batch| &batch.replies);
+        self.awaiting.iter().chain(appended).map(|(queued, _)| queued).chain(&self.queue)
     }
 
     /// Removes a request whose deadline is not after `time`. Its records may still be committed.
     pub(crate) fn pop_overdue(&mut self, time: MonotonicTime) -> Option<QueuedRequest> {
+        if let Some((queued, _)) = self.awaiting.pop_front_if(|(queued, _)| queued.deadline <= time) {
+            return Some(queued);
+        }
         let replies = self.in_flight.as_mut().map(|batch| &mut batch.replies);
         let appended = replies.and_then(|replies| replies.pop_front_if(|(queued, _)| queued.deadline <= time));
         appended.map(|(queued, _)| queued).or_else(|| {

@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use odradek_model::MonotonicTime;
+
 use super::assignment::{ComputedTarget, JobId};
 use super::context::Context;
 use super::draft::Draft;
@@ -71,6 +73,26 @@ pub(crate) trait GroupKind: Schema {
 
     /// For jobs other than assignments.
     fn write_job_results(_draft: &mut Draft<'_, '_, Self>) {}
+
+    /// Whether other coordinators keep state for the group. It then does not expire, and [`Self::handle`] gets DeleteGroups.
+    fn has_external_state(_group: &Snapshot<Self>) -> bool {
+        false
+    }
+
+    /// Whether jobs have yet to carry out an accepted change of the external state.
+    fn awaits_job(_group: &Snapshot<Self>, _request: &GroupRequest) -> bool {
+        false
+    }
+
+    /// When [`Self::start_due_job`] has something to do.
+    fn next_job_time(_group: &ModernGroup<Self>) -> Option<MonotonicTime> {
+        None
+    }
+
+    /// Called after each event, before the next batch is built.
+    fn start_due_job(_group: &mut ModernGroup<Self>, _context: &Context<'_>) -> Option<(JobId, Self::Job)> {
+        None
+    }
 
     /// Deletes the own records that only this member needed.
     fn member_removed(_draft: &mut Draft<'_, '_, Self>, _member: &Self::Member) {}

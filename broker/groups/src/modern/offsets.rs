@@ -1,14 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Which members of a group may commit and fetch offsets (`ConsumerGroup.validateOffsetCommit`).
 
+use super::kind::GroupKind;
 use super::record::Member;
-use super::snapshot::{Schema, Snapshot};
+use super::snapshot::Snapshot;
 use crate::GroupError;
 use crate::messages::{OffsetCommit, TopicCommit, TxnOffsetCommit};
 use crate::planted::{Planted, PlantedBug};
+use crate::status::GroupType;
 
-impl<S: Schema> Snapshot<S> {
+impl<K: GroupKind> Snapshot<K> {
     pub(crate) fn check_commit(&self, request: &OffsetCommit, planted: Planted) -> Result<(), GroupError> {
+        if K::TYPE == GroupType::Share {
+            return Err(GroupError::GroupIdNotFound);
+        }
         if request.generation_id < 0 && self.size() == 0 {
             return Ok(());
         }
@@ -25,6 +30,9 @@ impl<S: Schema> Snapshot<S> {
         request: &TxnOffsetCommit,
         planted: Planted,
     ) -> Result<(), GroupError> {
+        if K::TYPE == GroupType::Share {
+            return Err(GroupError::GroupIdNotFound);
+        }
         let names_member = !request.member_id.is_empty() || request.group_instance_id.is_some();
         if request.generation_id < 0 && (self.size() == 0 || !names_member) {
             return Ok(());
@@ -41,7 +49,7 @@ impl<S: Schema> Snapshot<S> {
     fn check_owner(&self, id: &str, epoch: i32, topics: &[TopicCommit], planted: Planted) -> Result<(), GroupError> {
         let current = self.current(id);
         let is_owned = |topic: &TopicCommit| {
-            let items = topic.partitions.iter().map(|one| S::item_of(self.index(), topic, one.partition));
+            let items = topic.partitions.iter().map(|one| K::item_of(self.index(), topic, one.partition));
             let mut epochs = items.map(|item| current.assignment_epoch(&item?));
             epochs.all(|since| since.is_some_and(|since| since <= epoch))
                 || planted.has(PlantedBug::RevokedPartitionCommitted)

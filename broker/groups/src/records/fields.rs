@@ -42,10 +42,15 @@ pub(crate) fn write_first_tag<T>(
     write: impl FnOnce(&mut RecordWriter, T),
 ) {
     let Some(value) = value else { return write_no_tags(writer) };
+    write_tag(writer, 0, |field| write(field, value));
+}
+
+/// Ends a struct with one tagged field.
+pub(crate) fn write_tag(writer: &mut RecordWriter, tag: u32, write: impl FnOnce(&mut RecordWriter)) {
     let mut field = RecordWriter::default();
-    write(&mut field, value);
+    write(&mut field);
     let field = field.finish();
-    for number in [1, 0, u32::try_from(field.len()).expect("records are far below 4 GiB")] {
+    for number in [1, tag, u32::try_from(field.len()).expect("records are far below 4 GiB")] {
         writer.unsigned_varint(number);
     }
     writer.raw(&field);
@@ -55,9 +60,17 @@ pub(crate) fn read_first_tag<'a, T>(
     reader: &mut RecordReader<'a>,
     read: fn(&mut RecordReader<'a>) -> Read<T>,
 ) -> Read<Option<T>> {
+    read_tag(reader, 0, read)
+}
+
+pub(crate) fn read_tag<'a, T>(
+    reader: &mut RecordReader<'a>,
+    wanted: u32,
+    read: fn(&mut RecordReader<'a>) -> Read<T>,
+) -> Read<Option<T>> {
     let mut value = None;
     reader.tags(|tag, field| {
-        if tag == 0 {
+        if tag == wanted {
             value = Some(read(field)?);
         }
         Ok(())

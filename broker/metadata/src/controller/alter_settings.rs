@@ -13,8 +13,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odradek_model::{
-    BrokerId, CORDONED_LOG_DIRS, DynamicScope, GROUP_SETTINGS, GroupSetting, LOG_LEVEL, SettingError, SettingKind,
-    TopicDefaults, TopicOverrides, TopicSettings, check_group_settings, dynamic_broker_setting, operator_setting,
+    BrokerId, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting, LOG_LEVEL,
+    SettingError, SettingKind, TopicDefaults, TopicOverrides, TopicSettings, check_group_settings,
+    dynamic_broker_setting, operator_setting,
 };
 use thiserror::Error;
 
@@ -22,6 +23,7 @@ use super::capacity::{CapacityError, Headroom};
 use super::partition_change::leave_elr;
 use super::topic_settings::{MAX_VALUE_BYTES, is_replica_list, stored_value, validate_topic_settings};
 use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, cordoning};
+use crate::dead_letter_topic::{creates_dead_letter_topic, dead_letter_topic};
 use crate::image::partition_record;
 use crate::records::{GroupSettingRecord, TopicSettingRecord};
 use crate::{BrokerSettingsScope, Feature, Image, PartitionImage, Record, TopicImage};
@@ -136,7 +138,7 @@ pub(super) fn decide(
             } else if times[&changes.resource] > 1 {
                 Err(AlterSettingsError::Duplicate("the resource".to_owned()))
             } else {
-                alter(image, settings, &defaults, changes).and_then(|new| {
+                alter(image, settings, &defaults, changes, command.validate_only).and_then(|new| {
                     let bytes = new.iter().map(Record::encoded_len).sum();
                     let rest = bytes_left.checked_sub(bytes).ok_or(AlterSettingsError::TooMany)?;
                     match &changes.resource {
@@ -164,6 +166,7 @@ fn alter(
     settings: &ControllerSettings,
     defaults: &TopicDefaults,
     changes: &ResourceChanges,
+    validate_only: bool,
 ) -> Result<Vec<Record>, AlterSettingsError> {
     let mut seen = BTreeSet::new();
     if let Some((twice, _)) = changes.changes.iter().find(|(name, _)| !seen.insert(name)) {
@@ -180,7 +183,9 @@ fn alter(
             alter_topic(image, defaults, topic, &with_deletions(Some(topic.overrides.as_ref())))
         }
         SettingsResource::Broker(of) => alter_broker(image, settings, *of, &with_deletions(image.broker_settings(*of))),
-        SettingsResource::Group(id) => alter_group(image, settings, id, &with_deletions(image.group_settings(id))),
+        SettingsResource::Group(id) => {
+            alter_group(image, settings, id, &with_deletions(image.group_settings(id)), validate_only)
+        }
     }
 }
 
@@ -293,6 +298,7 @@ fn alter_group(
     settings: &ControllerSettings,
     group_id: &str,
     changes: &[(String, SettingOperation)],
+    validate_only: bool,
 ) -> Result<Vec<Record>, AlterSettingsError> {
     use AlterSettingsError::InvalidChange;
     if !image.has_feature(Feature::ConsumerGroups) {
@@ -312,6 +318,17 @@ fn alter_group(
             None => new_settings.remove(name),
         };
         if value != present {
+            if GroupSetting::find(name).is_some_and(GroupSetting::is_for_share_groups)
+                && !image.has_feature(Feature::ShareGroups)
+            {
+                return Err(AlterSettingsError::MissingFeature(Feature::ShareGroups));
+            }
+            // The broker creates a missing topic between the validation and the change.
+            if let Some(topic) = value.as_deref().filter(|topic| name == DEAD_LETTER_TOPIC && !topic.is_empty())
+                && !(validate_only && creates_dead_letter_topic(image, &settings.configured, topic))
+            {
+                dead_letter_topic(image, &settings.configured, topic).map_err(InvalidChange)?;
+            }
             records.push(GroupSettingRecord { group_id: group_id.to_owned(), name: name.clone(), value }.into());
         }
     }
@@ -325,7 +342,7 @@ fn group_value(name: &str, value: &str) -> Result<String, String> {
         let known: Vec<_> = GROUP_SETTINGS.iter().map(|setting| setting.name).collect();
         return Err(format!("unknown group setting \"{name:.100}\"; supported: {}", known.join(", ")));
     };
-    setting.default.kind.normalize(value).map_err(|allowed| format!("{name} {allowed}"))
+    setting.kind().normalize(value).map_err(|allowed| format!("{name} {allowed}"))
 }
 
 /// The type of a broker setting, or why it cannot be changed in this scope.

@@ -70,11 +70,15 @@ fn check_feature_level(image: &Image, name: &str, value: &str) -> Result<(), Set
         _ => false,
     };
     let level = image.feature_level();
-    let is_supported =
-        is_topic_setting_supported(image, name) && (!is_new_value || level >= Feature::Compaction.level());
+    let needs_share_groups = name == "errors.deadletterqueue.group.enable" && value.trim().eq_ignore_ascii_case("true");
+    let is_supported = is_topic_setting_supported(image, name)
+        && (!is_new_value || level >= Feature::Compaction.level())
+        && (!needs_share_groups || level >= Feature::ShareGroups.level());
     match TopicSettings::description(name) {
         Some(description) if !is_supported => {
-            let reason = if level < Feature::Replication.level() && LEVEL_2_SETTINGS.contains(&name) {
+            let reason = if needs_share_groups {
+                "it needs feature level 7"
+            } else if level < Feature::Replication.level() && LEVEL_2_SETTINGS.contains(&name) {
                 "it needs feature level 2"
             } else {
                 "it needs feature level 3"
@@ -128,8 +132,10 @@ mod tests {
             ("compression.type", "producer", 1),
             ("compression.type", "zstd", Feature::Compaction.level()),
             ("cleanup.policy", "", Feature::Compaction.level()),
+            ("errors.deadletterqueue.group.enable", "false", Feature::Compaction.level()),
+            ("errors.deadletterqueue.group.enable", "TRUE", Feature::ShareGroups.level()),
         ] {
-            for level in 1..=Feature::Compaction.level() {
+            for level in 1..=Feature::ShareGroups.level() {
                 match validate(level, name, value) {
                     Ok(_) => assert!(level >= needed, "{name}={value} at level {level}"),
                     Err(error) => {

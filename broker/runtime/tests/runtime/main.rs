@@ -16,4 +16,5 @@ mod refusals;
 mod resources;
 mod serving;
 mod settings;
+mod share_state;
 mod support;

@@ -8,6 +8,7 @@ use odradek_security::acl::Operation;
 use odradek_wire::messages::{AlterConfigsRequest, AlterConfigsResponse, ReplacedConfig};
 
 use super::ApiError;
+use super::dead_letter_settings::Administrator;
 use super::setting_changes::{RequestedChanges, alter, invalid, refuse_settings, refused, truncated};
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
@@ -31,7 +32,7 @@ pub(crate) fn handle(
     context: &RequestContext<'_>,
     request: AlterConfigsRequest,
 ) -> HandlerOutcome<AlterConfigsResponse> {
-    let (broker, client) = (Arc::clone(broker), context.client());
+    let (broker, administrator) = (Arc::clone(broker), Administrator::new(broker, context));
     let requested = request.resources.into_iter().map(|resource| RequestedChanges {
         resource_type: resource.resource_type,
         resource_name: resource.resource_name,
@@ -39,7 +40,7 @@ pub(crate) fn handle(
     });
     let requested = requested.collect();
     HandlerOutcome::pending(async move {
-        let responses = alter(&broker, client, requested, true, request.validate_only).await;
+        let responses = alter(&broker, administrator, requested, true, request.validate_only).await;
         AlterConfigsResponse { responses, ..AlterConfigsResponse::default() }.into()
     })
 }

@@ -13,11 +13,13 @@ use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
 
 /// Kafka's features that follow from the feature level, with their levels in Kafka.
-const KAFKA_FEATURES: [(Feature, &str, i16); 3] = [
+const KAFKA_FEATURES: [(Feature, &str, i16); 4] = [
     // Each transaction has its own producer epoch. Java clients start to use that at their next transaction (KIP-890).
     (Feature::Transactions, "transaction.version", 2),
     (Feature::ConsumerGroups, "group.version", 1),
     (Feature::ConsumerGroups, "streams.version", 1),
+    // Level 2 has dead letters (KIP-1191).
+    (Feature::ShareGroups, "share.version", 2),
 ];
 
 /// Clients send it before they authenticate.

@@ -1,18 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 //! ConsumerGroupDescribe (69): the epochs, members and assignments of consumer groups that this broker coordinates.
-use std::collections::HashMap;
 use std::sync::Arc;
 
-use odradek_groups::{ConsumerGroupDescription, ConsumerMemberDescription, GroupType, Partitions};
+use odradek_groups::{ConsumerGroupDescription, ConsumerMemberDescription, GroupType};
 use odradek_metadata::Image;
-use odradek_security::acl::Operation;
+use odradek_wire::Text;
 use odradek_wire::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedAssignment, DescribedConsumerGroup,
-    DescribedConsumerMember, DescribedPartitions, MemberType,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedConsumerGroup, DescribedConsumerMember,
+    MemberType,
 };
-use odradek_wire::{ErrorCode, Text};
 
-use super::modern_groups::{Failure, authorized_operations, describe_groups, refuse_groups};
+use super::modern_groups::{Failure, Topics, authorized_operations, describe_groups, refuse_groups};
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
@@ -44,11 +42,8 @@ fn describe(
     image: &Image,
     access: &Access,
 ) -> Result<DescribedConsumerGroup, Failure> {
-    let mut topics = Topics { image, access, names: HashMap::new() };
-    let Some(members) = group.members().map(|member| describe_member(&member, &mut topics)).collect() else {
-        let message = Text::from_static("the group has partitions of a topic that the client may not describe");
-        return Err(Failure::new(ErrorCode::TopicAuthorizationFailed, message));
-    };
+    let mut topics = Topics::new(image, access);
+    let members: Option<_> = group.members().map(|member| describe_member(&member, &mut topics)).collect();
     Ok(DescribedConsumerGroup {
         error_message: group.blocked_by.as_deref().map(Into::into),
         group_id: id.clone(),
@@ -56,7 +51,7 @@ fn describe(
         group_epoch: group.group_epoch,
         assignment_epoch: group.assignment_epoch,
         assignor_name: group.assignor.name().into(),
-        members,
+        members: members.ok_or_else(Topics::refusal)?,
         ..DescribedConsumerGroup::default()
     })
 }
@@ -79,31 +74,6 @@ fn describe_member<'a>(
         target_assignment: topics.assignment(&member.target)?,
         member_type: if member.is_classic { MemberType::Classic } else { MemberType::Consumer }.into(),
     })
-}
-
-/// The topics of one group. Most members have the same ones, so each name is authorized and copied once.
-struct Topics<'a> {
-    image: &'a Image,
-    access: &'a Access,
-    names: HashMap<&'a str, Option<Text>>,
-}
-
-impl<'a> Topics<'a> {
-    fn allowed_name(&mut self, name: &'a str) -> Option<Text> {
-        let authorize = || self.access.topic(Operation::Describe, name).then(|| name.into());
-        self.names.entry(name).or_insert_with(authorize).clone()
-    }
-
-    /// Leaves out deleted topics.
-    fn assignment(&mut self, assigned: &Partitions) -> Option<DescribedAssignment> {
-        let mut topic_partitions = Vec::new();
-        for (id, partitions) in assigned.by_topic() {
-            let Some(topic) = self.image.topic_by_id(id) else { continue };
-            let topic_name = self.allowed_name(&topic.name)?;
-            topic_partitions.push(DescribedPartitions { topic_id: id.0, topic_name, partitions });
-        }
-        Some(DescribedAssignment { topic_partitions })
-    }
 }
 
 fn failed(group_id: Text, Failure { error_code, error_message }: Failure) -> DescribedConsumerGroup {

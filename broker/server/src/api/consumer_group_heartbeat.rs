@@ -2,20 +2,20 @@
 //! ConsumerGroupHeartbeat (68): a member of a consumer group (KIP-848) joins, stays or leaves, and gets its partitions.
 use std::sync::Arc;
 
-use odradek_groups::{ConsumerHeartbeat, ConsumerHeartbeatResponse, GroupType, Partitions, Refusal};
+use odradek_groups::{ConsumerHeartbeat, ConsumerHeartbeatResponse, GroupType};
 use odradek_model::{TopicId, TopicIdPartition};
 use odradek_wire::ErrorCode;
-use odradek_wire::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupAssignment, GroupPartitions,
-};
+use odradek_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupPartitions};
 
 use super::handle_sized_group_request;
-use super::modern_groups::{FEW_ITEMS, FEW_TOPICS, Failure, authorize_member, authorize_topics};
+use super::modern_groups::{
+    FEW_ITEMS, FEW_TOPICS, Failure, assignment, authorize_member, authorize_topics, response_bytes,
+};
 use crate::authorization::Authorize;
 use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
 
-/// No cluster has more partitions (`MAX_METADATA_BYTES`). A partition has 4 bytes in a request and 20 in [`Partitions`], so
+/// No cluster has more partitions (`MAX_METADATA_BYTES`). A partition has 4 bytes in a request and 20 in `Partitions`, so
 /// these need 12 MB.
 const MAX_OWNED_PARTITIONS: usize = 600_000;
 
@@ -83,17 +83,6 @@ fn respond(response: ConsumerHeartbeatResponse) -> ConsumerGroupHeartbeatRespons
 
 fn partitions(GroupPartitions { topic_id, partitions }: GroupPartitions) -> impl Iterator<Item = TopicIdPartition> {
     partitions.into_iter().map(move |partition| TopicIdPartition { topic: TopicId(topic_id), partition })
-}
-
-fn assignment(assigned: &Partitions) -> GroupAssignment {
-    let topics = assigned.by_topic().map(|(id, partitions)| GroupPartitions { topic_id: id.0, partitions });
-    GroupAssignment { topic_partitions: topics.collect() }
-}
-
-/// As if each partition were of another topic.
-fn response_bytes(response: &Result<ConsumerHeartbeatResponse, Refusal>) -> usize {
-    let assigned = response.as_ref().ok().and_then(|response| response.assignment.as_ref());
-    assigned.map_or(0, Partitions::len) * size_of::<TopicIdPartition>()
 }
 
 fn failed(Failure { error_code, error_message }: Failure) -> ConsumerGroupHeartbeatResponse {

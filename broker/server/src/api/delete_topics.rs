@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use odradek_metadata::{DeleteTopicError, DeleteTopics, DeletedTopic, Image, TopicReference};
-use odradek_model::TopicId;
+use odradek_model::{SHARE_STATE_TOPIC, TopicId};
 use odradek_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use odradek_wire::messages::{DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
 use odradek_wire::{ErrorCode, Text};
@@ -71,6 +71,13 @@ pub(crate) fn handle(
             }
         }
     }
+    let share_state = broker.image().topic(SHARE_STATE_TOPIC).map(|topic| topic.id);
+    let protected = topics.extract_if(.., |topic| match topic {
+        TopicReference::Name(name) => name == SHARE_STATE_TOPIC,
+        TopicReference::Id(id) => Some(*id) == share_state,
+    });
+    let reason = "without this topic all share groups would repeat their finished jobs; delete the groups instead";
+    invalid.extend(protected.map(|topic| failed(&topic, ErrorCode::InvalidRequest, reason)));
     let quota = MutationQuota::new(broker, context, 5);
     let over_quota = topics.extract_if(.., |topic| !quota.admits(|image| partitions(image, topic)));
     let over_quota = over_quota.map(|topic| failed(&topic, ErrorCode::ThrottlingQuotaExceeded, QUOTA_EXCEEDED));

@@ -244,7 +244,11 @@ fn config_type(kind: SettingKind) -> i8 {
         SettingKind::Long { .. } => LONG,
         SettingKind::OrNegative(kind) => config_type(*kind),
         SettingKind::Ratio => DOUBLE,
-        SettingKind::Text | SettingKind::OneOf(_) | SettingKind::OneOfAnyCase(_) | SettingKind::Principals => STRING,
+        SettingKind::Text
+        | SettingKind::OneOf(_)
+        | SettingKind::OneOfAnyCase(_)
+        | SettingKind::Principals
+        | SettingKind::OffsetReset => STRING,
         SettingKind::ListOf(_) | SettingKind::Names | SettingKind::Replicas | SettingKind::LogDirs => LIST,
     }
 }

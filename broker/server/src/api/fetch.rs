@@ -23,6 +23,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+pub(super) use self::read_pass::SEND_FROM;
 use self::read_pass::{
     DiskAccess, PartitionSource, ReadPass, ReadResult, find_sources, read_again, read_or_block, try_read,
 };
@@ -35,7 +36,7 @@ use crate::metrics::GaugeGuard;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 
 /// Upper limit of `fetch.max.wait.ms`. Above the request timeout of all clients.
-const LONGEST_WAIT: Duration = Duration::from_mins(5);
+pub(super) const LONGEST_WAIT: Duration = Duration::from_mins(5);
 
 /// The session may have further partitions, so each one is checked when it is resolved.
 impl Authorize for FetchRequest {}

@@ -21,7 +21,7 @@ use crate::request::{HandlerOutcome, RequestContext};
 use crate::topic_creation::create_internal_topic;
 
 fn kind_of(key_type: i8) -> Option<CoordinatorKind> {
-    CoordinatorKind::ALL.into_iter().find(|kind| CoordinatorDescription::of(*kind).key_type == key_type)
+    CoordinatorKind::ALL.into_iter().find(|kind| CoordinatorDescription::of(*kind).key_type == Some(key_type))
 }
 
 impl Authorize for FindCoordinatorRequest {

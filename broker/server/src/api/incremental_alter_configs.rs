@@ -9,6 +9,7 @@ use odradek_wire::messages::{
 };
 
 use super::ApiError;
+use super::dead_letter_settings::Administrator;
 use super::setting_changes::{RequestedChanges, alter, invalid, refuse_settings, refused, truncated};
 use crate::authorization::{Access, Authorization, Authorize};
 use crate::broker::Broker;
@@ -32,7 +33,7 @@ pub(crate) fn handle(
     context: &RequestContext<'_>,
     request: IncrementalAlterConfigsRequest,
 ) -> HandlerOutcome<IncrementalAlterConfigsResponse> {
-    let (broker, client) = (Arc::clone(broker), context.client());
+    let (broker, administrator) = (Arc::clone(broker), Administrator::new(broker, context));
     let requested = request.resources.into_iter().map(|resource| RequestedChanges {
         resource_type: resource.resource_type,
         resource_name: resource.resource_name,
@@ -40,7 +41,7 @@ pub(crate) fn handle(
     });
     let requested = requested.collect();
     HandlerOutcome::pending(async move {
-        let responses = alter(&broker, client, requested, false, request.validate_only).await;
+        let responses = alter(&broker, administrator, requested, false, request.validate_only).await;
         IncrementalAlterConfigsResponse { responses, ..IncrementalAlterConfigsResponse::default() }.into()
     })
 }

@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the requests of groups with assignments by the broker have in common (KIP-848, KIP-1071).
-use std::collections::HashSet;
+//! What the requests of groups with assignments by the broker have in common (KIP-848, KIP-932, KIP-1071).
+use std::collections::{HashMap, HashSet};
 
-use odradek_groups::{GroupType, Refusal};
-use odradek_metadata::Feature;
+use odradek_groups::{ConsumerHeartbeatResponse, GroupType, Partitions, Refusal};
+use odradek_metadata::{Feature, Image};
+use odradek_model::TopicIdPartition;
 use odradek_security::acl::{Operation, ResourceType};
 use odradek_wire::field::Field;
+use odradek_wire::messages::{DescribedAssignment, DescribedPartitions, GroupAssignment, GroupPartitions};
 use odradek_wire::{ErrorCode, Text};
 
 use super::FEATURE_LEVEL;
@@ -45,8 +47,16 @@ impl From<Refusal> for Failure {
 }
 
 /// Fails with `UNSUPPORTED_VERSION` and the remedy.
-fn check_enabled(broker: &Broker, group_type: GroupType) -> Result<(), Failure> {
+pub(super) fn check_enabled(broker: &Broker, group_type: GroupType) -> Result<(), Failure> {
     const PROTOCOLS: &str = "group.coordinator.rebalance.protocols";
+    if group_type == GroupType::Share {
+        if broker.has_feature(Feature::ShareGroups) {
+            return Ok(());
+        }
+        let message =
+            format!("this cluster has no share groups: raise {FEATURE_LEVEL} to {}", Feature::ShareGroups.level());
+        return Err(Failure::new(ErrorCode::UnsupportedVersion, message));
+    }
     let name = group_type.name();
     let remedy = if !broker.has_feature(Feature::ConsumerGroups) {
         format!("raise {FEATURE_LEVEL} to {}", Feature::ConsumerGroups.level())
@@ -118,4 +128,50 @@ pub(super) fn describe_groups<G: Field>(
 
 pub(super) fn authorized_operations(access: &Access, group_id: &str, is_requested: bool) -> i32 {
     if is_requested { access.operations(ResourceType::Group, group_id) } else { i32::MIN }
+}
+
+pub(super) fn assignment(assigned: &Partitions) -> GroupAssignment {
+    let topics = assigned.by_topic().map(|(id, partitions)| GroupPartitions { topic_id: id.0, partitions });
+    GroupAssignment { topic_partitions: topics.collect() }
+}
+
+/// As if each partition were of another topic.
+pub(super) fn response_bytes(response: &Result<ConsumerHeartbeatResponse, Refusal>) -> usize {
+    let assigned = response.as_ref().ok().and_then(|response| response.assignment.as_ref());
+    assigned.map_or(0, Partitions::len) * size_of::<TopicIdPartition>()
+}
+
+/// The topics of one group. Most members have the same ones, so each name is authorized and copied once.
+pub(super) struct Topics<'a> {
+    image: &'a Image,
+    access: &'a Access,
+    names: HashMap<&'a str, Option<Text>>,
+}
+
+impl<'a> Topics<'a> {
+    pub(super) fn new(image: &'a Image, access: &'a Access) -> Self {
+        Self { image, access, names: HashMap::new() }
+    }
+
+    /// For a group whose assignment the client may not see.
+    pub(super) fn refusal() -> Failure {
+        let message = Text::from_static("the group has partitions of a topic that the client may not describe");
+        Failure::new(ErrorCode::TopicAuthorizationFailed, message)
+    }
+
+    pub(super) fn allowed_name(&mut self, name: &'a str) -> Option<Text> {
+        let authorize = || self.access.topic(Operation::Describe, name).then(|| name.into());
+        self.names.entry(name).or_insert_with(authorize).clone()
+    }
+
+    /// Leaves out deleted topics.
+    pub(super) fn assignment(&mut self, assigned: &Partitions) -> Option<DescribedAssignment> {
+        let mut topic_partitions = Vec::new();
+        for (id, partitions) in assigned.by_topic() {
+            let Some(topic) = self.image.topic_by_id(id) else { continue };
+            let topic_name = self.allowed_name(&topic.name)?;
+            topic_partitions.push(DescribedPartitions { topic_id: id.0, topic_name, partitions });
+        }
+        Some(DescribedAssignment { topic_partitions })
+    }
 }

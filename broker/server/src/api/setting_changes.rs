@@ -10,11 +10,11 @@ use odradek_metadata::{
     AlterSettings, AlterSettingsError, BrokerSettingsScope, ResourceChanges, SettingOperation, SettingsResource,
 };
 use odradek_model::{BrokerId, OPERATOR_RESOURCE, TopicName};
-use odradek_net::Flow;
 use odradek_security::acl::Operation;
 use odradek_wire::messages::{AlterConfigsResourceResponse, ConfigResourceType};
 use odradek_wire::{ErrorCode, Text};
 
+use super::dead_letter_settings::Administrator;
 use super::{ApiError, execute_valid};
 use crate::authorization::{Access, RefusedItems};
 use crate::broker::Broker;
@@ -72,9 +72,9 @@ pub(crate) struct RequestedChanges {
 
 /// Sends valid changes to the controller. Returns the result of each resource, in the order of the request.
 /// `replace_all`: settings that are not named get their defaults.
-pub(crate) async fn alter(
+pub(super) async fn alter(
     broker: &Broker,
-    client: Flow,
+    administrator: Administrator,
     requested: Vec<RequestedChanges>,
     replace_all: bool,
     validate_only: bool,
@@ -96,8 +96,15 @@ pub(crate) async fn alter(
         });
         names.push((resource_type, resource_name));
     }
+    for item in &mut checked {
+        if let Ok(changes) = item
+            && let Err(error) = administrator.prepare(broker, changes, validate_only).await
+        {
+            *item = Err(error);
+        }
+    }
     let command = |resources| AlterSettings { resources, validate_only };
-    let outcomes = execute_valid(broker, client, checked, command, |outcomes| {
+    let outcomes = execute_valid(broker, administrator.client, checked, command, |outcomes| {
         let outcome = |(resource, outcome): (SettingsResource, Result<(), AlterSettingsError>)| {
             outcome.map_err(|error| (alter_settings_code(&resource, &error), error.to_string()))
         };

@@ -11,8 +11,8 @@ use super::Broker;
 pub(crate) struct CoordinatorDescription {
     /// What it coordinates, for error messages.
     pub(crate) subject: &'static str,
-    /// `FindCoordinatorRequest.CoordinatorType`.
-    pub(crate) key_type: i8,
+    /// `FindCoordinatorRequest.CoordinatorType`; `None` if only brokers use the coordinators.
+    pub(crate) key_type: Option<i8>,
     /// Without it, clients find no coordinator.
     pub(crate) feature: Option<Feature>,
     /// What a key is in ACLs.
@@ -32,7 +32,7 @@ impl CoordinatorDescription {
         match kind {
             CoordinatorKind::Group => Self {
                 subject: "groups",
-                key_type: 0,
+                key_type: Some(0),
                 feature: None,
                 resource: ResourceType::Group,
                 denial: (ErrorCode::GroupAuthorizationFailed, "Group authorization failed."),
@@ -43,7 +43,7 @@ impl CoordinatorDescription {
             },
             CoordinatorKind::Transaction => Self {
                 subject: "transactions",
-                key_type: 1,
+                key_type: Some(1),
                 feature: Some(Feature::Transactions),
                 resource: ResourceType::TransactionalId,
                 denial: (ErrorCode::TransactionalIdAuthorizationFailed, "Transactional Id authorization failed."),
@@ -51,6 +51,17 @@ impl CoordinatorDescription {
                 segment_bytes_setting: "transaction.state.log.segment.bytes",
                 min_isr_setting: Some("transaction.state.log.min.isr"),
                 coordinators: |broker| &broker.transactions.coordinators,
+            },
+            CoordinatorKind::Share => Self {
+                subject: "share groups",
+                key_type: None,
+                feature: Some(Feature::ShareGroups),
+                resource: ResourceType::Cluster,
+                denial: (ErrorCode::ClusterAuthorizationFailed, "Cluster authorization failed."),
+                partitions_setting: "share.coordinator.state.topic.num.partitions",
+                segment_bytes_setting: "share.coordinator.state.topic.segment.bytes",
+                min_isr_setting: Some("share.coordinator.state.topic.min.isr"),
+                coordinators: |broker| &broker.share_state.coordinators,
             },
         }
     }

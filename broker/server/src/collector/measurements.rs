@@ -7,6 +7,7 @@ use odradek_replicas::folder::VolumeSpace;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::Collector;
+use super::share_series::{self, Queues};
 use crate::broker::Broker;
 use crate::consumer_lag::{self, LagReport};
 
@@ -14,6 +15,7 @@ use crate::consumer_lag::{self, LagReport};
 #[derive(Debug, Clone, Default)]
 pub(super) struct Measurements {
     pub(super) lag: Arc<LagReport>,
+    pub(super) queues: Arc<Queues>,
     /// `None` before the first measurement, and after one that failed.
     pub(super) volume: Option<VolumeSpace>,
     pub(super) has_volume_failed: bool,
@@ -24,6 +26,20 @@ pub(super) struct Measurements {
 impl Collector {
     /// Measures the lag of this broker's groups periodically. Never returns.
     pub async fn measure_lag(&self) {
+        tokio::join!(self.measure_consumer_groups(), self.measure_queues());
+    }
+
+    async fn measure_queues(&self) {
+        let mut interval = self.interval();
+        loop {
+            interval.tick().await;
+            let previous = Arc::clone(&self.measurements().queues);
+            let queues = share_series::measure(&self.broker, &previous).await;
+            self.measurements().queues = Arc::new(queues);
+        }
+    }
+
+    async fn measure_consumer_groups(&self) {
         let mut interval = self.interval();
         loop {
             interval.tick().await;

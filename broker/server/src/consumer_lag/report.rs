@@ -12,9 +12,9 @@ use odradek_model::{MonotonicTime, Offset, Timestamp, TopicId, TopicName};
 /// exist during a measurement.
 pub(super) const MAX_OFFSETS: usize = 200_000;
 /// Maximum pairs of a group and a topic; a group without offsets counts as one. Each has up to six series.
-pub(super) const MAX_GROUP_TOPICS: usize = 10_000;
+pub(crate) const MAX_GROUP_TOPICS: usize = 10_000;
 /// Maximum length of a group's id, which is in each of its series. Clients may choose ids of 32 KiB.
-pub(super) const MAX_GROUP_ID_BYTES: usize = 255;
+pub(crate) const MAX_GROUP_ID_BYTES: usize = 255;
 
 #[derive(Debug, Default)]
 pub(crate) struct LagReport {

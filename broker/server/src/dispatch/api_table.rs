@@ -2,7 +2,7 @@
 //! One row for each API. A key without a row does not compile.
 use std::sync::Arc;
 
-use odradek_metadata::Feature::{self, ConsumerGroups, Transactions};
+use odradek_metadata::Feature::{self, ConsumerGroups, ShareGroups, Transactions};
 use odradek_net::{ConnectionContext, StartedRequest};
 use odradek_wire::ApiKey;
 use odradek_wire::messages::{
@@ -106,8 +106,14 @@ api_table! {
     ListConfigResources => api::list_config_resources::handle, Broker, High, None;
     DescribeTopicPartitions => api::describe_topic_partitions::handle, Broker, High, None;
     ShareGroupHeartbeat => api::share_group_heartbeat::handle, Broker, BySize, None;
+    ShareGroupDescribe => api::share_group_describe::handle, Broker, High, Some(ShareGroups);
+    ShareFetch => api::share_fetch::handle, Broker, BySize, Some(ShareGroups);
+    ShareAcknowledge => api::share_acknowledge::handle, Broker, BySize, Some(ShareGroups);
     StreamsGroupHeartbeat => streams_group_heartbeat, Broker, BySize, None;
     StreamsGroupDescribe => api::streams_group_describe::handle, Broker, High, Some(ConsumerGroups);
+    DescribeShareGroupOffsets => api::describe_share_group_offsets::handle, Broker, High, Some(ShareGroups);
+    AlterShareGroupOffsets => api::alter_share_group_offsets::handle, Broker, High, Some(ShareGroups);
+    DeleteShareGroupOffsets => api::delete_share_group_offsets::handle, Broker, High, Some(ShareGroups);
 }
 
 /// The only handler that starts other requests in the name of its client.

@@ -20,12 +20,12 @@ use odradek_peers::authentication::AuthError;
 use odradek_peers::quorum_messages::{self, QuorumMessageError};
 use odradek_wire::private::{
     AuthenticatePeerRequest, AuthenticatePeerResponse, ChallengeRequest, ChallengeResponse, ConsumerLagRequest,
-    FindTransactionsRequest, PrivateApiKey, PrivateHeader, QuorumMessage,
+    FindTransactionsRequest, PrivateApiKey, PrivateHeader, QuorumMessage, ShareCallsRequest,
 };
 use odradek_wire::{ApiKey, DecodeError, Decoder, ErrorCode, Message};
 
 use super::{Dispatcher, refused_request};
-use crate::{consumer_lag, transactions};
+use crate::{consumer_lag, share_calls, transactions};
 
 /// Largest quorum message: one batch of the metadata log may exceed the requested size; the rest is small.
 const MAX_QUORUM_FRAME: usize = MAX_BATCH_BYTES + (1 << 20);
@@ -81,6 +81,7 @@ fn begin(dispatcher: &Dispatcher, frame: Bytes, peer: &ConnectionContext) -> Res
         PrivateApiKey::ConfirmLeadership => leadership::confirm(dispatcher.broker(), request),
         PrivateApiKey::FindTransactions => find_transactions(dispatcher, request),
         PrivateApiKey::ConsumerLag => answer_lag(dispatcher, request),
+        PrivateApiKey::ShareCalls => answer_share_calls(dispatcher, request),
         _ => controller_requests::begin(dispatcher, request, sender),
     }
 }
@@ -176,6 +177,16 @@ fn answer_lag(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Result<St
     let broker = Arc::clone(dispatcher.broker());
     Ok(StartedRequest::Pending(Box::pin(async move {
         let response = consumer_lag::answer(&broker, Arc::new(request)).await;
+        reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
+    })))
+}
+
+fn answer_share_calls(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Result<StartedRequest, CloseReason> {
+    let header = request.header;
+    let request: ShareCallsRequest = request.body()?;
+    let broker = Arc::clone(dispatcher.broker());
+    Ok(StartedRequest::Pending(Box::pin(async move {
+        let response = share_calls::answer_all(&broker, request).await;
         reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
     })))
 }

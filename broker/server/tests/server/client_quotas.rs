@@ -125,18 +125,21 @@ async fn quotas_need_their_feature_level() {
 }
 
 /// A listener of the cluster's broker.
-struct Served {
-    cluster: Cluster,
+pub(crate) struct Served {
+    pub(crate) cluster: Cluster,
     address: SocketAddr,
     requests: Arc<Budget>,
-    stopping: CancellationToken,
-    tasks: TaskTracker,
+    pub(crate) stopping: CancellationToken,
+    pub(crate) tasks: TaskTracker,
 }
 
 impl Served {
     /// Rates are measured over one complete second and the current one, so that the tests are short.
     async fn start() -> Self {
-        let cluster = Cluster::with_settings(1, &[("quota.window.num", "2"), ("controller.quota.window.num", "2")]);
+        Self::of(Cluster::with_settings(1, &[("quota.window.num", "2"), ("controller.quota.window.num", "2")])).await
+    }
+
+    pub(crate) async fn of(cluster: Cluster) -> Self {
         cluster.topic("t", &[&[0]]).await;
         let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = socket.local_addr().unwrap();
@@ -156,7 +159,7 @@ impl Served {
         Self { cluster, address, requests, stopping, tasks }
     }
 
-    async fn client(&self, client_id: &str) -> Connection {
+    pub(crate) async fn client(&self, client_id: &str) -> Connection {
         let options = ClientOptions { client_id: client_id.into(), ..ClientOptions::default() };
         Connection::connect(self.address, options).await.unwrap()
     }

@@ -59,7 +59,7 @@ pub(crate) fn allow(cluster: &Cluster, user: &str, operation: Operation, resourc
     cluster.decide(&ControllerCommand::CreateAcls(CreateAcls { acls: vec![acl] }));
 }
 
-fn join(topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
+pub(crate) fn join(topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         group_id: "g".into(),
         member_id: "m".into(),

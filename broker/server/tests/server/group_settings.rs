@@ -52,7 +52,9 @@ async fn invalid_and_forbidden_changes_are_refused() {
         (set("g", "streams.num.standby.replicas", "3"), 40, "group.streams.max.standby.replicas (2)"),
         (set("g", "streams.assignor.name", "uniform"), 40, "sticky"),
         (set("g", SESSION, "soon"), 40, "must be an integer"),
-        (set("g", "share.session.timeout.ms", "50000"), 40, "supported: consumer."),
+        (set("g", "no.such.setting", "50000"), 40, "supported: consumer."),
+        (set("g", "share.delivery.count.limit", "11"), 40, "group.share.max.delivery.count.limit (10)"),
+        (set("g", "share.auto.offset.reset", "by_duration:1h"), 40, "by_duration:PT1H"),
         (set(&"g".repeat(513), SESSION, "50000"), 40, "512 bytes"),
         (set("", SESSION, "50000"), 42, "no default settings"),
     ] {

@@ -5,6 +5,7 @@
 pub(crate) mod certificates;
 pub(crate) mod cluster;
 pub(crate) mod replicated_cluster;
+pub(crate) mod share_worker;
 pub(crate) mod test_brokers;
 
 use std::path::PathBuf;

@@ -29,7 +29,7 @@ use crate::support::{decode_private, later, start_private};
 const ID: &str = "billing";
 const PRODUCER: i64 = 7;
 
-fn transactional_produce() -> ProduceRequest {
+pub(crate) fn transactional_produce() -> ProduceRequest {
     let options = BatchOptions {
         producer_id: PRODUCER,
         producer_epoch: 0,
@@ -66,7 +66,7 @@ async fn found(cluster: &Cluster) -> (Vec<i32>, Vec<i64>) {
 }
 
 /// A cluster with the topic `t`, and a producer.
-async fn with_producer() -> Cluster {
+pub(crate) async fn with_producer() -> Cluster {
     let cluster = Cluster::new(&[0]);
     let broker = cluster.broker(0);
     spawn_tasks(&broker, &Handle::current(), &cluster.tasks, &cluster.stopping);

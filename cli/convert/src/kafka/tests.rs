@@ -317,18 +317,27 @@ fn settings_of_the_brokers_are_named_for_the_cluster() {
 }
 
 #[test]
-fn settings_of_groups_are_reported() {
-    let settings = [("consumer.session.timeout.ms", "50000"), ("share.auto.offset.reset", "earliest")];
+fn settings_of_groups_become_groups() {
+    let settings = [("nothing", "1"), ("share.auto.offset.reset", "earliest")];
     let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-    let group_settings = [("billing".to_owned(), Some(settings)), ("hidden".to_owned(), None)].into();
+    let group_settings = [("Billing".to_owned(), Some(settings)), ("hidden".to_owned(), None)].into();
+    let conversion = converted(&Source { group_settings, ..empty() });
     check_findings(
-        &converted(&Source { group_settings, ..empty() }),
+        &conversion,
         &[
-            "lost: group billing: consumer.session.timeout.ms: is 50000; set it in the new cluster",
-            "lost: group billing: share.auto.offset.reset: is earliest; Odradek does not have",
+            "lost: group Billing: nothing: is omitted",
             "lost: group hidden: has settings that the account may not describe",
         ],
     );
+    let group = &conversion.resources()[0];
+    assert_eq!((&group["kind"], &group["spec"]["groupName"]), (&json!("Group"), &json!("Billing")));
+    assert_eq!(group["spec"]["config"], json!({"share.auto.offset.reset": "earliest"}));
+}
+
+#[test]
+fn clusters_and_topics_keep_the_settings_of_queues() {
+    assert_eq!(validate::broker_setting("group.share.delivery.count.limit", &json!(7), 3), Ok(()));
+    assert_eq!(validate::topic_setting("errors.deadletterqueue.group.enable", &json!(true)), Ok(()));
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use odradek_admin::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use odradek_admin::quota::{Quota, QuotaEntity};
 use odradek_admin::user;
+use odradek_crds::Kind;
 use serde_json::{Map, Value, json};
 
 use super::{CLUSTER, Options, Source, script};
@@ -191,7 +192,7 @@ fn user_resource<'a>(
         "authorization": (!account.acls.is_empty()).then(|| json!({"type": "simple", "acls": rules(&account.acls)})),
         "quotas": resource::compact(account.limits.iter().filter_map(quota).collect::<Map<_, _>>().into()),
     });
-    let user = options.resource("User", resource_name, spec);
+    let user = options.resource(Kind::User, resource_name, spec);
     let refusals = validate::refusals(&user);
     if !refusals.is_empty() {
         return Err(format!("its User would be refused: {}", refusals.join("; ")));

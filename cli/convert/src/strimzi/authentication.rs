@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Converts the authentication of a listener. An option that restricts the clients is converted, or there is no result.
 
+use odradek_crds::Kind;
 use serde_json::{Value, json};
 
 use super::field::Field;
@@ -224,7 +225,7 @@ fn oauth(given: &Field<'_>, mut provider: Provider) -> Option<Value> {
     let has_plain_uri = provider.keys_uri.as_deref().is_some_and(is_plain_uri);
     let keys_uri = provider.keys_uri.as_deref().map(|uri| if has_plain_uri { uri } else { PLACEHOLDER_URI });
     let oauth = json!({"jwksUri": keys_uri, "issuer": provider.issuer, "audience": audience});
-    if !schema::accepts("Cluster", "listeners.authentication.oauth", &oauth) {
+    if !schema::accepts(Kind::Cluster, "listeners.authentication.oauth", &oauth) {
         given.remark(
             Severity::Security,
             "Odradek needs the issuer, and the URL of the provider's keys (JWKS); add them",

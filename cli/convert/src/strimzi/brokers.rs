@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Merges the node pools of a `Kafka` into one set of equal brokers, with one volume each.
 
+use odradek_crds::Kind;
 use odradek_plan::cluster::validate::bytes;
 use serde_json::{Value, json};
 
@@ -46,7 +47,7 @@ impl<'a> Brokers<'a> {
         if count < 1 {
             return Err(InputError(format!("{source} has no brokers; add its KafkaNodePool resources to the input")));
         }
-        let maximum = schema::of_field("Cluster", "replicas")["maximum"].as_f64().unwrap_or_default();
+        let maximum = schema::of_field(Kind::Cluster, "replicas")["maximum"].as_f64().unwrap_or_default();
         if count as f64 > maximum {
             return Err(InputError(format!(
                 "{source} has {count} brokers, a Cluster at most {maximum}; lower replicas"
@@ -108,7 +109,7 @@ impl<'a> Brokers<'a> {
             _ => (is_persistent || volumes.iter().all(|volume| volume.size.is_some())).then(|| quantity(total)),
         };
         let first = volumes.iter().find(|volume| volume.is_persistent).unwrap_or(&volumes[0]);
-        let class = first.class.copy_as("Cluster", "storage.volumes.class");
+        let class = first.class.copy_as(Kind::Cluster, "storage.volumes.class");
         for (pool, volumes) in &pools {
             if capacity(volumes) != (is_persistent, total) {
                 let message =
@@ -196,7 +197,7 @@ fn volume<'a>(given: &Field<'a>) -> Option<Volume<'a>> {
 
 /// Whether the text is a positive quantity of Kubernetes.
 fn is_size(size: &str) -> bool {
-    schema::accepts("Cluster", "resources.limits", &json!({"size": size})) && bytes(size) >= 1.0
+    schema::accepts(Kind::Cluster, "resources.limits", &json!({"size": size})) && bytes(size) >= 1.0
 }
 
 /// At least this number of bytes, in the largest of two units that needs no fraction.

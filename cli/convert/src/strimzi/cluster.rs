@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use odradek_crds::Kind;
 use odradek_crds::names as objects;
 use serde_json::{Map, Value, json};
 
@@ -44,7 +45,7 @@ pub(super) fn convert(context: &Context<'_>, brokers: &Brokers<'_>, users: &BTre
     let has_client_certificates = listeners.iter().any(|listener| listener["authentication"]["type"] == "tls");
     let resources = brokers.shared("resources");
     resources.get("claims").lose("spec.resources has no such field; check whether the brokers need it");
-    let quantities = |name: &str| compact(resources.get(name).copy_as("Cluster", &format!("resources.{name}")));
+    let quantities = |name: &str| compact(resources.get(name).copy_as(Kind::Cluster, &format!("resources.{name}")));
     let new = json!({
         "replicas": brokers.count,
         "listeners": listeners,
@@ -62,7 +63,7 @@ pub(super) fn convert(context: &Context<'_>, brokers: &Brokers<'_>, users: &BTre
     });
     report_others(&spec, brokers);
     let lacking = if listeners.is_empty() { Some("listener") } else { new["storage"].is_null().then_some("storage") };
-    let cluster = metadata::resource(context, "Cluster", &context.cluster, new);
+    let cluster = metadata::resource(context, Kind::Cluster, &context.cluster, new);
     if let Some(lacking) = lacking {
         let message = format!("no Cluster is written, since it would have no {lacking}; see the other lines");
         context.document.root().remark(Severity::Security, &message);
@@ -131,7 +132,7 @@ fn authorization(given: &Field<'_>, users: &BTreeSet<String>) -> Value {
     if !given.exists() {
         return Value::Null;
     }
-    let mut super_users = given.get("superUsers").copy_as("Cluster", "authorization.superUsers");
+    let mut super_users = given.get("superUsers").copy_as(Kind::Cluster, "authorization.superUsers");
     given.get("superUsers").report_unused();
     let has_user = |name: &Value| name.as_str().is_some_and(|name| users.contains(name));
     // Strimzi puts `User:` before each name, so one that has it already stood for no client.
@@ -187,7 +188,7 @@ fn rack(given: &Field<'_>) -> Value {
         return Value::Null;
     }
     given.get("envVarName").note("has no effect on this type of rack");
-    let key = given.get("topologyKey").copy_as("Cluster", "rack.topologyKey");
+    let key = given.get("topologyKey").copy_as(Kind::Cluster, "rack.topologyKey");
     if !key.is_null() {
         given.remark(
             Severity::Note,
@@ -225,7 +226,7 @@ fn rebalance(cruise_control: &Field<'_>) -> Value {
 
 /// A CA, whose Secrets end with `suffix`. If clients depend on it, the Cluster uses a copy of Strimzi's.
 fn authority(context: &Context<'_>, given: &Field<'_>, suffix: &str, is_used: bool) -> Value {
-    let days = |name: &str| given.get(name).copy_as("Cluster", &format!("clusterCa.{name}")).as_i64();
+    let days = |name: &str| given.get(name).copy_as(Kind::Cluster, &format!("clusterCa.{name}")).as_i64();
     let (mut validity, mut renewal) = (days("validityDays"), days("renewalDays"));
     if renewal.unwrap_or(RENEWAL_DAYS) >= validity.unwrap_or(VALIDITY_DAYS) {
         let message = "renewalDays is not less than validityDays, so the defaults of both apply; correct them";

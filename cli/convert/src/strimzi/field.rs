@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use odradek_crds::Kind;
 use serde_json::{Map, Value};
 
 use crate::{Finding, Severity, schema};
@@ -181,7 +182,7 @@ impl<'a> Field<'a> {
     }
 
     /// The parts of the value that a field of one of Odradek's kinds accepts; null if there are none.
-    pub(super) fn copy_as(&self, kind: &str, path: &str) -> Value {
+    pub(super) fn copy_as(&self, kind: Kind, path: &str) -> Value {
         self.copy(schema::of_field(kind, path))
     }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Converts the listeners. One whose protection cannot be converted is left out.
 
+use odradek_crds::Kind;
 use odradek_crds::names::{HTTP_PORT, PRIVATE_PORT};
 use serde_json::{Value, json};
 
@@ -36,7 +37,7 @@ pub(super) fn convert(context: &Context<'_>, given: &Field<'_>, brokers: i64) ->
         listener["name"] = json!(name.text());
         listener["port"] = json!(port.integer());
         let is_valid = |name: &str, value: &Value| {
-            schema::accepts("Cluster", &format!("listeners.{name}"), value)
+            schema::accepts(Kind::Cluster, &format!("listeners.{name}"), value)
                 && !is_used(name, value)
                 && *value != PRIVATE_PORT
                 && *value != HTTP_PORT
@@ -113,7 +114,7 @@ fn peers(given: &Field<'_>) -> Value {
             );
         }
     }
-    compact(given.copy_as("Cluster", "listeners.networkPolicyPeers"))
+    compact(given.copy_as(Kind::Cluster, "listeners.networkPolicyPeers"))
 }
 
 /// A peer without a namespace selects pods beside the brokers, which would be others in a new namespace.
@@ -136,7 +137,7 @@ fn with_old_namespace(context: &Context<'_>, given: &Field<'_>, mut peers: Value
 
 /// Copies a field below `configuration`, which has the same path in a Cluster.
 fn copy(configuration: &Field<'_>, path: &str) -> Value {
-    compact(configuration.at(path).copy_as("Cluster", &format!("listeners.configuration.{path}")))
+    compact(configuration.at(path).copy_as(Kind::Cluster, &format!("listeners.configuration.{path}")))
 }
 
 /// `None` if a field is lost that may keep the listener private.
@@ -190,7 +191,7 @@ fn configuration(context: &Context<'_>, given: &Field<'_>, type_: &str, tls: boo
 }
 
 fn certificate(context: &Context<'_>, given: &Field<'_>) -> Value {
-    let mut new = given.copy_as("Cluster", "listeners.configuration.brokerCertChainAndKey");
+    let mut new = given.copy_as(Kind::Cluster, "listeners.configuration.brokerCertChainAndKey");
     let Some(name) = new["secretName"].as_str() else { return new };
     let keys = [new["certificate"].as_str().unwrap_or("tls.crt"), new["key"].as_str().unwrap_or("tls.key")];
     if !names::is_name(name) || !keys.into_iter().all(names::is_secret_key) {
@@ -225,7 +226,7 @@ fn host_template(configuration: &Field<'_>, type_: &str, brokers: i64) -> Value 
         let with_id =
             host.match_indices(id).map(|(at, _)| format!("{}{{nodeId}}{}", &host[..at], &host[at + id.len()..]));
         let is_valid = |template: &String| {
-            schema::accepts("Cluster", "listeners.configuration.advertisedHostTemplate", &json!(template))
+            schema::accepts(Kind::Cluster, "listeners.configuration.advertisedHostTemplate", &json!(template))
         };
         // With one broker, any digit of its host could be taken for the id.
         template = with_id.filter(|_| brokers > 1).chain([(*host).to_owned()]).filter(is_valid).find(fits);
@@ -260,7 +261,8 @@ fn single_brokers(given: &Field<'_>, brokers: i64) -> Option<Value> {
     ids.dedup();
     let mut new: Vec<Value> = Vec::new();
     for entry in &entries {
-        let copy = |name: &str| entry.get(name).copy_as("Cluster", &format!("listeners.configuration.brokers.{name}"));
+        let copy =
+            |name: &str| entry.get(name).copy_as(Kind::Cluster, &format!("listeners.configuration.brokers.{name}"));
         let annotations = compact(entry.get("annotations").whole(|_| copy("annotations"))?);
         let node_port = copy("nodePort");
         entry.report_each("advertisedPort host loadBalancerIP labels externalIPs", Severity::Lost, NO_FIELD);

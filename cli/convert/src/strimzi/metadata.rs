@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Converts what all kinds have: name, labels, annotations.
 
+use odradek_crds::Kind;
 use serde_json::{Map, Value, json};
 
 use super::context::Context;
@@ -32,7 +33,7 @@ const IGNORED_KEYS: [&str; 3] =
     ["kubectl.kubernetes.io/last-applied-configuration", "strimzi.io/kraft", "strimzi.io/node-pools"];
 
 /// The new resource, with the labels and annotations of the document.
-pub(super) fn resource(context: &Context<'_>, kind: &str, name: &str, mut spec: Value) -> Value {
+pub(super) fn resource(context: &Context<'_>, kind: Kind, name: &str, mut spec: Value) -> Value {
     let paused = annotation(context, "strimzi.io/pause-reconciliation");
     if paused.text().is_some_and(|paused| paused.eq_ignore_ascii_case("true")) {
         paused.note("written as spec.paused, so the operator creates nothing for it; remove that field to start");

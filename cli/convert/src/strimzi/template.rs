@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Converts the templates of pods and volumes, and reports those of objects that Odradek does not have.
 
+use odradek_crds::Kind;
 use serde_json::{Value, json};
 
 use super::brokers::Brokers;
@@ -13,7 +14,7 @@ use crate::{Severity, validate};
 /// The template of an object that has only labels and annotations; null if it has none.
 pub(super) fn object(given: &Field<'_>) -> Value {
     let map = |name: &str| {
-        compact(given.get("metadata").get(name).copy_as("Cluster", &format!("template.service.metadata.{name}")))
+        compact(given.get("metadata").get(name).copy_as(Kind::Cluster, &format!("template.service.metadata.{name}")))
     };
     compact(json!({"metadata": compact(json!({"labels": map("labels"), "annotations": map("annotations")}))}))
 }
@@ -50,7 +51,7 @@ pub(super) fn convert(context: &Context<'_>, brokers: &Brokers<'_>, service: &Va
 fn pod(context: &Context<'_>, brokers: &Brokers<'_>, given: &Field<'_>) -> Value {
     let mut pod = json!({"metadata": object(given)["metadata"]});
     for name in ["tolerations", "priorityClassName", "imagePullSecrets"] {
-        pod[name] = compact(given.get(name).copy_as("Cluster", &format!("template.pod.{name}")));
+        pod[name] = compact(given.get(name).copy_as(Kind::Cluster, &format!("template.pod.{name}")));
     }
     if !pod["imagePullSecrets"].is_null() && context.changes_namespace() {
         let message = "create these Secrets in the new namespace too";

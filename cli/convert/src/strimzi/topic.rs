@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use odradek_crds::Kind;
 use serde_json::{Map, Value, json};
 
 use super::context::Context;
@@ -46,7 +47,7 @@ pub(super) fn convert<'a>(context: &Context<'a>, brokers: Option<i64>, managed: 
         );
         return None;
     }
-    if spec.get("topicName").whole(|name| name.copy_as("Topic", "topicName")).is_none() {
+    if spec.get("topicName").whole(|name| name.copy_as(Kind::Topic, "topicName")).is_none() {
         root.lose("no Topic is written, since spec.topicName is not valid; correct it");
         return None;
     }
@@ -60,7 +61,7 @@ pub(super) fn convert<'a>(context: &Context<'a>, brokers: Option<i64>, managed: 
         root.lose(&format!("skipped, since {first} is for the same topic; compare the two"));
         return None;
     }
-    let mut replicas = spec.get("replicas").copy_as("Topic", "replicas");
+    let mut replicas = spec.get("replicas").copy_as(Kind::Topic, "replicas");
     if let Some(brokers) = brokers.filter(|brokers| replicas.as_i64() > Some(*brokers)) {
         spec.get("replicas")
             .lose(&format!("more than the number of brokers, {brokers}, so the default applies; lower it"));
@@ -75,10 +76,10 @@ pub(super) fn convert<'a>(context: &Context<'a>, brokers: Option<i64>, managed: 
     let spec = json!({
         "clusterRef": {"name": context.cluster},
         "topicName": (name != document.name).then_some(name),
-        "partitions": spec.get("partitions").copy_as("Topic", "partitions"),
+        "partitions": spec.get("partitions").copy_as(Kind::Topic, "partitions"),
         "replicas": replicas,
         "config": compact(Value::Object(config)),
         "deletionPolicy": "Retain",
     });
-    Some(metadata::resource(context, "Topic", &document.name, spec))
+    Some(metadata::resource(context, Kind::Topic, &document.name, spec))
 }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use odradek_crds::Kind;
 use odradek_crds::names as objects;
 use serde_json::{Value, json};
 
@@ -34,10 +35,10 @@ pub(super) fn convert(context: &Context<'_>) -> Option<Value> {
     let new = json!({
         "clusterRef": {"name": context.cluster},
         "authentication": authentication,
-        "quotas": compact(quotas.copy_as("User", "quotas")),
+        "quotas": compact(quotas.copy_as(Kind::User, "quotas")),
         "template": compact(json!({"secret": template::object(&spec.at("template.secret"))})),
     });
-    let mut user = metadata::resource(context, "User", &document.name, new);
+    let mut user = metadata::resource(context, Kind::User, &document.name, new);
     let given = spec.get("authorization");
     let super_users = context.kafka_spec()["kafka"]["authorization"]["superUsers"].as_array();
     let rules = if super_users.is_some_and(|all| all.contains(&json!(principal(&user)))) {
@@ -116,7 +117,7 @@ fn authentication(context: &Context<'_>, given: &Field<'_>) -> Option<Value> {
     let type_ = given.get("type");
     match type_.text()? {
         "tls" => {
-            let days = |name: &str| given.get(name).copy_as("User", &format!("authentication.{name}")).as_i64();
+            let days = |name: &str| given.get(name).copy_as(Kind::User, &format!("authentication.{name}")).as_i64();
             let (validity, mut renewal) = (days("validityDays"), days("renewalDays"));
             if validity.is_some() && renewal >= validity {
                 given.get("renewalDays").refuse("not less than validityDays, so the default applies; lower it");
@@ -228,7 +229,7 @@ fn may_deny(rule: &Value) -> bool {
 
 /// A rule without its operations, and these.
 fn rule(given: &Field<'_>) -> Option<(Value, Vec<Value>)> {
-    let copy = |name: &str| given.get(name).copy_as("User", &format!("authorization.acls.{name}"));
+    let copy = |name: &str| given.get(name).copy_as(Kind::User, &format!("authorization.acls.{name}"));
     let (type_, mut resource, host) = (copy("type"), copy("resource"), copy("host"));
     let resource_type = resource["type"].as_str().unwrap_or_default().to_owned();
     if resource_type == "cluster" {
@@ -241,7 +242,7 @@ fn rule(given: &Field<'_>) -> Option<(Value, Vec<Value>)> {
     fields.extend(Some(given.get("operation")).filter(Field::exists));
     let mut operations = Vec::new();
     for field in &fields {
-        let operation = field.copy(&schema::of_field("User", "authorization.acls.operations")["items"]);
+        let operation = field.copy(&schema::of_field(Kind::User, "authorization.acls.operations")["items"]);
         let Some(name) = operation.as_str().filter(|_| !resource.is_null()) else { continue };
         if validate::has_operation(&resource_type, name) {
             operations.push(operation);

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use odradek_convert::schema;
-use odradek_crds::{Cluster, GROUP, Topic, User, VERSION};
+use odradek_crds::{Cluster, GROUP, Group, Kind, Topic, User, VERSION};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -30,6 +30,7 @@ pub(in crate::dev) struct Found<T> {
 pub(in crate::dev) struct Resources {
     pub(in crate::dev) cluster: Option<Found<Cluster>>,
     pub(in crate::dev) topics: Vec<Found<Topic>>,
+    pub(in crate::dev) groups: Vec<Found<Group>>,
     pub(in crate::dev) users: Vec<Found<User>>,
     pub(in crate::dev) secrets: Vec<Found<Secret>>,
     /// Kinds of the other documents.
@@ -64,30 +65,31 @@ impl Resources {
                 add_document(format!("{}, document {number}", path.display()), document, &mut documents);
             }
         }
-        let of_cluster = documents.iter().find(|(_, document)| kind(document) == Some("Cluster"));
+        let of_cluster = documents.iter().find(|(_, document)| schema::kind_of(document) == Some(Kind::Cluster));
         let namespace = of_cluster.and_then(|(_, document)| document["metadata"]["namespace"].as_str());
         let namespace = namespace.or_else(|| implied_namespace(&documents)).unwrap_or(DEFAULT_NAMESPACE).to_owned();
         let mut resources = Self::default();
         let mut known = BTreeSet::new();
         for (source, mut document) in documents {
-            let Some(kind) = kind(&document).map(str::to_owned) else {
+            let Some(kind) = kind(&document) else {
                 check_other(&document).with_context(|| source.clone())?;
                 resources.skipped.insert(document["kind"].as_str().unwrap_or("no kind").to_owned());
                 continue;
             };
-            let id = identify(&mut document, &kind, &namespace).with_context(|| source.clone())?;
+            let id = identify(&mut document, kind, &namespace).with_context(|| source.clone())?;
             ensure!(known.insert(id.clone()), "{source}: another document has {id} too; remove one of them");
             let source = format!("{source}, {kind} {}", document["metadata"]["name"].as_str().unwrap_or_default());
-            match kind.as_str() {
-                "Cluster" => {
+            match schema::kind_of(&document) {
+                Some(Kind::Cluster) => {
                     if let Some(first) = &resources.cluster {
                         bail!("{source}: only one Cluster can run, and {} is another one; remove one", first.source);
                     }
                     resources.cluster = Some(typed(source, document)?);
                 }
-                "Topic" => resources.topics.push(typed(source, document)?),
-                "User" => resources.users.push(typed(source, document)?),
-                _ => resources.secrets.push(secret(typed(source, document)?)),
+                Some(Kind::Topic) => resources.topics.push(typed(source, document)?),
+                Some(Kind::Group) => resources.groups.push(typed(source, document)?),
+                Some(Kind::User) => resources.users.push(typed(source, document)?),
+                None => resources.secrets.push(secret(typed(source, document)?)),
             }
         }
         resources.generate_missing_passwords();
@@ -125,12 +127,12 @@ impl Resources {
     }
 }
 
-/// The namespace in which Topics and Users expect their Cluster, if they name only one. On Kubernetes, Argo CD or
+/// The namespace in which Topics, Groups and Users expect their Cluster, if they name only one. On Kubernetes, Argo CD or
 /// `kubectl -n` gives it to the other resources.
 fn implied_namespace(documents: &[(String, Value)]) -> Option<&str> {
     let named: BTreeSet<&str> = documents
         .iter()
-        .filter(|(_, one)| matches!(kind(one), Some("Topic" | "User")))
+        .filter(|(_, one)| schema::kind_of(one).is_some_and(|kind| kind != Kind::Cluster))
         .filter_map(|(_, one)| {
             one["spec"]["clusterRef"]["namespace"].as_str().or(one["metadata"]["namespace"].as_str())
         })
@@ -155,14 +157,17 @@ fn check_other(document: &Value) -> Result<()> {
     let version = document["apiVersion"].as_str().unwrap_or_default();
     let is_of_group = version.split('/').next().is_some_and(|group| group.eq_ignore_ascii_case(GROUP));
     let kind = document["kind"].as_str().unwrap_or_default();
-    ensure!(!is_of_group, "there is no kind {kind:?} in {version}; use Cluster, Topic or User in {GROUP}/{VERSION}");
+    ensure!(
+        !is_of_group,
+        "there is no kind {kind:?} in {version}; use Cluster, Topic, Group or User in {GROUP}/{VERSION}"
+    );
     Ok(())
 }
 
 /// The kind, if `odradek dev` uses such resources.
-fn kind(document: &Value) -> Option<&str> {
-    let (version, kind) = (document["apiVersion"].as_str()?, document["kind"].as_str()?);
-    (schema::of(version, kind).is_some() || (version, kind) == ("v1", "Secret")).then_some(kind)
+fn kind(document: &Value) -> Option<&'static str> {
+    let is_secret = document["apiVersion"] == "v1" && document["kind"] == "Secret";
+    schema::kind_of(document).map(Kind::name).or(is_secret.then_some("Secret"))
 }
 
 /// Refuses names that Kubernetes refuses, since they are also names of folders.
@@ -190,8 +195,7 @@ fn identify(document: &mut Value, kind: &str, namespace: &str) -> Result<String>
 }
 
 fn typed<T: DeserializeOwned>(source: String, mut document: Value) -> Result<Found<T>> {
-    let version = document["apiVersion"].as_str().unwrap_or_default();
-    if let Some(schema) = schema::of(version, document["kind"].as_str().unwrap_or_default()) {
+    if let Some(schema) = schema::kind_of(&document).map(schema::of) {
         schema::remove_nulls(&mut document["spec"], schema);
         let mut errors = Vec::new();
         schema::check(&document["spec"], schema, "spec", &mut errors);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The valid Topics and Users of the files, each with its status, and those that the files have no more. This is what
+//! The valid Topics, Groups and Users of the files, each with its status, and those that the files have no more. This is what
 //! the API server keeps on Kubernetes. Must not depend on running brokers.
 use std::path::Path;
 use std::sync::Arc;
@@ -7,10 +7,12 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, bail};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use odradek_console::{Owner, Owners};
-use odradek_crds::{Topic, User};
+use odradek_crds::{Group, Kind, Topic, User};
 use odradek_plan::cluster::reference::ClusterState;
 use odradek_plan::cluster::validate::ValidationError;
+use odradek_plan::group::validate::{self as groups, ValidatedGroup};
 use odradek_plan::kafka::ClusterKey;
+use odradek_plan::managed::resource::{ManagedResource, cluster_key, is_same_object};
 use odradek_plan::topic::validate::{self as topics, ValidatedTopic};
 use odradek_plan::user::credential;
 use odradek_plan::user::validate::{self as users, ValidatedUser};
@@ -48,6 +50,7 @@ pub(super) struct Managed<T, V> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Desired {
     pub(super) topics: Vec<Managed<Topic, ValidatedTopic>>,
+    pub(super) groups: Vec<Managed<Group, ValidatedGroup>>,
     pub(super) users: Vec<Managed<User, ValidatedUser>>,
     /// Resources that were applied, and that the files have no more.
     pub(super) removed: Applied,
@@ -57,6 +60,9 @@ pub(super) struct Desired {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Applied {
     pub(super) topics: Vec<Topic>,
+    /// The files of earlier versions have none.
+    #[serde(default)]
+    pub(super) groups: Vec<Group>,
     pub(super) users: Vec<User>,
 }
 
@@ -64,21 +70,25 @@ impl Desired {
     /// Validates the resources like the operator. The error has the file, the document and the field.
     pub(super) fn new(resources: &Resources, cluster: &LocalCluster, applied: Applied) -> Result<Self> {
         let (key, state) = (cluster.key(), ClusterState::of(&cluster.cluster));
-        let all: Vec<Arc<Topic>> = resources.topics.iter().map(|found| Arc::new(found.resource.clone())).collect();
         let mut desired = Self { removed: applied, ..Self::default() };
         let topic_name = |topic: &Topic| topic.topic_name().to_owned();
         let former = take_former(&mut desired.removed.topics, &resources.topics, |topic| &topic.metadata, topic_name);
-        for (Found { source, resource }, former) in resources.topics.iter().zip(former) {
-            check_cluster(source, &topics::cluster_key(resource), &key)?;
-            let siblings: Vec<_> = all.iter().filter(|other| topics::is_same_topic(other, resource)).cloned().collect();
-            let valid = topics::validate(resource, &siblings, &state);
-            let mut valid = valid.map_err(|errors| refusal(source, &errors))?;
+        desired.topics =
+            validate_all(&resources.topics, &key, |topic, siblings| topics::validate(topic, siblings, &state))?;
+        for (Managed { resource, valid, .. }, former) in desired.topics.iter_mut().zip(former) {
             valid.new.replicas = valid.new.replicas.map(|replicas| cluster.limit_replicas(replicas));
-            let mut resource = resource.clone();
             resource.status = former.and_then(|former| former.status);
             // All problems are reported again after a change of the files.
             resource.status.iter_mut().for_each(|status| status.conditions.clear());
-            desired.topics.push(Managed { source: source.clone(), resource, valid, progress: Progress::Pending });
+        }
+        let group_name = |group: &Group| group.group_name().to_owned();
+        let former = take_former(&mut desired.removed.groups, &resources.groups, |group| &group.metadata, group_name);
+        desired.groups =
+            validate_all(&resources.groups, &key, |group, siblings| groups::validate(group, siblings, &state))?;
+        for (Managed { resource, .. }, former) in desired.groups.iter_mut().zip(former) {
+            resource.status =
+                former.filter(|former| former.group_name() == resource.group_name()).and_then(|former| former.status);
+            resource.status.iter_mut().for_each(|status| status.conditions.clear());
         }
         let all: Vec<Arc<User>> = resources.users.iter().map(|found| Arc::new(found.resource.clone())).collect();
         // The password of a User is in a folder with its name.
@@ -99,14 +109,22 @@ impl Desired {
         Ok(desired)
     }
 
+    /// Source and progress of each resource.
+    pub(super) fn progress(&self) -> impl Iterator<Item = (&String, Progress)> {
+        let topics = self.topics.iter().map(|managed| (&managed.source, managed.progress));
+        let groups = self.groups.iter().map(|managed| (&managed.source, managed.progress));
+        topics.chain(groups).chain(self.users.iter().map(|managed| (&managed.source, managed.progress)))
+    }
+
     /// The resources by their names in Kafka, for the console.
     pub(super) fn owners(&self) -> Owners {
-        let owner = |kind: &str, metadata: &ObjectMeta, spec: Value| {
+        let owner = |kind: Kind, metadata: &ObjectMeta, spec: Value| {
             let name = metadata.name.clone().unwrap_or_default();
-            Arc::new(Owner { kind: kind.to_owned(), name, namespace: None, spec })
+            Arc::new(Owner { kind: kind.to_string(), name, namespace: None, spec })
         };
-        let topic = |topic: &Topic| (topic.topic_name().to_owned(), owner("Topic", &topic.metadata, json!(topic.spec)));
-        let user = |user: &User| (user.username(), owner("User", &user.metadata, json!(user.spec)));
+        let topic =
+            |topic: &Topic| (topic.topic_name().to_owned(), owner(Kind::Topic, &topic.metadata, json!(topic.spec)));
+        let user = |user: &User| (user.username(), owner(Kind::User, &user.metadata, json!(user.spec)));
         Owners {
             topics: self.topics.iter().map(|managed| topic(&managed.resource)).collect(),
             users: self.users.iter().map(|managed| user(&managed.resource)).collect(),
@@ -117,8 +135,10 @@ impl Desired {
     pub(super) fn applied(&self) -> Applied {
         let topics = self.topics.iter().map(|managed| &managed.resource).filter(|topic| topic.status.is_some());
         let users = self.users.iter().map(|managed| &managed.resource).filter(|user| user.status.is_some());
+        let groups = self.groups.iter().map(|managed| &managed.resource).filter(|group| group.status.is_some());
         Applied {
             topics: topics.chain(&self.removed.topics).cloned().collect(),
+            groups: groups.chain(&self.removed.groups).cloned().collect(),
             users: users.chain(&self.removed.users).cloned().collect(),
         }
     }
@@ -155,6 +175,22 @@ pub(super) fn new_problem<'a>(previous: &[Condition], current: &'a [Condition]) 
     };
     let mut problems = changed.filter(is_problem);
     problems.next().map(|condition| condition.message.as_str())
+}
+
+/// Validates each Topic or Group, with the others for the same object.
+fn validate_all<K: ManagedResource, V>(
+    found: &[Found<K>],
+    running: &ClusterKey,
+    validate: impl Fn(&K, &[Arc<K>]) -> Result<V, Vec<ValidationError>>,
+) -> Result<Vec<Managed<K, V>>> {
+    let one = |Found { source, resource }: &Found<K>| {
+        check_cluster(source, &cluster_key(resource), running)?;
+        let siblings = found.iter().filter(|other| is_same_object(&other.resource, resource));
+        let siblings: Vec<_> = siblings.map(|other| Arc::new(other.resource.clone())).collect();
+        let valid = validate(resource, &siblings).map_err(|errors| refusal(source, &errors))?;
+        Ok(Managed { source: source.clone(), resource: resource.clone(), valid, progress: Progress::Pending })
+    };
+    found.iter().map(one).collect()
 }
 
 fn check_cluster(source: &str, wanted: &ClusterKey, running: &ClusterKey) -> Result<()> {

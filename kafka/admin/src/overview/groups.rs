@@ -8,26 +8,31 @@ use odradek_client::{GroupDescription, Subject};
 use odradek_model::{Offset, Timestamp, TopicId};
 use odradek_wire::messages::{
     ConfigResourceType, ConsumerGroupDescribeRequest, DescribeConfigsRequest, DescribeConfigsResource,
-    DescribeGroupsRequest, EARLIEST_TIMESTAMP, ListGroupsRequest, ListedGroup, MetadataResponseTopic,
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponseGroup, StreamsGroupDescribeRequest,
+    DescribeGroupsRequest, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+    DescribeShareGroupOffsetsResponseTopic, EARLIEST_TIMESTAMP, ListGroupsRequest, ListedGroup, MetadataResponseTopic,
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponseGroup, ShareGroupDescribeRequest,
+    StreamsGroupDescribeRequest,
 };
 use odradek_wire::{ErrorCode, Text};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::health::Since;
+use super::jobs::{Jobs, REDRIVE_SUFFIX};
 use super::lag::{LagAccuracy, LagSource, LagTime, PartitionLag, TotalLag};
 use super::layout::{PartitionEnd, name_of};
 use super::members::{GroupMember, MemberReader, Rebalance};
 use super::verdict::{Evidence, Severity, Verdict};
-use super::{Survey, grouped_digits, matches, refused, search_words};
+use super::{RESPONSE_TIMEOUT, Survey, grouped_digits, matches, refused, search_words};
 use crate::Error;
+use crate::position::now_ms;
 use crate::rights::Rights;
 use crate::settings::{self, Setting, SettingSource};
 
 /// The types of groups whose members can be read.
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
+const SHARE: &str = "share";
 const STREAMS: &str = "streams";
 /// Groups in one result. With 50 partitions each, their offsets take about 10 MB while they are decoded.
 const MAX_GROUPS: usize = 2000;
@@ -57,7 +62,7 @@ pub struct Group {
     pub coordinator: i32,
     /// Whether the account may list the group, but not describe it.
     pub denied: bool,
-    /// Its members. Null if they are unknown, as for share groups.
+    /// Its members. Null if they are unknown.
     pub members: Option<Vec<GroupMember>>,
     /// Partitions with a committed offset, a member or records, of its topics that the account may describe.
     pub partitions: Vec<PartitionLag>,
@@ -71,13 +76,16 @@ pub struct Group {
     pub lag_accuracy: LagAccuracy,
     /// How the group is doing and why, the worst first.
     pub verdicts: Vec<Verdict>,
-    /// The rebalance protocol: `classic`, `consumer` (KIP-848), `streams` (KIP-1071), or another one such as `share`.
+    /// The rebalance protocol: `classic`, `consumer` (KIP-848), `streams` (KIP-1071), or `share` (KIP-932).
     #[serde(rename = "type")]
     pub group_type: String,
     /// Null if it is unknown, as for a classic group that is not stable.
     pub assignor: Option<String>,
     /// Null for a classic group, and if the members are unknown.
     pub rebalance: Option<Rebalance>,
+    /// Only for a share group, if the leaders of all its partitions have reported its jobs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queue: Option<Jobs>,
     /// Whether the coordinator has reported the committed offsets.
     #[serde(skip)]
     pub are_offsets_known: bool,
@@ -93,10 +101,17 @@ impl Group {
         self.group_type = if listed.group_type.is_empty() { CLASSIC.into() } else { listed.group_type.to_lowercase() };
     }
 
+    /// Whether it is a share group.
+    pub fn is_queue(&self) -> bool {
+        self.group_type == SHARE
+    }
+
     /// Derives the figures of the group from those of its partitions, at the time `now`.
     pub fn add_up(&mut self, now: i64) {
         let total = TotalLag::of(&self.partitions);
         (self.lag, self.lag_accuracy, self.lag_time) = (total.records(), total.accuracy(), total.time());
+        let started = self.partitions.iter().filter(|one| one.is_shared);
+        self.queue = started.map(|one| one.queue).reduce(|sum, next| Some(sum?.plus(next?))).flatten();
         self.lags_since = self
             .lag_time
             .filter(|time| time.ms > 0)
@@ -117,10 +132,23 @@ impl Group {
         }
     }
 
+    pub(crate) fn set_share_offsets(&mut self, topics: &[DescribeShareGroupOffsetsResponseTopic], now: Timestamp) {
+        self.are_offsets_known = true;
+        for topic in topics {
+            self.partitions
+                .extend(topic.partitions.iter().map(|one| PartitionLag::of_queue(&topic.topic_name, one, now)));
+        }
+        // Dead letters that wait for a redrive do not make a lagging group.
+        if self.name.ends_with(REDRIVE_SUFFIX) {
+            self.partitions.iter_mut().for_each(|one| one.lag_time = None);
+        }
+    }
+
     fn set_members(&mut self, described: &GroupDescription, members: Vec<GroupMember>) {
         let (group_type, state, assignor) = match described {
             GroupDescription::Classic(group) => (CLASSIC, &group.group_state, Some(&group.protocol_data)),
             GroupDescription::Consumer(group) => (CONSUMER, &group.group_state, Some(&group.assignor_name)),
+            GroupDescription::Share(group) => (SHARE, &group.group_state, Some(&group.assignor_name)),
             GroupDescription::Streams(group) => (STREAMS, &group.group_state, group.assignor_name.as_ref()),
         };
         self.rebalance = Rebalance::new(described, &members);
@@ -164,9 +192,9 @@ impl Survey<'_> {
         Err(refused(Subject::Group(name.to_owned()), code.code()))
     }
 
-    /// The settings of a consumer or streams group: the changed ones first, then by name. None for other types.
+    /// The settings of a group for its type: the changed ones first, then by name. None for a classic group.
     pub async fn group_settings(&mut self, group: &Group) -> Result<Vec<Setting>, Error> {
-        if !matches!(group.group_type.as_str(), CONSUMER | STREAMS) {
+        if !matches!(group.group_type.as_str(), CONSUMER | STREAMS | SHARE) {
             return Ok(Vec::new());
         }
         let (resource_type, resource_name) = (ConfigResourceType::Group.into(), group.name.as_str().into());
@@ -181,7 +209,9 @@ impl Survey<'_> {
             _ => self.note_refusal("The settings", result.error_code),
         }
         // Brokers return those for all types of groups.
-        result.configs.retain(|config| config.name.starts_with(&group.group_type));
+        result.configs.retain(|config| {
+            config.name.starts_with(&group.group_type) || (group.is_queue() && config.name.starts_with("errors."))
+        });
         Ok(settings::convert(result.configs, |source| source == SettingSource::Group))
     }
 
@@ -257,12 +287,17 @@ impl Survey<'_> {
         let streams_request =
             |group_ids| StreamsGroupDescribeRequest { group_ids, include_authorized_operations, ..Default::default() };
         let streams = names(STREAMS).map(|(id, group_ids)| (id, streams_request(group_ids))).collect();
+        let share = names(SHARE)
+            .map(|(id, group_ids)| (id, ShareGroupDescribeRequest { group_ids, include_authorized_operations }))
+            .collect();
+        let share = self.ask(share).await;
         let (classic, consumer, streams) = (self.ask(classic).await, self.ask(consumer).await, self.ask(streams).await);
         let classic = classic.into_values().flat_map(|response| response.groups).map(GroupDescription::Classic);
         let consumer = consumer.into_values().flat_map(|response| response.groups).map(GroupDescription::Consumer);
         let streams = streams.into_values().flat_map(|response| response.groups).map(GroupDescription::Streams);
+        let share = share.into_values().flat_map(|response| response.groups).map(GroupDescription::Share);
         let mut reader = MemberReader::default();
-        for described in classic.chain(consumer).chain(streams) {
+        for described in classic.chain(consumer).chain(streams).chain(share) {
             if let Some(group) = find_group(groups, described.group_id()) {
                 self.add_description(group, &described, &mut reader);
             }
@@ -342,7 +377,9 @@ impl Survey<'_> {
                 transactions: &transactions,
                 now,
             };
-            group.verdicts = if group.are_offsets_known {
+            group.verdicts = if group.are_offsets_known && group.is_queue() {
+                evidence.queue_verdicts(&group.name, group.queue)
+            } else if group.are_offsets_known {
                 evidence.verdicts()
             } else {
                 vec![Verdict::without_offsets(group.denied)]
@@ -355,10 +392,10 @@ impl Survey<'_> {
         });
     }
 
-    /// Adds the committed offsets to groups that are ordered by name.
+    /// Adds the committed offsets or start offsets to groups that are ordered by name.
     pub(super) async fn read_offsets(&mut self, groups: &mut [Group]) {
         let mut requests: BTreeMap<i32, OffsetFetchRequest> = BTreeMap::new();
-        for group in groups.iter() {
+        for group in groups.iter().filter(|group| !group.is_queue()) {
             let group_id = group.name.as_str().into();
             let asked = OffsetFetchRequestGroup { group_id, topics: None, ..OffsetFetchRequestGroup::default() };
             requests.entry(group.coordinator).or_default().groups.push(asked);
@@ -368,9 +405,35 @@ impl Survey<'_> {
             match ErrorCode::from_code(fetched.error_code) {
                 Some(ErrorCode::None) => group.set_offsets(fetched),
                 Some(ErrorCode::GroupAuthorizationFailed) => group.denied = true,
-                // Kafka answers this for share groups, which have no committed offsets.
+                // The group was deleted, or has a type without committed offsets.
                 Some(ErrorCode::GroupIdNotFound) => group.are_offsets_known = true,
                 _ => self.note_refusal("The offsets of some groups", fetched.error_code),
+            }
+        }
+        self.read_share_offsets(groups).await;
+    }
+
+    async fn read_share_offsets(&mut self, groups: &mut [Group]) {
+        let mut requests: BTreeMap<i32, DescribeShareGroupOffsetsRequest> = BTreeMap::new();
+        for group in groups.iter().filter(|group| group.is_queue()) {
+            let asked = DescribeShareGroupOffsetsRequestGroup { group_id: group.name.as_str().into(), topics: None };
+            requests.entry(group.coordinator).or_default().groups.push(asked);
+        }
+        // A coordinator waits for other brokers here, so a late response does not mark it as silent.
+        let requests = self.without_silent(requests);
+        for (broker, outcome) in self.client.call_brokers_within(RESPONSE_TIMEOUT, requests).await {
+            if let Err(error) = &outcome {
+                self.note(format!("The jobs of the queues of broker {broker} are missing: {error}."));
+            }
+            for found in outcome.iter().flat_map(|response| &response.groups) {
+                let Some(group) = find_group(groups, &found.group_id) else { continue };
+                match ErrorCode::from_code(found.error_code) {
+                    Some(ErrorCode::None | ErrorCode::GroupIdNotFound) => {
+                        group.set_share_offsets(&found.topics, now_ms());
+                    }
+                    Some(ErrorCode::GroupAuthorizationFailed) => group.denied = true,
+                    _ => self.note_refusal("The jobs of some queues", found.error_code),
+                }
             }
         }
     }

@@ -3,8 +3,11 @@
 
 use odradek_model::{Offset, Timestamp, TopicId};
 use odradek_records::{COUNTED_OFFSETS, UnreadRecords, record_age};
+use odradek_wire::messages::DescribeShareGroupOffsetsResponsePartition;
 use schemars::JsonSchema;
 use serde::Serialize;
+
+use super::jobs::Jobs;
 
 /// A running group with this lag in time does not keep up. Consumers commit every 5 s by default, and an estimate of the
 /// console can be wrong by the 30 s between its samples.
@@ -18,12 +21,12 @@ pub struct PartitionLag {
     pub topic: String,
     /// Index of the partition.
     pub partition: i32,
-    /// The committed offset, if there is one.
+    /// The committed offset, if there is one. For a share group its first unfinished offset.
     pub committed: Option<Offset>,
     /// The high watermark; null if no leader has reported it.
     pub end: Option<Offset>,
     /// The records that a `read_committed` consumer still gets, if all open transactions commit. Null without a
-    /// committed offset, with one beyond the end, or if the leader does not respond.
+    /// committed offset, with one beyond the end, or if the leader does not respond. For a share group its unfinished offsets.
     pub lag: Option<i64>,
     /// The age of the first unread record; null if it is unknown.
     pub lag_time: Option<LagTime>,
@@ -37,6 +40,12 @@ pub struct PartitionLag {
     pub first_unread: Option<Offset>,
     /// For at least this many milliseconds the group has not advanced, although it lags. Only the console observes it.
     pub stalled_ms: Option<i64>,
+    /// Only for a share group, if the leader has reported its jobs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queue: Option<Jobs>,
+    /// Whether the group is a share group. Its lag does not follow from the offsets.
+    #[serde(skip)]
+    pub is_shared: bool,
     /// Distinguishes the topic from a deleted one with the same name.
     #[serde(skip)]
     pub topic_id: Option<TopicId>,
@@ -92,10 +101,30 @@ impl LagAccuracy {
 }
 
 impl PartitionLag {
+    pub(super) fn of_queue(topic: &str, found: &DescribeShareGroupOffsetsResponsePartition, now: Timestamp) -> Self {
+        let known = |number: i64| (found.error_code == 0 && number >= 0).then_some(number);
+        let (lag, queue) = (known(found.lag), found.queue.as_ref().map(|counts| Jobs::new(counts, now)));
+        let is_idle = queue.map(Jobs::due).or(lag) == Some(0);
+        let age = if is_idle { Some(0) } else { queue.and_then(|jobs| jobs.oldest_age_ms) };
+        Self {
+            topic: topic.to_owned(),
+            partition: found.partition_index,
+            committed: known(found.start_offset),
+            lag,
+            lag_time: age.map(|ms| LagTime { ms, source: LagSource::Record }),
+            lag_is_exact: lag == Some(0),
+            queue,
+            is_shared: true,
+            ..Self::default()
+        }
+    }
+
     /// Sets the offsets of the partition, and the lag as far as they tell it.
     pub fn set_range(&mut self, start: Option<Offset>, end: Option<Offset>) {
         (self.start, self.end) = (start, end);
-        self.set_lag(0, false);
+        if !self.is_shared {
+            self.set_lag(0, false);
+        }
     }
 
     /// Corrects the lag by a count of the unread records.

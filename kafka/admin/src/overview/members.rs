@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The members of classic, consumer and streams groups, and what a rebalance waits for. Has no I/O.
+//! The members of groups of each type, and what a rebalance waits for. Has no I/O.
 
 use std::collections::HashMap;
 
@@ -7,8 +7,8 @@ use odradek_client::{GroupDescription, assigned_partitions};
 use odradek_wire::Text;
 use odradek_wire::consumer_protocol::PROTOCOL_TYPE;
 use odradek_wire::messages::{
-    DescribedAssignment, DescribedConsumerMember, DescribedGroupMember, DescribedStreamsGroup, DescribedStreamsMember,
-    MemberType, TaskIds,
+    DescribedAssignment, DescribedConsumerMember, DescribedGroupMember, DescribedShareMember, DescribedStreamsGroup,
+    DescribedStreamsMember, MemberType, TaskIds,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -102,6 +102,7 @@ impl MemberReader {
                 group.members.iter().map(|member| self.classic(member, &group.protocol_type)).collect()
             }
             GroupDescription::Consumer(group) => group.members.iter().map(|member| self.consumer(member)).collect(),
+            GroupDescription::Share(group) => group.members.iter().map(|member| self.share(member)).collect(),
             GroupDescription::Streams(group) => {
                 let inputs = inputs_by_subtopology(group);
                 group.members.iter().map(|member| self.streams(member, &inputs)).collect()
@@ -143,6 +144,18 @@ impl MemberReader {
             epoch: Some(member.member_epoch),
             consumer: Some(ConsumerMember { protocol, target, regex }),
             streams: None,
+        }
+    }
+
+    fn share(&mut self, member: &DescribedShareMember) -> GroupMember {
+        let fits = self.reserve(partitions_of(&member.assignment).map(|(topic, _)| partition_bytes(topic)));
+        GroupMember {
+            id: member.member_id.to_string(),
+            client: member.client_id.to_string(),
+            host: member.client_host.trim_start_matches('/').to_owned(),
+            partitions: if fits { sorted_names(partitions_of(&member.assignment)) } else { Vec::new() },
+            epoch: Some(member.member_epoch),
+            ..GroupMember::default()
         }
     }
 
@@ -222,6 +235,7 @@ impl Rebalance {
     pub(super) fn new(described: &GroupDescription, members: &[GroupMember]) -> Option<Self> {
         let (group_epoch, assignment_epoch) = match described {
             GroupDescription::Classic(_) => return None,
+            GroupDescription::Share(group) => (group.group_epoch, group.assignment_epoch),
             GroupDescription::Consumer(group) => (group.group_epoch, group.assignment_epoch),
             GroupDescription::Streams(group) => (group.group_epoch, group.assignment_epoch),
         };

@@ -42,9 +42,9 @@ pub struct Unread {
 }
 
 impl Unread {
-    /// `None` unless the group is before the end of the partition.
+    /// `None` unless the group is before the end of the partition. Also for a share group, whose lag the brokers count.
     pub fn of(partition: &PartitionLag) -> Option<Self> {
-        let offset = partition.position().filter(|offset| Some(*offset) < partition.end)?;
+        let offset = partition.position().filter(|offset| Some(*offset) < partition.end && !partition.is_shared)?;
         Some(Self {
             topic: partition.topic.clone(),
             topic_id: partition.topic_id,

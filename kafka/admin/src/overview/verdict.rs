@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::grouped_digits;
 use super::health::{PartitionName, Since};
+use super::jobs::{Jobs, REDRIVE_SUFFIX};
 use super::lag::{LAGGING_MS, LagSource, PartitionLag, TotalLag};
 use super::transactions::BlockingTransaction;
 use crate::duration::format_duration;
@@ -39,6 +40,8 @@ pub enum VerdictKind {
     NotReady,
     /// A limit of the coordinator prevents a new target assignment.
     AssignmentBlocked,
+    /// The brokers have not written all dead letters of a queue.
+    PendingDeadLetters,
     /// The group waits at an open transaction.
     OpenTransaction,
     /// One partition lags, while the others keep up.
@@ -77,6 +80,7 @@ impl Verdict {
             VerdictKind::DeletedUnread | VerdictKind::BeyondEnd => Severity::Error,
             VerdictKind::NotReady
             | VerdictKind::AssignmentBlocked
+            | VerdictKind::PendingDeadLetters
             | VerdictKind::OpenTransaction
             | VerdictKind::LaggingPartition
             | VerdictKind::Lagging => Severity::Warning,
@@ -145,6 +149,52 @@ impl Evidence<'_> {
         let problems = [self.deleted_unread(), beyond_end, blocked, cause, lagging, no_offset, unknown];
         let problems: Vec<_> = problems.into_iter().flatten().collect();
         if problems.is_empty() { vec![self.progress()] } else { problems }
+    }
+
+    /// As [`Self::verdicts`], for the share group `name`.
+    pub(super) fn queue_verdicts(&self, name: &str, jobs: Option<Jobs>) -> Vec<Verdict> {
+        if let Some(queue) = name.strip_suffix(REDRIVE_SUFFIX).filter(|_| self.state == "Empty") {
+            let explanation =
+                format!("The next redrive of group {queue} starts at these offsets. It needs no workers.");
+            return vec![Verdict::new(VerdictKind::UpToDate, "Position of a redrive", explanation)];
+        }
+        let pending = jobs.map(|jobs| jobs.pending_dead_letters).filter(|letters| *letters > 0).map(|letters| {
+            let summary = format!("{} not written yet", counted(letters, "dead letter is", "dead letters are"));
+            let explanation = "The brokers keep these jobs and retry. If this lasts, check that the dead letter topic \
+                               exists, has leaders, and has `errors.deadletterqueue.group.enable=true`.";
+            Verdict::new(VerdictKind::PendingDeadLetters, summary, explanation)
+        });
+        let mut verdicts: Vec<_> = self.blocked().into_iter().chain(pending).collect();
+        let progress = self.queue_progress(jobs);
+        if verdicts.is_empty() || progress.severity != Severity::Good {
+            verdicts.push(progress);
+        }
+        verdicts
+    }
+
+    fn queue_progress(&self, jobs: Option<Jobs>) -> Verdict {
+        if self.partitions.iter().all(PartitionLag::is_unused) {
+            let explanation = "The group has not started in a topic that this account may describe.";
+            return Verdict::new(VerdictKind::NoOffset, "No start offsets", explanation);
+        }
+        let Some(due) = jobs.map(Jobs::due).or(TotalLag::of(self.partitions).records()) else {
+            let explanation = "A partition has no start offset yet, or a broker does not respond.";
+            return Verdict::new(VerdictKind::LagUnknown, "Lag unknown", explanation);
+        };
+        let subject = counted(due, "job is", "jobs are");
+        if due == 0 {
+            Verdict::new(VerdictKind::UpToDate, "Up to date", "No job is due.")
+        } else if self.state == "Empty" {
+            Verdict::new(VerdictKind::Lagging, "No workers", format!("{subject} unfinished. Start a worker."))
+        } else if self.partitions.iter().any(PartitionLag::is_lagging) {
+            let summary = self.lags_since.map_or("Lagging".into(), |since| since.lag_summary(self.now));
+            let advice = "If most are waiting, add workers; otherwise look for a job that is slow or fails.";
+            Verdict::new(VerdictKind::Lagging, summary, format!("{subject} due. {advice}"))
+        } else if self.partitions.iter().all(|one| one.is_unused() || keeps_up(one)) {
+            Verdict::new(VerdictKind::KeepingUp, "Keeping up", format!("{subject} due, for less than a minute."))
+        } else {
+            Verdict::new(VerdictKind::AgeUnknown, "Lag in time unknown", format!("{subject} unfinished."))
+        }
     }
 
     fn blocked(&self) -> Option<Verdict> {

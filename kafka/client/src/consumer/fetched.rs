@@ -28,9 +28,9 @@ pub struct Fetched {
     pub partition: TopicPartition,
     /// Offset of the first wanted record. The first batch may start before it.
     pub offset: Offset,
-    pub(super) batches: Bytes,
+    pub(crate) batches: Bytes,
     /// The transactions whose records must not be read, by their first offset.
-    pub(super) aborted: Vec<AbortedTransaction>,
+    pub(crate) aborted: Vec<AbortedTransaction>,
 }
 
 /// A record and its position. Its slices refer to the decompressed batch.

@@ -433,19 +433,31 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "100",
         "Pause after the first failed fetch of an OAuth provider's keys. It doubles with each failure.",
     ),
-    no_effect(
+    obeyed(
         "share.coordinator.state.topic.min.isr",
         SettingKind::Int { min: 1, max: 32767 },
         "2",
         "Minimum number of in-sync replicas of __share_group_state.",
-        "share groups are not supported",
+    ),
+    obeyed(
+        "share.coordinator.state.topic.num.partitions",
+        SettingKind::Int { min: 1, max: 1000 },
+        "50",
+        "Number of partitions of __share_group_state, which cannot change later.",
     ),
     no_effect(
         "share.coordinator.state.topic.replication.factor",
         SettingKind::Int { min: 1, max: 32767 },
         "3",
         "Replication factor of __share_group_state.",
-        "share groups are not supported",
+        "internal topics have up to three replicas, as there are brokers",
+    ),
+    // Kafka: 100 MiB. As for offsets.topic.segment.bytes.
+    obeyed(
+        "share.coordinator.state.topic.segment.bytes",
+        SettingKind::int_from(1_048_576),
+        "2097152",
+        "Segment size of __share_group_state.",
     ),
     no_effect(
         "socket.receive.buffer.bytes",

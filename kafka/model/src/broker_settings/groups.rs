@@ -3,23 +3,21 @@
 //! one group (`GroupConfig`).
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
-use super::setting::{BrokerSetting, no_effect, obeyed};
+use super::setting::{BrokerSetting, GroupSetting, no_effect, obeyed};
+use super::share_groups;
 use crate::SettingKind;
 
-/// A value that can be set for one group, and the broker settings with its default and its bounds.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct GroupSetting {
-    /// Kafka's name.
-    pub name: &'static str,
-    /// Also has the type and the documentation.
-    pub default: BrokerSetting,
-    pub min: Option<BrokerSetting>,
-    pub max: Option<BrokerSetting>,
-}
-
 /// Ordered by name.
-pub const GROUP_SETTINGS: &[GroupSetting] = &[
+pub static GROUP_SETTINGS: LazyLock<Vec<GroupSetting>> = LazyLock::new(|| {
+    let mut settings = [SETTINGS, share_groups::SETTINGS].concat();
+    settings.sort_unstable_by_key(|setting| setting.name);
+    settings
+});
+
+/// Those of consumer and streams groups.
+const SETTINGS: &[GroupSetting] = &[
     GroupSetting {
         name: "consumer.assignment.interval.ms",
         default: obeyed(
@@ -338,10 +336,10 @@ impl GroupSetting {
     }
 }
 
-/// All `group.*` settings.
+/// All broker settings that concern groups.
 pub(super) fn broker_settings() -> impl Iterator<Item = BrokerSetting> {
-    let defaults_and_bounds = GROUP_SETTINGS.iter().flat_map(|one| [Some(one.default), one.min, one.max]).flatten();
-    defaults_and_bounds.chain(BROKER_ONLY.iter().copied())
+    let defaults_and_bounds = GROUP_SETTINGS.iter().flat_map(|one| [one.broker_default(), one.min, one.max]).flatten();
+    defaults_and_bounds.chain(BROKER_ONLY.iter().chain(share_groups::BROKER_ONLY).copied())
 }
 
 /// Checks the values in effect for a group against the broker's bounds and each other. Each setting is valid alone.
@@ -350,11 +348,11 @@ pub(super) fn broker_settings() -> impl Iterator<Item = BrokerSetting> {
 /// What has to change.
 pub fn check_group_settings(group: &BTreeMap<String, String>, broker: &BTreeMap<String, String>) -> Result<(), String> {
     let number = |text: &str| text.trim().parse::<i64>().unwrap_or_default();
-    let of_broker = |setting: &BrokerSetting| (setting.name, number(value(setting, broker)));
+    let of_broker = |setting: &BrokerSetting| (setting.name, number(setting.value_in(broker)));
     let of_group = |setting: &GroupSetting| {
         group.get(setting.name).map_or_else(|| of_broker(&setting.default), |own| (setting.name, number(own)))
     };
-    for setting in GROUP_SETTINGS {
+    for setting in GROUP_SETTINGS.iter() {
         let (name, value) = of_group(setting);
         if let Some((min_name, min)) = setting.min.as_ref().map(of_broker)
             && value < min
@@ -379,17 +377,13 @@ pub fn check_group_settings(group: &BTreeMap<String, String>, broker: &BTreeMap<
 
 /// The part of [`super::check_broker_settings`] that concerns groups.
 pub(super) fn check(broker: &BTreeMap<String, String>) -> Result<(), String> {
-    if value(&ASSIGNORS, broker).trim().is_empty() {
+    if ASSIGNORS.value_in(broker).trim().is_empty() {
         return Err(format!("{} must not be empty", ASSIGNORS.name));
     }
-    if !value(&REBALANCE_PROTOCOLS, broker).split(',').any(|protocol| protocol.trim() == "classic") {
+    if !REBALANCE_PROTOCOLS.value_in(broker).split(',').any(|protocol| protocol.trim() == "classic") {
         return Err(format!("{} must have classic", REBALANCE_PROTOCOLS.name));
     }
     check_group_settings(&BTreeMap::new(), broker)
-}
-
-fn value<'a>(setting: &BrokerSetting, broker: &'a BTreeMap<String, String>) -> &'a str {
-    broker.get(setting.name).map_or(setting.default, String::as_str)
 }
 
 #[cfg(test)]

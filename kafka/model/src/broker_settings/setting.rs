@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A row of the table of broker settings.
+//! The rows of the tables of broker and group settings.
+
+use std::collections::BTreeMap;
 
 use crate::{SettingKind, SettingSupport};
 
@@ -17,6 +19,32 @@ pub struct BrokerSetting {
     pub support: SettingSupport,
     /// Documentation.
     pub meaning: &'static str,
+}
+
+/// A value that can be set for one group, and the broker settings with its default and its bounds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct GroupSetting {
+    /// Kafka's name.
+    pub name: &'static str,
+    /// Also has the type and the documentation. It has the group setting's name if brokers have no such setting.
+    pub default: BrokerSetting,
+    pub min: Option<BrokerSetting>,
+    pub max: Option<BrokerSetting>,
+}
+
+impl GroupSetting {
+    /// The broker setting with the default for all groups, if there is one.
+    pub fn broker_default(&self) -> Option<BrokerSetting> {
+        (self.default.name != self.name).then_some(self.default)
+    }
+
+    /// The valid values of a group. Its maximum is a broker setting, which can be above the highest default.
+    pub fn kind(&self) -> SettingKind {
+        match self.default.kind {
+            SettingKind::Int { min, .. } if self.max.is_some() => SettingKind::int_from(min),
+            kind => kind,
+        }
+    }
 }
 
 /// Where a setting can be changed without a restart (`DynamicBrokerConfig` in Kafka).
@@ -62,6 +90,11 @@ pub(super) const fn default_only(
 }
 
 impl BrokerSetting {
+    /// The value in a broker's configuration, or the default.
+    pub fn value_in<'a>(&self, broker: &'a BTreeMap<String, String>) -> &'a str {
+        broker.get(self.name).map_or(self.default, String::as_str)
+    }
+
     /// The same setting, but it can be changed without a restart.
     pub(super) const fn dynamic(self) -> Self {
         Self { dynamic: Some(DynamicScope::EachBroker), ..self }

@@ -149,7 +149,7 @@ pub(super) const DESCRIPTIONS: [SettingDescription; 36] = [
         broker_settings: &[],
         kind: SettingKind::Boolean,
         default: "false",
-        support: SettingSupport::DefaultOnly("share groups are not supported"),
+        support: SettingSupport::Obeyed,
         meaning: "Whether share groups may write rejected records to the topic.",
     },
     SettingDescription {

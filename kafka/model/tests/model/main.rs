@@ -3,3 +3,4 @@
 
 mod kafka_ranges;
 mod settings_page;
+mod share_settings;

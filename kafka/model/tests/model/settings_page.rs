@@ -42,7 +42,8 @@ defaults for topics [change without a restart](../guides/clusters.md#settings) t
 const GROUPS: &str = "
 ## Groups
 
-These settings apply to one group with `group.protocol=consumer` or `streams`, and need feature level 6. Set them with
+These settings apply to one group with `group.protocol=consumer` or `streams`, and need feature level 6; `share.*` and
+`errors.*` apply to a [share group](../guides/queues.md), and need level 7. Set them with
 `kafka-configs --entity-type groups`. The group need not exist, and its settings stay when it is deleted. The broker settings
 `group.*.min.*` and `group.*.max.*` are their bounds, also for values that were set earlier. At most 10,000 groups
 can have settings, with ids of up to 512 bytes.
@@ -76,10 +77,11 @@ fn page() -> String {
         writeln!(page, "| `{name}` | {default} | {restart} | {meaning} |").expect("written to memory");
     }
     page.push_str(GROUPS);
-    for group in GROUP_SETTINGS {
+    for group in GROUP_SETTINGS.iter() {
         let (name, default, broker) = (group.name, cell(group.default.default), group.default);
         let meaning = broker.support.document(broker.meaning);
-        writeln!(page, "| `{name}` | {default} | `{}` | {meaning} |", broker.name).expect("written to memory");
+        let for_all = group.broker_default().map(|broker| cell(broker.name)).unwrap_or_default();
+        writeln!(page, "| `{name}` | {default} | {for_all} | {meaning} |").expect("written to memory");
     }
     page
 }

@@ -8,6 +8,9 @@ use syn::{Data, DeriveInput, Fields, Result};
 
 use crate::attributes::{StructAttributes, Versions, WireField};
 
+/// Tags from this one on are extensions of Odradek, which Kafka's classes skip and do not print.
+const FIRST_OWN_TAG: u32 = 10_000;
+
 /// All implementations for a struct.
 pub(crate) fn expand(input: &DeriveInput) -> Result<TokenStream> {
     let attributes = StructAttributes::parse(&input.attrs)?;
@@ -387,7 +390,8 @@ fn generate_impl(input: &DeriveInput, attributes: &StructAttributes, fields: &[W
             #field_name: if !(#present) || source.one_in(8) { #default } else { #random }
         }
     });
-    let printed = fields.iter().enumerate().map(|(index, field)| {
+    let known_to_kafka = fields.iter().filter(|field| field.tag.is_none_or(|tag| tag < FIRST_OWN_TAG));
+    let printed = known_to_kafka.enumerate().map(|(index, field)| {
         let field_name = &field.name;
         let label = format!(
             "{}{}=",

@@ -312,9 +312,15 @@ apis! {
     ConsumerGroupDescribe = 69, Reads, consumer_group_describe, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
     ListConfigResources = 74, Reads, list_config_resources, ListConfigResourcesRequest, ListConfigResourcesResponse;
     DescribeTopicPartitions = 75, Reads, describe_topic_partitions, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
-    ShareGroupHeartbeat = 76, Reads, share_group_heartbeat, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
+    ShareGroupHeartbeat = 76, Modifies, share_group_heartbeat, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
+    ShareGroupDescribe = 77, Reads, share_group_describe, ShareGroupDescribeRequest, ShareGroupDescribeResponse;
+    ShareFetch = 78, Modifies, share_fetch, ShareFetchRequest, ShareFetchResponse;
+    ShareAcknowledge = 79, Modifies, share_acknowledge, ShareAcknowledgeRequest, ShareAcknowledgeResponse;
     StreamsGroupHeartbeat = 88, Modifies, streams_group_heartbeat, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse;
     StreamsGroupDescribe = 89, Reads, streams_group_describe, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse;
+    DescribeShareGroupOffsets = 90, Reads, describe_share_group_offsets, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse;
+    AlterShareGroupOffsets = 91, Modifies, alter_share_group_offsets, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse;
+    DeleteShareGroupOffsets = 92, Modifies, delete_share_group_offsets, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse;
 }
 
 impl ApiKey {

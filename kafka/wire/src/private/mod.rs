@@ -24,6 +24,7 @@ mod peer_auth;
 mod peer_request;
 mod quorum;
 mod register_broker;
+mod share_calls;
 
 pub use allocate_producer_ids::*;
 pub use alter_partition::*;
@@ -40,6 +41,7 @@ pub use peer_auth::*;
 pub use peer_request::PeerRequest;
 pub use quorum::*;
 pub use register_broker::*;
+pub use share_calls::*;
 
 use crate::decode::DecodeError;
 use crate::message::Message;
@@ -139,6 +141,7 @@ private_apis! {
     ClusterStatus = 10_010, ClusterStatusRequest, ClusterStatusResponse;
     FindTransactions = 10_011, FindTransactionsRequest, FindTransactionsResponse;
     ConsumerLag = 10_012, ConsumerLagRequest, ConsumerLagResponse;
+    ShareCalls = 10_013, ShareCallsRequest, ShareCallsResponse;
 }
 
 impl PrivateApiKey {

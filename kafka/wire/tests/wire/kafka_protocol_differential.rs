@@ -176,6 +176,12 @@ fn their_default(key: ApiKey, version: i16, direction: &str) -> Option<Bytes> {
         DescribeTopicPartitions,
         ConsumerGroupHeartbeat,
         ConsumerGroupDescribe,
-        ShareGroupHeartbeat
+        ShareGroupHeartbeat,
+        ShareGroupDescribe,
+        ShareFetch,
+        ShareAcknowledge,
+        DescribeShareGroupOffsets,
+        AlterShareGroupOffsets,
+        DeleteShareGroupOffsets
     )
 }

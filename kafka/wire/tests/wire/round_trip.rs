@@ -252,6 +252,7 @@ fn private_keys_are_fixed_and_never_advertised() {
         (10_010, "ClusterStatus"),
         (10_011, "FindTransactions"),
         (10_012, "ConsumerLag"),
+        (10_013, "ShareCalls"),
     ];
     assert_eq!(keys, expected);
     assert!(api_versions::response(|_| true).api_keys.iter().all(|api| api.api_key < FIRST_PRIVATE_KEY));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What Topics and Users need to know of the Cluster that they refer to, and whether they may use it. Does no I/O.
+//! What Topics, Groups and Users need to know of the Cluster that they refer to, and whether they may use it. Does no I/O.
 
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ pub enum ClusterState {
 pub struct ReferencedCluster {
     /// Whether a broker is ready, so that the brokers can be reached.
     pub has_ready_broker: bool,
-    /// Whether the Cluster is paused, and so are its Topics and Users.
+    /// Whether the Cluster is paused, and so are its Topics, Groups and Users.
     pub is_paused: bool,
     /// Whether all brokers have been ready once.
     pub has_started: bool,
@@ -106,7 +106,7 @@ impl ClusterState {
     }
 }
 
-/// Why a Topic or User is paused: by its own field, or by its Cluster; `None` if it is not.
+/// Why a Topic, Group or User is paused: by its own field, or by its Cluster; `None` if it is not.
 pub fn pause(own: Option<bool>, key: &ClusterKey, cluster: &ClusterState) -> Option<String> {
     match cluster {
         _ if own.unwrap_or_default() => Some("spec.paused is true".to_owned()),
@@ -121,10 +121,10 @@ pub fn key(reference: &ClusterRef, namespace: &str) -> ClusterKey {
     ClusterKey { namespace, name: reference.name.clone() }
 }
 
-/// The claim of a resource to its topic or user, the strongest first.
+/// The claim of a resource to its topic, group or user, the strongest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Claim {
-    /// Its status has the topic id or the user name.
+    /// Its status has the topic id, or the name of the group or user.
     Owner,
     /// It was the owner, until it lost a conflict or the access to the Cluster.
     FormerOwner,
@@ -159,7 +159,6 @@ pub fn name_from<K: Resource>(resource: &K, other: &K) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NameKind {
     Topic,
-    /// A consumer group.
     Group,
     TransactionalId,
     User,
@@ -175,7 +174,8 @@ impl NameKind {
         }
     }
 
-    fn description(self) -> &'static str {
+    /// The noun for messages.
+    pub fn description(self) -> &'static str {
         match self {
             Self::Topic => "topic",
             Self::Group => "group",

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Validates `spec.config` of Clusters and Topics. The broker validates all values again.
+//! Validates `spec.config` of Clusters, Topics and Groups. The broker validates all values again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_model::{BROKER_SETTINGS, TopicDefaults, TopicOverrides, TopicSettings, check_broker_settings};
+use odradek_model::{
+    BROKER_SETTINGS, DEAD_LETTER_TOPIC, GroupSetting, TopicDefaults, TopicName, TopicOverrides, TopicSettings,
+    check_broker_settings,
+};
 use serde_json::Value;
 
 /// Settings that the operator controls, and what determines their values.
@@ -100,6 +103,24 @@ pub(super) fn contradiction(settings: &BTreeMap<String, String>) -> Option<Strin
 
 /// Returns a topic's settings as text, or an error message for each invalid one.
 pub(crate) fn topic_settings(config: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, Vec<String>> {
+    normalized(config, |name, value| TopicSettings::normalize(name, value).map_err(|error| error.to_string()))
+}
+
+/// As [`topic_settings`], for a group. Only the brokers check the bounds that depend on their own settings.
+pub(crate) fn group_settings(config: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, Vec<String>> {
+    normalized(config, |name, value| {
+        let value = GroupSetting::find(name).ok_or("unknown group setting")?.kind().normalize(value)?;
+        if name == DEAD_LETTER_TOPIC && !value.is_empty() {
+            TopicName::new(&value).map_err(|error| error.to_string())?;
+        }
+        Ok(value)
+    })
+}
+
+fn normalized(
+    config: &BTreeMap<String, Value>,
+    normalize: fn(&str, &str) -> Result<String, String>,
+) -> Result<BTreeMap<String, String>, Vec<String>> {
     let mut errors = Vec::new();
     let mut settings = BTreeMap::new();
     for (name, value) in config {
@@ -107,7 +128,7 @@ pub(crate) fn topic_settings(config: &BTreeMap<String, Value>) -> Result<BTreeMa
             errors.push(format!("spec.config[{name:?}]: must be a string, number or boolean"));
             continue;
         };
-        match TopicSettings::normalize(name, &value) {
+        match normalize(name, &value) {
             // In the form in which the brokers return it.
             Ok(value) => {
                 settings.insert(name.clone(), value);

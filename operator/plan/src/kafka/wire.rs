@@ -5,6 +5,7 @@
 //! calls of the next moment fail at once, so that the Topics of an unavailable Cluster do not wait for one timeout
 //! after another.
 
+mod groups;
 mod users;
 
 use std::collections::{BTreeMap, HashMap};
@@ -18,7 +19,7 @@ pub use odradek_wire::client::tls::TlsClient;
 use odradek_wire::client::{ClientError, Connection};
 use odradek_wire::messages::{
     ConfigResourceType, ConfigSource, DeleteTopicState, DeleteTopicsRequest, DescribeClusterRequest,
-    ElectLeadersRequest, ElectionType,
+    DescribeConfigsRequest, ElectLeadersRequest, ElectionType,
 };
 use odradek_wire::{ErrorCode, Request, requests};
 
@@ -28,9 +29,9 @@ use crate::placement::{Layout, Move, Space};
 
 /// How long calls fail at once after one without a response. Shorter than the minimum requeue interval.
 const FAIL_FAST_TIME: Duration = Duration::from_millis(1500);
-/// Maximum number of idle connections per Cluster: one for each worker for Topics and Users. Only a Cluster that has
+/// Maximum number of idle connections per Cluster: one for each worker for Topics, Groups and Users. Only a Cluster that has
 /// needed them at once has this number.
-const MAX_IDLE_CONNECTIONS: usize = 32;
+const MAX_IDLE_CONNECTIONS: usize = 48;
 /// `timeout.ms` of requests that change topics. A broker that creates a topic waits at most this long until the leaders
 /// respond.
 const TOPIC_TIMEOUT_MS: i32 = 1000;
@@ -146,7 +147,7 @@ impl WireKafka {
         }
     }
 
-    /// Changes settings of a topic or broker; `None` removes a setting.
+    /// Changes settings of a topic, group or broker; `None` removes a setting.
     pub(super) async fn alter_configs(
         &self,
         cluster: &ClusterKey,
@@ -160,12 +161,18 @@ impl WireKafka {
         check_error(result.error_code, result.error_message.as_deref())
     }
 
-    async fn topic_settings(&self, cluster: &ClusterKey, name: &str) -> Result<BTreeMap<String, String>, KafkaError> {
+    /// The settings of a topic or group that have this source.
+    async fn own_settings(
+        &self,
+        cluster: &ClusterKey,
+        request: DescribeConfigsRequest,
+        source: ConfigSource,
+    ) -> Result<BTreeMap<String, String>, KafkaError> {
         let mut settings = BTreeMap::new();
-        for result in self.call(cluster, requests::describe_topic_settings(name)).await?.results {
+        for result in self.call(cluster, request).await?.results {
             check_error(result.error_code, result.error_message.as_deref())?;
             for setting in result.configs {
-                if setting.config_source == i8::from(ConfigSource::Topic)
+                if setting.config_source == i8::from(source)
                     && let Some(value) = setting.value
                 {
                     settings.insert(setting.name.as_str().to_owned(), value.as_str().to_owned());
@@ -188,7 +195,7 @@ pub(super) fn check_error(code: i16, message: Option<&str>) -> Result<(), KafkaE
     })
 }
 
-/// The only result of a request about one topic.
+/// The only result of a request about one topic or group.
 fn only<T>(results: Vec<T>) -> Result<T, KafkaError> {
     results.into_iter().next().ok_or_else(|| KafkaError::Refused {
         code: "an empty response".into(),
@@ -266,7 +273,8 @@ impl Kafka for WireKafka {
                 return Ok(None);
             }
             check_error(topic.error_code, None)?;
-            let config = self.topic_settings(cluster, name).await?;
+            let config =
+                self.own_settings(cluster, requests::describe_topic_settings(name), ConfigSource::Topic).await?;
             let mut counts = topic.partitions.iter().map(|partition| partition.replica_nodes.len());
             let first = counts.next().unwrap_or(0);
             let uneven = counts.filter(|count| *count != first).count();

@@ -2,7 +2,6 @@
 //! Decisions about a `Topic`: validate -> plan -> status. Does no I/O; only [`reconcile`] calls the brokers, through
 //! [`crate::kafka::Kafka`].
 
-pub mod deletion;
 pub mod limits;
 pub mod plan;
 pub mod reconcile;

@@ -7,6 +7,7 @@ use super::status::{TopicOutcome, WAITING_FOR_BROKERS};
 use super::validate::ValidatedTopic;
 use crate::cluster::reference::ReferencedCluster;
 use crate::kafka::{NewTopic, TopicView};
+use crate::managed::settings;
 use crate::placement::{self, Layout, Move, Obstacle, SPACE_RULE, Wish};
 
 /// Replication factor of a topic without `spec.replicas`, if the Cluster does not configure one and has enough brokers.
@@ -69,25 +70,19 @@ pub(super) fn default_replicas(cluster: &ReferencedCluster) -> Option<i32> {
 /// Lists the settings of an existing topic that the spec does not have. Before this Topic manages the topic, they must
 /// not be removed: without a forgotten `retention.ms`, records would be deleted.
 pub fn unlisted_settings(wanted: &NewTopic, view: &TopicView) -> Vec<String> {
-    unlisted(wanted, view).map(|(name, value)| format!("{name}={value}")).collect()
-}
-
-fn unlisted<'a>(wanted: &'a NewTopic, view: &'a TopicView) -> impl Iterator<Item = (&'a String, &'a String)> {
-    view.config.iter().filter(|(name, _)| !wanted.config.contains_key(*name) && !THROTTLES.contains(&name.as_str()))
+    settings::removed(&update(wanted, view).settings, &view.config)
 }
 
 /// Compares the spec with an existing topic. Fields that the spec omits are up to the brokers.
 pub fn update(wanted: &NewTopic, view: &TopicView) -> TopicUpdate {
-    let mut update = TopicUpdate {
+    let mut settings = settings::difference(&wanted.config, &view.config);
+    settings.retain(|name, value| value.is_some() || !THROTTLES.contains(&name.as_str()));
+    TopicUpdate {
         // Partitions cannot be removed, so the topic keeps those that the spec does not have.
         partitions: wanted.partitions.filter(|partitions| *partitions > view.partitions),
         replicas: wanted.replicas.filter(|count| *count != view.replicas || view.uneven_partitions > 0),
-        ..TopicUpdate::default()
-    };
-    let changed = wanted.config.iter().filter(|(name, value)| view.config.get(*name) != Some(*value));
-    update.settings.extend(changed.map(|(name, value)| (name.clone(), Some(value.clone()))));
-    update.settings.extend(unlisted(wanted, view).map(|(name, _)| (name.clone(), None)));
-    update
+        settings,
+    }
 }
 
 /// The progress of a new replication factor.

@@ -5,22 +5,12 @@
 use odradek_crds::Topic;
 
 use super::plan;
-use super::status::TopicOutcome;
+use super::status::{TopicOutcome, TopicState};
 use super::validate::ValidatedTopic;
 use crate::cluster::reference::ReferencedCluster;
 use crate::kafka::{Kafka, KafkaError, TopicView};
-
-/// Reason of the change that creates a topic.
-pub const CREATED: &str = "Created";
-
-/// A change that was made in Kafka.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TopicChange {
-    /// Machine-readable reason, for events.
-    pub reason: &'static str,
-    /// What has changed.
-    pub note: String,
-}
+use crate::managed::outcome::{CREATED, KafkaChange};
+use crate::managed::settings;
 
 /// Creates the topic, or brings the existing one in line with the spec. `changes` gets what has changed, also if a
 /// later step fails.
@@ -29,7 +19,7 @@ pub async fn reconcile(
     valid: &ValidatedTopic,
     cluster: &ReferencedCluster,
     kafka: &dyn Kafka,
-    changes: &mut Vec<TopicChange>,
+    changes: &mut Vec<KafkaChange>,
 ) -> Result<TopicOutcome, KafkaError> {
     let name = &valid.new.name;
     let Some(view) = kafka.topic(&valid.cluster, name).await? else {
@@ -38,12 +28,7 @@ pub async fn reconcile(
     let is_managed = topic.status.as_ref().and_then(|status| status.topic_id.as_ref()) == Some(&view.id);
     let unlisted = plan::unlisted_settings(&valid.new, &view);
     if !is_managed && !unlisted.is_empty() {
-        let message = format!(
-            "topic {name} exists with settings that spec.config lacks: {}; add them to spec.config, or remove them from \
-             the topic with kafka-configs.sh",
-            unlisted.join(", ")
-        );
-        return Ok(TopicOutcome::Rejected { reason: "SettingsNotListed", message });
+        return Ok(settings::not_listed(topic, &unlisted));
     }
     update(topic, valid, view, kafka, changes).await
 }
@@ -52,7 +37,7 @@ async fn create(
     valid: &ValidatedTopic,
     cluster: &ReferencedCluster,
     kafka: &dyn Kafka,
-    changes: &mut Vec<TopicChange>,
+    changes: &mut Vec<KafkaChange>,
 ) -> Result<TopicOutcome, KafkaError> {
     let registered = match valid.new.replicas {
         None if !cluster.has_started => kafka.bootstrap(&valid.cluster).await?.len(),
@@ -67,8 +52,8 @@ async fn create(
         "created topic {} with {} partitions and {} replicas in Cluster {}",
         new.name, view.partitions, view.replicas, valid.cluster.name
     );
-    changes.push(TopicChange { reason: CREATED, note });
-    Ok(TopicOutcome::Managed { view, remaining: Vec::new() })
+    changes.push(KafkaChange { reason: CREATED, note });
+    Ok(TopicOutcome::Applied(TopicState::Managed { view, remaining: Vec::new() }))
 }
 
 async fn update(
@@ -76,24 +61,19 @@ async fn update(
     valid: &ValidatedTopic,
     mut view: TopicView,
     kafka: &dyn Kafka,
-    changes: &mut Vec<TopicChange>,
+    changes: &mut Vec<KafkaChange>,
 ) -> Result<TopicOutcome, KafkaError> {
     let name = &valid.new.name;
     let update = plan::update(&valid.new, &view);
     // Settings first, since partitions can only be added while enough brokers run.
     if !update.settings.is_empty() {
         kafka.alter_settings(&valid.cluster, name, &update.settings).await?;
-        let settings = update.settings.iter().map(|(setting, value)| match value {
-            Some(value) => format!("{setting}={value}"),
-            None => format!("{setting} removed"),
-        });
-        let note = format!("changed settings of topic {name}: {}", settings.collect::<Vec<_>>().join(", "));
-        changes.push(TopicChange { reason: "ChangedSettings", note });
+        changes.push(settings::describe(topic, &update.settings));
     }
     if let Some(partitions) = update.partitions {
         kafka.add_partitions(&valid.cluster, name, partitions).await?;
         let note = format!("added partitions to topic {name}: {} instead of {}", partitions, view.partitions);
-        changes.push(TopicChange { reason: "AddedPartitions", note });
+        changes.push(KafkaChange { reason: "AddedPartitions", note });
         view.partitions = partitions;
     }
     // The last partitions count as changed as soon as their copies begin.
@@ -101,7 +81,7 @@ async fn update(
     if let Some(replicas) = update.replicas.or(valid.new.replicas.filter(|_| is_copying)) {
         return change_replication(topic, valid, view, replicas, kafka, changes).await;
     }
-    Ok(TopicOutcome::Managed { view, remaining: Vec::new() })
+    Ok(TopicOutcome::Applied(TopicState::Managed { view, remaining: Vec::new() }))
 }
 
 /// Takes the next step towards a new replication factor.
@@ -111,7 +91,7 @@ async fn change_replication(
     view: TopicView,
     replicas: i32,
     kafka: &dyn Kafka,
-    changes: &mut Vec<TopicChange>,
+    changes: &mut Vec<KafkaChange>,
 ) -> Result<TopicOutcome, KafkaError> {
     let name = &valid.new.name;
     let layout = kafka.layout(&valid.cluster).await?;
@@ -124,18 +104,21 @@ async fn change_replication(
         }
         if topic.status.as_ref().is_none_or(|status| status.reassignment.is_none()) {
             let note = format!("changing the replication factor of topic {name} from {} to {replicas}", view.replicas);
-            changes.push(TopicChange { reason: "ChangingReplicas", note });
+            changes.push(KafkaChange { reason: "ChangingReplicas", note });
         }
     }
     // A partition has additional replicas while a rebalance moves it.
     let is_unchanged =
         topic.status.as_ref().is_some_and(|status| status.replicas == Some(replicas) && status.reassignment.is_none());
     if is_unchanged && change.moves.is_empty() && change.obstacle.is_none() {
-        return Ok(TopicOutcome::Managed { view: TopicView { replicas, ..view }, remaining: Vec::new() });
+        return Ok(TopicOutcome::Applied(TopicState::Managed {
+            view: TopicView { replicas, ..view },
+            remaining: Vec::new(),
+        }));
     }
     if change.partitions_left > 0 {
         let (partitions_left, bytes_left) = (change.partitions_left, change.bytes_left);
-        return Ok(TopicOutcome::Reassigning { view, partitions_left, bytes_left });
+        return Ok(TopicOutcome::Applied(TopicState::Reassigning { view, partitions_left, bytes_left }));
     }
-    Ok(TopicOutcome::Managed { view, remaining: change.obstacle.into_iter().collect() })
+    Ok(TopicOutcome::Applied(TopicState::Managed { view, remaining: change.obstacle.into_iter().collect() }))
 }

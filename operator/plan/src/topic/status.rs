@@ -7,23 +7,25 @@ use odradek_crds::{Topic, TopicStatus};
 use odradek_wire::ErrorCode;
 
 use crate::cluster::rebalance::size;
-use crate::cluster::reference::CLUSTER_NOT_AVAILABLE;
-use crate::cluster::validate::ValidationError;
 use crate::conditions::{self, NewCondition, new_condition};
 use crate::kafka::{KafkaError, TopicView};
-use crate::summary::{self, BROKERS_REJECTED, BROKERS_UNREACHABLE};
+use crate::managed::outcome::Outcome;
+use crate::summary::{self, BROKERS_REJECTED};
 
 /// The outcome of a reconciliation.
+pub type TopicOutcome = Outcome<TopicState>;
+
+/// The state of a topic that a Topic manages.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TopicOutcome {
-    /// This Topic manages the existing topic.
+pub enum TopicState {
+    /// The operator has nothing more to change.
     Managed {
         /// The topic.
         view: TopicView,
         /// Differences from the spec that the operator cannot correct, each with a message.
         remaining: Vec<String>,
     },
-    /// This Topic manages the existing topic, whose replication factor is changing.
+    /// The replication factor is changing.
     Reassigning {
         /// The topic.
         view: TopicView,
@@ -31,31 +33,6 @@ pub enum TopicOutcome {
         partitions_left: usize,
         /// Number of bytes left to copy.
         bytes_left: u64,
-    },
-    /// The Cluster has to change first, which the watch reports.
-    WaitingForCluster {
-        /// Reason for the condition.
-        reason: &'static str,
-        /// Message for the condition.
-        message: String,
-    },
-    /// The brokers failed temporarily, or have to start first.
-    Retrying {
-        /// Reason for the condition.
-        reason: &'static str,
-        /// Message for the condition.
-        message: String,
-    },
-    /// The operator changes nothing; with the reason.
-    Paused(String),
-    /// The spec is invalid.
-    Invalid(Vec<ValidationError>),
-    /// The topic stays as it is until the user changes something in Kafka or in the spec.
-    Rejected {
-        /// Reason for the condition.
-        reason: &'static str,
-        /// Message for the condition.
-        message: String,
     },
 }
 
@@ -65,41 +42,24 @@ pub(super) const WAITING_FOR_BROKERS: &str = "WaitingForBrokers";
 impl From<KafkaError> for TopicOutcome {
     fn from(error: KafkaError) -> Self {
         let message = error.to_string();
-        let KafkaError::Refused { code, retriable, .. } = error else {
-            return Self::Retrying { reason: BROKERS_UNREACHABLE, message };
-        };
-        let is = |known: ErrorCode| code == known.name();
+        let is = |known: ErrorCode| matches!(&error, KafkaError::Refused { code, .. } if code == known.name());
         if is(ErrorCode::InvalidReplicationFactor) {
             // A broker of the Cluster is shutting down or has not registered yet.
             Self::Retrying { reason: WAITING_FOR_BROKERS, message }
-        } else if retriable || is(ErrorCode::TopicAlreadyExists) || is(ErrorCode::InvalidPartitions) {
-            // The latter two mean that the topic has changed since it was read. The next reconciliation finds the
-            // change.
+        } else if is(ErrorCode::TopicAlreadyExists) || is(ErrorCode::InvalidPartitions) {
+            // The topic has changed since it was read. The next reconciliation finds the change.
             Self::Retrying { reason: BROKERS_REJECTED, message }
         } else {
-            Self::Rejected { reason: BROKERS_REJECTED, message }
+            Self::of_error(&error)
         }
     }
-}
-
-/// Whether the topic matched this generation of the spec when the brokers were last asked.
-pub fn is_reconciled(topic: &Topic) -> bool {
-    topic.status.as_ref().is_some_and(|status| {
-        status.observed_generation == topic.metadata.generation
-            && conditions::find(&status.conditions, "Ready").is_some_and(|ready| ready.status == "True")
-            && conditions::find(&status.conditions, "Paused").is_none()
-    })
 }
 
 /// Computes the status.
 pub fn status(topic: &Topic, outcome: &TopicOutcome, now: &Time) -> TopicStatus {
     let generation = topic.metadata.generation;
     let previous = topic.status.clone().unwrap_or_default();
-    // An outage of the brokers changes no topic, and must not change the status of thousands of Topics.
-    if let TopicOutcome::WaitingForCluster { reason, .. } | TopicOutcome::Retrying { reason, .. } = outcome
-        && [CLUSTER_NOT_AVAILABLE, BROKERS_UNREACHABLE].contains(reason)
-        && is_reconciled(topic)
-    {
+    if outcome.keeps_status(topic) {
         return previous;
     }
     let mut status = TopicStatus {
@@ -109,34 +69,27 @@ pub fn status(topic: &Topic, outcome: &TopicOutcome, now: &Time) -> TopicStatus 
         ..previous.clone()
     };
     status.reassignment = None;
-    if let TopicOutcome::Reassigning { partitions_left, bytes_left, .. } = outcome {
+    if let TopicOutcome::Applied(TopicState::Reassigning { partitions_left, bytes_left, .. }) = outcome {
         status.reassignment = Some(TopicReassignment {
             partitions_remaining: i32::try_from(*partitions_left).unwrap_or(i32::MAX),
             bytes_remaining: i64::try_from(*bytes_left).unwrap_or(i64::MAX),
         });
     }
-    if let TopicOutcome::Managed { view, .. } | TopicOutcome::Reassigning { view, .. } = outcome {
+    if let TopicOutcome::Applied(TopicState::Managed { view, .. } | TopicState::Reassigning { view, .. }) = outcome {
         status.topic_id = Some(view.id.clone());
         status.partitions = Some(view.partitions);
         status.replicas = Some(view.replicas);
     }
-    let new_conditions = match outcome {
-        TopicOutcome::Managed { remaining, .. } if !remaining.is_empty() => {
+    let mut new_conditions = outcome.conditions(&previous.conditions, |state| match state {
+        TopicState::Managed { remaining, .. } if !remaining.is_empty() => {
             summary::stalled("ChangeNotSupported", &remaining.join("; "))
         }
-        TopicOutcome::Managed { .. } => summary::reconciled("the topic matches the spec"),
-        TopicOutcome::Reassigning { partitions_left, bytes_left, .. } => summary::reconciling(
+        TopicState::Managed { .. } => summary::reconciled("the topic matches the spec"),
+        TopicState::Reassigning { partitions_left, bytes_left, .. } => summary::reconciling(
             "Reassigning",
             &format!("{partitions_left} partitions get another replication factor; {} to copy", size(*bytes_left)),
         ),
-        TopicOutcome::WaitingForCluster { reason, message } | TopicOutcome::Retrying { reason, message } => {
-            summary::reconciling(reason, message)
-        }
-        TopicOutcome::Paused(reason) => summary::paused(&previous.conditions, reason),
-        TopicOutcome::Invalid(errors) => summary::refused(errors),
-        TopicOutcome::Rejected { reason, message } => summary::stalled(reason, message),
-    };
-    let mut new_conditions = new_conditions;
+    });
     new_conditions.extend(surplus(topic, outcome));
     status.conditions = conditions::merge(&previous.conditions, new_conditions, generation, now);
     status
@@ -145,7 +98,9 @@ pub fn status(topic: &Topic, outcome: &TopicOutcome, now: &Time) -> TopicStatus 
 /// The condition that the topic has more partitions than the spec. It does not affect `Ready`: nothing can remove them,
 /// so that a spec could never return to its earlier version.
 fn surplus(topic: &Topic, outcome: &TopicOutcome) -> Option<NewCondition> {
-    let (TopicOutcome::Managed { view, .. } | TopicOutcome::Reassigning { view, .. }) = outcome else { return None };
+    let TopicOutcome::Applied(TopicState::Managed { view, .. } | TopicState::Reassigning { view, .. }) = outcome else {
+        return None;
+    };
     let wanted = topic.spec.partitions.filter(|wanted| *wanted < view.partitions)?;
     let message = format!(
         "spec.partitions: the topic has {}, not {wanted}, and keeps them, since partitions cannot be removed",
@@ -159,6 +114,8 @@ mod tests {
     use k8s_openapi::jiff::Timestamp;
 
     use super::*;
+    use crate::managed::resource::is_reconciled;
+    use crate::summary::BROKERS_UNREACHABLE;
 
     fn topic(status: Option<TopicStatus>) -> Topic {
         let yaml = "{apiVersion: odradek.dev/v1alpha1, kind: Topic, metadata: {name: t, generation: 1}, spec: {clusterRef: {name: c}}}";
@@ -170,9 +127,11 @@ mod tests {
         let now = Time(Timestamp::UNIX_EPOCH);
         let mut topic = topic(None);
         topic.spec.partitions = Some(3);
-        let with = |partitions| TopicOutcome::Managed {
-            view: TopicView { partitions, ..TopicView::default() },
-            remaining: Vec::new(),
+        let with = |partitions| {
+            TopicOutcome::Applied(TopicState::Managed {
+                view: TopicView { partitions, ..TopicView::default() },
+                remaining: Vec::new(),
+            })
         };
         assert!(conditions::find(&status(&topic, &with(3), &now).conditions, "MorePartitions").is_none());
         let more = status(&topic, &with(6), &now);
@@ -184,7 +143,7 @@ mod tests {
     #[test]
     fn an_outage_of_the_brokers_keeps_the_status_of_a_reconciled_topic() {
         let now = Time(Timestamp::UNIX_EPOCH);
-        let managed = TopicOutcome::Managed { view: TopicView::default(), remaining: Vec::new() };
+        let managed = TopicOutcome::Applied(TopicState::Managed { view: TopicView::default(), remaining: Vec::new() });
         let outage: TopicOutcome =
             KafkaError::Unreachable { address: "c-bootstrap".into(), reason: "refused".into() }.into();
         let ready = topic(Some(status(&topic(None), &managed, &now)));

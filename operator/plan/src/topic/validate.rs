@@ -4,16 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kube_core::ResourceExt;
-use odradek_crds::access::AccessLimits;
-use odradek_crds::{Topic, names};
+use odradek_crds::Topic;
 use odradek_model::TopicName;
 
-use crate::cluster::reference::{self, Claim, ClusterState, NameKind};
+use crate::cluster::reference::ClusterState;
 use crate::cluster::settings;
 use crate::cluster::validate::ValidationError;
-use crate::conditions;
 use crate::kafka::{ClusterKey, NewTopic};
+use crate::managed::resource::{check_owner, cluster_key};
 
 /// A valid Topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,9 +21,6 @@ pub struct ValidatedTopic {
     /// The desired topic.
     pub new: NewTopic,
 }
-
-/// Reason if another Topic manages the same topic.
-pub const TOPIC_CONFLICT: &str = "TopicConflict";
 
 /// Validates all fields, so that the user sees all errors at once. `siblings` are the other Topics for the same topic.
 pub fn validate(
@@ -61,58 +56,6 @@ pub fn validate(
     })
 }
 
-/// Checks whether this Topic may manage the topic of its name.
-pub(super) fn check_owner(
-    topic: &Topic,
-    siblings: &[Arc<Topic>],
-    cluster: &ClusterState,
-) -> Result<(), ValidationError> {
-    check_access(topic, cluster)?;
-    // A Topic that the Cluster does not admit must not keep the topic from others.
-    let admitted = siblings.iter().filter(|other| check_access(other, cluster).is_ok());
-    let Some(owner) = reference::other_owner(topic, admitted, claim) else { return Ok(()) };
-    Err(ValidationError {
-        reason: TOPIC_CONFLICT,
-        message: format!(
-            "topic {} of Cluster {} is managed by Topic {}; delete one of the two, which keeps the topic for the other",
-            topic.topic_name(),
-            topic.spec.cluster_ref.name,
-            reference::name_from(owner.as_ref(), topic)
-        ),
-    })
-}
-
-/// The claim of a Topic, from its status.
-pub fn claim(topic: &Topic) -> Claim {
-    if topic.metadata.deletion_timestamp.is_some() && !topic.finalizers().iter().any(|name| name == names::FINALIZER) {
-        return Claim::Released;
-    }
-    let Some(status) = topic.status.as_ref().filter(|status| status.topic_id.is_some()) else {
-        return Claim::Candidate;
-    };
-    match conditions::find(&status.conditions, "Stalled").map(|stalled| stalled.reason.as_str()) {
-        Some(reason) if reason == TOPIC_CONFLICT || reference::is_access_error(reason) => Claim::FormerOwner,
-        _ => Claim::Owner,
-    }
-}
-
-/// The Cluster of a Topic.
-pub fn cluster_key(topic: &Topic) -> ClusterKey {
-    reference::key(&topic.spec.cluster_ref, &topic.namespace().unwrap_or_default())
-}
-
-/// Whether two Topics are for the same topic.
-pub fn is_same_topic(one: &Topic, other: &Topic) -> bool {
-    one.topic_name() == other.topic_name() && cluster_key(one) == cluster_key(other)
-}
-
-/// Checks whether the Cluster admits the Topic, and returns the limits of its namespace.
-pub(super) fn check_access(topic: &Topic, cluster: &ClusterState) -> Result<AccessLimits, ValidationError> {
-    let ClusterState::Exists(cluster) = cluster else { return Ok(AccessLimits::default()) };
-    let namespace = topic.namespace().unwrap_or_default();
-    reference::check_access(cluster, &cluster_key(topic), &namespace, &[(NameKind::Topic, topic.topic_name())])
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -141,7 +84,7 @@ spec: {{clusterRef: {{name: events, namespace: kafka}}, topicName: a-orders}}"
     fn the_older_of_two_topics_in_different_namespaces_wins() {
         let older = topic("team-b", "z", "2026-01-01T00:00:00Z");
         let newer = topic("team-a", "a", "2026-01-01T00:00:01Z");
-        assert_eq!(reasons(&newer, std::slice::from_ref(&older)), [TOPIC_CONFLICT]);
+        assert_eq!(reasons(&newer, std::slice::from_ref(&older)), ["TopicConflict"]);
         assert_eq!(reasons(&older, &[newer]), [""; 0]);
     }
 
@@ -150,7 +93,7 @@ spec: {{clusterRef: {{name: events, namespace: kafka}}, topicName: a-orders}}"
         let parked = topic("team-b", "z", "2026-01-01T00:00:00Z");
         let mut owner = topic("team-a", "a", "2026-01-01T00:00:01Z");
         owner.status = serde_yaml::from_str("{topicId: id}").unwrap();
-        assert_eq!(reasons(&parked, std::slice::from_ref(&owner)), [TOPIC_CONFLICT]);
+        assert_eq!(reasons(&parked, std::slice::from_ref(&owner)), ["TopicConflict"]);
         assert_eq!(reasons(&owner, &[parked]), [""; 0]);
     }
 

@@ -69,9 +69,7 @@ impl From<KafkaError> for UserOutcome {
 /// Whether the brokers matched this generation of the spec when they were last asked.
 pub fn is_reconciled(user: &User) -> bool {
     user.status.as_ref().is_some_and(|status| {
-        status.observed_generation == user.metadata.generation
-            && conditions::find(&status.conditions, "Ready").is_some_and(|ready| ready.status == "True")
-            && conditions::find(&status.conditions, "Paused").is_none()
+        status.observed_generation == user.metadata.generation && summary::is_reconciled(&status.conditions)
     })
 }
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Each field of the three kinds, with values that a program might rewrite: false, empty objects, quantities that are not
+# Each field of all kinds, with values that a program might rewrite: false, empty objects, quantities that are not
 # canonical, and lists that are not sorted. Passwords and certificates exclude each other, so there are two Users.
 apiVersion: odradek.dev/v1alpha1
 kind: Cluster
@@ -109,6 +109,17 @@ metadata:
 spec:
   clusterRef: {name: all}
   deletionPolicy: Delete
+---
+apiVersion: odradek.dev/v1alpha1
+kind: Group
+metadata:
+  name: all
+spec:
+  clusterRef: {name: all, namespace: all-fields-server-side}
+  groupName: All Fields
+  deletionPolicy: Retain
+  paused: false
+  config: {share.delivery.count.limit: 3, share.delay.by.timestamp: false, share.auto.offset.reset: earliest}
 ---
 apiVersion: odradek.dev/v1alpha1
 kind: User

@@ -84,7 +84,7 @@ async fn resources(plane: &ControlPlane, name: &str, mode: &str) {
     let samples = Arc::new(TestEnvironment::new(&client, &format!("samples-{name}")).await);
     let all = TestEnvironment::new(&client, &format!("all-fields-{name}")).await;
     let running = (start_operator(&samples, VERSION), Nodes::start(&samples, "demo"), start_operator(&all, VERSION));
-    let sample_files = format!("-n {} -f manifests/samples", samples.namespace);
+    let sample_files = format!("-n {} -f manifests/samples -f manifests/queue.yaml", samples.namespace);
     let all_files = format!("-n {} -f {ALL_FIELDS}", all.namespace);
     for files in [&sample_files, &all_files] {
         kubectl(plane, &format!("apply {mode} {files}")).await.unwrap();

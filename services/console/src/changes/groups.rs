@@ -124,6 +124,7 @@ fn preview(plan: &ResetPlan, input: &Input) -> Markup {
         form.form #preview method="post" action=(RESET.url(input)) aria-labelledby="preview-title" {
             h2 #preview-title { "Preview" }
             @for warning in plan.adjustment.iter().chain(&plan.warning()) { (notice(Tone::Warning, warning)) }
+            @if plan.is_queue { p { "The queue delivers all jobs from the new offsets on, also finished ones." } }
             input type="hidden" name="offsets" value=(offsets.collect::<Vec<_>>().join(","));
             @for name in ["topic", "kind", "to"] { input type="hidden" name=(name) value=(input.get(name)); }
             // Compacted topics and transactions have offsets without a record.

@@ -11,7 +11,7 @@ use odradek_admin::settings::Setting;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::tone;
+use super::{queue, tone};
 use crate::chart::{Chart, Unit};
 use crate::history::{Curve, DAY_MS, HOUR_MS, History, LagCurves, MAX_SERIES};
 use crate::html::{Column, Paging, Table, facts, figures, headline, link, live, message, section, status};
@@ -86,7 +86,7 @@ struct Report {
     group: Group,
     /// What this result lacks, and why.
     missing: Vec<String>,
-    /// Empty unless the type is `consumer` or `streams`.
+    /// Empty for a classic group.
     settings: Vec<Setting>,
 }
 
@@ -144,13 +144,7 @@ async fn page(
     let content = html! {
         (verdicts(&group, console.options().no_records))
         (missing(&gaps))
-        (figures([
-            ("Lag in time", lag_time(group.lag_time)),
-            ("Lag in records", lag_records(group.lag, group.lag_accuracy)),
-            ("Members", optional(group.members.as_ref().map(|members| format::number(members.len())))),
-            ("State", group.state.render()),
-            ("Coordinator", html! { "Broker " (group.coordinator) }),
-        ]))
+        (key_figures(&group))
         @if let Some(rebalance) = group.rebalance.as_ref().filter(|rebalance| !rebalance.waits_for.is_empty()) {
             (section("The group waits", html! { @for sentence in &rebalance.waits_for { p { bdi { (sentence) } } } }))
         }
@@ -158,6 +152,7 @@ async fn page(
             (charts(&group, &history, &span))
             (section("Partitions", partitions(&group, page, &url, console.options().no_records)))
         }
+        (queue::dead_letters(&group, &settings))
         (section("Members", html! { (protocol(&group)) (members(&group)) }))
         @if !settings.is_empty() { (section("Settings", settings::table("Settings", &Vec::from_iter(&settings)))) }
     };
@@ -168,6 +163,22 @@ async fn page(
     };
     let page = Page::new(Section::Groups, &name).crumb("Groups", "/groups").actions(actions);
     Ok(page.body(live("group", REFRESH_SECONDS, content)))
+}
+
+fn key_figures(group: &Group) -> Markup {
+    let mut entries = match group.queue {
+        Some(jobs) => queue::figures(jobs),
+        None => vec![
+            ("Lag in time", lag_time(group.lag_time)),
+            ("Lag in records", lag_records(group.lag, group.lag_accuracy)),
+        ],
+    };
+    entries.extend([
+        ("Members", optional(group.members.as_ref().map(|members| format::number(members.len())))),
+        ("State", group.state.render()),
+        ("Coordinator", html! { "Broker " (group.coordinator) }),
+    ]);
+    figures(entries)
 }
 
 fn verdicts(group: &Group, hides_records: bool) -> Markup {
@@ -247,6 +258,9 @@ fn partitions(group: &Group, page: Option<usize>, url: &str, hides_records: bool
     let mut partitions: Vec<&PartitionLag> = group.partitions.iter().collect();
     partitions.sort_by_key(|partition| (!partition.is_lagging(), partition.lag.is_some()));
     let paging = Paging::new(page, PAGE_PARTITIONS, partitions.len());
+    if group.is_queue() {
+        return html! { div { (queue::partitions(&partitions[paging.range()])) (paging.links(url, "partition")) } };
+    }
     let numbers = ["Partition", "Committed", "End", "Lag in records", "Lag in time"].map(Column::number);
     let columns = [Column::long("Topic")].into_iter().chain(numbers).chain([Column::long("Member")]);
     let rows = partitions[paging.range()].iter().map(|one| {

@@ -16,6 +16,7 @@ mod kill;
 mod native;
 mod numbered;
 mod private_tls;
+mod queues;
 mod secured;
 mod streams;
 mod streams_groups;

@@ -7,6 +7,7 @@ mod consumer_groups;
 mod groups;
 mod reassigning;
 mod script;
+mod share_groups;
 mod steps;
 mod streams_groups;
 mod transactions;
@@ -43,7 +44,8 @@ fn tools_work_with_several_brokers() -> Result<()> {
 #[ignore = "starts three nodes of Apache Kafka: make check-tools"]
 fn tools_print_what_they_print_with_apache_kafka() -> Result<()> {
     compare_with_apache_kafka(all_steps, |row| {
-        !row.step.starts_with(consumer_groups::PREFIX) && !row.step.starts_with(streams_groups::PREFIX)
+        let prefixes = [consumer_groups::PREFIX, share_groups::PREFIX, streams_groups::PREFIX];
+        !prefixes.iter().any(|prefix| row.step.starts_with(prefix))
     })
 }
 
@@ -57,6 +59,12 @@ fn tools_print_the_same_for_groups_of_kip_848() -> Result<()> {
 #[ignore = "starts three nodes of Apache Kafka: make check-tools"]
 fn tools_print_the_same_for_groups_of_kip_1071() -> Result<()> {
     compare_with_apache_kafka(streams_groups::all_steps, |row| row.step.starts_with(streams_groups::PREFIX))
+}
+
+#[test]
+#[ignore = "starts three nodes of Apache Kafka: make check-tools"]
+fn tools_print_the_same_for_groups_of_kip_932() -> Result<()> {
+    compare_with_apache_kafka(share_groups::all_steps, |row| row.step.starts_with(share_groups::PREFIX))
 }
 
 /// Runs the steps with both. `applies` selects their rows of the table.

@@ -295,7 +295,7 @@ impl Session {
         let (resource_type, resource_name, name) = if input.ratio(3, 4)? {
             (TOPIC_RESOURCE, *input.choose(&TOPICS)?, input.choose(&self.known.topic_settings)?.clone())
         } else if input.arbitrary()? {
-            (GROUP_RESOURCE, TOPICS[0], Text::from(input.choose(GROUP_SETTINGS)?.name))
+            (GROUP_RESOURCE, TOPICS[0], Text::from(input.choose(GROUP_SETTINGS.as_slice())?.name))
         } else {
             self.may_have_changed_journals = true;
             // Limits of connections would lock the checks out, and a cordoned broker gets no new topic.

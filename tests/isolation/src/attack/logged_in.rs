@@ -31,7 +31,7 @@ const STALLED_PART: usize = 95_000_000;
 const DRIP: ([u8; 200], Duration) = ([0; 200], Duration::from_millis(100));
 
 /// Uses connections again and again, as long as the process lives.
-fn connect_repeatedly(
+pub(super) fn connect_repeatedly(
     sources: Vec<Ipv4Addr>,
     account: Account,
     connections: usize,

@@ -9,9 +9,9 @@ use odradek_wire::messages::{
     FindCoordinatorRequest, GroupPartitions, HeartbeatRequest, JoinGroupRequest, JoinGroupRequestProtocol,
     LeaveGroupRequest, ListGroupsRequest, MemberIdentity, OffsetCommitRequest, OffsetCommitRequestPartition,
     OffsetCommitRequestTopic, OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, ShareGroupHeartbeatRequest,
-    StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsSubtopology, StreamsTopology, SyncGroupRequest,
-    SyncGroupRequestAssignment, TaskIds, TaskOffset,
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, StreamsGroupDescribeRequest,
+    StreamsGroupHeartbeatRequest, StreamsSubtopology, StreamsTopology, SyncGroupRequest, SyncGroupRequestAssignment,
+    TaskIds, TaskOffset,
 };
 
 const GROUP: &str = "group";
@@ -205,14 +205,6 @@ pub(super) fn streams_group_describe() -> Vec<Content> {
         group_ids: space.list(Element::name),
         include_authorized_operations: true,
         include_topology_description: true,
-    })]
-}
-
-pub(super) fn share_group_heartbeat() -> Vec<Content> {
-    vec![sized("topics", 1, |space| ShareGroupHeartbeatRequest {
-        group_id: GROUP.into(),
-        subscribed_topic_names: Some(space.list(Element::name)),
-        ..ShareGroupHeartbeatRequest::default()
     })]
 }
 

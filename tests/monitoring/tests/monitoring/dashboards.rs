@@ -53,6 +53,7 @@ fn show_load(bootstrap: &str, replicas: i32, job: &Value) -> Result<(Prometheus,
     for group in IDLE_GROUPS {
         load::create_idle_group(bootstrap, group)?;
     }
+    load::create_idle_queue(bootstrap)?;
     let prometheus = Prometheus::start(job, &sources::read(&sources::rules_path())?)?;
     eventually(PATIENCE, || expect_data(&prometheus, "cluster"))?;
     eventually(PATIENCE, || expect_data(&prometheus, "topics"))?;

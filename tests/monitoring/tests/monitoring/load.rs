@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use odradek_client_tests::native::{self, RecordingProducer};
-use odradek_harness::eventually;
+use odradek_harness::{eventually, program};
 use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::PATIENCE;
+use crate::{PATIENCE, sources};
 
 pub(crate) const TOPIC: &str = "orders";
 pub(crate) const PARTITIONS: i32 = 6;
@@ -85,4 +85,10 @@ pub(crate) fn create_idle_group(bootstrap: &str, group: &str) -> Result<()> {
     offsets.set_all_offsets(Offset::Offset(1))?;
     let consumer = native::consumer(bootstrap, group, &[])?;
     eventually(PATIENCE, || Ok(consumer.commit(&offsets, CommitMode::Sync)?))
+}
+
+/// Creates a share group whose only worker has taken one record of [`producer`], and left.
+pub(crate) fn create_idle_queue(bootstrap: &str) -> Result<()> {
+    let arguments = ["consume", TOPIC, "--queue", "shipping", "--max-messages", "1", "--bootstrap-server", bootstrap];
+    sources::run(program("odradek", "ODRADEK_BIN")?, &arguments).map(drop)
 }

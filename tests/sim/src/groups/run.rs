@@ -20,12 +20,13 @@ use uuid::Uuid;
 
 use super::application::Application;
 use super::checker::Checker;
-use super::journal::Journal;
 use super::member::{
     GROUP, Member, POLL_MS, REBALANCE_TIMEOUT_MS, REQUEST_TIMEOUT_MS, SESSION_TIMEOUT_MS, is_ambiguous_when_late,
+    settings,
 };
 use super::subscription::{PERMANENT, TEMPORARY};
 use super::topics::Topics;
+use crate::journal::Journal;
 use crate::network::Network;
 use crate::simulation::{Event as SimulationEvent, Simulation};
 use crate::{Happening, Outcome, Random};
@@ -112,6 +113,14 @@ pub fn run(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
     world.sim.finish()
 }
 
+fn new_coordinator(planted: Option<PlantedBug>) -> GroupCoordinator {
+    let mut coordinator = GroupCoordinator::new(settings());
+    if let Some(bug) = planted {
+        coordinator.plant(bug);
+    }
+    coordinator
+}
+
 #[derive(Debug)]
 enum Event {
     /// Of all members, and of the coordinator's timers.
@@ -164,7 +173,7 @@ impl World {
             members,
             checker: Checker::new(profile.application),
             topics: Arc::default(),
-            coordinator: Journal::default().replay(None),
+            coordinator: new_coordinator(None),
             journal: Journal::default(),
             loads: 0,
             appends: VecDeque::new(),
@@ -356,7 +365,7 @@ impl World {
     /// The compacted journal has to result in the group that the coordinator describes.
     fn compact(&mut self) {
         self.journal.compact(&mut self.sim.random);
-        let mut loaded = self.journal.replay(self.profile.planted);
+        let mut loaded = self.journal.replay(new_coordinator(self.profile.planted));
         loaded.loaded(MonotonicTime(0), 0);
         self.compare_streams_groups(&loaded);
         let [running, loaded] = [&self.coordinator, &loaded].map(|one| one.describe_consumer_group(GROUP).ok());
@@ -394,7 +403,7 @@ impl World {
 
     fn load(&mut self) {
         (self.coordinator, self.loads, self.appended_at) =
-            (self.journal.replay(self.profile.planted), self.loads + 1, 0);
+            (self.journal.replay(new_coordinator(self.profile.planted)), self.loads + 1, 0);
         self.call(GroupCoordinator::loaded);
         let topics = Arc::clone(&self.topics);
         self.call(|coordinator, _, _| coordinator.set_metadata(topics, None));

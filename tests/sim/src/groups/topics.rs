@@ -14,8 +14,10 @@ pub(crate) const STANDBY_REPLICAS: &str = "streams.num.standby.replicas";
 pub struct Topics {
     by_name: BTreeMap<String, (TopicId, i32)>,
     names: BTreeMap<TopicId, String>,
-    /// The only config of groups.
+    /// The only config of streams groups.
     pub(crate) standby_replicas: Option<String>,
+    /// The only config that the coordinator of a share group reads.
+    pub(crate) share_offset_reset: Option<&'static str>,
     /// Whether cordons leave too few brokers for a new topic.
     pub(crate) lacks_brokers: bool,
 }
@@ -56,6 +58,10 @@ impl ClusterMetadata for Topics {
     }
 
     fn group_config(&self, _: &str, name: &str) -> Option<&str> {
-        self.standby_replicas.as_deref().filter(|_| name == STANDBY_REPLICAS)
+        match name {
+            STANDBY_REPLICAS => self.standby_replicas.as_deref(),
+            "share.auto.offset.reset" => self.share_offset_reset,
+            _ => None,
+        }
     }
 }

@@ -8,4 +8,5 @@ mod group_speed;
 mod groups;
 mod histories;
 mod model;
+mod queues;
 mod quorum;

@@ -140,7 +140,7 @@ pub(super) enum DiskAccess {
 
 /// Minimum length of records that are sent from the file. Below it, reading them costs less than another system call
 /// on the socket.
-const SEND_FROM: usize = 32 << 10;
+pub(in crate::api) const SEND_FROM: usize = 32 << 10;
 
 /// As [`SEND_FROM`], for followers. They receive at once, so memory does not matter, and copying 100 KB takes as long
 /// as the additional calls.

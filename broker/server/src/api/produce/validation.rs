@@ -3,7 +3,7 @@
 //! of megabytes, so a thread that serves sockets validates only a first part.
 use std::sync::Arc;
 
-use odradek_model::{StoredCompression, TopicId};
+use odradek_model::{SHARE_STATE_TOPIC, StoredCompression, TopicId};
 use odradek_records::{BatchHeader, ProduceError, ProduceRules, ValidatedBatch, validate_produced};
 use odradek_replicas::{AppendFailure, Replica, TopicReplicas};
 use odradek_wire::ErrorCode;
@@ -95,6 +95,10 @@ impl Validation {
                     (Some(code), _) => Some(code),
                     (None, None) => Some(unknown),
                     (None, Some(topic)) if topic.name.is_internal() && !self.may_write_internal => {
+                        Some(ErrorCode::InvalidTopicException)
+                    }
+                    // Any client can claim the client id for internal topics, and one bad record stops a journal.
+                    (None, Some(topic)) if topic.name.as_str() == SHARE_STATE_TOPIC => {
                         Some(ErrorCode::InvalidTopicException)
                     }
                     (None, Some(_)) => None,

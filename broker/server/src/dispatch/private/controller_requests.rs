@@ -82,6 +82,7 @@ pub(super) fn begin(
         | PrivateApiKey::ConfirmLeadership
         | PrivateApiKey::FindTransactions
         | PrivateApiKey::ConsumerLag
+        | PrivateApiKey::ShareCalls
         | PrivateApiKey::ClusterStatus => Err(CloseReason::UnknownRequest),
     }
 }

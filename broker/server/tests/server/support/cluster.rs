@@ -25,9 +25,10 @@ const EPOCH: ControllerEpoch = 1;
 /// A broker with a controller.
 pub(crate) struct Cluster {
     pub(crate) broker: Arc<Broker>,
+    pub(crate) clock: Arc<ManualClock>,
     image: Arc<Mutex<Image>>,
     /// Keeps the simulated disk.
-    _folder: Folder,
+    pub(crate) folder: Folder,
 }
 
 /// No other brokers.
@@ -76,7 +77,8 @@ impl Cluster {
             ..ControllerStatus::default()
         });
         let folder = Folder::new();
-        let broker = folder.broker_with(0, ManualClock::new(), settings, handle, peers);
+        let clock = ManualClock::new();
+        let broker = folder.broker_with(0, Arc::clone(&clock), settings, handle, peers);
         let mut image = Image::empty();
         let cluster_record = ClusterRecord { cluster_id: "test".to_owned() }.into();
         for record in [cluster_record, FeatureLevelRecord { level }.into()] {
@@ -86,7 +88,7 @@ impl Cluster {
         let image = Arc::new(Mutex::new(image));
         let (controllers, weak) = (Arc::clone(&image), Arc::downgrade(&broker));
         std::thread::spawn(move || run(&inbox, &controllers, &weak));
-        Self { broker, image, _folder: folder }
+        Self { broker, clock, image, folder }
     }
 
     /// Registers and unfences a broker with the address `host` on the listener `test`.

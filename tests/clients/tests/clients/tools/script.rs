@@ -163,7 +163,8 @@ impl<'a> Script<'a> {
         self.until_output(name, tool, args, |lines| lines.iter().all(|line| !line.contains(words)))
     }
 
-    fn until_output(
+    /// Runs a tool until its lines fulfil a condition, and records the last run.
+    pub(crate) fn until_output(
         &mut self,
         name: &str,
         tool: &str,

@@ -31,6 +31,8 @@ macro_rules! for_each_kind {
             match kind {
                 CoordinatorKind::Group => $process.$method::<GroupCoordinator>($($argument),*),
                 CoordinatorKind::Transaction => $process.$method::<TransactionCoordinator>($($argument),*),
+                // Share groups have their own simulation, `crate::queues`.
+                CoordinatorKind::Share => {}
             }
         }
     };
@@ -120,6 +122,7 @@ impl Process {
         let wake_at = |kind| match kind {
             CoordinatorKind::Group => self.groups.wake_at(),
             CoordinatorKind::Transaction => self.transactions.wake_at(),
+            CoordinatorKind::Share => None,
         };
         CoordinatorKind::ALL.into_iter().filter_map(wake_at).min()
     }

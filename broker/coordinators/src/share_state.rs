@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The coordinators of share partitions. Their journals are the partitions of `__share_group_state`.
+use std::sync::Arc;
+
+use odradek_share_state::{Backlog, Operation, ShareCoordinator, ShareKey, StateError, StateResult};
+
+use super::Coordinators;
+
+/// The share coordinators of this broker.
+pub type ShareCoordinators = Coordinators<ShareCoordinator>;
+
+impl ShareCoordinators {
+    /// Handles an operation. Waits until the journal commits or refuses it, so the caller needs a deadline.
+    ///
+    /// # Errors
+    /// [`StateError`]; `Unavailable` also if this broker is not the coordinator.
+    pub async fn execute(self: &Arc<Self>, key: ShareKey, operation: Operation) -> StateResult {
+        let response = self.request(&key.coordinator_key(), (key, operation)).ok_or(StateError::Unavailable)?;
+        response.await.unwrap_or(Err(StateError::Unavailable))
+    }
+
+    /// The backlogs of all share partitions. Locks one coordinator at a time, for one pass over its ranges.
+    pub fn backlogs(&self) -> Vec<(ShareKey, Backlog)> {
+        let (mut backlogs, now_ms) = (Vec::new(), self.clock.now_ms());
+        for hosted in self.all() {
+            let state = hosted.lock();
+            backlogs
+                .extend(state.coordinator.machine().states().map(|(key, state)| (key.clone(), state.backlog(now_ms))));
+        }
+        backlogs
+    }
+
+    /// See [`ShareCoordinator::pending_dead_letters`].
+    pub fn pending_dead_letters(&self) -> Vec<ShareKey> {
+        self.all().iter().flat_map(|hosted| hosted.lock().coordinator.machine().pending_dead_letters()).collect()
+    }
+}

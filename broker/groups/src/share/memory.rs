@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What a share group keeps beside its records. A new coordinator derives all calls from the table.
+
+use odradek_model::MonotonicTime;
+use odradek_share_state::{ShareKey, StartAt, StateEpoch, StateError};
+
+use crate::modern::JobId;
+
+/// Initialises, resets or deletes the state of a share partition. It has succeeded once the partition's leader knows of it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StateCall {
+    pub key: ShareKey,
+    pub state_epoch: StateEpoch,
+    /// `None` deletes the state.
+    pub start: Option<StartAt>,
+}
+
+pub(crate) type StateResults = Vec<(StateCall, Result<(), StateError>)>;
+
+#[derive(Default, Debug)]
+pub(crate) struct Memory {
+    /// The calls that are running.
+    pub(super) job: Option<JobId>,
+    /// For the next batch.
+    pub(super) results: StateResults,
+    /// The error of the last calls, and the end of the back-off.
+    pub(super) failure: Option<(StateError, MonotonicTime)>,
+    /// When the initialised partitions are checked for lost state; `None` for at once.
+    pub(super) next_check: Option<MonotonicTime>,
+    /// Whether the next batch compares the table with the topics.
+    pub(super) is_table_stale: bool,
+    /// Why new partitions of subscribed topics are not in the table.
+    pub(super) exceeded_limit: Option<String>,
+    /// The number of requests that wait for calls.
+    pub(super) awaiting_requests: usize,
+    /// Whether DeleteGroups is among them.
+    pub(super) is_being_deleted: bool,
+}

@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Makes the state of the share partitions agree with the committed table, by one job at a time.
+
+use std::sync::Arc;
+
+use odradek_model::MonotonicTime;
+use odradek_share_state::{ShareKey, StartAt, StateError};
+use tracing::warn;
+
+use super::memory::{StateCall, StateResults};
+use super::table::{Entry, Step, Table};
+use super::{Draft, Share};
+use crate::modern::{Context, JobId, ModernGroup, Record};
+
+/// Pause after a failed call, and the shortest one between two checks. A call has retried for seconds before it fails.
+const CALL_BACKOFF_MS: i32 = 1_000;
+const AT_ONCE: MonotonicTime = MonotonicTime(i64::MIN);
+
+impl ModernGroup<Share> {
+    /// A group without members and pending changes has no timer.
+    pub(super) fn next_calls_time(&self) -> Option<MonotonicTime> {
+        let (table, memory) = (self.committed.table(), &self.memory);
+        if memory.job.is_some() || !memory.results.is_empty() || self.in_flight.is_some() {
+            None
+        } else if table.has_pending {
+            Some(memory.failure.map_or(AT_ONCE, |(_, until)| until))
+        } else {
+            (self.committed.size() > 0).then(|| memory.next_check.unwrap_or(AT_ONCE))
+        }
+    }
+
+    pub(super) fn start_calls(&mut self, context: &Context<'_>) -> Option<(JobId, Vec<StateCall>)> {
+        self.next_calls_time().filter(|time| *time <= context.now)?;
+        let is_check = self.committed.size() > 0 && self.memory.next_check.is_none_or(|time| time <= context.now);
+        if is_check {
+            self.memory.next_check =
+                Some(context.after(context.settings.share.initialize_retry_interval_ms.max(CALL_BACKOFF_MS)));
+            self.memory.is_table_stale |= self.memory.exceeded_limit.is_some();
+        }
+        let calls = self.committed.table().entries().filter_map(|(partition, entry)| {
+            let start = match entry.step {
+                Step::Initializing(start) => Some(start),
+                // With the same epoch this changes nothing, unless the state was lost.
+                Step::Initialized if is_check => Some(StartAt::Earliest),
+                Step::Initialized => return None,
+                Step::Deleting => None,
+            };
+            Some(StateCall {
+                key: ShareKey { group: Arc::clone(&self.id), partition },
+                state_epoch: entry.epoch,
+                start,
+            })
+        });
+        let calls: Vec<_> = calls.collect();
+        (!calls.is_empty()).then(|| (self.memory.job.insert(JobId::default()).clone(), calls))
+    }
+
+    /// Keeps the results for the next batch.
+    pub(crate) fn calls_answered(&mut self, job: &JobId, results: StateResults, context: &Context<'_>) {
+        if self.memory.job.take_if(|running| running == job).is_none() {
+            return;
+        }
+        // A fenced call is repeated at once with a higher epoch, if there is one.
+        let is_failure =
+            |error: &StateError| !matches!(error, StateError::FencedStateEpoch { current } if *current < i32::MAX);
+        let error = results.iter().filter_map(|(_, result)| result.err()).find(is_failure);
+        if let Some(error) =
+            error.filter(|error| self.memory.failure.is_none() && *error != StateError::UnknownPartition)
+        {
+            warn!(group = %self.id, %error, "cannot initialise or delete the state of a share partition; retrying");
+        }
+        self.memory.failure = error.map(|error| (error, context.after(CALL_BACKOFF_MS)));
+        self.memory.results = results;
+        self.memory.is_table_stale = true;
+    }
+
+    /// Lets the next batch remove deleted topics from the table.
+    pub(crate) fn forget_deleted_topics(&mut self, context: &Context<'_>) {
+        self.memory.is_table_stale |=
+            self.committed.table().topics.keys().any(|id| context.metadata.topic_name(*id).is_none());
+    }
+}
+
+impl Draft<'_, '_> {
+    /// Writes the results of calls, and the changes of topics.
+    pub(super) fn update_table(&mut self) {
+        let group = self.group.clone();
+        let mut topics = group.table().topics.clone();
+        // The share coordinators remove the state of deleted topics themselves.
+        topics.retain(|id, _| self.context.metadata.topic_name(*id).is_some());
+        let mut has_new_partitions = false;
+        for (StateCall { key: ShareKey { partition, .. }, state_epoch, .. }, result) in
+            std::mem::take(&mut self.memory.results)
+        {
+            if let Some(topic) = topics.get_mut(&partition.topic)
+                && let Some(entry) = topic.partitions.get_mut(&partition.partition)
+                && entry.epoch == state_epoch
+            {
+                has_new_partitions |= result.is_ok() && matches!(entry.step, Step::Initializing(_));
+                match after_call(*entry, result) {
+                    Some(next) => *entry = next,
+                    None => _ = topic.partitions.remove(&partition.partition),
+                }
+            }
+        }
+        if topics != group.table().topics {
+            self.write(Record::Own((), Some(Table::new(topics))));
+        }
+        // Members get these partitions in their present epoch, possibly in a response that they no longer wait for. The next
+        // epoch repeats the assignment until they confirm it.
+        if has_new_partitions && group.size() > 0 {
+            self.raise_group_epoch();
+        }
+        // A subscription adds all partitions that exist. So these are newer than the subscription, and so are their records.
+        let added = self.add_topics(group.index().topic_names.keys().map(Arc::as_ref), StartAt::Earliest);
+        let limit = added.err().and_then(|refusal| refusal.message);
+        if let Some(limit) = limit.as_ref().filter(|_| self.memory.exceeded_limit.is_none()) {
+            warn!(group = %self.context.group_id, %limit, "cannot add partitions to a share group; their records wait");
+        }
+        self.memory.exceeded_limit = limit;
+    }
+}
+
+/// `None` if the state is deleted.
+fn after_call(entry: Entry, result: Result<(), StateError>) -> Option<Entry> {
+    Some(match (entry.step, result) {
+        (Step::Deleting, Ok(())) => return None,
+        (_, Ok(())) => Entry { step: Step::Initialized, ..entry },
+        // The group's journal has lost a reset or a deletion. The next check tells which.
+        (Step::Initialized, Err(StateError::FencedStateEpoch { current })) if current > entry.epoch => {
+            Entry { epoch: current, ..entry }
+        }
+        (Step::Initialized, Err(StateError::FencedStateEpoch { current })) => {
+            Entry::after(current, Step::Initializing(StartAt::Earliest))
+        }
+        // An earlier group with this id has used the epoch.
+        (step, Err(StateError::FencedStateEpoch { current })) => Entry::after(current, step),
+        (_, Err(_)) => entry,
+    })
+}

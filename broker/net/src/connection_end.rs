@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Reports the end of a connection to state that lives only as long as the connection, such as a share session.
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use tokio::sync::Notify;
+
+use super::CloseReason;
+
+static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+
+/// The end of one connection.
+#[derive(Debug)]
+pub struct ConnectionEnd {
+    id: u64,
+    is_watched: AtomicBool,
+    has_lost_response: AtomicBool,
+    reason: OnceLock<CloseReason>,
+    closed: Notify,
+}
+
+impl Default for ConnectionEnd {
+    fn default() -> Self {
+        Self {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            is_watched: AtomicBool::new(false),
+            has_lost_response: AtomicBool::new(false),
+            reason: OnceLock::new(),
+            closed: Notify::new(),
+        }
+    }
+}
+
+impl ConnectionEnd {
+    /// A number that no other connection of this process has.
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// Returns true for the first caller, which then waits for [`Self::closed`].
+    pub fn start_watching(&self) -> bool {
+        !self.is_watched.swap(true, Ordering::Relaxed)
+    }
+
+    /// Why the connection was closed, or `None` while it is open.
+    pub fn reason(&self) -> Option<CloseReason> {
+        self.reason.get().copied()
+    }
+
+    /// Waits until the connection is closed and its pending requests are dropped. Cancel safe.
+    pub async fn closed(&self) -> CloseReason {
+        loop {
+            let closed = self.closed.notified();
+            if let Some(reason) = self.reason() {
+                return reason;
+            }
+            closed.await;
+        }
+    }
+
+    /// Whether a response is known not to have reached the client.
+    pub fn has_lost_response(&self) -> bool {
+        self.has_lost_response.load(Ordering::Relaxed)
+    }
+
+    /// Notes that the connection is closed. The first reason counts.
+    pub fn close(&self, reason: CloseReason) {
+        let _ = self.reason.set(reason);
+        self.closed.notify_waiters();
+    }
+
+    pub(crate) fn is_watched(&self) -> bool {
+        self.is_watched.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_lost_response(&self) {
+        self.has_lost_response.store(true, Ordering::Relaxed);
+    }
+}

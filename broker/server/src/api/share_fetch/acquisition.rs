@@ -1,0 +1,256 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Passes over the partitions of a share session until one acquires records, or the wait ends.
+//!
+//! A pass that has records leaves out whatever it would have to await. No partition starves, since each request of a
+//! session begins with another one.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use odradek_disk::FileRegion;
+use odradek_model::{Offset, ShareGroupConfig, TopicIdPartition};
+use odradek_net::Flow;
+use odradek_partition::{Isolation, ReadError};
+use odradek_replicas::Replica;
+use odradek_share::{Acquired, Demand, ShareError};
+use odradek_share_state::StateError;
+use odradek_wire::Records;
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use super::read::{MAX_READ_BYTES, Read, Thread};
+use crate::api::share_sessions::{Failure, Session};
+use crate::error_table::read_code;
+use crate::metrics::GaugeGuard;
+use crate::share::{LedLog, Subscription, group_config};
+
+/// Partitions after which a pass lets other connections run: under a millisecond. Also the most errors that it reports.
+const PARTITIONS_IN_A_ROW: usize = 256;
+/// The same for bytes from the page cache.
+const BYTES_IN_A_ROW: usize = 4 * MAX_READ_BYTES;
+/// The pause after a failure for whose end there is no wake-up. Clients would retry without one.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// A ShareFetch after its session was updated.
+pub(super) struct Fetch {
+    pub(super) session: Session,
+    pub(super) partitions: Vec<TopicIdPartition>,
+    pub(super) max_records: i32,
+    pub(super) is_record_limit: bool,
+    pub(super) min_bytes: usize,
+    pub(super) max_bytes: usize,
+    pub(super) deadline: Instant,
+    pub(super) flow: Flow,
+    pub(super) stopping: CancellationToken,
+}
+
+/// The acquired records of one partition.
+pub(super) struct Delivery {
+    pub(super) replica: Arc<Replica>,
+    pub(super) acquired: Vec<Acquired>,
+    pub(super) records: Records,
+    /// The records, if they are sent from the file.
+    pub(super) file: Option<FileRegion>,
+}
+
+/// The result of a pass.
+#[derive(Default)]
+pub(super) struct Acquisition {
+    pub(super) deliveries: BTreeMap<TopicIdPartition, Delivery>,
+    pub(super) failures: Vec<(TopicIdPartition, Failure)>,
+    /// Of all deliveries.
+    pub(super) bytes: usize,
+    pub(super) lock_duration_ms: i32,
+}
+
+/// What follows a pass without records, by rising urgency.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Next {
+    Wait,
+    Pause,
+    Repeat,
+    Respond,
+}
+
+struct Pass<'a> {
+    fetch: &'a Fetch,
+    config: Arc<ShareGroupConfig>,
+    demand: Demand,
+    subscription: Subscription<'a>,
+    /// While `min_bytes` are awaited, those that are missing. The pass then only measures, and locks nothing.
+    missing_bytes: Option<usize>,
+    /// Bytes read since other connections could run.
+    read_bytes: usize,
+    /// The ends of the logs as the pass has seen them.
+    ends: Vec<(Arc<Replica>, Offset, Isolation)>,
+    next: Next,
+    result: Acquisition,
+}
+
+impl Fetch {
+    pub(super) async fn acquire(&self) -> Acquisition {
+        let broker = &self.session.driver.broker;
+        let (mut deadline, mut measures) = (self.deadline, self.min_bytes > 1);
+        loop {
+            let (config, is_last) = (group_config(broker, &self.session.group), Instant::now() >= deadline);
+            let result = Acquisition { lock_duration_ms: config.record_lock_duration_ms, ..Acquisition::default() };
+            // A broker that stops could not take the acknowledgements.
+            if self.partitions.is_empty() || self.max_records <= 0 || self.stopping.is_cancelled() {
+                return result;
+            }
+            // Measuring would open delayed batches outside the rate for such reads.
+            measures &= !config.delay_by_timestamp;
+            let mut pass = Pass {
+                fetch: self,
+                config,
+                demand: Demand::new(self.max_records, self.is_record_limit),
+                subscription: Subscription::new(&self.session.driver),
+                missing_bytes: (measures && !is_last).then_some(self.min_bytes),
+                read_bytes: 0,
+                ends: Vec::new(),
+                next: Next::Wait,
+                result,
+            };
+            pass.run().await;
+            if pass.missing_bytes.is_some_and(|missing| missing == 0 || pass.next == Next::Respond) {
+                measures = false;
+                continue;
+            }
+            if is_last || pass.has_records() || pass.next == Next::Respond {
+                return pass.result;
+            }
+            if !pass.result.failures.is_empty() {
+                deadline = deadline.min(Instant::now() + RETRY_PAUSE);
+            }
+            pass.wait(deadline).await;
+        }
+    }
+}
+
+impl Pass<'_> {
+    fn has_records(&self) -> bool {
+        !self.result.deliveries.is_empty()
+    }
+
+    async fn run(&mut self) {
+        for (count, &partition) in (1..).zip(&self.fetch.partitions) {
+            if let Err(failure) = self.visit(partition).await {
+                self.next = Next::Respond;
+                self.report(partition, failure);
+            }
+            let must_yield = count % PARTITIONS_IN_A_ROW == 0 || self.read_bytes >= BYTES_IN_A_ROW;
+            let is_full = self.demand.is_met()
+                || self.result.bytes >= self.fetch.max_bytes
+                || self.fetch.session.driver.broker.reads.is_exceeded();
+            if (self.has_records() && (must_yield || is_full)) || self.missing_bytes == Some(0) {
+                return;
+            }
+            if must_yield {
+                self.read_bytes = 0;
+                yield_now().await;
+            }
+        }
+    }
+
+    fn report(&mut self, partition: TopicIdPartition, failure: Failure) {
+        if self.result.failures.len() < PARTITIONS_IN_A_ROW {
+            self.result.failures.push((partition, failure));
+        }
+    }
+
+    async fn visit(&mut self, partition: TopicIdPartition) -> Result<(), Failure> {
+        let Fetch { session, flow, max_bytes, max_records, .. } = self.fetch;
+        let (broker, key) = (&session.driver.broker, session.key(partition));
+        let log = LedLog::new(session.replica(partition)?, &self.config)?;
+        let bounds = log.bounds();
+        self.ends.push((Arc::clone(&log.replica), bounds.end, log.isolation));
+        let planned = self
+            .subscription
+            .poll(partition, |leader, now| leader.plan_read(session.id, &key, bounds, &self.config, now));
+        let Some(plan) = planned.map_err(|error| self.note_refusal(partition, error)).ok().flatten() else {
+            return Ok(());
+        };
+        let read = Read {
+            log,
+            plan,
+            demand: self.demand,
+            max_records: *max_records as usize,
+            max_bytes: max_bytes.saturating_sub(self.result.bytes),
+            is_first: !self.has_records(),
+        };
+        let found = match read.run(broker, Thread::Connection) {
+            Ok(found) => found,
+            Err(_) if self.has_records() => return Ok(()),
+            Err(thread) => read.run_elsewhere(broker, flow, thread).await,
+        };
+        let found = match found {
+            Ok(found) => found,
+            // The log start has risen meanwhile, and the next plan follows it.
+            Err(ReadError::Log(odradek_log::ReadError::OffsetOutOfRange { .. })) => {
+                self.next = self.next.max(Next::Pause);
+                return Ok(());
+            }
+            Err(error) => {
+                read.log.replica.metrics.failed_fetch_requests.inc();
+                return Err(read_code(&error).into());
+            }
+        };
+        self.read_bytes += found.read_bytes;
+        if let Some(missing) = &mut self.missing_bytes {
+            // A longer wait is of no use if the response cannot take all that the log has.
+            *missing = if found.next_offset < bounds.end { 0 } else { missing.saturating_sub(found.read_bytes) };
+            return Ok(());
+        }
+        let acquired =
+            session.driver.call(|leader, now| leader.acquire(session.id, &key, &found.offer, &mut self.demand, now));
+        if acquired.is_empty() {
+            self.next = self.next.max(Next::Repeat);
+        } else {
+            let (records, file) = found.records_of(&acquired, &read.log);
+            self.result.bytes += records.len();
+            self.result.deliveries.insert(partition, Delivery { replica: read.log.replica, acquired, records, file });
+        }
+        Ok(())
+    }
+
+    /// Java's client throws at a partition with an error of the session or the coordinator, so these are not reported.
+    fn note_refusal(&mut self, partition: TopicIdPartition, error: ShareError) {
+        if let ShareError::State(
+            StateError::NotInitialized | StateError::UnknownPartition | StateError::FencedLeaderEpoch,
+        ) = error
+        {
+            self.report(partition, error.into());
+        }
+        self.next = self.next.max(if error == ShareError::SessionNotFound { Next::Respond } else { Next::Pause });
+    }
+
+    /// Waits until another pass may find more.
+    async fn wait(mut self, mut until: Instant) {
+        if self.next == Next::Repeat {
+            return yield_now().await;
+        }
+        let notify = &self.subscription.notify;
+        let wanted = self.missing_bytes.unwrap_or(1).div_ceil(self.fetch.partitions.len()) as u64;
+        let mut waits = Vec::with_capacity(self.ends.len());
+        for (replica, end, isolation) in self.ends.drain(..) {
+            match replica.wait_fetch(notify, end, end, wanted, isolation) {
+                Ok(Some(wait)) => waits.push(wait),
+                Ok(None) => notify.notify_one(),
+                // Too many requests wait for the partition.
+                Err(_) => self.next = Next::Pause,
+            }
+        }
+        if self.next == Next::Pause {
+            until = until.min(Instant::now() + RETRY_PAUSE);
+        }
+        let _counted = GaugeGuard::new(self.fetch.session.driver.broker.metrics.waiting_fetches.clone());
+        tokio::select! {
+            () = notify.notified() => {}
+            () = sleep_until(until) => {}
+            () = self.fetch.stopping.cancelled() => {}
+        }
+        // A `Notify` that is ready does not count against the task's turn by itself.
+        tokio::task::consume_budget().await;
+    }
+}

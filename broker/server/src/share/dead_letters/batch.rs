@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Builds a batch of dead letters. A job that can never be copied gets a letter without content, which names the reason, so
+//! it does not hold up the others.
+use std::iter::Peekable;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use odradek_model::{Offset, Timestamp};
+use odradek_partition::{Isolation, PartitionView, ReadError};
+use odradek_records::{Batch, BatchBuilder, BatchOptions, Compression, MAX_DECOMPRESSED_BYTES, Record, RecordHeader};
+use odradek_replicas::Replica;
+use odradek_share::Letter;
+
+use crate::broker::MAX_LETTER_BYTES;
+
+/// A batch with several letters stays at about half of the default `max.message.bytes`, before compression.
+const FULL_BATCH_BYTES: usize = 512 << 10;
+/// No read starts after this much was read or decompressed: some milliseconds, after which others have their turn.
+const MAX_SCANNED_BYTES: usize = 4 << 20;
+/// What a read counts for at least: a page.
+const MIN_READ_BYTES: usize = 4 << 10;
+/// A letter that has failed in this many groups stays in its dead letter topic: groups can form a circle.
+const MAX_FORWARDS: usize = 8;
+const GROUP_HEADER: &str = "__dlq.errors.group";
+const DELETED: &str = "the record was deleted from its topic";
+const CORRUPT: &str = "the record's batch is corrupt";
+
+/// The share partition whose jobs have failed.
+pub(super) struct Origin {
+    pub(super) replica: Arc<Replica>,
+    pub(super) group: Arc<str>,
+    /// `errors.deadletterqueue.copy.record.enable`.
+    pub(super) copies: bool,
+    /// The timestamp of the letters. With that of an old job, retention could delete its letter at once.
+    pub(super) now_ms: Timestamp,
+}
+
+pub(super) struct Built {
+    /// `None` if no offset needs a letter.
+    pub(super) batch: Option<Bytes>,
+    pub(super) count: usize,
+    pub(super) done_below: Offset,
+}
+
+impl Origin {
+    /// The letters for at least the first offset. Blocks on the disk.
+    pub(super) fn build(&self, letters: &[Letter]) -> Result<Built, String> {
+        let view = self.replica.view(None).map_err(|error| error.to_string())?;
+        let offsets = letters.iter().flat_map(|letter| (letter.first..=letter.last).map(|offset| (offset, *letter)));
+        let mut draft = Draft { origin: self, offsets: offsets.peekable(), builder: None, is_full: false, last: None };
+        let mut scanned = 0;
+        while scanned < MAX_SCANNED_BYTES
+            && let Some(offset) = draft.next_below(view.high_watermark())
+        {
+            scanned += draft.add_from_log(&view, offset)?.max(MIN_READ_BYTES);
+        }
+        let (last, letter) = draft.last.ok_or("the new leader does not know yet that the jobs are committed")?;
+        let count = draft.builder.as_ref().map_or(0, BatchBuilder::len);
+        let batch = draft.builder.map(|builder| {
+            let batch = (builder.size_bytes() <= MAX_DECOMPRESSED_BYTES).then(|| builder.build());
+            // Such a large letter is alone in its batch.
+            batch.filter(|batch| batch.len() <= MAX_LETTER_BYTES).unwrap_or_else(|| {
+                let mut builder = BatchBuilder::new(BatchOptions::default());
+                self.append(&mut builder, (last, letter), Err("the record is too large"));
+                builder.build()
+            })
+        });
+        Ok(Built { batch, count, done_below: last + 1 })
+    }
+
+    fn append(&self, builder: &mut BatchBuilder, (offset, letter): (Offset, Letter), job: Result<Record<'_>, &str>) {
+        let content = if self.copies { job } else { Err("errors.deadletterqueue.copy.record.enable is false") };
+        let [partition, offset, count] =
+            [self.replica.index.into(), offset, letter.delivery_count.into()].map(|number: i64| number.to_string());
+        let added = [
+            ("__dlq.errors.topic", self.replica.topic.as_str()),
+            ("__dlq.errors.partition", &partition),
+            ("__dlq.errors.offset", &offset),
+            (GROUP_HEADER, &self.group),
+            ("__dlq.errors.delivery.count", &count),
+            (
+                "__dlq.errors.message",
+                if letter.is_rejected { "rejected by a worker" } else { "the delivery limit was reached" },
+            ),
+        ];
+        let added = added.into_iter().chain(content.err().map(|reason| ("__dlq.errors.content.omitted", reason)));
+        let added = added.map(|(key, value)| RecordHeader { key: key.as_bytes(), value: Some(value.as_bytes()) });
+        let own = job.iter().flat_map(|job| job.headers.iter()).filter(|header| self.copies || names_group(header));
+        let (key, value) = content.map_or((None, None), |job| (job.key, job.value));
+        builder.append(self.now_ms, key, value, &own.chain(added).collect::<Vec<_>>());
+    }
+
+    fn is_in_circle(&self, job: &Record<'_>) -> bool {
+        job.headers.iter().filter(names_group).count() >= MAX_FORWARDS && self.replica.settings().accepts_dead_letters
+    }
+}
+
+fn names_group(header: &RecordHeader<'_>) -> bool {
+    header.key == GROUP_HEADER.as_bytes()
+}
+
+/// A batch that is being filled.
+struct Draft<'a, I: Iterator> {
+    origin: &'a Origin,
+    offsets: Peekable<I>,
+    /// Has the codec of its first job.
+    builder: Option<BatchBuilder>,
+    is_full: bool,
+    /// The last offset that is done.
+    last: Option<(Offset, Letter)>,
+}
+
+impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
+    fn next_below(&mut self, end: Offset) -> Option<Offset> {
+        self.offsets.peek().map(|(offset, _)| *offset).filter(|offset| *offset < end && !self.is_full)
+    }
+
+    /// Adds the letters of the batch at the next offset. Returns the bytes that it has looked at.
+    fn add_from_log(&mut self, view: &PartitionView, offset: Offset) -> Result<usize, String> {
+        let reason = match view.read(offset, 1, Isolation::ReadUncommitted, true) {
+            Ok(fetched) => match Batch::parse(&fetched.records) {
+                Ok(batch) => return Ok(self.add_batch(&batch)),
+                Err(_) if fetched.records.is_empty() => DELETED,
+                Err(_) => CORRUPT,
+            },
+            Err(ReadError::Log(odradek_log::ReadError::OffsetOutOfRange { start, .. })) if offset < start => DELETED,
+            Err(ReadError::Log(odradek_log::ReadError::CorruptBatch { .. })) => CORRUPT,
+            Err(error) => return Err(format!("cannot read offset {offset}: {error}")),
+        };
+        self.omit_below(offset + 1, reason);
+        Ok(0)
+    }
+
+    fn add_batch(&mut self, batch: &Batch<'_>) -> usize {
+        let header = batch.header;
+        let (Ok(records), Ok(compression)) = (batch.verify().and_then(|()| batch.records()), header.compression())
+        else {
+            // The header may be wrong too, so it does not decide about further offsets.
+            self.add(Err(CORRUPT), Compression::None);
+            return batch.bytes.len();
+        };
+        for job in records.iter().map_while(Result::ok) {
+            let offset = header.base_offset.saturating_add(job.offset_delta.into());
+            self.omit_below(offset, DELETED);
+            match self.next_below(header.next_offset()) {
+                None => break,
+                Some(next) if next != offset => {}
+                Some(_) if header.is_control() || self.origin.is_in_circle(&job) => self.last = self.offsets.next(),
+                // Each header needs 32 bytes while its letter is built, and as few as two in the batch.
+                Some(_) if job.headers.len() > MAX_LETTER_BYTES / size_of::<RecordHeader<'_>>() => {
+                    self.add(Err("the record has too many headers"), compression);
+                }
+                Some(_) => self.add(Ok(job), compression),
+            }
+        }
+        self.omit_below(header.next_offset(), DELETED);
+        records.size_bytes()
+    }
+
+    fn omit_below(&mut self, end: Offset, reason: &str) {
+        while self.next_below(end).is_some() {
+            self.add(Err(reason), Compression::None);
+        }
+    }
+
+    /// Adds the letter for the next offset, unless it has to wait for the next batch.
+    fn add(&mut self, job: Result<Record<'_>, &str>, compression: Compression) {
+        let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+        let bytes = job.map_or(0, |job| {
+            let headers = job.headers.iter().map(|header| 2 + header.key.len() + length(header.value));
+            length(job.key) + length(job.value) + headers.sum::<usize>()
+        });
+        let options = BatchOptions { compression, ..BatchOptions::default() };
+        let builder = self.builder.get_or_insert_with(|| BatchBuilder::new(options));
+        let fits = builder.is_empty() || builder.size_bytes() + bytes <= FULL_BATCH_BYTES;
+        if let Some(next) = self.offsets.next_if(|_| fits) {
+            self.origin.append(builder, next, job);
+            self.last = Some(next);
+        }
+        self.is_full = !fits || builder.size_bytes() >= FULL_BATCH_BYTES;
+    }
+}

@@ -1,0 +1,93 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Tells the share leaders what no request does: the time, changes of the metadata, and the ends of connections.
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use odradek_net::CloseReason;
+use odradek_net::connection_end::ConnectionEnd;
+use odradek_share::Attempt;
+use tokio::runtime::Handle;
+use tokio::task::yield_now;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::driver::{Driver, group_config};
+use crate::broker::Broker;
+
+/// A shard with a deadline reads the clocks at least this often, since delays follow the wall clock, which can jump.
+const MAX_SLEEP_MS: i64 = 1000;
+/// A refresh visits all loaded share partitions, 10,000 in some milliseconds. Requests do not depend on it.
+const REFRESH_PAUSE: Duration = Duration::from_millis(100);
+
+/// Starts the tasks, until `stopping`.
+pub(crate) fn spawn_tasks(broker: &Arc<Broker>, runtime: &Handle, tasks: &TaskTracker, stopping: &CancellationToken) {
+    for driver in Driver::all(broker) {
+        let timer = stopping.clone().run_until_cancelled_owned(run_timer(driver));
+        broker.failure.spawn(runtime, "timer of share partitions", tasks.track_future(async { _ = timer.await }));
+    }
+    let refresh = stopping.clone().run_until_cancelled_owned(follow_metadata(Arc::clone(broker)));
+    broker.failure.spawn(runtime, "metadata of share partitions", tasks.track_future(async { _ = refresh.await }));
+}
+
+async fn run_timer(driver: Driver) {
+    loop {
+        let left_ms = driver.update(|state, now| {
+            state.leader.tick(now);
+            state.timer = state.leader.next_deadline();
+            state.timer.map(|deadline| deadline.0.saturating_sub(now.monotonic.0))
+        });
+        let changed = driver.shard().timer_changed.notified();
+        match left_ms {
+            None => changed.await,
+            Some(..=0) => yield_now().await,
+            Some(left_ms) => _ = timeout(Duration::from_millis(left_ms.min(MAX_SLEEP_MS) as u64), changed).await,
+        }
+    }
+}
+
+async fn follow_metadata(broker: Arc<Broker>) {
+    let (mut applied, drivers) = (broker.metadata.applied(), Driver::all(&broker).collect::<Vec<_>>());
+    while applied.changed().await.is_ok() {
+        for driver in &drivers {
+            let mut configs = HashMap::new();
+            driver.call(|leader, now| {
+                leader.refresh(now, |key| {
+                    let view = broker.replicas.replica(key.partition)?.view(None).ok()?;
+                    let config = configs.entry(Arc::clone(&key.group));
+                    Some((view.leader_epoch(), Arc::clone(config.or_insert_with(|| group_config(&broker, &key.group)))))
+                });
+            });
+            if !configs.is_empty() {
+                yield_now().await;
+            }
+        }
+        sleep(REFRESH_PAUSE).await;
+    }
+}
+
+/// Closes the sessions of a connection when it ends. To be called after a request has used a session.
+pub(crate) fn watch_connection(broker: &Arc<Broker>, end: &Arc<ConnectionEnd>) {
+    if let Some(reason) = end.reason() {
+        // A request on another thread can outlive its connection.
+        close_sessions(broker, end, reason);
+    } else if end.start_watching() {
+        let (weak, end) = (Arc::downgrade(broker), Arc::clone(end));
+        broker.failure.spawn(&Handle::current(), "end of share sessions", async move {
+            let reason = end.closed().await;
+            if let Some(broker) = weak.upgrade() {
+                close_sessions(&broker, &end, reason);
+            }
+        });
+    }
+}
+
+/// A delivery counts only if its record may have ended the worker.
+fn close_sessions(broker: &Arc<Broker>, end: &ConnectionEnd, reason: CloseReason) {
+    let is_by_client = matches!(reason, CloseReason::Client | CloseReason::Truncated | CloseReason::Io);
+    let attempt = if is_by_client && !end.has_lost_response() { Attempt::Counted } else { Attempt::Refunded };
+    for driver in Driver::all(broker) {
+        driver.call(|leader, now| leader.connection_closed(end.id(), attempt, now));
+    }
+}

@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Answers the calls for this broker's share coordinators, and for the partitions that it leads.
+use std::sync::Arc;
+
+use odradek_coordinator_runtime::journal_partition;
+use odradek_groups::GroupError;
+use odradek_model::{Offset, SHARE_STATE_TOPIC, Timestamp, TopicIdPartition};
+use odradek_partition::{Isolation, OffsetSpec};
+use odradek_peers::PeerLane;
+use odradek_wire::ErrorCode;
+use odradek_wire::private::{
+    ConsumerLagRequest, ConsumerLagResponse, LedPartition, ShareAnswer, ShareCall, ShareCallsRequest,
+    ShareCallsResponse, ShareWriter, UnreadOffset,
+};
+
+use crate::broker::Broker;
+use crate::share_state::encoding::{MEASURE, NOT_LOADED, decode_operation, encode_result, key_of};
+use crate::{consumer_lag, share};
+
+/// Calls that may be slow have their own lanes. A count may wait for a load, so the two must never share one.
+pub(super) fn lane_of(call: &ShareCall) -> PeerLane {
+    match call.kind {
+        ShareCall::CLAMP_OFFSET | ShareCall::INVALIDATE => PeerLane::ShareControl,
+        ShareCall::FIND_TIME | ShareCall::COUNT | MEASURE | ShareCall::GROUP_TOPICS => PeerLane::ShareQuestions,
+        ShareCall::APPEND_DEAD_LETTERS => PeerLane::DeadLetters,
+        _ => PeerLane::ShareState,
+    }
+}
+
+/// Answers another broker. The response does not wait long for a partition that commits nothing.
+pub(crate) async fn answer_all(broker: &Arc<Broker>, request: ShareCallsRequest) -> ShareCallsResponse {
+    let journals = broker.image().topic(SHARE_STATE_TOPIC).map_or(1, |topic| topic.partitions.len());
+    let (topic, journals) = (Arc::<str>::from(SHARE_STATE_TOPIC), i32::try_from(journals).unwrap_or(i32::MAX));
+    let awaited = |call: &ShareCall| {
+        let key = key_of(call).coordinator_key();
+        match lane_of(call) {
+            PeerLane::ShareState => (Arc::clone(&topic), journal_partition(&key, journals)),
+            _ => (key.into(), i32::from(call.kind)),
+        }
+    };
+    let mut calls = request.calls;
+    let answers = broker.share_state.incoming.run(calls.iter().map(awaited).collect(), |index| {
+        let (broker, call) = (Arc::clone(broker), std::mem::take(&mut calls[index]));
+        async move {
+            let answer = answer(&broker, call).await;
+            let is_success = answer.error_code == ErrorCode::None.code();
+            (answer, is_success)
+        }
+    });
+    let answers = answers.await.into_iter().map(|answer| answer.unwrap_or_else(|| failed(ErrorCode::RequestTimedOut)));
+    ShareCallsResponse { answers: answers.collect() }
+}
+
+/// The caller needs a deadline.
+pub(super) async fn answer(broker: &Arc<Broker>, call: ShareCall) -> ShareAnswer {
+    let key = key_of(&call);
+    let answer = match call.kind {
+        ShareCall::CLAMP_OFFSET => {
+            find_start(broker, key.partition, call.number, None).ok_or(ErrorCode::OffsetNotAvailable)
+        }
+        ShareCall::FIND_TIME => {
+            let this = Arc::clone(broker);
+            let found = broker.open_batches(move || find_start(&this, key.partition, Offset::MAX, Some(call.number)));
+            found.await.ok_or(ErrorCode::OffsetNotAvailable)
+        }
+        MEASURE if !share::is_loaded(broker, &key) => measure_log(broker, &call).await,
+        ShareCall::COUNT | MEASURE => {
+            share::counts(broker, key).await.map(|report| ShareAnswer { report, ..ShareAnswer::default() })
+        }
+        ShareCall::INVALIDATE => {
+            share::invalidate(broker, &key, call.writer.state_epoch);
+            Ok(ShareAnswer::default())
+        }
+        ShareCall::APPEND_DEAD_LETTERS => {
+            share::append_dead_letters(broker, key.partition, call.batch).await.map(|()| ShareAnswer::default())
+        }
+        ShareCall::GROUP_TOPICS => match broker.coordinators.describe_share_group(&key.group) {
+            Ok(group) => {
+                Ok(ShareAnswer { topic_ids: group.topics().map(|id| id.0).collect(), ..ShareAnswer::default() })
+            }
+            Err(refusal) if refusal.error == GroupError::GroupIdNotFound => Ok(ShareAnswer::default()),
+            Err(_) => Err(ErrorCode::CoordinatorNotAvailable),
+        },
+        _ => match decode_operation(&call) {
+            Some(operation) => Ok(encode_result(&broker.share_state.coordinators.execute(key, operation).await)),
+            None => Err(ErrorCode::InvalidRequest),
+        },
+    };
+    answer.unwrap_or_else(failed)
+}
+
+/// The lowest of the high watermark, `max`, and the offset for `time`. Blocks for a time. `None` if this broker does not
+/// lead, does not know the high watermark yet, or cannot read the log.
+fn find_start(
+    broker: &Broker,
+    partition: TopicIdPartition,
+    max: Offset,
+    time: Option<Timestamp>,
+) -> Option<ShareAnswer> {
+    let view = broker.replicas.replica(partition)?.view(None).ok()?;
+    let mut number = max;
+    for spec in [OffsetSpec::Latest].into_iter().chain(time.map(OffsetSpec::AtTime)) {
+        if let offset @ 0.. = view.list_offset(spec, Isolation::ReadUncommitted).ok()?.offset {
+            number = number.min(offset);
+        }
+    }
+    let writer = ShareWriter { leader_epoch: view.leader_epoch(), ..ShareWriter::default() };
+    Some(ShareAnswer { writer, number, ..ShareAnswer::default() })
+}
+
+/// What the log has from the offset of the call on, as for the lag of a consumer group.
+async fn measure_log(broker: &Broker, call: &ShareCall) -> Result<ShareAnswer, ErrorCode> {
+    let request = ConsumerLagRequest {
+        partitions: vec![LedPartition { topic_id: call.topic_id, partition: call.partition }],
+        offsets: vec![UnreadOffset { position: 0, offset: call.number }],
+    };
+    let response = consumer_lag::answer(broker, Arc::new(request)).await;
+    let mut answer = ShareAnswer { number: NOT_LOADED, ..ShareAnswer::default() };
+    match (&response.partitions[..], &response.timestamps[..]) {
+        (_, [ConsumerLagResponse::NO_RECORD]) => {}
+        ([range], &[timestamp]) if timestamp != ConsumerLagResponse::UNREADABLE => {
+            answer.report.lag = range.high_watermark - call.number.max(range.log_start_offset);
+            answer.report.counts.oldest_due_timestamp_ms = timestamp.max(-1);
+        }
+        _ => return Err(ErrorCode::OffsetNotAvailable),
+    }
+    Ok(answer)
+}
+
+fn failed(code: ErrorCode) -> ShareAnswer {
+    ShareAnswer { error_code: code.code(), ..ShareAnswer::default() }
+}

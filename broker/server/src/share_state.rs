@@ -1,0 +1,246 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The client of share coordinators and of the leaders of share partitions, on this broker or another one
+//! (docs/protocol/share-state.md). Concurrent calls to one broker share a request. Each step has a deadline of 5 s.
+//!
+//! Must not depend on what a leader does with a call: that is [`crate::share_calls`].
+pub(crate) mod encoding;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use odradek_coordinators::leader_of;
+use odradek_metadata::Feature;
+use odradek_model::{
+    BrokerId, CoordinatorKind, LeaderEpoch, OFFSETS_TOPIC, Offset, SHARE_STATE_TOPIC, TopicId, TopicIdPartition,
+};
+use odradek_share_state::{
+    Backlog, EpochOffset, Loaded, Operation, Outcome, ShareKey, StartAt, StateEpoch, StateError, StateResult, Summary,
+};
+use odradek_wire::ErrorCode;
+use odradek_wire::messages::QueueCounts;
+use odradek_wire::private::{QueueReport, ShareAnswer, ShareCall};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
+
+use self::encoding::{MEASURE, NOT_LOADED, call_about, decode_result, encode_operation};
+use crate::broker::{Broker, QueuedCall, SHARE_CALL_TIMEOUT_MS};
+use crate::topic_creation::create_internal_topic;
+
+pub(crate) const TIMEOUT: Duration = Duration::from_millis(SHARE_CALL_TIMEOUT_MS as u64);
+/// The first pause before a retry, about the time in which metadata reaches all brokers. It doubles.
+const MIN_PAUSE: Duration = Duration::from_millis(10);
+/// So a call makes at most 25 attempts.
+const MAX_PAUSE: Duration = Duration::from_millis(250);
+
+/// Runs an operation on the coordinator of the share partition. The first `Initialize` creates the topic.
+///
+/// # Errors
+/// [`StateError`]
+pub async fn execute(broker: &Broker, key: ShareKey, operation: Operation) -> StateResult {
+    retry(|| execute_once(broker, &key, &operation)).await
+}
+
+async fn execute_once(broker: &Broker, key: &ShareKey, operation: &Operation) -> StateResult {
+    if broker.image().partition(key.partition).is_none() {
+        return Err(StateError::UnknownPartition);
+    }
+    if broker.image().topic(SHARE_STATE_TOPIC).is_none() {
+        if !matches!(operation, Operation::Initialize { .. } | Operation::Delete { .. }) {
+            return Err(StateError::NotInitialized);
+        }
+        // Boxed, since it would be most of the size of every write's future.
+        Box::pin(create_topic(broker)).await;
+    }
+    let to =
+        leader_of(&broker.image(), CoordinatorKind::Share, &key.coordinator_key()).ok_or(StateError::Unavailable)?;
+    let result = if to == broker.id {
+        broker.share_state.coordinators.execute(key.clone(), operation.clone()).await
+    } else {
+        let answer = send(broker, to, encode_operation(key, operation)).await.ok_or(StateError::Unavailable)?;
+        decode_result(operation, &answer)
+    };
+    // One of the two brokers has older metadata.
+    result.map_err(|error| if error == StateError::UnknownPartition { StateError::Unavailable } else { error })
+}
+
+/// One attempt for all partitions that need the topic at the same time.
+async fn create_topic(broker: &Broker) {
+    let mut attempted = broker.share_state.topic_creation.lock().await;
+    let is_needed = broker.has_feature(Feature::ShareGroups) && broker.image().topic(SHARE_STATE_TOPIC).is_none();
+    if is_needed && attempted.is_none_or(|at| at.elapsed() >= MAX_PAUSE) {
+        *attempted = Some(Instant::now());
+        create_internal_topic(broker, CoordinatorKind::Share).await;
+    }
+}
+
+/// Takes over the state for this broker, which leads the partition in `leader_epoch`.
+///
+/// # Errors
+/// [`StateError`], but never `EpochEndNeeded`.
+pub async fn load(broker: &Broker, key: ShareKey, leader_epoch: LeaderEpoch) -> Result<Loaded, StateError> {
+    retry(|| async {
+        let mut result = execute_once(broker, &key, &Operation::Load { leader_epoch, epoch_end: None }).await;
+        if let Err(StateError::EpochEndNeeded { leader_epoch: stored }) = result {
+            let replica = broker.replicas.replica(key.partition).ok_or(StateError::FencedLeaderEpoch)?;
+            let end = replica.epoch_end(stored, Some(leader_epoch)).or(Err(StateError::FencedLeaderEpoch))?;
+            let offset = end.map_or_else(|| replica.log_end(), |(_, end)| end);
+            let epoch_end = Some(EpochOffset { leader_epoch: stored, offset });
+            result = execute_once(broker, &key, &Operation::Load { leader_epoch, epoch_end }).await;
+        }
+        match result {
+            Ok(Outcome::Loaded(loaded)) => Ok(loaded),
+            Ok(_) | Err(StateError::EpochEndNeeded { .. }) => Err(StateError::Unavailable),
+            Err(error) => Err(error),
+        }
+    })
+    .await
+}
+
+/// What is stored, without the ranges.
+///
+/// # Errors
+/// [`StateError`]
+pub async fn read(broker: &Broker, key: ShareKey) -> Result<Summary, StateError> {
+    match execute(broker, key, Operation::Read).await? {
+        Outcome::Summary(summary) => Ok(summary),
+        Outcome::Done | Outcome::Loaded(_) => Err(StateError::Invalid),
+    }
+}
+
+/// Creates or resets the state. When this returns, the leader no longer serves state of a lower epoch.
+///
+/// # Errors
+/// [`StateError`]
+pub async fn initialize(
+    broker: &Broker,
+    key: ShareKey,
+    state_epoch: StateEpoch,
+    start: StartAt,
+) -> Result<(), StateError> {
+    let start = resolve(broker, key.clone(), start).await?;
+    execute(broker, key.clone(), Operation::Initialize { state_epoch, start }).await?;
+    invalidate(broker, &key, state_epoch).await
+}
+
+/// Deletes the state. When this returns, the leader no longer serves it.
+///
+/// # Errors
+/// [`StateError`]
+pub async fn delete(broker: &Broker, key: ShareKey, state_epoch: StateEpoch) -> Result<(), StateError> {
+    match execute(broker, key.clone(), Operation::Delete { state_epoch }).await {
+        Ok(_) => invalidate(broker, &key, state_epoch.saturating_add(1)).await,
+        // Coordinators remove the state of a deleted topic themselves.
+        Err(StateError::UnknownPartition) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+async fn invalidate(broker: &Broker, key: &ShareKey, below: StateEpoch) -> Result<(), StateError> {
+    let mut call = call_about(key, ShareCall::INVALIDATE);
+    call.writer.state_epoch = below;
+    retry(|| async {
+        match ask_leader(broker, key.partition, call.clone()).await {
+            // The next leader loads the new state.
+            Ok(_) | Err(ErrorCode::LeaderNotAvailable | ErrorCode::UnknownTopicOrPartition) => Ok(()),
+            Err(_) => Err(StateError::Unavailable),
+        }
+    })
+    .await
+}
+
+/// Asks the partition's leader for a start.
+///
+/// # Errors
+/// `Unavailable` or `UnknownPartition`.
+pub async fn resolve(broker: &Broker, key: ShareKey, start: StartAt) -> Result<EpochOffset, StateError> {
+    let (kind, number) = match start {
+        StartAt::Earliest | StartAt::Offset(..=0) => return Ok(EpochOffset::EARLIEST),
+        StartAt::Latest => (ShareCall::CLAMP_OFFSET, Offset::MAX),
+        StartAt::Offset(offset) => (ShareCall::CLAMP_OFFSET, offset),
+        StartAt::Time(timestamp) => (ShareCall::FIND_TIME, timestamp.max(0)),
+    };
+    retry(|| async {
+        match ask_leader(broker, key.partition, ShareCall { number, ..call_about(&key, kind) }).await {
+            Ok(answer) => Ok(EpochOffset { leader_epoch: answer.writer.leader_epoch, offset: answer.number }),
+            Err(ErrorCode::UnknownTopicOrPartition) => Err(StateError::UnknownPartition),
+            Err(_) => Err(StateError::Unavailable),
+        }
+    })
+    .await
+}
+
+/// The jobs of a share partition as its leader counts them, which loads it for that. One attempt.
+pub(crate) async fn counts(broker: &Broker, key: ShareKey) -> Result<QueueReport, ErrorCode> {
+    Ok(ask_leader(broker, key.partition, call_about(&key, ShareCall::COUNT)).await?.report)
+}
+
+/// The topics for which a group has state, from its coordinator. None unless it is a share group.
+pub(crate) async fn group_topics(broker: &Broker, group: &str) -> Result<Vec<TopicId>, StateError> {
+    if broker.image().topic(OFFSETS_TOPIC).is_none() {
+        return Ok(Vec::new());
+    }
+    retry(|| async {
+        let to = leader_of(&broker.image(), CoordinatorKind::Group, group).ok_or(StateError::Unavailable)?;
+        let call = ShareCall { kind: ShareCall::GROUP_TOPICS, group: group.into(), ..ShareCall::default() };
+        let answer = send(broker, to, call).await.filter(|answer| answer.error_code == ErrorCode::None.code());
+        Ok(answer.ok_or(StateError::Unavailable)?.topic_ids.into_iter().map(TopicId).collect())
+    })
+    .await
+}
+
+/// As [`counts`], but loads nothing: a share partition without workers is counted from its stored backlog and its log.
+pub(crate) async fn measure(broker: &Broker, key: &ShareKey, stored: Backlog) -> Result<QueueCounts, ErrorCode> {
+    let call = ShareCall { number: stored.first_due, ..call_about(key, MEASURE) };
+    let ShareAnswer { number, report, .. } = ask_leader(broker, key.partition, call).await?;
+    if number != NOT_LOADED {
+        return Ok(report.counts);
+    }
+    let Backlog { not_due, delayed, pending_dead_letters, .. } = stored;
+    Ok(QueueCounts {
+        waiting: report.lag.saturating_sub(not_due).max(0),
+        delayed,
+        pending_dead_letters,
+        ..report.counts
+    })
+}
+
+/// Appends a batch with acks=all. One attempt; after an error the batch may still be appended.
+pub(crate) async fn append_dead_letters(
+    broker: &Broker,
+    partition: TopicIdPartition,
+    batch: Bytes,
+) -> Result<(), ErrorCode> {
+    let call = call_about(&ShareKey { group: "".into(), partition }, ShareCall::APPEND_DEAD_LETTERS);
+    ask_leader(broker, partition, ShareCall { batch, ..call }).await.map(drop)
+}
+
+async fn ask_leader(broker: &Broker, partition: TopicIdPartition, call: ShareCall) -> Result<ShareAnswer, ErrorCode> {
+    let leader = broker.image().partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?.leader;
+    let answer = timeout(TIMEOUT, send(broker, leader.ok_or(ErrorCode::LeaderNotAvailable)?, call)).await;
+    let answer = answer.ok().flatten().ok_or(ErrorCode::RequestTimedOut)?;
+    match ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => Ok(answer),
+        code => Err(code),
+    }
+}
+
+async fn send(broker: &Broker, to: BrokerId, call: ShareCall) -> Option<ShareAnswer> {
+    let (answer, answered) = oneshot::channel();
+    broker.share_state.outgoing.send(QueuedCall { to, call, answer }).await.ok()?;
+    answered.await.ok()
+}
+
+/// Repeats an attempt while it is [`StateError::Unavailable`], until [`TIMEOUT`].
+async fn retry<T, F: Future<Output = Result<T, StateError>>>(attempt: impl Fn() -> F) -> Result<T, StateError> {
+    let attempts = async {
+        let mut pause = MIN_PAUSE;
+        loop {
+            match attempt().await {
+                Err(StateError::Unavailable) => sleep(pause).await,
+                result => return result,
+            }
+            pause = (pause * 2).min(MAX_PAUSE);
+        }
+    };
+    timeout(TIMEOUT, attempts).await.unwrap_or(Err(StateError::Unavailable))
+}

@@ -1,0 +1,169 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Dead letters with real logs, and the metrics of queues.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use std::path::Path;
+
+use anyhow::ensure;
+use odradek_harness::{TIMEOUT, eventually_async, wait_until_async};
+use odradek_partition::Isolation;
+use odradek_records::{Batch, Compression};
+use odradek_server::collector::Format;
+use odradek_server::share_state::{execute, initialize, load, read};
+use odradek_share_state::{Operation, RangeState, StartAt, StateChange, StoredRange};
+use odradek_wire::ErrorCode;
+use odradek_wire::messages::AcknowledgeType::Reject;
+
+use crate::settings::{SET, TOPIC, alter_one, changes};
+use crate::share_fetch::Queue;
+use crate::support::collector;
+
+const ENABLE: &str = "errors.deadletterqueue.group.enable";
+const TOPIC_NAME: &str = "errors.deadletterqueue.topic.name";
+
+async fn set_topic(queue: &Queue, topic: &str, name: &str, value: &str) {
+    assert_eq!(alter_one(&queue.served.cluster, changes(TOPIC, topic, &[(name, SET, Some(value))])).await.0, 0);
+}
+
+async fn with_dead_letters() -> Queue {
+    let queue =
+        Queue::new(&[("errors.deadletterqueue.topic.name.prefix", ""), ("metrics.refresh.interval.ms", "100")]).await;
+    queue.served.cluster.topic("dead", &[&[0]]).await;
+    set_topic(&queue, "dead", ENABLE, "true").await;
+    queue.set(TOPIC_NAME, "dead").await;
+    queue
+}
+
+async fn reject(queue: &Queue, first: i64, last: i64) {
+    let mut worker = queue.worker("w");
+    while worker.take().await.last().unwrap().1 < last {}
+    assert_eq!(worker.acknowledge(first, last, Reject).await, ErrorCode::None);
+}
+
+async fn wait_for_start(queue: &Queue, offset: i64) {
+    let has_start = async || {
+        let stored = read(&queue.broker, queue.key.clone()).await?;
+        ensure!(stored.start_offset == offset, "{stored:?}");
+        Ok(())
+    };
+    eventually_async(TIMEOUT, has_start).await.unwrap();
+}
+
+/// For each record its codec, the size of its value, and the values of its headers.
+fn records(queue: &Queue, topic: &str) -> Vec<(Compression, Option<usize>, String)> {
+    let view = queue.broker.replicas.topic(topic).unwrap().partition(0).unwrap().view(None).unwrap();
+    let (mut found, mut offset) = (Vec::new(), 0);
+    while offset < view.high_watermark() {
+        let fetched = view.read(offset, 1, Isolation::ReadUncommitted, true).unwrap();
+        let batch = Batch::parse(&fetched.records).unwrap();
+        for record in batch.records().unwrap().iter().map(Result::unwrap) {
+            let headers: Vec<_> =
+                record.headers.iter().map(|one| String::from_utf8_lossy(one.value.unwrap())).collect();
+            found.push((batch.header.compression().unwrap(), record.value.map(<[u8]>::len), headers.join("|")));
+        }
+        offset = fetched.next_offset;
+    }
+    found
+}
+
+async fn has_series(queue: &Queue, expected: &[(&str, i64)]) {
+    let collector = collector(&queue.broker);
+    let scrape = async || {
+        let text = collector.scrape(Format::Prometheus);
+        let lines: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("odradek_share_")).collect();
+        for (name, value) in expected {
+            ensure!(lines.contains(&&*format!(r#"{name}{{group="g",topic="t"}} {value}"#)), "{name}: {lines:?}");
+        }
+        Ok(())
+    };
+    tokio::select! {
+        () = collector.measure_lag() => unreachable!("it never returns"),
+        result = eventually_async(TIMEOUT, scrape) => result.unwrap(),
+    }
+}
+
+/// Stores ranges as an earlier leader.
+async fn store(queue: &Queue, ranges: Vec<StoredRange>) {
+    let writer = load(&queue.broker, queue.key.clone(), 0).await.unwrap().writer;
+    let change = StateChange { ranges, ..StateChange::default() };
+    execute(&queue.broker, queue.key.clone(), Operation::Write { writer, sequence: 1, change }).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_jobs_keep_content_and_codec_whatever_the_topic_allows() {
+    let queue = with_dead_letters().await;
+    set_topic(&queue, "dead", "max.message.bytes", "1000").await;
+    set_topic(&queue, "dead", "compression.type", "uncompressed").await;
+    let jobs = [(Compression::Gzip, 10), (Compression::None, 1_048_500), (Compression::Zstd, 3 << 20)];
+    for (compression, size) in jobs {
+        queue.add_batch(&vec![7; size], &[0], compression).await;
+    }
+    reject(&queue, 0, 2).await;
+    wait_for_start(&queue, 3).await;
+    let letter = |(offset, (codec, size))| (codec, Some(size), format!("t|0|{offset}|g|1|rejected by a worker"));
+    assert_eq!(records(&queue, "dead"), (0..3).zip(jobs).map(letter).collect::<Vec<_>>());
+    assert_eq!(queue.broker.metrics.share.dead_letters.get(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn letters_are_resumed_without_workers_and_pass_a_corrupt_batch() {
+    let queue = with_dead_letters().await;
+    queue.add(1).await;
+    queue.add(1).await;
+    queue.served.cluster.folder.disk.corrupt(Path::new("/data/t-0/00000000000000000000.log"), 68, 0xff);
+    store(&queue, vec![StoredRange { state: RangeState::Archiving, ..StoredRange::finished(0, 1) }]).await;
+    wait_for_start(&queue, 2).await;
+    let letters = records(&queue, "dead");
+    assert!(
+        matches!(&letters[..], [(_, None, headers), (_, Some(3), _)] if headers.ends_with("corrupt")),
+        "{letters:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_letter_stays_pending_until_its_topic_takes_it() {
+    let queue = with_dead_letters().await;
+    queue.set("errors.deadletterqueue.copy.record.enable", "false").await;
+    set_topic(&queue, "dead", ENABLE, "false").await;
+    queue.add(1).await;
+    reject(&queue, 0, 0).await;
+    wait_until_async("a write fails", || queue.broker.metrics.share.dead_letter_failures.get() > 0).await;
+    has_series(&queue, &[("pending_dead_letters", 1)]).await;
+    set_topic(&queue, "dead", ENABLE, "true").await;
+    wait_for_start(&queue, 1).await;
+    assert!(matches!(records(&queue, "dead")[..], [(_, None, _)]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn letters_do_not_go_round_for_ever() {
+    let mut queue = with_dead_letters().await;
+    set_topic(&queue, "t", ENABLE, "true").await;
+    queue.add(1).await;
+    for (round, (from, to)) in (0..9).zip([("t", "dead"), ("dead", "t")].into_iter().cycle()) {
+        queue.key.partition.topic = queue.broker.image().topic(from).unwrap().id;
+        initialize(&queue.broker, queue.key.clone(), 1, StartAt::Earliest).await.unwrap();
+        queue.set(TOPIC_NAME, to).await;
+        reject(&queue, round / 2, round / 2).await;
+        wait_for_start(&queue, round / 2 + 1).await;
+    }
+    queue.set(TOPIC_NAME, "t").await;
+    queue.add(1).await;
+    reject(&queue, 5, 5).await;
+    wait_for_start(&queue, 6).await;
+    assert_eq!((records(&queue, "t").len(), records(&queue, "dead").len()), (6, 4));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_without_workers_is_measured_without_a_load() {
+    let queue = with_dead_letters().await;
+    queue.add_batch(b"job", &[-9_000, -7_000, 0, 0, 0, 0], Compression::None).await;
+    let not_before = queue.broker.clock.now_ms() + 60_000;
+    let delayed = StoredRange { not_before, delivery_count: 1, ..StoredRange::undelivered(0, 0) };
+    store(&queue, vec![delayed, StoredRange::finished(2, 3)]).await;
+    let journal = records(&queue, "__share_group_state");
+    has_series(&queue, &[("waiting_records", 3), ("delayed_records", 1), ("oldest_due_age_seconds", 7)]).await;
+    assert_eq!(records(&queue, "__share_group_state"), journal);
+    let mut worker = queue.worker("w");
+    worker.take().await;
+    has_series(&queue, &[("waiting_records", 0), ("delayed_records", 1), ("locked_records", 3)]).await;
+}

@@ -1,0 +1,264 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Share groups (KIP-932) by raw requests: what the server adds to the coordinator's own rules.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use std::time::Duration;
+
+use odradek_harness::TIMEOUT;
+use odradek_metadata::{ACCEPTS_DEAD_LETTERS, Feature};
+use odradek_model::{DEAD_LETTER_TOPIC, TopicIdPartition};
+use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_security::acl::{Operation, ResourceType};
+use odradek_server::share_calls::spawn_tasks;
+use odradek_server::share_state::read;
+use odradek_share_state::{ShareKey, StateError};
+use odradek_wire::messages::{
+    AlterConfigsRequest, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
+    AlterShareGroupOffsetsRequestTopic, ConfigResourceType, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsRequestTopic, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+    DescribeShareGroupOffsetsRequestTopic, DescribedShareGroup, IncrementalAlterConfigsRequest, JoinGroupRequest,
+    ListGroupsRequest, ReplacedConfig, ReplacedConfigs, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
+};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::authorization::ask_as;
+use crate::consumer_groups::{self, allow};
+use crate::group_settings::set;
+use crate::settings::{SET, alter_one, changes};
+use crate::support::cluster::Cluster;
+use crate::support::replicated_cluster::{code, produce};
+use crate::support::share_worker::Worker;
+
+/// `alice` may read the group `g` and the topic `open`, whose three records are 3, 2 and 1 hours old.
+async fn cluster(more: &[(&str, &str)]) -> (Cluster, ShareKey) {
+    let cluster =
+        consumer_groups::cluster(&[more, &[("share.coordinator.state.topic.num.partitions", "1")]].concat()).await;
+    spawn_tasks(&cluster.broker, &Handle::current(), &TaskTracker::new(), &CancellationToken::new());
+    allow(&cluster, "alice", Operation::Read, ResourceType::Topic, "open");
+    let topic = cluster.image().topic("open").unwrap().id;
+    let mut batch = BatchBuilder::new(BatchOptions::default());
+    for hours in [3, 2, 1] {
+        batch.append(cluster.broker.clock.now_ms() - hours * 3_600_000, None, Some(b"job"), &[]);
+    }
+    let mut request = produce("", -1);
+    request.topic_data[0].topic_id = topic.0;
+    request.topic_data[0].partition_data[0].records = Some(batch.build());
+    assert_eq!(code(&cluster.ask(&request, 13).await), 0);
+    (cluster, ShareKey { group: "g".into(), partition: TopicIdPartition { topic, partition: 0 } })
+}
+
+fn heartbeat(topic: &str, member_epoch: i32) -> ShareGroupHeartbeatRequest {
+    let subscribed_topic_names = Some(vec![topic.into()]);
+    ShareGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "m".into(),
+        member_epoch,
+        rack_id: None,
+        subscribed_topic_names,
+    }
+}
+
+/// Returns when the member has the partition.
+async fn join(cluster: &Cluster) {
+    let (deadline, mut epoch) = (Instant::now() + TIMEOUT, 0);
+    loop {
+        let response = ask_as(cluster, "alice", heartbeat("open", epoch)).await;
+        assert!(response.error_code == 0 && Instant::now() < deadline, "{response:?}");
+        if !response.assignment.unwrap().topic_partitions.is_empty() {
+            return;
+        }
+        epoch = response.member_epoch;
+        sleep(Duration::from_millis(5)).await;
+    }
+}
+
+async fn describe(cluster: &Cluster, user: &str) -> DescribedShareGroup {
+    let request = ShareGroupDescribeRequest { group_ids: vec!["g".into()], include_authorized_operations: false };
+    ask_as(cluster, user, request).await.groups.remove(0)
+}
+
+/// Start offset, lag and locked records of each partition, or the first error. A topic's partition is requested twice.
+async fn offsets(cluster: &Cluster, user: &str, topic: Option<&str>) -> Result<Vec<[i64; 3]>, i16> {
+    let topics = topic
+        .map(|name| vec![DescribeShareGroupOffsetsRequestTopic { topic_name: name.into(), partitions: vec![0, 0] }]);
+    let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: "g".into(), topics }];
+    let group = ask_as(cluster, user, DescribeShareGroupOffsetsRequest { groups }).await.groups.remove(0);
+    let partitions = group.topics.into_iter().flat_map(|topic| topic.partitions).map(|one| match one.error_code {
+        0 => Ok([one.start_offset, one.lag, one.queue.map_or(-1, |queue| queue.locked)]),
+        code => Err(code),
+    });
+    if group.error_code == 0 { partitions.collect() } else { Err(group.error_code) }
+}
+
+async fn reset(cluster: &Cluster, user: &str, topic: &str, start_offset: i64) -> i16 {
+    let partitions = vec![AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset }];
+    let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name: topic.into(), partitions }];
+    let response = ask_as(cluster, user, AlterShareGroupOffsetsRequest { group_id: "g".into(), topics }).await;
+    response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code)
+}
+
+async fn delete_offsets(cluster: &Cluster, user: &str) -> i16 {
+    let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: "open".into() }];
+    let response = ask_as(cluster, user, DeleteShareGroupOffsetsRequest { group_id: "g".into(), topics }).await;
+    response.responses.first().map_or(response.error_code, |topic| topic.error_code)
+}
+
+async fn set_as_bob(cluster: &Cluster, name: &str, value: &str, validate_only: bool) -> i16 {
+    let request = IncrementalAlterConfigsRequest { resources: vec![set("g", name, value)], validate_only };
+    ask_as(cluster, "bob", request).await.responses[0].error_code
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn share_groups_and_their_settings_need_the_feature_level() {
+    let cluster = Cluster::new_at_level(Feature::ShareGroups.level() - 1, 1);
+    let codes = [
+        cluster.ask(&heartbeat("open", 0), 1).await.error_code,
+        describe(&cluster, "alice").await.error_code,
+        offsets(&cluster, "alice", None).await.unwrap_err(),
+        reset(&cluster, "alice", "open", 0).await,
+        delete_offsets(&cluster, "alice").await,
+        set_as_bob(&cluster, "share.retry.backoff.ms", "1", false).await,
+    ];
+    assert_eq!(codes, [35; 6]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_group_with_the_same_id_starts_where_the_setting_says() {
+    let (cluster, key) = cluster(&[]).await;
+    let delete =
+        async || cluster.ask(&DeleteGroupsRequest { groups_names: vec!["g".into()] }, 2).await.results[0].error_code;
+    for (setting, start) in [("latest", 3), ("earliest", 0), ("by_duration:PT1H30M", 2)] {
+        assert_eq!(alter_one(&cluster, set("g", "share.auto.offset.reset", setting)).await.0, 0);
+        join(&cluster).await;
+        assert_eq!(read(&cluster.broker, key.clone()).await.unwrap().start_offset, start, "stored before any fetch");
+        assert_eq!(offsets(&cluster, "alice", None).await, Ok(vec![[start, 3 - start, 0]]));
+        assert_eq!(
+            [delete().await, cluster.ask(&heartbeat("open", -1), 1).await.error_code, delete().await],
+            [68, 0, 0]
+        );
+        assert_eq!(read(&cluster.broker, key.clone()).await, Err(StateError::NotInitialized));
+        assert_eq!(describe(&cluster, "alice").await.error_code, 69);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resets_and_deletions_have_reached_the_leader_when_they_are_answered() {
+    let (cluster, key) = cluster(&[]).await;
+    assert_eq!(reset(&cluster, "alice", "open", 1).await, 0);
+    let mut worker = Worker::new(&cluster.broker, &key, "m");
+    assert_eq!(worker.take().await, [(1, 2, 1)]);
+    assert_eq!(offsets(&cluster, "alice", Some("open")).await, Ok(vec![[1, 2, 2]]));
+    assert_eq!(reset(&cluster, "alice", "open", 1_000).await, 0);
+    assert_eq!([reset(&cluster, "alice", "open", -1).await, reset(&cluster, "alice", "open-2", 0).await], [42, 3]);
+    assert_eq!(offsets(&cluster, "alice", None).await, Ok(vec![[3, 0, 0]]));
+    allow(&cluster, "alice", Operation::Delete, ResourceType::Group, "g");
+    assert_eq!([delete_offsets(&cluster, "alice").await, delete_offsets(&cluster, "alice").await], [0, 3]);
+    assert_eq!(offsets(&cluster, "alice", Some("open")).await, Ok(vec![[-1; 3]]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_is_described_with_its_type_and_keeps_it_without_members() {
+    let (cluster, _) = cluster(&[]).await;
+    join(&cluster).await;
+    let group = describe(&cluster, "alice").await;
+    assert_eq!((&*group.group_state, &*group.assignor_name, group.group_epoch), ("Stable", "simple", 3));
+    assert_eq!(&*group.members[0].assignment.topic_partitions[0].topic_name, "open");
+    cluster.ask(&heartbeat("open", -1), 1).await;
+    let classic = JoinGroupRequest { group_id: "g".into(), session_timeout_ms: 10_000, ..JoinGroupRequest::default() };
+    let consumer = consumer_groups::join(&["open"]);
+    assert_eq!([cluster.ask(&classic, 5).await.error_code, cluster.ask(&consumer, 1).await.error_code], [23, 69]);
+    let request = ListGroupsRequest { states_filter: vec!["Empty".into()], types_filter: vec!["Share".into()] };
+    assert_eq!(&*cluster.ask(&request, 5).await.groups[0].protocol_type, "share");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_request_needs_permissions_for_the_group_and_its_topics() {
+    let (cluster, _) = cluster(&[]).await;
+    let codes = async || {
+        [
+            ask_as(&cluster, "bob", heartbeat("open", 0)).await.error_code,
+            offsets(&cluster, "bob", Some("open")).await.unwrap_err(),
+            reset(&cluster, "bob", "open", 0).await,
+            delete_offsets(&cluster, "bob").await,
+        ]
+    };
+    reset(&cluster, "alice", "open", 1).await;
+    assert_eq!((codes().await, describe(&cluster, "bob").await.error_code), ([30; 4], 30));
+    for (operation, expected) in
+        [(Operation::Describe, [30, 29, 30, 30]), (Operation::Read, [29, 29, 29, 30]), (Operation::Delete, [29; 4])]
+    {
+        allow(&cluster, "bob", operation, ResourceType::Group, "g");
+        assert_eq!(codes().await, expected);
+    }
+    join(&cluster).await;
+    assert_eq!((offsets(&cluster, "bob", None).await, describe(&cluster, "bob").await.error_code), (Ok(vec![]), 29));
+    assert_eq!(offsets(&cluster, "alice", None).await, Ok(vec![[1, 2, 0]]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_topic_is_checked_when_it_is_set() {
+    let cluster = Cluster::new(1);
+    cluster.topic("dlq.plain", &[&[0]]).await;
+    for (name, text) in [
+        ("other", "must begin with"),
+        ("__x", "must not begin"),
+        ("dlq./", "invalid"),
+        ("dlq.missing", "does not exist"),
+        ("dlq.plain", "needs the setting"),
+    ] {
+        let refusal = alter_one(&cluster, set("g", DEAD_LETTER_TOPIC, name)).await;
+        assert!(refusal.0 == 40 && refusal.1.contains(text), "{refusal:?}");
+    }
+    assert_eq!(alter_one(&cluster, set("g", DEAD_LETTER_TOPIC, "")).await.0, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_client_that_may_copy_the_records_changes_the_settings_of_dead_letters() {
+    let (cluster, _) = cluster(&[]).await;
+    reset(&cluster, "alice", "open", 0).await;
+    cluster.topic("dlq.g", &[&[0]]).await;
+    alter_one(
+        &cluster,
+        changes(ConfigResourceType::Topic.into(), "dlq.g", &[(ACCEPTS_DEAD_LETTERS, SET, Some("true"))]),
+    )
+    .await;
+    assert_eq!(alter_one(&cluster, set("g", DEAD_LETTER_TOPIC, "dlq.g")).await.0, 0);
+    let configs = vec![ReplacedConfig { name: DEAD_LETTER_TOPIC.into(), value: Some(" dlq.g".into()) }];
+    let resources =
+        vec![ReplacedConfigs { resource_type: ConfigResourceType::Group.into(), resource_name: "g".into(), configs }];
+    let replace = AlterConfigsRequest { resources, validate_only: false };
+    for (operation, resource, name, code, missing) in [
+        (Operation::AlterConfigs, ResourceType::Group, "g", 30, "Read on the group"),
+        (Operation::Read, ResourceType::Group, "g", 29, "Write on"),
+        (Operation::Write, ResourceType::Topic, "dlq.g", 29, "Read on all topics"),
+        (Operation::Read, ResourceType::Topic, "open", 0, ""),
+    ] {
+        allow(&cluster, "bob", operation, resource, name);
+        let replaced = ask_as(&cluster, "bob", replace.clone()).await.responses.remove(0);
+        assert!(
+            replaced.error_code == code && replaced.error_message.as_deref().unwrap_or_default().contains(missing),
+            "{replaced:?}"
+        );
+        assert_eq!(set_as_bob(&cluster, DEAD_LETTER_TOPIC, "dlq.g", false).await, code);
+        assert_eq!(set_as_bob(&cluster, "errors.deadletterqueue.copy.record.enable", "true", false).await, code);
+        assert_eq!(set_as_bob(&cluster, "share.retry.backoff.ms", "1", false).await, 0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_topic_is_created_only_for_a_change_that_is_made() {
+    let (cluster, _) = cluster(&[("errors.deadletterqueue.auto.create.topics.enable", "true")]).await;
+    allow(&cluster, "bob", Operation::All, ResourceType::Group, "g");
+    allow(&cluster, "bob", Operation::Write, ResourceType::Topic, "dlq.");
+    assert_eq!(set_as_bob(&cluster, DEAD_LETTER_TOPIC, "dlq.g", false).await, 29);
+    allow(&cluster, "bob", Operation::Create, ResourceType::Topic, "dlq.");
+    let invalid = [(DEAD_LETTER_TOPIC, SET, Some("dlq.g")), ("share.retry.backoff.ms", SET, Some("-1"))];
+    assert_eq!(alter_one(&cluster, changes(ConfigResourceType::Group.into(), "g", &invalid)).await.0, 40);
+    for validate_only in [true, false] {
+        assert_eq!(set_as_bob(&cluster, DEAD_LETTER_TOPIC, "dlq.g", validate_only).await, 0);
+        assert_eq!(cluster.image().topic("dlq.g").is_none(), validate_only);
+    }
+}

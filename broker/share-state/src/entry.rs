@@ -1,0 +1,192 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What a coordinator has for one share partition: how operations are fenced, what they change, and the next record.
+
+use odradek_coordinator_runtime::JournalRecord;
+use odradek_model::{LeaderEpoch, Timestamp};
+
+use crate::messages::{
+    EpochOffset, Loaded, NO_LEADER_EPOCH, Operation, Outcome, ShareKey, StateEpoch, StateError, Summary, Writer,
+};
+use crate::planted::PlantedBug;
+use crate::records::{RecordType, Value, encode_key};
+use crate::settings::ShareStateSettings;
+use crate::state::{MAX_STORED_RANGES, ShareState, StateChange, StoredRange, overlay};
+
+/// An entry with its places in the coordinator's maps, whose nodes are half full.
+const ENTRY_BYTES: usize = 512;
+/// Each state is charged for this many ranges, so that a queue with few workers goes on when the budget is used up.
+const PREPAID_RANGES: usize = 16;
+
+/// The newest state of a share partition, committed or not.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    pub(crate) writer: Writer,
+    /// Of the writer's last write.
+    pub(crate) sequence: i64,
+    /// `None` after a deletion.
+    pub(crate) state: Option<ShareState>,
+    pub(crate) snapshot_epoch: i32,
+    /// All writes since the last snapshot. `None` if the next record must be a snapshot.
+    pub(crate) update: Option<StateChange>,
+    /// The ranges in the updates since the last snapshot, plus one for each update.
+    pub(crate) update_cost: usize,
+}
+
+/// The answer to an operation, and the new entry if it changes.
+type Decision = Result<(Outcome, Option<Entry>), StateError>;
+
+impl Entry {
+    /// A share partition that was never initialised.
+    pub(crate) const ABSENT: Self = Self {
+        writer: Writer { state_epoch: -1, leader_epoch: NO_LEADER_EPOCH, load_id: 0 },
+        sequence: 0,
+        state: None,
+        snapshot_epoch: -1,
+        update: None,
+        update_cost: 0,
+    };
+
+    pub(crate) fn decide(&self, operation: Operation, settings: &ShareStateSettings, wall_ms: Timestamp) -> Decision {
+        match operation {
+            Operation::Initialize { state_epoch: ..0, .. } | Operation::Delete { state_epoch: ..0 } => {
+                Err(StateError::Invalid)
+            }
+            Operation::Initialize { state_epoch, start } => self.initialize(state_epoch, start, settings),
+            Operation::Load { leader_epoch, epoch_end } => self.load(leader_epoch, epoch_end, settings, wall_ms),
+            Operation::Write { writer, sequence, change } => self.write(writer, sequence, change, settings),
+            Operation::Read => Ok((Outcome::Summary(self.summary()?), None)),
+            Operation::Delete { state_epoch } if state_epoch < self.writer.state_epoch => Err(self.fenced()),
+            Operation::Delete { .. } if settings.has_bug(PlantedBug::DeletionForgetsEpoch) => {
+                Ok((Outcome::Done, Some(Self::ABSENT)))
+            }
+            Operation::Delete { state_epoch } => {
+                Ok((Outcome::Done, Some(self.replaced(Writer { state_epoch, ..self.writer }, None))))
+            }
+        }
+    }
+
+    fn fenced(&self) -> StateError {
+        StateError::FencedStateEpoch { current: self.writer.state_epoch }
+    }
+
+    fn replaced(&self, writer: Writer, state: Option<ShareState>) -> Self {
+        Self { writer, state, snapshot_epoch: self.snapshot_epoch, ..Self::ABSENT }
+    }
+
+    fn initialize(&self, state_epoch: StateEpoch, start: EpochOffset, settings: &ShareStateSettings) -> Decision {
+        if start.offset < 0 {
+            return Err(StateError::Invalid);
+        }
+        if state_epoch == self.writer.state_epoch && self.state.is_some() {
+            return Ok((Outcome::Done, None));
+        }
+        if state_epoch <= self.writer.state_epoch {
+            return Err(self.fenced());
+        }
+        let state = self.state.as_ref().unwrap_or(&ShareState::default()).reset(start.offset);
+        // No cut moves offset 0, so the epoch can stay that of the pending dead letters.
+        let leader_epoch = if start == EpochOffset::EARLIEST { self.writer.leader_epoch } else { start.leader_epoch };
+        // The letters are offsets of the stored leader epoch. The leader's next load cuts them, and then the retry succeeds.
+        if leader_epoch != self.writer.leader_epoch
+            && state.pending_dead_letters() > 0
+            && !settings.has_bug(PlantedBug::ResetSkipsCut)
+        {
+            return Err(StateError::Unavailable);
+        }
+        Ok((Outcome::Done, Some(self.replaced(Writer { state_epoch, leader_epoch, ..self.writer }, Some(state)))))
+    }
+
+    fn load(
+        &self,
+        leader_epoch: LeaderEpoch,
+        epoch_end: Option<EpochOffset>,
+        settings: &ShareStateSettings,
+        wall_ms: Timestamp,
+    ) -> Decision {
+        let mut state = self.state.clone().ok_or(StateError::NotInitialized)?;
+        let stored_epoch = self.writer.leader_epoch;
+        if leader_epoch < stored_epoch {
+            return Err(StateError::FencedLeaderEpoch);
+        }
+        if (0..leader_epoch).contains(&stored_epoch) && !settings.has_bug(PlantedBug::StateNotCut) {
+            let end = epoch_end.filter(|end| end.leader_epoch == stored_epoch && end.offset >= 0);
+            state.cut(end.ok_or(StateError::EpochEndNeeded { leader_epoch: stored_epoch })?.offset);
+        }
+        // The time keeps ids apart if the entry was lost in between.
+        let load_id = self.writer.load_id.saturating_add(1).max(wall_ms);
+        let writer = Writer { leader_epoch, load_id, ..self.writer };
+        Ok((Outcome::Loaded(Loaded { writer, state: state.clone() }), Some(self.replaced(writer, Some(state)))))
+    }
+
+    fn write(&self, writer: Writer, sequence: i64, mut change: StateChange, settings: &ShareStateSettings) -> Decision {
+        let state = self.state.as_ref().ok_or(StateError::NotInitialized)?;
+        if writer.state_epoch != self.writer.state_epoch {
+            return Err(self.fenced());
+        }
+        let sequence = if writer == self.writer && sequence >= self.sequence {
+            sequence
+        } else if writer.leader_epoch >= self.writer.leader_epoch {
+            return Err(StateError::FencedWriter);
+        } else if settings.has_bug(PlantedBug::OldLeaderWriteAccepted) {
+            self.sequence
+        } else {
+            return Err(StateError::FencedLeaderEpoch);
+        };
+        if !change.is_valid() {
+            return Err(StateError::Invalid);
+        }
+        if settings.has_bug(PlantedBug::NotBeforeNotStored) {
+            change.ranges.iter_mut().for_each(|range| range.not_before = 0);
+        }
+        if settings.has_bug(PlantedBug::LargestTimestampNotStored) {
+            change.largest_timestamp = 0;
+        }
+        let changed = state.changed(&change);
+        if changed.ranges.len() > MAX_STORED_RANGES.max(state.ranges.len()) {
+            return Err(StateError::Full);
+        }
+        let update = self.update.as_ref().map(|update| {
+            let earlier = if settings.has_bug(PlantedBug::UpdatesNotCumulative) { &[] } else { &update.ranges[..] };
+            let ranges = overlay(earlier.iter().copied(), &change.ranges, changed.start_offset);
+            StateChange { start_offset: changed.start_offset, ranges, ..change }
+        });
+        // A snapshot follows when the updates have cost as much as it does. For n ranges, a small write then costs about
+        // the square root of n, and an update in memory is at most a quarter of the state.
+        let ranges = changed.ranges.len();
+        let update = update.filter(|update| self.update_cost < 2 * ranges && update.ranges.len() <= ranges / 4);
+        Ok((Outcome::Done, Some(Self { sequence, state: Some(changed), update, ..*self })))
+    }
+
+    fn summary(&self) -> Result<Summary, StateError> {
+        let state = self.state.as_ref().ok_or(StateError::NotInitialized)?;
+        Ok(Summary {
+            state_epoch: self.writer.state_epoch,
+            leader_epoch: self.writer.leader_epoch,
+            start_offset: state.start_offset,
+            finished: state.finished(),
+            dead: state.dead,
+            pending_dead_letters: state.pending_dead_letters(),
+        })
+    }
+
+    /// Its memory, with room for the largest update.
+    pub(crate) fn bytes(&self, key: &ShareKey) -> usize {
+        let ranges = self.state.as_ref().map_or(0, |state| state.ranges.len().max(PREPAID_RANGES));
+        ENTRY_BYTES + key.group.len() + (ranges + ranges / 4) * size_of::<StoredRange>()
+    }
+
+    /// The record that brings the journal up to date.
+    pub(crate) fn next_record(&mut self, key: &ShareKey, wall_ms: Timestamp) -> JournalRecord {
+        let (record_type, change) = if let Some(update) = &self.update {
+            self.update_cost += update.ranges.len() + 1;
+            (RecordType::Update, Some(update.clone()))
+        } else {
+            self.snapshot_epoch = self.snapshot_epoch.wrapping_add(1);
+            (self.update, self.update_cost) = (Some(StateChange::default()), 0);
+            (RecordType::Snapshot, self.state.as_ref().map(ShareState::as_change))
+        };
+        let value = Value { snapshot_epoch: self.snapshot_epoch, writer: self.writer, sequence: self.sequence, change };
+        let finished = self.state.as_ref().map_or(0, ShareState::finished);
+        JournalRecord { key: encode_key(record_type, key), value: Some(value.encode(record_type, finished, wall_ms)) }
+    }
+}

@@ -1,0 +1,349 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The share partitions and sessions of a set of groups on one broker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use odradek_model::{LeaderEpoch, MonotonicTime, Offset, ShareGroupConfig, TopicIdPartition};
+use odradek_share_state::{Loaded, ShareKey, StateEpoch, StateError, StateResult};
+
+use crate::budget::Budget;
+use crate::entry::{Entry, MIN_RETRY_MS, Outbox, Phase};
+use crate::messages::{
+    Acknowledgement, Acquired, Attempt, Counters, Counts, Demand, Effect, LogView, NEVER, Now, Owner, SessionId,
+    SessionRequest, ShareError, Ticket,
+};
+use crate::offer::{Offer, ReadPlan};
+use crate::partition::{Context, NextRead, SharePartition};
+use crate::planted::Planted;
+use crate::sessions::Sessions;
+
+/// A share partition is unloaded this long after its last fetch: longer than the restart of a worker.
+const IDLE_TIMEOUT_MS: i64 = 60_000;
+/// The same after a load for counts: long enough for the request that caused the load.
+const COUNTS_TIMEOUT_MS: i64 = 5000;
+/// Loads in flight, of about 1 KiB each. A fetch for more share partitions gets a retriable error for the rest.
+const MAX_LOADS: usize = 1024;
+/// Share partitions in one tick. Each scans at most 16,384 ranges, so a tick takes a few milliseconds at most.
+const MAX_TIMERS_PER_TICK: usize = 16;
+
+/// Hands out the records of share partitions. `W` stands for a request that waits for its acknowledgement.
+///
+/// Groups are independent. So a broker can divide them among several leaders with one [`Budget`], each under its own lock.
+#[derive(Debug)]
+pub struct ShareLeader<W> {
+    context: Context,
+    sessions: Sessions,
+    entries: BTreeMap<ShareKey, Entry<W>>,
+    /// At most one for each entry. It may be earlier than needed.
+    timers: BTreeSet<(MonotonicTime, ShareKey)>,
+    loads: usize,
+    outbox: Outbox<W>,
+    counters: Counters,
+}
+
+impl<W> ShareLeader<W> {
+    /// `seed` varies the jitter of back-offs.
+    pub fn new(budget: Arc<Budget>, seed: u64) -> Self {
+        Self {
+            context: Context { budget, planted: Planted::default(), seed },
+            sessions: Sessions::default(),
+            entries: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            loads: 0,
+            outbox: Outbox { effects: Vec::new(), tickets: Ticket::default() },
+            counters: Counters::default(),
+        }
+    }
+
+    /// Switches a bug on in the share partitions that are loaded from now on.
+    #[cfg(any(test, feature = "planted-bugs"))]
+    pub fn plant(&mut self, bug: crate::planted::PlantedBug) {
+        self.context.planted.bug = Some(bug);
+    }
+
+    /// The effects of the calls so far.
+    pub fn take_effects(&mut self) -> Vec<Effect<W>> {
+        std::mem::take(&mut self.outbox.effects)
+    }
+
+    /// The events since the last call.
+    pub fn take_counters(&mut self) -> Counters {
+        std::mem::take(&mut self.counters)
+    }
+
+    /// The share partitions in memory, also those that are loading.
+    pub fn keys(&self) -> impl Iterator<Item = &ShareKey> {
+        self.entries.keys()
+    }
+
+    /// Whether [`Self::keys`] has this one.
+    pub fn contains(&self, key: &ShareKey) -> bool {
+        self.entries.contains_key(key)
+    }
+
+    /// When [`Self::tick`] has work.
+    pub fn next_deadline(&self) -> Option<MonotonicTime> {
+        self.timers.first().map(|(deadline, _)| *deadline)
+    }
+
+    /// Expires locks, wakes fetches, retries calls and unloads. The work is bounded, so the deadline may remain due.
+    pub fn tick(&mut self, now: Now) {
+        for _ in 0..MAX_TIMERS_PER_TICK {
+            if self.next_deadline().is_some_and(|deadline| deadline <= now.monotonic)
+                && let Some((_, key)) = self.timers.pop_first()
+                && let Some(entry) = self.entries.get_mut(&key)
+            {
+                entry.timer = NEVER;
+                self.counters.expired_locks +=
+                    entry.partition().map_or(0, |partition| partition.expire_locks(now)) as u64;
+                self.advance(&key, now);
+            }
+        }
+    }
+
+    /// Opens or continues a session. After epoch -1, the caller acknowledges and then calls [`Self::close_session`].
+    pub fn session(&mut self, request: &SessionRequest<'_>) -> Result<SessionId, ShareError> {
+        self.sessions.enter(request, self.outbox.tickets.issue(), &self.context.budget)
+    }
+
+    /// Returns all partitions that the session fetches; each call has another one first. Forgetting ends no locks.
+    pub fn update_session(
+        &mut self,
+        id: SessionId,
+        added: &[TopicIdPartition],
+        forgotten: &[TopicIdPartition],
+    ) -> Result<Vec<TopicIdPartition>, ShareError> {
+        self.sessions.update(id, added, forgotten, self.outbox.tickets.issue(), &self.context.budget)
+    }
+
+    /// Ends a session and releases its records.
+    pub fn close_session(&mut self, id: SessionId, attempt: Attempt, now: Now) {
+        if self.sessions.is_open(id) {
+            self.close(id.owner, attempt, now);
+        }
+    }
+
+    /// Ends the sessions whose last request came on this connection.
+    pub fn connection_closed(&mut self, connection: u64, attempt: Attempt, now: Now) {
+        for owner in self.sessions.of_connection(connection) {
+            self.close(owner, attempt, now);
+        }
+    }
+
+    fn close(&mut self, owner: Owner, attempt: Attempt, now: Now) {
+        for key in self.sessions.remove(owner, &self.context.budget) {
+            self.change(&key, now, |partition| partition.release_all(owner, attempt));
+        }
+    }
+
+    /// Applies all batches or none. `waiter` comes back in one [`Effect::Acknowledged`], with `Ok` only once stored.
+    pub fn acknowledge(
+        &mut self,
+        id: SessionId,
+        key: &ShareKey,
+        batches: &[Acknowledgement<'_>],
+        may_renew: bool,
+        waiter: W,
+        now: Now,
+    ) {
+        let Some(Entry { phase: Phase::Loaded(partition), waiters, .. }) = self.entries.get_mut(key) else {
+            let result = if batches.is_empty() { Ok(()) } else { Err(ShareError::InvalidRecordState) };
+            return self.outbox.answer([waiter], result);
+        };
+        match partition.acknowledge(id.owner, batches, may_renew, now) {
+            Ok(true) => waiters.push(waiter),
+            Ok(false) => self.outbox.answer([waiter], Ok(())),
+            Err(error) => return self.outbox.answer([waiter], Err(error)),
+        }
+        self.advance(key, now);
+    }
+
+    /// Where to read for a fetch. After `None`, call again at an [`Effect::Wake`] or a higher end of the log.
+    /// A plan reserves nothing, and may be dropped.
+    pub fn plan_read(
+        &mut self,
+        id: SessionId,
+        key: &ShareKey,
+        log: LogView,
+        config: &Arc<ShareGroupConfig>,
+        now: Now,
+    ) -> Result<Option<ReadPlan>, ShareError> {
+        let Some(added) = self.sessions.partition(id, key)?.and_then(|partition| partition.added) else {
+            return Ok(None);
+        };
+        let entry = self.load(key, log, config)?;
+        entry.keep_until = now.after(IDLE_TIMEOUT_MS);
+        entry.validation_wanted = entry.validation_wanted.max(added);
+        // A group is empty during a reset. So if this leader has missed one, the next member finds out here.
+        let is_validated = entry.validated > added;
+        let plan = match entry.partition().filter(|_| is_validated).map(|partition| partition.next_read(log.end, now)) {
+            Some(NextRead::Ready(plan)) => Some(plan),
+            Some(NextRead::Wait { is_at_range_limit, .. }) => {
+                entry.awaited_end = entry.awaited_end.max(Some(log.end));
+                self.counters.fetches_at_range_limit += u64::from(is_at_range_limit);
+                None
+            }
+            None => None,
+        };
+        self.advance(key, now);
+        Ok(plan)
+    }
+
+    /// Locks records of the offer, in ascending order. If the response still has none, plan again.
+    pub fn acquire(
+        &mut self,
+        id: SessionId,
+        key: &ShareKey,
+        offer: &Offer,
+        demand: &mut Demand,
+        now: Now,
+    ) -> Vec<Acquired> {
+        let Ok(Some(partition)) = self.sessions.partition(id, key) else { return Vec::new() };
+        partition.has_acquired = true;
+        self.change(key, now, |partition| partition.acquire(id.owner, offer, demand, now)).unwrap_or_default()
+    }
+
+    /// Undoes the result of one [`Self::acquire`] whose response was never sent.
+    pub fn give_back(&mut self, id: SessionId, key: &ShareKey, acquired: &[Acquired], now: Now) {
+        self.change(key, now, |partition| partition.give_back(id.owner, acquired));
+    }
+
+    /// Counts the jobs. After `None`, call again at an [`Effect::Wake`]. The load also resumes pending dead letters.
+    pub fn counts(
+        &mut self,
+        key: &ShareKey,
+        log: LogView,
+        config: &Arc<ShareGroupConfig>,
+        now: Now,
+    ) -> Result<Option<Counts>, ShareError> {
+        self.load(key, log, config)?;
+        Ok(self.change(key, now, |partition| partition.counts(log, now)))
+    }
+
+    /// Completes an [`Effect::Load`].
+    pub fn loaded(&mut self, key: &ShareKey, ticket: Ticket, result: Result<Loaded, StateError>, now: Now) {
+        self.loads = self.loads.saturating_sub(1);
+        let Some(entry) =
+            self.entries.get_mut(key).filter(|entry| matches!(entry.phase, Phase::Loading(load) if load == ticket))
+        else {
+            return;
+        };
+        (entry.phase, entry.keep_until) = match result {
+            Ok(loaded) => {
+                let partition = SharePartition::new(&loaded, entry.config.clone(), self.context.clone());
+                (Phase::Loaded(Box::new(partition)), entry.keep_until.max(now.after(COUNTS_TIMEOUT_MS)))
+            }
+            Err(error) => (Phase::Failed(error), now.after(MIN_RETRY_MS)),
+        };
+        self.outbox.effects.push(Effect::Wake(key.clone()));
+        self.advance(key, now);
+    }
+
+    /// Completes an [`Effect::Execute`].
+    pub fn executed(&mut self, key: &ShareKey, ticket: Ticket, result: StateResult, now: Now) {
+        let Some(entry) = self.entries.get_mut(key) else { return };
+        match entry.complete_state_call(key, ticket, result, &mut self.outbox, now) {
+            Ok(()) => self.advance(key, now),
+            Err(error) => self.unload(key, ShareError::State(error)),
+        }
+    }
+
+    /// Completes an [`Effect::WriteDeadLetters`]: its letters below `end` are written. `None` for a failure.
+    pub fn dead_letters_written(&mut self, key: &ShareKey, ticket: Ticket, end: Option<Offset>, now: Now) {
+        if let Some(entry) = self.entries.get_mut(key) {
+            entry.complete_letter_call(ticket, end, now);
+            self.advance(key, now);
+        }
+    }
+
+    /// After a reset or deletion: drops the share partition, unless it is loaded with state epoch `below` or a later one.
+    pub fn invalidate(&mut self, key: &ShareKey, below: StateEpoch) {
+        if self.entries.get_mut(key).and_then(Entry::partition).is_none_or(|loaded| loaded.writer.state_epoch < below) {
+            self.unload(key, ShareError::State(StateError::FencedStateEpoch { current: below }));
+        }
+    }
+
+    /// Follows a change of the metadata. `current` returns `None` for a partition that this broker does not lead.
+    pub fn refresh(
+        &mut self,
+        now: Now,
+        mut current: impl FnMut(&ShareKey) -> Option<(LeaderEpoch, Arc<ShareGroupConfig>)>,
+    ) {
+        let (mut lost, mut changed) = (Vec::new(), Vec::new());
+        for (key, entry) in &mut self.entries {
+            match current(key).filter(|(leader_epoch, _)| *leader_epoch <= entry.leader_epoch) {
+                Some((_, config)) => changed.extend(entry.configure(&config).then(|| key.clone())),
+                None => lost.push(key.clone()),
+            }
+        }
+        for key in lost {
+            self.unload(&key, ShareError::NotLeader);
+        }
+        for key in changed {
+            self.advance(&key, now);
+            // The isolation level decides where the log ends.
+            self.outbox.effects.push(Effect::Wake(key));
+        }
+    }
+
+    /// The entry for the log's leader epoch. Each epoch loads again, since the load cuts state that is ahead of the log.
+    fn load(
+        &mut self,
+        key: &ShareKey,
+        log: LogView,
+        config: &Arc<ShareGroupConfig>,
+    ) -> Result<&mut Entry<W>, ShareError> {
+        if self.entries.get(key).is_none_or(|entry| entry.leader_epoch < log.leader_epoch) {
+            self.unload(key, ShareError::NotLeader);
+            if self.loads >= MAX_LOADS {
+                return Err(ShareError::State(StateError::Unavailable));
+            }
+            self.loads += 1;
+            let ticket = self.outbox.tickets.issue();
+            self.outbox.effects.push(Effect::Load { key: key.clone(), ticket, leader_epoch: log.leader_epoch });
+            self.entries.insert(key.clone(), Entry::new(ticket, log.leader_epoch, config.clone()));
+        }
+        let entry = self.entries.get_mut(key).filter(|entry| entry.leader_epoch == log.leader_epoch);
+        let entry = entry.ok_or(ShareError::NotLeader)?;
+        entry.configure(config);
+        match &mut entry.phase {
+            Phase::Failed(error) => return Err(ShareError::State(*error)),
+            Phase::Loaded(partition) => partition.follow_log_start(log.start),
+            Phase::Loading(_) => {}
+        }
+        Ok(entry)
+    }
+
+    fn unload(&mut self, key: &ShareKey, error: ShareError) {
+        let Some(entry) = self.entries.remove(key) else { return };
+        self.timers.remove(&(entry.timer, key.clone()));
+        self.context.budget.add_ranges(-entry.reserved_ranges);
+        entry.fail_waiters(error, &mut self.outbox);
+        self.outbox.effects.push(Effect::Wake(key.clone()));
+    }
+
+    fn change<T>(&mut self, key: &ShareKey, now: Now, change: impl FnOnce(&mut SharePartition) -> T) -> Option<T> {
+        let result = change(self.entries.get_mut(key)?.partition()?);
+        self.advance(key, now);
+        Some(result)
+    }
+
+    /// Follows each change of an entry: effects, budget and timer.
+    fn advance(&mut self, key: &ShareKey, now: Now) {
+        let Some(entry) = self.entries.get_mut(key) else { return };
+        // Before, so that freed ranges wake fetches; and after, for joins.
+        entry.update_budget(&self.context.budget);
+        let deadline = entry.advance(key, &mut self.outbox, now);
+        entry.update_budget(&self.context.budget);
+        match deadline {
+            None => self.unload(key, ShareError::NotLeader),
+            Some(deadline) if deadline < entry.timer => {
+                self.timers.remove(&(entry.timer, key.clone()));
+                self.timers.insert((deadline, key.clone()));
+                entry.timer = deadline;
+            }
+            Some(_) => {}
+        }
+    }
+}

@@ -1,0 +1,161 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Turns the batches of a read into the offsets that a fetch can acquire. Runs outside the leader's lock.
+
+use odradek_model::{LeaderEpoch, Offset, ProducerId, Timestamp, TimestampType};
+use odradek_records::{Batch, BatchHeader};
+
+use crate::messages::Demand;
+
+/// Spans of one offer (512 KiB), which bounds the work under the leader's lock. Above the highest limit of locks.
+const MAX_SPANS: usize = 16_384;
+/// Decompressed bytes after which an offer takes no further batch: about 10 ms of work.
+const MAX_OPENED_BYTES: usize = 8 << 20;
+/// What finding the first batch costs, as bytes: a page.
+const SEEK_COST_BYTES: usize = 4096;
+
+/// Where a fetch has to read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReadPlan {
+    /// Read only while the replica leads in this epoch.
+    pub leader_epoch: LeaderEpoch,
+    /// The read begins with the batch that has this offset, or else the next one.
+    pub from: Offset,
+    /// Batches that begin here or later are not needed. Above `from`, and at most the end of the log view.
+    pub end: Offset,
+    /// The most records that the share partition would hand out.
+    pub(crate) max_records: i64,
+    /// Records with later timestamps wait.
+    pub(crate) due_until: Timestamp,
+    /// If the read has delayed ranges, their earliest time.
+    pub(crate) delayed_from: Option<Timestamp>,
+}
+
+/// Consecutive offsets of one batch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Span {
+    pub(crate) first: Offset,
+    pub(crate) last: Offset,
+    /// The largest timestamp of the records; 0 if they cannot be delayed.
+    pub(crate) timestamp: Timestamp,
+    /// Whether all records have that timestamp.
+    pub(crate) is_exact: bool,
+    pub(crate) begins_batch: bool,
+}
+
+/// The result of a read. Offsets from `plan.from` to `end` that are in no span have no job.
+#[derive(Clone, Debug)]
+pub struct Offer {
+    pub(crate) plan: ReadPlan,
+    pub(crate) end: Offset,
+    pub(crate) spans: Vec<Span>,
+    missing_records: i64,
+    batches: usize,
+    opened_bytes: usize,
+}
+
+impl Offer {
+    /// An empty offer. The caller adds or skips each batch in the order of the log, without leaving one out.
+    pub fn new(plan: ReadPlan, demand: &Demand) -> Self {
+        let missing_records = plan.max_records.min(demand.records);
+        Self { plan, end: plan.from, spans: Vec::new(), missing_records, batches: 0, opened_bytes: 0 }
+    }
+
+    /// Whether another batch is of use.
+    pub fn wants_more(&self) -> bool {
+        self.missing_records > 0
+            && self.end < self.plan.end
+            && self.spans.len().max(self.batches) < MAX_SPANS
+            && self.opened_bytes < MAX_OPENED_BYTES
+    }
+
+    /// Whether the timestamps of the single records matter, so that the batch belongs to [`Self::add_records`].
+    pub fn needs_records(&self, header: &BatchHeader) -> bool {
+        let span = whole_batch(header);
+        let may_be_delayed = self.plan.delayed_from.is_some_and(|from| span.timestamp >= from);
+        has_jobs(header) && !span.is_exact && (span.timestamp > self.plan.due_until || may_be_delayed)
+    }
+
+    /// Adds a batch by its header. Skips control batches.
+    pub fn add(&mut self, header: &BatchHeader) {
+        if has_jobs(header) {
+            self.push(whole_batch(header));
+        }
+        self.skip(header);
+    }
+
+    /// Decompresses a batch and adds its records. All records of an unreadable batch are due at its largest timestamp.
+    pub fn add_records(&mut self, batch: &Batch<'_>) {
+        let header = &batch.header;
+        if !self.needs_records(header) {
+            return self.add(header);
+        }
+        let records = batch.records().ok();
+        self.opened_bytes += records.as_ref().map_or(MAX_OPENED_BYTES, odradek_records::Records::size_bytes);
+        let mut begins_batch = true;
+        if let Some(records) = records.filter(|records| records.iter().all(|record| record.is_ok())) {
+            for record in records.iter().flatten() {
+                let first = header.base_offset + i64::from(record.offset_delta.min(header.last_offset_delta));
+                let timestamp = header.record_timestamp(record.timestamp_delta).min(header.max_timestamp).max(0);
+                begins_batch &= !self.push(Span { first, last: first, timestamp, is_exact: true, begins_batch });
+            }
+        } else {
+            self.push(Span { is_exact: true, ..whole_batch(header) });
+        }
+        self.skip(header);
+    }
+
+    /// Passes a batch of an aborted transaction.
+    pub fn skip(&mut self, header: &BatchHeader) {
+        self.batches += 1;
+        self.advance(header.next_offset());
+    }
+
+    /// Notes that the log has no further batch below the end of the plan.
+    pub fn reach_end(&mut self) {
+        self.advance(self.plan.end);
+    }
+
+    pub(crate) fn cost_bytes(&self) -> usize {
+        self.opened_bytes + SEEK_COST_BYTES + self.batches * odradek_records::HEADER_BYTES
+    }
+
+    fn advance(&mut self, end: Offset) {
+        // A full offer may have dropped spans, whose offsets must not look empty.
+        if self.spans.len() < MAX_SPANS {
+            self.end = self.end.max(end.min(self.plan.end));
+        }
+    }
+
+    /// Returns whether a part of the span was needed.
+    pub(crate) fn push(&mut self, span: Span) -> bool {
+        let span = Span { first: span.first.max(self.end), last: span.last.min(self.plan.end - 1), ..span };
+        if span.first > span.last || self.spans.len() >= MAX_SPANS {
+            return false;
+        }
+        if (self.plan.delayed_from.unwrap_or(0)..=self.plan.due_until).contains(&span.timestamp) {
+            self.missing_records -= span.last - span.first + 1;
+        }
+        self.end = span.last + 1;
+        self.spans.push(span);
+        true
+    }
+}
+
+/// Whether a batch belongs to one of these aborted transactions: producer, first offset, and offset of the marker.
+pub fn is_aborted(header: &BatchHeader, aborted: impl IntoIterator<Item = (ProducerId, Offset, Offset)>) -> bool {
+    header.is_transactional()
+        && aborted.into_iter().any(|(producer, first, last)| {
+            producer == header.producer_id && (first..=last).contains(&header.base_offset)
+        })
+}
+
+fn has_jobs(header: &BatchHeader) -> bool {
+    !header.is_control() && header.record_count > 0
+}
+
+fn whole_batch(header: &BatchHeader) -> Span {
+    let timestamp =
+        if header.timestamp_type() == TimestampType::LogAppendTime { 0 } else { header.max_timestamp.max(0) };
+    let is_exact = header.record_count == 1 || timestamp == 0;
+    Span { first: header.base_offset, last: header.last_offset(), timestamp, is_exact, begins_batch: true }
+}

@@ -1,0 +1,245 @@
+// SPDX-License-Identifier: Apache-2.0
+//! One loaded share partition: its ranges, what is stored of them, and its dead letters.
+//!
+//! Every change takes effect in memory at once and is never rolled back. A write has all changes so far, so the stored
+//! state is always an earlier state of the memory, without its locks.
+
+mod acquire;
+mod locks;
+mod plan;
+
+use std::sync::Arc;
+
+use odradek_model::{MonotonicTime, Offset, ShareGroupConfig, Timestamp};
+use odradek_share_state::{Loaded, Operation, RangeState, StateChange, StoredRange, Writer};
+
+pub(crate) use self::plan::NextRead;
+use crate::budget::Budget;
+use crate::messages::{AT_ONCE, Counts, Letter, LogView, NEVER, Now, OldestDue};
+use crate::planted::{Planted, PlantedBug};
+use crate::ranges::{Range, Ranges, State, Totals};
+
+/// Ranges in one attempt to write dead letters. Each may cost a read of the log.
+const MAX_LETTER_RANGES: usize = 256;
+
+/// What the decisions of a share partition depend on, besides its own state.
+#[derive(Clone, Debug)]
+pub(crate) struct Context {
+    pub(crate) budget: Arc<Budget>,
+    pub(crate) planted: Planted,
+    /// For the jitter of back-offs.
+    pub(crate) seed: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct SharePartition {
+    pub(crate) config: Arc<ShareGroupConfig>,
+    pub(crate) writer: Writer,
+    context: Context,
+    ranges: Ranges,
+    /// No record above the start that was handed out has a later timestamp.
+    largest_timestamp: Timestamp,
+    dead: i64,
+    /// No lock is expired before this time.
+    next_expiry: MonotonicTime,
+    /// No delayed range is read before this time.
+    reread_at: MonotonicTime,
+    writes: Writes,
+    /// Only for [`PlantedBug::LockExpiresWhileStoring`].
+    accepted_locks: Vec<Range>,
+}
+
+#[derive(Clone, Hash, Debug, Default)]
+struct Writes {
+    /// Sequence of the last write that was sent.
+    sent: i64,
+    /// Sequence of the last write that succeeded.
+    stored: i64,
+    /// The lowest and highest offset of the write in flight.
+    in_flight: Option<(Offset, Offset)>,
+    /// Whether there are unsent changes other than locks.
+    is_needed: bool,
+    is_failing: bool,
+}
+
+impl SharePartition {
+    pub(crate) fn new(loaded: &Loaded, config: Arc<ShareGroupConfig>, context: Context) -> Self {
+        let restore = |&StoredRange { first, last, state, delivery_count, not_before }| {
+            let state = match state {
+                RangeState::Finished => return None,
+                RangeState::Archiving => {
+                    State::Archiving { is_rejected: delivery_count < config.delivery_count_limit, sequence: 0 }
+                }
+                RangeState::Available if delivery_count == 0 && not_before > 0 => {
+                    State::Delayed { not_before, reread_at: AT_ONCE }
+                }
+                RangeState::Available => State::Available { not_before },
+            };
+            Some(Range::new(first, last, state, delivery_count))
+        };
+        let mut list = Vec::with_capacity(loaded.state.ranges.len());
+        list.extend(loaded.state.ranges.iter().filter_map(restore));
+        Self {
+            config,
+            writer: loaded.writer,
+            context,
+            ranges: Ranges::new(list, loaded.state.end_offset),
+            largest_timestamp: loaded.state.largest_timestamp,
+            dead: loaded.state.dead,
+            next_expiry: NEVER,
+            reread_at: AT_ONCE,
+            writes: Writes::default(),
+            accepted_locks: Vec::new(),
+        }
+    }
+
+    pub(crate) fn totals(&self) -> Totals {
+        self.ranges.totals()
+    }
+
+    fn has_bug(&self, bug: PlantedBug) -> bool {
+        self.context.planted.has(bug)
+    }
+
+    /// Returns whether the changes need a write. Locks only ride along with one.
+    fn apply(&mut self, changes: &[Range]) -> bool {
+        let mut needs_write = false;
+        for change in changes {
+            match change.state {
+                State::Locked { deadline, .. } => self.next_expiry = self.next_expiry.min(deadline),
+                _ => needs_write = true,
+            }
+        }
+        self.ranges.apply(changes);
+        if self.ranges.all().is_empty() {
+            self.largest_timestamp = 0;
+        }
+        self.writes.is_needed |= needs_write;
+        needs_write
+    }
+
+    /// Finishes the offsets that the log has deleted. Locks can still be acknowledged, and dead letters are still written.
+    pub(crate) fn follow_log_start(&mut self, log_start: Offset) {
+        if log_start > self.ranges.start() {
+            let deleted = self.ranges.within(0, log_start - 1).filter(Range::is_waiting).chain(self.unread(log_start));
+            let changes: Vec<_> = deleted.map(|range| Range::finished(range.first, range.last)).collect();
+            self.apply(&changes);
+        }
+    }
+
+    /// The offsets below `end` that no fetch has read.
+    fn unread(&self, end: Offset) -> Option<Range> {
+        (self.ranges.end() < end).then(|| Range::new(self.ranges.end(), end - 1, State::Available { not_before: 0 }, 0))
+    }
+
+    pub(crate) fn needs_write(&self) -> bool {
+        self.writes.is_needed
+    }
+
+    /// Must not be called again before [`Self::finish_write`].
+    pub(crate) fn begin_write(&mut self) -> Operation {
+        let dirty = self.ranges.take_dirty();
+        self.writes.in_flight = dirty.first().zip(dirty.last()).map(|(lowest, highest)| (lowest.first, highest.last));
+        self.writes.is_needed = false;
+        self.writes.sent += 1;
+        let mut start_offset = self.ranges.start();
+        if self.has_bug(PlantedBug::StartPastUnfinished) {
+            let locked = self.ranges.all().iter().find(|range| range.owner().is_some());
+            start_offset = locked.map_or(self.ranges.end(), |range| range.first);
+        }
+        let ranges = dirty.iter().map(|range| self.stored_form(range)).collect();
+        let change = StateChange { start_offset, ranges, largest_timestamp: self.largest_timestamp, dead: self.dead };
+        Operation::Write { writer: self.writer, sequence: self.writes.sent, change }
+    }
+
+    fn stored_form(&self, range: &Range) -> StoredRange {
+        let count = range.delivery_count;
+        let (state, delivery_count, not_before) = match range.state {
+            State::Available { not_before } | State::Delayed { not_before, .. } => {
+                (RangeState::Available, count, not_before)
+            }
+            State::Locked { .. } if self.has_bug(PlantedBug::AcquiredForgotten) => (RangeState::Finished, 0, 0),
+            // A change of leader never takes the last attempt.
+            State::Locked { .. } => (RangeState::Available, count.min(self.config.delivery_count_limit - 1), 0),
+            State::Archiving { .. } => (RangeState::Archiving, count, 0),
+            State::Finished => (RangeState::Finished, 0, 0),
+        };
+        StoredRange { first: range.first, last: range.last, state, delivery_count, not_before }
+    }
+
+    /// A failed write may or may not take effect, so the next one names its offsets again.
+    pub(crate) fn finish_write(&mut self, is_stored: bool) {
+        let in_flight = self.writes.in_flight.take();
+        self.writes.is_failing = !is_stored;
+        if is_stored {
+            self.writes.stored = self.writes.sent;
+            self.accepted_locks.clear();
+        } else {
+            self.writes.is_needed = true;
+            if let Some((first, last)) = in_flight {
+                self.ranges.mark_dirty(first, last);
+            }
+        }
+    }
+
+    /// The next dead letters. Their state is stored, so no later leader delivers a job that has a letter.
+    pub(crate) fn due_letters(&self) -> Vec<Letter> {
+        if self.totals().archiving_records == 0 {
+            return Vec::new();
+        }
+        let letter = |&Range { first, last, state, delivery_count, .. }| match state {
+            State::Archiving { is_rejected, sequence } if sequence <= self.writes.stored => {
+                Some(Letter { first, last, delivery_count, is_rejected })
+            }
+            _ => None,
+        };
+        self.ranges.all().iter().filter_map(letter).take(MAX_LETTER_RANGES).collect()
+    }
+
+    /// Finishes the offsets of `letters` below `end`. Returns whether there were any.
+    pub(crate) fn finish_letters(&mut self, letters: &[Letter], end: Option<Offset>) -> bool {
+        let end = end.unwrap_or(if self.has_bug(PlantedBug::DeadLetterDropped) { Offset::MAX } else { 0 });
+        let written = letters.iter().filter(|letter| letter.first < end);
+        let changes: Vec<_> = written.map(|letter| Range::finished(letter.first, letter.last.min(end - 1))).collect();
+        self.apply(&changes)
+    }
+
+    pub(crate) fn counts(&self, log: LogView, now: Now) -> Counts {
+        let mut counts = Counts { start_offset: self.ranges.start(), dead: self.dead, ..Counts::default() };
+        for range in self.ranges.all().iter().copied().chain(self.unread(log.end)) {
+            let is_due = self.due_time(&range) <= now.wall;
+            let offset = Some(OldestDue::Offset(range.first));
+            let (count, oldest) = match range.state {
+                State::Archiving { .. } | State::Finished => (&mut counts.pending_dead_letters, None),
+                State::Locked { .. } => (&mut counts.locked, offset),
+                State::Available { .. } if is_due => (&mut counts.waiting, offset),
+                State::Available { .. } => (&mut counts.delayed, offset),
+                State::Delayed { not_before, .. } if is_due => (&mut counts.waiting, Some(OldestDue::Time(not_before))),
+                State::Delayed { .. } => (&mut counts.delayed, None),
+            };
+            *count += range.jobs();
+            counts.oldest_due = counts.oldest_due.or(oldest);
+        }
+        counts
+    }
+
+    /// The end of a back-off or delay; 0 if there is none, or if its setting was switched off.
+    fn due_time(&self, range: &Range) -> Timestamp {
+        match range.state {
+            State::Available { not_before } if self.config.retry_backoff_ms > 0 => not_before,
+            State::Delayed { not_before, .. } if self.config.delay_by_timestamp => not_before,
+            _ => 0,
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn end_reread_pause(&mut self) {
+        self.reread_at = AT_ONCE;
+    }
+
+    /// All that can differ between two histories of a search.
+    #[cfg(test)]
+    pub(crate) fn fingerprint(&self) -> impl std::hash::Hash {
+        (&self.ranges, self.largest_timestamp, self.dead, self.next_expiry, &self.writes, &self.accepted_locks)
+    }
+}

@@ -1,0 +1,175 @@
+// SPDX-License-Identifier: Apache-2.0
+//! How locks end: acknowledgements, expiry, and closed sessions.
+
+use odradek_model::{MonotonicTime, Timestamp};
+
+use super::SharePartition;
+use crate::messages::{Acknowledgement, Acquired, Attempt, NEVER, Now, Owner, ShareError};
+use crate::planted::PlantedBug;
+use crate::ranges::{Range, State, push};
+
+const GAP: i8 = 0;
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+const RENEW: i8 = 4;
+
+/// Least time between two scans for expired locks: a tenth of the 100 ms in which the next worker is to get them.
+const EXPIRY_INTERVAL_MS: i64 = 10;
+
+impl SharePartition {
+    /// Applies all batches or none. Returns whether the answer has to wait for the next write.
+    pub(crate) fn acknowledge(
+        &mut self,
+        owner: Owner,
+        batches: &[Acknowledgement<'_>],
+        may_renew: bool,
+        now: Now,
+    ) -> Result<bool, ShareError> {
+        self.check_acknowledgements(owner, batches, may_renew)?;
+        let mut parts = Vec::new();
+        for batch in batches {
+            let mut first = batch.first;
+            for run in batch.types.chunk_by(|a, b| a == b) {
+                let last = if batch.types.len() == 1 { batch.last } else { first + run.len() as i64 - 1 };
+                parts.extend(self.ranges.within(first, last).map(|range| (range, run[0])));
+                first = last + 1;
+            }
+        }
+        let mut changes = Vec::new();
+        for (range, kind) in parts {
+            if kind == ACCEPT && self.has_bug(PlantedBug::LockExpiresWhileStoring) {
+                self.accepted_locks.push(range);
+            }
+            let change = match kind {
+                RELEASE => self.fail(range, self.back_off_until(&range, now)),
+                REJECT => self.archive(range, true),
+                RENEW => Range { state: self.lock(owner, now), ..range },
+                _ => Range::finished(range.first, range.last),
+            };
+            push(&mut changes, change);
+        }
+        Ok(self.apply(&changes) && !self.has_bug(PlantedBug::AnsweredBeforeStored))
+    }
+
+    /// Stops at the first offset without a lock, so the member's locks bound the work, not the size of the request.
+    fn check_acknowledgements(
+        &self,
+        owner: Owner,
+        batches: &[Acknowledgement<'_>],
+        may_renew: bool,
+    ) -> Result<(), ShareError> {
+        let is_held = |range: &Range| {
+            range.owner().is_some_and(|held| held == owner || self.has_bug(PlantedBug::OwnerNotChecked))
+        };
+        let mut previous = -1;
+        for &Acknowledgement { first, last, types } in batches {
+            if first <= previous || last < first {
+                return Err(ShareError::InvalidRequest("acknowledged offsets must ascend, and must not be negative"));
+            }
+            previous = last;
+            if types.len() != 1 && types.len() as i64 - 1 != last - first {
+                return Err(ShareError::InvalidRequest("an acknowledgement needs one type, or one for each offset"));
+            }
+            let held: i64 = self.ranges.within(first, last).take_while(is_held).map(|range| range.offsets()).sum();
+            if held - 1 != last - first {
+                return Err(ShareError::InvalidRecordState);
+            }
+            if types.iter().any(|kind| !(GAP..=RENEW).contains(kind)) {
+                return Err(ShareError::InvalidRequest("an acknowledgement has an unknown type"));
+            }
+            if !may_renew && types.contains(&RENEW) {
+                return Err(ShareError::InvalidRequest("RENEW needs version 2 and the flag IsRenewAck"));
+            }
+            if !self.config.renew_enabled && types.contains(&RENEW) {
+                return Err(ShareError::InvalidRecordState);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn lock(&self, owner: Owner, now: Now) -> State {
+        State::Locked { owner, deadline: now.after(self.config.record_lock_duration_ms.into()) }
+    }
+
+    pub(crate) fn next_expiry(&self) -> MonotonicTime {
+        self.next_expiry
+    }
+
+    /// Returns the number of records whose locks have expired.
+    pub(crate) fn expire_locks(&mut self, now: Now) -> i64 {
+        if now.monotonic < self.next_expiry {
+            return 0;
+        }
+        let (mut expired, mut next) = (Vec::new(), NEVER);
+        for range in self.ranges.all().iter().chain(&self.accepted_locks) {
+            match range.state {
+                State::Locked { deadline, .. } if deadline <= now.monotonic => expired.push(*range),
+                State::Locked { deadline, .. } => next = next.min(deadline),
+                _ => {}
+            }
+        }
+        if self.has_bug(PlantedBug::LockExpiresWhileStoring) {
+            self.accepted_locks.retain(|range| !expired.contains(range));
+            expired.sort_by_key(|range| range.first);
+        }
+        self.next_expiry = next.max(now.after(EXPIRY_INTERVAL_MS));
+        let changes: Vec<_> = expired.iter().map(|range| self.fail(*range, self.back_off_until(range, now))).collect();
+        self.apply(&changes);
+        expired.iter().map(Range::offsets).sum()
+    }
+
+    /// Ends all locks of a member, without back-off.
+    pub(crate) fn release_all(&mut self, owner: Owner, attempt: Attempt) {
+        let held: Vec<_> = self.ranges.all().iter().filter(|range| range.owner() == Some(owner)).copied().collect();
+        let mut changes = Vec::new();
+        for range in held {
+            push(&mut changes, if attempt == Attempt::Counted { self.fail(range, 0) } else { refund(range) });
+        }
+        self.apply(&changes);
+    }
+
+    /// Undoes one acquisition, as far as its locks still exist.
+    pub(crate) fn give_back(&mut self, owner: Owner, acquired: &[Acquired]) {
+        let held = acquired.iter().flat_map(|acquired| {
+            let ranges = self.ranges.within(acquired.first, acquired.last);
+            ranges.filter(|range| range.owner() == Some(owner) && range.delivery_count == acquired.delivery_count)
+        });
+        let changes: Vec<_> = held.map(refund).collect();
+        self.apply(&changes);
+    }
+
+    fn fail(&mut self, range: Range, not_before: Timestamp) -> Range {
+        if range.delivery_count >= self.config.delivery_count_limit {
+            self.archive(range, false)
+        } else {
+            Range { state: State::Available { not_before }, ..range }
+        }
+    }
+
+    fn archive(&mut self, range: Range, is_rejected: bool) -> Range {
+        self.dead = self.dead.saturating_add(range.offsets());
+        if self.config.dead_letter_topic.is_some() {
+            Range { state: State::Archiving { is_rejected, sequence: self.writes.sent + 1 }, ..range }
+        } else {
+            Range::finished(range.first, range.last)
+        }
+    }
+
+    /// Doubles with each attempt, and has up to 20 % of jitter. The jitter follows from the time, so that neighbours
+    /// which fail together stay one range.
+    fn back_off_until(&self, range: &Range, now: Now) -> Timestamp {
+        let doubled = i64::from(self.config.retry_backoff_ms) << (range.delivery_count - 1).clamp(0, 31);
+        let pause = doubled.min(self.config.retry_backoff_max_ms.into());
+        if pause <= 0 {
+            return 0;
+        }
+        // Fibonacci hashing.
+        let random = (self.context.seed ^ now.wall as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
+        now.wall.saturating_add(pause + random as i64 % (pause / 5 + 1))
+    }
+}
+
+fn refund(range: Range) -> Range {
+    Range::new(range.first, range.last, State::Available { not_before: 0 }, range.delivery_count - 1)
+}

@@ -1,0 +1,162 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Which offsets the next fetch reads, within the bounds of locks and ranges.
+
+use odradek_model::{MonotonicTime, Offset, Timestamp};
+use odradek_share_state::MAX_STORED_RANGES;
+
+use super::SharePartition;
+use crate::messages::{AT_ONCE, NEVER, Now};
+use crate::offer::ReadPlan;
+use crate::planted::PlantedBug;
+use crate::ranges::{Range, State};
+
+/// Ranges of a share partition: 10,000 locks, 4,000 waiting ranges and 1,000 for splitting those. The rest of
+/// [`MAX_STORED_RANGES`] is for splitting the first range.
+const MAX_RANGES: i64 = 15_000;
+/// A read continues to the next ready range across this many offsets, whose headers cost less than another request.
+const MAX_READ_GAP: i64 = 100;
+/// Ranges in one read: the records of one poll of Java's consumer.
+const MAX_READ_RANGES: usize = 500;
+/// How often a waiting fetch looks whether other share partitions have freed ranges, or the wall clock has jumped.
+const RECHECK_INTERVAL_MS: i64 = 1000;
+
+pub(crate) enum NextRead {
+    Ready(ReadPlan),
+    /// Nothing can be acquired before `until`, unless the share partition or the log changes.
+    Wait {
+        until: MonotonicTime,
+        is_at_range_limit: bool,
+    },
+}
+
+impl SharePartition {
+    pub(crate) fn next_read(&mut self, log_end: Offset, now: Now) -> NextRead {
+        let (mut until, mut is_at_range_limit) = (NEVER, false);
+        if self.spare_locks() <= 0 {
+            return NextRead::Wait { until, is_at_range_limit };
+        }
+        while self.config.delay_by_timestamp && self.spare_waiting_ranges() <= 0 && self.join_closest(now) {}
+        let spare = self.spare_ranges();
+        let mut ready = self.sources(0, log_end).filter(|range| {
+            let ready_at = self.ready_at(range, now);
+            if ready_at > now.monotonic {
+                until = until.min(ready_at);
+                return false;
+            }
+            let fits = if self.is_unread(range) {
+                spare > 0 && self.spare_waiting_ranges() > 0
+            } else {
+                spare > 0 || range.offsets() == 1 || self.may_exceed_bounds(range)
+            };
+            is_at_range_limit |= !fits;
+            fits
+        });
+        let Some(first) = ready.next() else {
+            if is_at_range_limit || until != NEVER {
+                until = until.min(now.after(RECHECK_INTERVAL_MS));
+            }
+            return NextRead::Wait { until, is_at_range_limit };
+        };
+        let mut plan = ReadPlan {
+            leader_epoch: self.writer.leader_epoch,
+            from: first.first,
+            end: first.last + 1,
+            max_records: self.spare_locks(),
+            due_until: self.due_until(now),
+            delayed_from: first.delayed_until(),
+        };
+        if let Some(records) = self.isolated_records(&first) {
+            plan.end = first.first + records;
+        } else {
+            for range in ready.take(MAX_READ_RANGES) {
+                let is_alike = range.delayed_until().is_some() == plan.delayed_from.is_some();
+                if !is_alike || range.first - plan.end > MAX_READ_GAP || self.isolated_records(&range).is_some() {
+                    break;
+                }
+                plan.end = range.last + 1;
+                plan.delayed_from = plan.delayed_from.min(range.delayed_until());
+            }
+        }
+        NextRead::Ready(ReadPlan { end: plan.end.min(log_end), ..plan })
+    }
+
+    /// The waiting ranges that begin in `from..end`, and the unread offsets. Those wait while writes fail: their
+    /// acknowledgements would fail too.
+    pub(super) fn sources(&self, from: Offset, end: Offset) -> impl Iterator<Item = Range> {
+        let all = if self.totals().waiting_ranges > 0 { self.ranges.all() } else { &[] };
+        let ranges =
+            all[all.partition_point(|range| range.first < from)..].iter().take_while(move |range| range.first < end);
+        let unread = self.unread(end).filter(|unread| unread.first >= from && !self.writes.is_failing);
+        ranges.filter(|range| range.is_waiting()).copied().chain(unread)
+    }
+
+    pub(super) fn is_unread(&self, range: &Range) -> bool {
+        range.first == self.ranges.end()
+    }
+
+    pub(super) fn ready_at(&self, range: &Range, now: Now) -> MonotonicTime {
+        let reread_at = match range.state {
+            State::Delayed { reread_at, .. } => reread_at.max(self.reread_at),
+            _ => AT_ONCE,
+        };
+        now.after(self.due_time(range).saturating_sub(now.wall)).max(reread_at)
+    }
+
+    pub(super) fn due_until(&self, now: Now) -> Timestamp {
+        if self.config.delay_by_timestamp { now.wall.max(0) } else { Timestamp::MAX }
+    }
+
+    /// For a range that has failed often, how many of its records are handed out, without any others.
+    pub(super) fn isolated_records(&self, range: &Range) -> Option<i64> {
+        if self.is_last_attempt(range) {
+            return Some(1);
+        }
+        (range.delivery_count >= ((self.config.delivery_count_limit + 1) / 2).max(2)).then(|| (range.offsets() + 1) / 2)
+    }
+
+    pub(super) fn is_last_attempt(&self, range: &Range) -> bool {
+        range.delivery_count >= self.config.delivery_count_limit - 1
+    }
+
+    pub(super) fn spare_locks(&self) -> i64 {
+        i64::from(self.config.max_record_locks) - self.totals().locked_records - self.totals().archiving_records
+    }
+
+    pub(super) fn spare_ranges(&self) -> i64 {
+        let own = self.totals().reserved_ranges();
+        self.context.budget.spare_ranges(own).min(MAX_RANGES - own).max(0)
+    }
+
+    pub(super) fn spare_waiting_ranges(&self) -> i64 {
+        self.context.budget.limits.max_waiting_ranges as i64 - self.totals().waiting_ranges
+    }
+
+    /// The first range can always be split once. Otherwise ranges of several records could fill a bound for ever.
+    pub(super) fn may_exceed_bounds(&self, range: &Range) -> bool {
+        range.first == self.ranges.start() && self.totals().reserved_ranges() < MAX_STORED_RANGES as i64
+    }
+
+    /// Joins neighbours if all records that were handed out in and between them are earlier than both.
+    pub(super) fn join(&self, earlier: Range, later: Range, now: Now) -> Option<Range> {
+        let largest = if self.has_bug(PlantedBug::JoinIgnoresLargestTimestamp) { 0 } else { self.largest_timestamp };
+        let mut joined = earlier.joined(later).filter(|range| range.delayed_until() > Some(largest.max(now.wall)))?;
+        if self.has_bug(PlantedBug::JoinTakesLaterTime) {
+            joined.state = std::cmp::max_by_key(earlier, later, Range::delayed_until).state;
+        }
+        Some(joined)
+    }
+
+    /// Joins the pairs that give the shortest ranges; an eighth of the bound, so that scans are rare. Returns whether it
+    /// found any.
+    fn join_closest(&mut self, now: Now) -> bool {
+        let hides_locks = self.has_bug(PlantedBug::JoinAcrossAcquired);
+        let ranges = self.ranges.all().iter().filter(|range| !(hides_locks && range.owner().is_some()));
+        let mut pairs: Vec<_> =
+            ranges.clone().zip(ranges.skip(1)).filter_map(|(a, b)| self.join(*a, *b, now)).collect();
+        pairs.sort_by_key(Range::offsets);
+        pairs.truncate(self.context.budget.limits.max_waiting_ranges / 8 + 1);
+        pairs.sort_by_key(|range| range.first);
+        pairs.dedup_by(|later, earlier| later.first <= earlier.last);
+        self.apply(&pairs)
+    }
+}

@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Sessions, loading and unloading.
+
+use std::sync::Arc;
+
+use odradek_share_state::{ShareState, StateError};
+
+use super::queue::{ACCEPT, Queue, partition, request};
+use crate::{Attempt, Budget, Demand, Limits, SessionRequest, ShareError};
+
+#[test]
+fn a_session_takes_only_its_next_epoch_from_its_own_account() {
+    let (mut queue, a) = Queue::new(0);
+    for (request, expected) in [
+        (request("b", 1), Err(ShareError::SessionNotFound)),
+        (request("a", 2), Err(ShareError::InvalidSessionEpoch)),
+        (SessionRequest { account: Some("other"), ..request("a", 0) }, Err(ShareError::SessionNotFound)),
+        (request("a", 1), Ok(a)),
+        (request("a", 1), Err(ShareError::InvalidSessionEpoch)),
+        (request("a", -1), Ok(a)),
+    ] {
+        assert_eq!(queue.leader.session(&request), expected, "{request:?}");
+    }
+}
+
+#[test]
+fn locks_outlive_a_replaced_connection_and_a_forgotten_partition_but_not_the_session() {
+    let (mut queue, old) = Queue::new(1);
+    queue.fetch(old, 1);
+    let new = queue.leader.session(&SessionRequest { connection: 2, ..request("a", 0) }).unwrap();
+    assert_eq!(queue.leader.update_session(new, &[], &[]), Ok(vec![]));
+    queue.leader.connection_closed(1, Attempt::Counted, queue.now);
+    queue.leader.close_session(old, Attempt::Counted, queue.now);
+    assert_eq!((queue.plan(old), queue.counts().locked), (Err(ShareError::SessionNotFound), 1));
+    queue.leader.close_session(new, Attempt::Counted, queue.now);
+    assert_eq!((queue.counts().locked, queue.budget.sessions()), (0, 0));
+}
+
+#[test]
+fn sessions_and_their_partitions_are_limited() {
+    let limits =
+        Limits { max_sessions: 2, max_sessions_per_account: 1, max_session_partitions: 4, ..Limits::default() };
+    let (mut queue, _) = Queue::with_budget(0, Arc::new(Budget::new(limits)));
+    for _ in 0..2 {
+        let a = queue.join("a");
+        for (name, fits) in [("team", false), ("second", true), ("third", false)] {
+            let result = queue.leader.session(&SessionRequest { account: Some(name), ..request(name, 0) });
+            assert_eq!(result.err(), (!fits).then_some(ShareError::SessionLimitReached));
+        }
+        let mut order = queue.leader.update_session(a, &[partition(1); 9], &[]).unwrap();
+        assert_eq!(queue.leader.update_session(a, &[partition(2)], &[]), Err(ShareError::SessionLimitReached));
+        order.swap(0, 1);
+        assert_eq!(queue.leader.update_session(a, &[], &[]), Ok(order));
+        queue.leader.connection_closed(1, Attempt::Counted, queue.now);
+    }
+}
+
+#[test]
+fn an_idle_partition_costs_nothing() {
+    let (mut queue, a) = Queue::new(1);
+    queue.config.record_lock_duration_ms = 90_000;
+    queue.fetch(a, 1);
+    queue.sleep(89_999);
+    assert!(queue.leader.contains(&queue.key));
+    queue.sleep(1);
+    assert_eq!((queue.leader.keys().count(), queue.leader.next_deadline(), queue.budget.ranges()), (0, None, 0));
+    assert_eq!(queue.counts().waiting, 1);
+    queue.sleep(5000);
+    assert!(!queue.leader.contains(&queue.key));
+    assert_eq!(queue.fetch(a, 1), [(0, 0, 2)]);
+}
+
+#[test]
+fn a_reset_is_found_by_an_invalidation_a_new_session_or_a_write() {
+    for way in 0..3 {
+        let (mut queue, mut a) = Queue::new(9);
+        queue.fetch(a, 1);
+        queue.leader.invalidate(&queue.key, 0);
+        assert!(queue.leader.contains(&queue.key));
+        (queue.stored, queue.writer.state_epoch) = (ShareState::starting_at(8), 1);
+        match way {
+            0 => queue.leader.invalidate(&queue.key, 1),
+            1 => a = queue.join("b"),
+            _ => assert!(queue.acknowledge(a, 0, 0, &[ACCEPT]).is_err()),
+        }
+        assert_eq!(queue.drain(a), [8]);
+    }
+}
+
+#[test]
+fn a_new_leader_epoch_answers_all_waiters_and_ignores_earlier_reads() {
+    let (mut queue, a) = Queue::new(3);
+    queue.fetch(a, 2);
+    let (plan, mut demand) = (queue.plan(a).unwrap().unwrap(), Demand::new(9, true));
+    queue.send(a, 0, 0, &[ACCEPT]);
+    queue.send(a, 1, 1, &[ACCEPT]);
+    queue.leader.refresh(queue.now, |_| Some((1, Arc::new(queue.config.clone()))));
+    queue.settle();
+    assert_eq!(queue.answers, [Err(ShareError::NotLeader); 2]);
+    queue.writer.leader_epoch = 1;
+    assert_eq!(queue.fetch(a, 1), [(1, 1, 2)], "the lock was stored with the first write");
+    assert_eq!(queue.leader.acquire(a, &queue.key, &queue.log.read(plan, &demand), &mut demand, queue.now), []);
+    queue.writer.leader_epoch = 0;
+    assert_eq!(queue.plan(a), Err(ShareError::NotLeader));
+}
+
+#[test]
+fn a_failed_load_is_reported_and_then_forgotten() {
+    let (mut queue, a) = Queue::new(1);
+    queue.store_error = Some(StateError::NotInitialized);
+    assert_eq!(queue.plan(a), Err(ShareError::State(StateError::NotInitialized)));
+    queue.store_error = None;
+    queue.sleep(100);
+    assert_eq!(queue.drain(a), [0]);
+}

@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+//! `odradek consume --queue`: a worker of a share group, which acknowledges a job only after it was printed.
+use std::io::{self, BufWriter, IsTerminal as _, Write as _};
+use std::ops::ControlFlow;
+use std::pin::pin;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use clap::ValueEnum;
+use odradek_admin::records::TopicMask;
+use odradek_client::{Acquired, Client, ShareConsumer, ShareOptions};
+use odradek_model::TopicName;
+use odradek_runtime::signals::StopSignals;
+use odradek_wire::messages::AcknowledgeType;
+use tokio::time::timeout;
+
+use super::format::RecordFormat;
+use crate::output::{self, ClosedOutput, check_output, count};
+
+/// Jobs that are locked at a time. With the default of 2,000 locks, 20 workers can share a partition.
+const MAX_JOBS: u8 = 100;
+/// How long the command waits for its last jobs when it ends, and then for leaving the group. A broker has 5 s to store an
+/// acknowledgement (`share.coordinator.write.timeout.ms`).
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What becomes of a printed job.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(super) enum Acknowledgement {
+    Accept,
+    Release,
+    Reject,
+}
+
+pub(super) struct Worker {
+    pub(super) group: String,
+    pub(super) topic: TopicName,
+    pub(super) format: RecordFormat,
+    pub(super) acknowledgement: Acknowledgement,
+    /// Number of jobs that are still to be printed.
+    pub(super) left: Option<u64>,
+    pub(super) exit_at_end: bool,
+}
+
+impl Worker {
+    pub(super) async fn run(mut self, client: &mut Client, stop: &mut StopSignals) -> anyhow::Result<()> {
+        let topics = vec![self.topic.clone()];
+        // Finds a wrong name before a group is created.
+        client.topics(Some(&topics)).await?;
+        let mut consumer =
+            ShareConsumer::new(ShareOptions { group: self.group.clone(), topics, max_records: MAX_JOBS.into() });
+        let mut ended = pin!(async {
+            tokio::select! {
+                _ = stop.requested() => {}
+                () = output::closed() => {}
+            }
+        });
+        let outcome = loop {
+            let mut step = pin!(self.take_jobs(client, &mut consumer));
+            tokio::select! {
+                outcome = &mut step => if !matches!(outcome, Ok(ControlFlow::Continue(()))) { break outcome },
+                // The jobs of a cancelled fetch would lose an attempt.
+                () = &mut ended => {
+                    let late = |_| Err(anyhow!("the brokers do not respond; the last jobs may be delivered again"));
+                    break timeout(CLOSE_TIMEOUT, step).await.unwrap_or_else(late);
+                }
+            }
+        };
+        // After a timeout the coordinator removes the member by itself.
+        let closed = timeout(CLOSE_TIMEOUT, consumer.close(client)).await.unwrap_or(Ok(()));
+        match outcome {
+            Err(error) if !error.is::<ClosedOutput>() => Err(error),
+            _ => Ok(closed?),
+        }
+    }
+
+    /// Fetches, prints and acknowledges. Breaks when the command is done.
+    async fn take_jobs(
+        &mut self,
+        client: &mut Client,
+        consumer: &mut ShareConsumer,
+    ) -> anyhow::Result<ControlFlow<()>> {
+        let wanted = self.left.and_then(|left| u8::try_from(left).ok()).unwrap_or(MAX_JOBS);
+        consumer.limit_records(wanted.min(MAX_JOBS).into());
+        let before = consumer.unconfirmed();
+        let printed = consumer.poll(client).await?.iter().try_for_each(|acquired| self.print(consumer, acquired));
+        consumer.commit(client).await?;
+        if consumer.unconfirmed() > before {
+            let jobs = count((consumer.unconfirmed() - before).try_into()?, "printed job");
+            output::note(&format!(
+                "odradek: {jobs} may be delivered again: a lock has expired, or a broker has failed"
+            ));
+        }
+        printed?;
+        let is_done =
+            self.left == Some(0) || (self.exit_at_end && consumer.is_idle() && !self.has_jobs(client).await?);
+        Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    }
+
+    fn print(&mut self, consumer: &mut ShareConsumer, acquired: &Acquired) -> anyhow::Result<()> {
+        let (is_terminal, no_mask) = (io::stdout().is_terminal(), TopicMask::default());
+        let mut out = BufWriter::new(io::stdout().lock());
+        let outcome = match self.acknowledgement {
+            Acknowledgement::Accept => AcknowledgeType::Accept,
+            Acknowledgement::Release => AcknowledgeType::Release,
+            Acknowledgement::Reject => AcknowledgeType::Reject,
+        };
+        acquired.for_each(|record, delivery_count| {
+            if self.left == Some(0) {
+                return Ok(ControlFlow::Break(()));
+            }
+            let job = no_mask.apply(record);
+            check_output(self.format.write(&mut out, is_terminal, acquired.partition(), &job, Some(delivery_count)))?;
+            check_output(out.flush())?;
+            consumer.acknowledge(acquired, record.offset, outcome);
+            self.left = self.left.map(|left| left - 1);
+            Ok(ControlFlow::Continue(()))
+        })
+    }
+
+    /// Whether jobs wait. An empty fetch does not tell: its partition may be loading. Kafka also counts locked jobs.
+    async fn has_jobs(&self, client: &mut Client) -> anyhow::Result<bool> {
+        let topics = client.share_offsets(&self.group).await?;
+        let own = topics.iter().filter(|topic| topic.topic_name == self.topic.as_str());
+        let mut partitions = own.flat_map(|topic| &topic.partitions);
+        Ok(partitions.any(|one| one.error_code != 0 || one.queue.as_ref().map_or(one.lag, |jobs| jobs.waiting) > 0))
+    }
+}

@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+//! `odradek group redrive`.
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::assert_has;
+use crate::process::Dev;
+use crate::queues::{await_jobs, start, work};
+
+fn redrive(dev: &Dev, arguments: &[&str]) -> Value {
+    dev.json(&[&["group", "redrive", "q", "--yes"], arguments].concat())
+}
+
+#[test]
+fn each_letter_goes_back_once_with_its_content() {
+    let dev = start(&[]);
+    dev.ok_with(&["produce", "t", "-p2", "--key=k", "--header=trace=7"], b"a\nb\nc\nd\n");
+    let jobs = work(&dev, &["-n4", "--acknowledge=reject"]);
+    await_jobs(&dev, [0, 0, 0, 4]);
+    assert_has(&dev.refusal(&["group", "redrive", "q"]), "All groups that read t get the copies");
+    assert_eq!(redrive(&dev, &["--dry-run"])["redriven"], 4);
+    assert!(!dev.ok(&["group", "list"]).contains("q.redrive"));
+    assert_eq!(redrive(&dev, &["-n1"])["remaining"], 3);
+    let begun = Instant::now();
+    assert_eq!(redrive(&dev, &["--rate=2"])["redriven"], 3);
+    assert!(begun.elapsed() >= Duration::from_millis(900));
+    assert_eq!(redrive(&dev, &[])["redriven"], 0);
+    let content = |job: &Value| json!([job["partition"], job["key"], job["value"], job["headers"]]);
+    assert_eq!(work(&dev, &[]).iter().map(content).collect::<Value>(), jobs.iter().map(content).collect::<Value>());
+
+    // The offsets of other types of groups expire.
+    assert_eq!(dev.json(&["group", "describe", "q.redrive"])["type"], "share");
+    dev.ok(&["group", "reset", "q.redrive", "--to=beginning"]);
+    assert_eq!(redrive(&dev, &["--dry-run"])["redriven"], 4);
+}
+
+#[test]
+fn forged_letters_reach_no_other_topic() {
+    let dev = start(&[]);
+    dev.ok(&["topic", "create", "payments"]);
+    dev.ok(&["produce", "t", "-p0", "--value=real", "-H__dlq.errors.topic=payments"]);
+    work(&dev, &["-n1", "--acknowledge=reject"]);
+    await_jobs(&dev, [0, 0, 0, 1]);
+    for (group, topic, partition, value) in [
+        ("q", "payments", "0", "x"),
+        ("q", "dlq.t", "0", "x"),
+        ("q", "t", "3", "x"),
+        ("other", "t", "0", "x"),
+        ("q", "t", "0", ""),
+    ] {
+        let [group, topic, partition] = [("group", group), ("topic", topic), ("partition", partition)]
+            .map(|(name, value)| format!("-H__dlq.errors.{name}={value}"));
+        dev.ok(&["produce", "dlq.t", "-p1", "--empty-as-null", "--value", value, &group, &topic, &partition]);
+    }
+    let text = dev.ok(&["group", "redrive", "q", "--yes"]);
+    for part in [
+        "sent 1 job from dlq.t back to t\n",
+        "3 dead letters skipped: not from a partition of this group",
+        "1 dead letter skipped: not from this group",
+        "1 dead letter skipped: the broker has not copied the job",
+    ] {
+        assert_has(&text, part);
+    }
+    assert_eq!(["t", "payments"].map(|topic| dev.ok(&["consume", topic, "-e"])), ["real\nreal\n", ""]);
+}
+
+#[test]
+fn jobs_that_fit_only_compressed_go_back_and_a_refused_one_is_kept() {
+    let dev = start(&[]);
+    let limit = |bytes: usize| dev.ok(&["topic", "alter", "t", &format!("--set=max.message.bytes={bytes}")]);
+    let sizes = [1, 5 << 20, 200_000];
+    for size in sizes {
+        dev.ok_with(&["produce", "t", "-p0", "--compression=zstd"], &vec![b'x'; size]);
+    }
+    let take = |outcome| dev.ok(&["consume", "t", "--queue=q", "-e", "--format=%V ", "--acknowledge", outcome]);
+    assert_eq!(take("reject"), "1 5242880 200000 ");
+    await_jobs(&dev, [0, 0, 0, 3]);
+    limit(100);
+    assert_has(&dev.error(&["group", "redrive", "q", "--yes"]), "offset 1 of dlq.t-0: a record is too large");
+    limit(100_000);
+    assert_eq!(redrive(&dev, &[])["redriven"], 2);
+    assert_eq!(take("accept"), "1 5242880 200000 ");
+}

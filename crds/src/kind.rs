@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The kinds of the API group, and their names.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// A kind of resource. Match on it without a wildcard, so that the compiler finds the places that a new kind concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Kind {
+    /// A Kafka cluster.
+    Cluster,
+    /// A topic of a Cluster.
+    Topic,
+    /// The settings of a group of a Cluster.
+    Group,
+    /// A user of a Cluster.
+    User,
+}
+
+impl Kind {
+    /// All kinds, in the order of their installation.
+    pub const ALL: [Self; 4] = [Self::Cluster, Self::Topic, Self::Group, Self::User];
+
+    /// The kind with this value in the field `kind`. The caller has to check the API group.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.name() == name)
+    }
+
+    /// The value of the field `kind`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Cluster => "Cluster",
+            Self::Topic => "Topic",
+            Self::Group => "Group",
+            Self::User => "User",
+        }
+    }
+
+    /// The plural with the API group, since other projects have `clusters` and `groups` too.
+    pub const fn resource(self) -> &'static str {
+        match self {
+            Self::Cluster => "clusters.odradek.dev",
+            Self::Topic => "topics.odradek.dev",
+            Self::Group => "groups.odradek.dev",
+            Self::User => "users.odradek.dev",
+        }
+    }
+
+    /// The name in paths of the API server.
+    pub fn plural(self) -> &'static str {
+        self.resource().split('.').next().unwrap_or_default()
+    }
+
+    /// The short name for kubectl.
+    pub const fn short_name(self) -> &'static str {
+        match self {
+            Self::Cluster => "odc",
+            Self::Topic => "odt",
+            Self::Group => "odg",
+            Self::User => "odu",
+        }
+    }
+}
+
+impl fmt::Display for Kind {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.name())
+    }
+}

@@ -1,0 +1,7 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Decisions about a `Group`: validate -> change -> status. Does no I/O; only [`reconcile`] calls the brokers, through
+//! [`crate::kafka::Kafka`].
+
+pub mod reconcile;
+pub mod status;
+pub mod validate;

@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The steps that bring the settings of a group in line with its Group. Calls the brokers only through [`Kafka`].
+
+use std::collections::BTreeMap;
+
+use odradek_crds::Group;
+use odradek_model::DEAD_LETTER_TOPIC;
+
+use super::status::{GroupOutcome, GroupState};
+use super::validate::ValidatedGroup;
+use crate::kafka::{Kafka, KafkaError};
+use crate::managed::outcome::KafkaChange;
+use crate::managed::resource::ManagedResource;
+use crate::managed::settings;
+
+/// Changes the settings that differ from the spec. `changes` gets what has changed, also if a later step fails.
+pub async fn reconcile(
+    group: &Group,
+    valid: &ValidatedGroup,
+    kafka: &dyn Kafka,
+    changes: &mut Vec<KafkaChange>,
+) -> GroupOutcome {
+    apply(group, valid, kafka, changes).await.unwrap_or_else(|error| GroupOutcome::of_error(&error))
+}
+
+async fn apply(
+    group: &Group,
+    valid: &ValidatedGroup,
+    kafka: &dyn Kafka,
+    changes: &mut Vec<KafkaChange>,
+) -> Result<GroupOutcome, KafkaError> {
+    let name = group.group_name();
+    let current = kafka.group_settings(&valid.cluster, name).await?;
+    let mut update = settings::difference(&valid.config, &current);
+    let unlisted = settings::removed(&update, &current);
+    // Without a forgotten dead letter topic, failed jobs would be dropped.
+    if group.fields().id != Some(name) && !unlisted.is_empty() {
+        return Ok(settings::not_listed(group, &unlisted));
+    }
+    // The brokers refuse a whole request for its dead letter topic. `share.auto.offset.reset` must not wait for that topic, since
+    // the first worker fixes the start of the group.
+    let postponed = valid.dead_letter_topic().and_then(|_| update.remove_entry(DEAD_LETTER_TOPIC));
+    if !update.is_empty() {
+        kafka.alter_group_settings(&valid.cluster, name, &update).await?;
+        changes.push(settings::describe(group, &update));
+    }
+    let Some(topic) = valid.dead_letter_topic() else { return Ok(GroupOutcome::Applied(GroupState::Complete)) };
+    if let Some(refusal) = &valid.dead_letter_refusal {
+        return Ok(GroupOutcome::Applied(GroupState::DeadLetterTopicRefused(refusal.clone())));
+    }
+    // Before the change, so that a topic that is being created does not count as refused.
+    let exists = kafka.topic(&valid.cluster, topic).await?.is_some();
+    let state = match postponed.map(|setting| BTreeMap::from([setting])) {
+        None if exists => GroupState::Complete,
+        None => {
+            GroupState::DeadLetterTopicMissing(format!("dead letter topic {topic} does not exist; create it again"))
+        }
+        // Also without the topic: the brokers may be configured to create it.
+        Some(update) => match kafka.alter_group_settings(&valid.cluster, name, &update).await {
+            Ok(()) => {
+                changes.push(settings::describe(group, &update));
+                GroupState::Complete
+            }
+            Err(KafkaError::Refused { retriable: false, message, code }) => {
+                let message = message.unwrap_or(code);
+                if exists {
+                    GroupState::DeadLetterTopicRefused(message)
+                } else {
+                    GroupState::DeadLetterTopicMissing(message)
+                }
+            }
+            Err(error) => return Err(error),
+        },
+    };
+    Ok(GroupOutcome::Applied(state))
+}

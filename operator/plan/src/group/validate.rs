@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Validates a Group, also against other Groups for the same group. Does no I/O.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kube_core::ResourceExt;
+use odradek_crds::Group;
+use odradek_model::DEAD_LETTER_TOPIC;
+
+use crate::cluster::reference::{self, ClusterState, NameKind};
+use crate::cluster::settings;
+use crate::cluster::validate::ValidationError;
+use crate::kafka::ClusterKey;
+use crate::managed::resource::{check_owner, cluster_key};
+
+/// A valid Group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ValidatedGroup {
+    pub cluster: ClusterKey,
+    /// The settings, in the form in which the brokers return them.
+    pub config: BTreeMap<String, String>,
+    /// Why `spec.access` of the Cluster does not admit the dead letter topic. The other settings are still applied.
+    pub dead_letter_refusal: Option<String>,
+}
+
+impl ValidatedGroup {
+    pub(super) fn dead_letter_topic(&self) -> Option<&str> {
+        self.config.get(DEAD_LETTER_TOPIC).map(String::as_str).filter(|topic| !topic.is_empty())
+    }
+}
+
+/// Validates all fields, so that the user sees all errors at once. `siblings` are the other Groups for the same group.
+pub fn validate(
+    group: &Group,
+    siblings: &[Arc<Group>],
+    cluster: &ClusterState,
+) -> Result<ValidatedGroup, Vec<ValidationError>> {
+    // First, since `claim` reads the reason of the first error from the status.
+    let mut errors = Vec::from_iter(check_owner(group, siblings, cluster).err());
+    let config = settings::group_settings(&group.spec.config).unwrap_or_else(|faults| {
+        errors.push(ValidationError { reason: "InvalidConfig", message: faults.join("; ") });
+        BTreeMap::default()
+    });
+    if !errors.is_empty() {
+        return Err(errors);
+    }
+    let mut valid = ValidatedGroup { cluster: cluster_key(group), config, dead_letter_refusal: None };
+    // The brokers check only the permissions of the operator, which may write to every topic.
+    if let (Some(topic), ClusterState::Exists(cluster)) = (valid.dead_letter_topic(), cluster) {
+        let names = [(NameKind::Group, group.group_name()), (NameKind::Topic, topic)];
+        let access = reference::check_access(cluster, &valid.cluster, &group.namespace().unwrap_or_default(), &names);
+        valid.dead_letter_refusal = access.err().map(|error| error.message);
+    }
+    Ok(valid)
+}
+
+/// The dead letter topic as the spec has it, without validation.
+pub fn named_dead_letter_topic(group: &Group) -> Option<&str> {
+    group.spec.config.get(DEAD_LETTER_TOPIC)?.as_str()
+}

@@ -1,0 +1,7 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Decisions that Topics and Groups share. Each manages one named object in Kafka, with settings and a deletion policy. Does no I/O.
+
+pub mod deletion;
+pub mod outcome;
+pub mod resource;
+pub mod settings;

@@ -1,0 +1,89 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The outcome of the reconciliation of a Topic or Group, and its conditions. Does no I/O.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+
+use super::resource::{ManagedResource, is_reconciled};
+use crate::cluster::reference::CLUSTER_NOT_AVAILABLE;
+use crate::cluster::validate::ValidationError;
+use crate::conditions::NewCondition;
+use crate::kafka::KafkaError;
+use crate::summary::{self, BROKERS_REJECTED, BROKERS_UNREACHABLE};
+
+/// A change that was made in Kafka.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KafkaChange {
+    /// Machine-readable reason, for events.
+    pub reason: &'static str,
+    /// What has changed.
+    pub note: String,
+}
+
+/// Reason of the change that creates an object.
+pub const CREATED: &str = "Created";
+
+/// The outcome of a reconciliation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome<State> {
+    /// The resource manages its object, which has this state.
+    Applied(State),
+    /// The Cluster has to change first, which the watch reports.
+    WaitingForCluster {
+        /// Reason for the condition.
+        reason: &'static str,
+        /// Message for the condition.
+        message: String,
+    },
+    /// The brokers failed temporarily, or have to start first.
+    Retrying {
+        /// Reason for the condition.
+        reason: &'static str,
+        /// Message for the condition.
+        message: String,
+    },
+    /// The operator changes nothing; with the reason.
+    Paused(String),
+    /// The spec is invalid.
+    Invalid(Vec<ValidationError>),
+    /// The object stays as it is until the user changes something in Kafka or in the spec.
+    Rejected {
+        /// Reason for the condition.
+        reason: &'static str,
+        /// Message for the condition.
+        message: String,
+    },
+}
+
+impl<State> Outcome<State> {
+    /// The outcome after a failed request.
+    pub fn of_error(error: &KafkaError) -> Self {
+        let message = error.to_string();
+        match error {
+            KafkaError::Unreachable { .. } => Self::Retrying { reason: BROKERS_UNREACHABLE, message },
+            KafkaError::Refused { retriable: true, .. } => Self::Retrying { reason: BROKERS_REJECTED, message },
+            KafkaError::Refused { retriable: false, .. } => Self::Rejected { reason: BROKERS_REJECTED, message },
+        }
+    }
+
+    /// An outage of the brokers changes no object, and must not change the status of thousands of resources.
+    pub(crate) fn keeps_status(&self, resource: &impl ManagedResource) -> bool {
+        let (Self::WaitingForCluster { reason, .. } | Self::Retrying { reason, .. }) = self else { return false };
+        [CLUSTER_NOT_AVAILABLE, BROKERS_UNREACHABLE].contains(reason) && is_reconciled(resource)
+    }
+
+    pub(crate) fn conditions(
+        &self,
+        previous: &[Condition],
+        of_state: impl FnOnce(&State) -> Vec<NewCondition>,
+    ) -> Vec<NewCondition> {
+        match self {
+            Self::Applied(state) => of_state(state),
+            Self::WaitingForCluster { reason, message } | Self::Retrying { reason, message } => {
+                summary::reconciling(reason, message)
+            }
+            Self::Paused(reason) => summary::paused(previous, reason),
+            Self::Invalid(errors) => summary::refused(errors),
+            Self::Rejected { reason, message } => summary::stalled(reason, message),
+        }
+    }
+}

@@ -1,0 +1,159 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Which of several Topics or Groups manages an object in Kafka. Does no I/O.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube_core::{Resource, ResourceExt};
+use odradek_crds::access::AccessLimits;
+use odradek_crds::topic::ClusterRef;
+use odradek_crds::{DeletionPolicy, Group, Kind, Topic, names};
+use serde::de::DeserializeOwned;
+
+use crate::cluster::reference::{self, Claim, ClusterState, NameKind};
+use crate::cluster::validate::ValidationError;
+use crate::kafka::{ClusterKey, Kafka, KafkaFuture};
+use crate::{conditions, summary};
+
+/// A Topic or a Group.
+pub trait ManagedResource:
+    Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned + Send + Sync + 'static
+{
+    const KIND: Kind;
+    /// What the resource manages in Kafka.
+    const OBJECT: NameKind;
+    /// The selectable field with the name in Kafka.
+    const NAME_FIELD: &'static str;
+    /// Reason if another resource manages the same object.
+    const CONFLICT: &'static str;
+
+    fn fields(&self) -> Fields<'_>;
+
+    /// Deletes the object with this [`Fields::id`]; false if it does not exist.
+    fn delete<'a>(kafka: &'a dyn Kafka, cluster: &'a ClusterKey, id: &'a str) -> KafkaFuture<'a, bool>;
+}
+
+/// The fields that both kinds have.
+pub struct Fields<'a> {
+    /// The name in Kafka.
+    pub name: &'a str,
+    pub cluster_ref: &'a ClusterRef,
+    pub paused: Option<bool>,
+    pub deletion_policy: DeletionPolicy,
+    /// The topic id or the group id in the status; `None` if the resource has never managed the object.
+    pub id: Option<&'a str>,
+    pub observed_generation: Option<i64>,
+    pub conditions: &'a [Condition],
+}
+
+impl ManagedResource for Topic {
+    const KIND: Kind = Kind::Topic;
+    const OBJECT: NameKind = NameKind::Topic;
+    const NAME_FIELD: &'static str = "spec.topicName";
+    const CONFLICT: &'static str = "TopicConflict";
+
+    fn fields(&self) -> Fields<'_> {
+        let status = self.status.as_ref();
+        Fields {
+            name: self.topic_name(),
+            cluster_ref: &self.spec.cluster_ref,
+            paused: self.spec.paused,
+            deletion_policy: self.deletion_policy(),
+            id: status.and_then(|status| status.topic_id.as_deref()),
+            observed_generation: status.and_then(|status| status.observed_generation),
+            conditions: status.map_or(&[], |status| &status.conditions),
+        }
+    }
+
+    fn delete<'a>(kafka: &'a dyn Kafka, cluster: &'a ClusterKey, id: &'a str) -> KafkaFuture<'a, bool> {
+        kafka.delete_topic(cluster, id)
+    }
+}
+
+impl ManagedResource for Group {
+    const KIND: Kind = Kind::Group;
+    const OBJECT: NameKind = NameKind::Group;
+    const NAME_FIELD: &'static str = "spec.groupName";
+    const CONFLICT: &'static str = "GroupConflict";
+
+    fn fields(&self) -> Fields<'_> {
+        let status = self.status.as_ref();
+        Fields {
+            name: self.group_name(),
+            cluster_ref: &self.spec.cluster_ref,
+            paused: self.spec.paused,
+            deletion_policy: self.spec.deletion_policy.unwrap_or_default(),
+            id: status.and_then(|status| status.group_name.as_deref()),
+            observed_generation: status.and_then(|status| status.observed_generation),
+            conditions: status.map_or(&[], |status| &status.conditions),
+        }
+    }
+
+    fn delete<'a>(kafka: &'a dyn Kafka, cluster: &'a ClusterKey, id: &'a str) -> KafkaFuture<'a, bool> {
+        kafka.delete_group(cluster, id)
+    }
+}
+
+/// Checks whether the resource may manage the object of its name. `siblings` are the other resources for that object.
+pub(crate) fn check_owner<K: ManagedResource>(
+    resource: &K,
+    siblings: &[Arc<K>],
+    cluster: &ClusterState,
+) -> Result<(), ValidationError> {
+    check_access(resource, cluster)?;
+    // A resource that the Cluster does not admit must not keep the object from others.
+    let admitted = siblings.iter().filter(|other| check_access(other.as_ref(), cluster).is_ok());
+    let Some(owner) = reference::other_owner(resource, admitted, claim) else { return Ok(()) };
+    let (noun, Fields { name, cluster_ref, .. }) = (K::OBJECT.description(), resource.fields());
+    Err(ValidationError {
+        reason: K::CONFLICT,
+        message: format!(
+            "{noun} {name} of Cluster {} is managed by {} {}; delete one of the two, which keeps the {noun} for the other",
+            cluster_ref.name,
+            K::KIND,
+            reference::name_from(owner.as_ref(), resource)
+        ),
+    })
+}
+
+/// The claim of a resource, from its status.
+pub fn claim<K: ManagedResource>(resource: &K) -> Claim {
+    if resource.meta().deletion_timestamp.is_some()
+        && !resource.finalizers().iter().any(|name| name == names::FINALIZER)
+    {
+        return Claim::Released;
+    }
+    let Fields { id: Some(_), conditions, .. } = resource.fields() else { return Claim::Candidate };
+    match conditions::find(conditions, "Stalled").map(|stalled| stalled.reason.as_str()) {
+        Some(reason) if reason == K::CONFLICT || reference::is_access_error(reason) => Claim::FormerOwner,
+        _ => Claim::Owner,
+    }
+}
+
+/// The Cluster of a resource.
+pub fn cluster_key<K: ManagedResource>(resource: &K) -> ClusterKey {
+    reference::key(resource.fields().cluster_ref, &resource.namespace().unwrap_or_default())
+}
+
+/// Whether two resources are for the same object in Kafka.
+pub fn is_same_object<K: ManagedResource>(one: &K, other: &K) -> bool {
+    one.fields().name == other.fields().name && cluster_key(one) == cluster_key(other)
+}
+
+/// Whether the object matched this generation of the spec when the brokers were last asked.
+pub fn is_reconciled<K: ManagedResource>(resource: &K) -> bool {
+    let fields = resource.fields();
+    fields.observed_generation == resource.meta().generation && summary::is_reconciled(fields.conditions)
+}
+
+/// Checks whether the Cluster admits the resource, and returns the limits of its namespace.
+pub(crate) fn check_access<K: ManagedResource>(
+    resource: &K,
+    cluster: &ClusterState,
+) -> Result<AccessLimits, ValidationError> {
+    let ClusterState::Exists(cluster) = cluster else { return Ok(AccessLimits::default()) };
+    let namespace = resource.namespace().unwrap_or_default();
+    reference::check_access(cluster, &cluster_key(resource), &namespace, &[(K::OBJECT, resource.fields().name)])
+}

@@ -1,0 +1,130 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Reconciles a `Topic` or a `Group`: validate -> compare with Kafka -> change -> status.
+
+mod deletion;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube::ResourceExt;
+use kube::api::Api;
+use kube::runtime::controller::Action;
+use kube::runtime::events::EventType;
+use odradek_crds::DeletionPolicy;
+use odradek_plan::cluster::reference::{self, Claim, ClusterState, ReferencedCluster};
+use odradek_plan::cluster::validate::ValidationError;
+use odradek_plan::managed::outcome::{CREATED, KafkaChange, Outcome};
+use odradek_plan::managed::resource::{ManagedResource, claim, cluster_key, is_same_object};
+use tracing::info;
+
+use crate::caches::Cache;
+use crate::calls::{CallError, with_timeout};
+use crate::context::Context;
+use crate::reconcile_error::ReconcileError;
+use crate::resource_writes;
+
+/// Requeue interval if there is nothing to do, to detect changes made in Kafka.
+pub(crate) const RESYNC: Duration = Duration::from_mins(5);
+/// Requeue interval of a resource that waits for its Cluster or conflicts with another one. A change of those
+/// triggers a reconciliation earlier.
+const BLOCKED_RESYNC: Duration = Duration::from_mins(2);
+/// Requeue interval if the cached resource is too old.
+const CACHE_RETRY: Duration = Duration::from_secs(1);
+
+/// The steps that differ between the kinds.
+pub(crate) trait Reconcile: ManagedResource {
+    /// A valid spec.
+    type Valid: Send + Sync;
+    /// The state of the object in Kafka.
+    type State: Send + Sync;
+
+    fn cache(context: &Context) -> &Cache<Self>;
+
+    /// `siblings` are the other resources for the same object.
+    fn validate(&self, siblings: &[Arc<Self>], cluster: &ClusterState) -> Result<Self::Valid, Vec<ValidationError>>;
+
+    /// Brings the object in line with the spec. `changes` gets what has changed.
+    fn apply(
+        &self,
+        valid: Self::Valid,
+        cluster: &ReferencedCluster,
+        context: &Context,
+        changes: &mut Vec<KafkaChange>,
+    ) -> impl Future<Output = Outcome<Self::State>> + Send;
+
+    /// Writes the status and publishes events if it has changed; true if so.
+    fn write_status(
+        &self,
+        outcome: &Outcome<Self::State>,
+        context: &Context,
+    ) -> impl Future<Output = Result<bool, CallError>> + Send;
+
+    /// The requeue interval in this state; `None` for the back-off.
+    fn interval(state: &Self::State) -> Option<Duration>;
+}
+
+/// Reconciles a cached resource. `cluster` may be outdated.
+pub(crate) async fn reconcile<K: Reconcile>(
+    cached: &K,
+    cluster: &ClusterState,
+    context: &Context,
+) -> Result<Action, ReconcileError> {
+    let (name, key) = (cached.name_any(), cluster_key(cached));
+    let siblings = K::cache(context).select(|other| is_same_object(cached, other) && other.uid() != cached.uid());
+    // Reads the resource again, since the cached one may lack the id that the previous reconciliation has written.
+    let api: Api<K> = Api::namespaced(context.client.clone(), &cached.namespace().unwrap_or_default());
+    let Some(resource) = &with_timeout(format!("get {} {name}", K::KIND), api.get_opt(&name)).await? else {
+        return Ok(Action::await_change());
+    };
+    if resource.uid() != cached.uid() || !is_same_object(resource, cached) {
+        // `siblings` and `cluster` belong to the cached one.
+        return Ok(Action::requeue(CACHE_RETRY));
+    }
+    if resource.meta().deletion_timestamp.is_some() {
+        return match deletion::finalize(resource, K::cache(context), context).await? {
+            Some(waiting) => update_status(resource, &waiting, context).await,
+            None => Ok(Action::await_change()),
+        };
+    }
+    let valid = resource.validate(&siblings, cluster);
+    // A mistake in the spec does not cancel the policy for an existing object.
+    let may_have_object = valid.is_ok() || claim(resource) == Claim::Owner;
+    let needs_finalizer = may_have_object && resource.fields().deletion_policy == DeletionPolicy::Delete;
+    resource_writes::sync_finalizer(resource, needs_finalizer, &context.client).await?;
+    let mut changes = Vec::new();
+    let outcome = match (valid, reference::pause(resource.fields().paused, &key, cluster), cluster.reachable(&key)) {
+        (Err(errors), _, _) => Outcome::Invalid(errors),
+        (Ok(_), Some(reason), _) => Outcome::Paused(reason),
+        (Ok(_), None, Err((reason, message))) => Outcome::WaitingForCluster { reason, message },
+        (Ok(valid), None, Ok(reachable)) => resource.apply(valid, reachable, context, &mut changes).await,
+    };
+    for KafkaChange { reason, note } in changes {
+        context.metrics.count_write(K::KIND.name());
+        info!(kind = %K::KIND, name = resource.fields().name, cluster = key.name, namespace = key.namespace, "{note}");
+        // The status shows a creation.
+        if reason != CREATED {
+            context.publish_event(&resource.object_ref(&()), None, EventType::Normal, reason, "Reconcile", note).await;
+        }
+    }
+    update_status(resource, &outcome, context).await
+}
+
+/// Writes the status and returns when to reconcile again.
+async fn update_status<K: Reconcile>(
+    resource: &K,
+    outcome: &Outcome<K::State>,
+    context: &Context,
+) -> Result<Action, ReconcileError> {
+    let (kind, namespace, name) = (K::KIND.name(), resource.namespace().unwrap_or_default(), resource.name_any());
+    let changed = resource.write_status(outcome, context).await?;
+    let interval = match outcome {
+        Outcome::Applied(state) => K::interval(state),
+        Outcome::Invalid(errors) if errors.iter().all(|error| error.reason != K::CONFLICT) => Some(RESYNC),
+        Outcome::Invalid(_) | Outcome::WaitingForCluster { .. } | Outcome::Paused(_) => Some(BLOCKED_RESYNC),
+        Outcome::Retrying { .. } | Outcome::Rejected { .. } => None,
+    };
+    if changed || interval.is_some() {
+        context.backoff.reset(kind, &namespace, &name);
+    }
+    Ok(Action::requeue(interval.unwrap_or_else(|| context.backoff.next(kind, &namespace, &name))))
+}
