@@ -363,12 +363,8 @@ async fn serve_requests<S: Service>(
             biased;
             outcome = pipeline.next(), if has_unanswered => {
                 let Some(outcome) = outcome else { continue };
-                if !reading && connection.end.is_watched() && transport.is_closed_by_client().await {
-                    connection.end.note_lost_response();
-                }
-                let write = pin!(write_response(transport, outcome, limits, connection));
+                let write = pin!(write_or_note_loss(transport, outcome, limits, connection, reading));
                 if let Some(reason) = pipeline.advance_during(write).await {
-                    connection.end.note_lost_response();
                     return reason;
                 }
                 last_request = Instant::now();
@@ -430,6 +426,23 @@ async fn serve_requests<S: Service>(
 /// Waits for the end of a throttle, or for the next check of the connection.
 async fn wait(throttled: Option<Duration>) {
     sleep(throttled.unwrap_or_default().min(THROTTLED_CHECK)).await;
+}
+
+/// As [`write_response`], and notes if the response cannot have reached the client. While the broker does not read, it has
+/// not seen the end of the socket, and the first write after that end succeeds.
+async fn write_or_note_loss(
+    transport: &mut Transport,
+    outcome: RequestOutcome,
+    limits: &ConnectionLimits,
+    connection: &ConnectionContext,
+    is_reading: bool,
+) -> Option<CloseReason> {
+    let is_gone = !is_reading && connection.end.is_watched() && transport.is_closed_by_client().await;
+    let close = write_response(transport, outcome, limits, connection).await;
+    if is_gone || close == Some(CloseReason::Io) {
+        connection.end.note_lost_response();
+    }
+    close
 }
 
 /// Writes the response to a request, if there is one. `Some` closes the connection.

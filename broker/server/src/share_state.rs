@@ -22,7 +22,7 @@ use odradek_wire::private::{QueueReport, ShareAnswer, ShareCall};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::encoding::{MEASURE, NOT_LOADED, call_about, decode_result, encode_operation};
+use self::encoding::{call_about, decode_result, encode_operation};
 use crate::broker::{Broker, QueuedCall, SHARE_CALL_TIMEOUT_MS};
 use crate::topic_creation::create_internal_topic;
 
@@ -190,9 +190,9 @@ pub(crate) async fn group_topics(broker: &Broker, group: &str) -> Result<Vec<Top
 
 /// As [`counts`], but loads nothing: a share partition without workers is counted from its stored backlog and its log.
 pub(crate) async fn measure(broker: &Broker, key: &ShareKey, stored: Backlog) -> Result<QueueCounts, ErrorCode> {
-    let call = ShareCall { number: stored.first_due, ..call_about(key, MEASURE) };
+    let call = ShareCall { number: stored.first_due, ..call_about(key, ShareCall::MEASURE) };
     let ShareAnswer { number, report, .. } = ask_leader(broker, key.partition, call).await?;
-    if number != NOT_LOADED {
+    if number != ShareAnswer::NOT_LOADED {
         return Ok(report.counts);
     }
     let Backlog { not_due, delayed, pending_dead_letters, .. } = stored;

@@ -204,6 +204,10 @@ impl<W> Entry<W> {
         self.state_call.record_outcome(result.is_ok(), MAX_STATE_RETRY_MS, now);
         if let StateCall::Write(waiters) = call {
             partition.finish_write(result.is_ok());
+            if result == Err(StateError::Full) {
+                // Only their letters remove archiving ranges. Otherwise each would wait for the other.
+                partition.allow_letters();
+            }
             outbox.answer(waiters, result.map_err(ShareError::State));
         }
         match result {

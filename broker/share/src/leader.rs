@@ -131,6 +131,23 @@ impl<W> ShareLeader<W> {
         }
     }
 
+    /// Notes that the earlier responses of a session were sent.
+    pub fn responses_sent(&mut self, id: SessionId) {
+        if let Some(unconfirmed) = self.sessions.unconfirmed(id.owner) {
+            unconfirmed.clear();
+        }
+    }
+
+    /// Undoes what the connection's sessions have acquired since [`Self::responses_sent`]. Their earlier deliveries
+    /// still count, since one of those may have ended the worker.
+    pub fn responses_lost(&mut self, connection: u64, now: Now) {
+        for owner in self.sessions.of_connection(connection) {
+            for (key, (first, last)) in self.sessions.unconfirmed(owner).map(std::mem::take).unwrap_or_default() {
+                self.change(&key, now, |partition| partition.release(owner, first, last, Attempt::Refunded));
+            }
+        }
+    }
+
     fn close(&mut self, owner: Owner, attempt: Attempt, now: Now) {
         for key in self.sessions.remove(owner, &self.context.budget) {
             self.change(&key, now, |partition| partition.release_all(owner, attempt));
@@ -201,7 +218,15 @@ impl<W> ShareLeader<W> {
     ) -> Vec<Acquired> {
         let Ok(Some(partition)) = self.sessions.partition(id, key) else { return Vec::new() };
         partition.has_acquired = true;
-        self.change(key, now, |partition| partition.acquire(id.owner, offer, demand, now)).unwrap_or_default()
+        let acquired =
+            self.change(key, now, |partition| partition.acquire(id.owner, offer, demand, now)).unwrap_or_default();
+        if let Some((lowest, highest)) = acquired.first().zip(acquired.last())
+            && let Some(unconfirmed) = self.sessions.unconfirmed(id.owner)
+        {
+            let (first, last) = unconfirmed.entry(key.clone()).or_insert((lowest.first, highest.last));
+            (*first, *last) = (lowest.first.min(*first), highest.last.max(*last));
+        }
+        acquired
     }
 
     /// Undoes the result of one [`Self::acquire`] whose response was never sent.
@@ -271,19 +296,26 @@ impl<W> ShareLeader<W> {
         mut current: impl FnMut(&ShareKey) -> Option<(LeaderEpoch, Arc<ShareGroupConfig>)>,
     ) {
         let (mut lost, mut changed) = (Vec::new(), Vec::new());
-        for (key, entry) in &mut self.entries {
+        for (key, entry) in &self.entries {
             match current(key).filter(|(leader_epoch, _)| *leader_epoch <= entry.leader_epoch) {
-                Some((_, config)) => changed.extend(entry.configure(&config).then(|| key.clone())),
+                Some((_, config)) => changed.extend((entry.config != config).then(|| (key.clone(), config))),
                 None => lost.push(key.clone()),
             }
         }
         for key in lost {
             self.unload(&key, ShareError::NotLeader);
         }
-        for key in changed {
-            self.advance(&key, now);
+        for (key, config) in changed {
+            self.configure(&key, &config, now);
+        }
+    }
+
+    /// Gives a share partition its group's current settings, without waiting for [`Self::refresh`].
+    pub fn configure(&mut self, key: &ShareKey, config: &Arc<ShareGroupConfig>, now: Now) {
+        if self.entries.get_mut(key).is_some_and(|entry| entry.configure(config)) {
+            self.advance(key, now);
             // The isolation level decides where the log ends.
-            self.outbox.effects.push(Effect::Wake(key));
+            self.outbox.effects.push(Effect::Wake(key.clone()));
         }
     }
 

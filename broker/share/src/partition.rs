@@ -53,8 +53,8 @@ pub(crate) struct SharePartition {
 struct Writes {
     /// Sequence of the last write that was sent.
     sent: i64,
-    /// Sequence of the last write that succeeded.
-    stored: i64,
+    /// Sequence of the last write whose dead letters may be written.
+    letters_due: i64,
     /// The lowest and highest offset of the write in flight.
     in_flight: Option<(Offset, Offset)>,
     /// Whether there are unsent changes other than locks.
@@ -172,7 +172,7 @@ impl SharePartition {
         let in_flight = self.writes.in_flight.take();
         self.writes.is_failing = !is_stored;
         if is_stored {
-            self.writes.stored = self.writes.sent;
+            self.allow_letters();
             self.accepted_locks.clear();
         } else {
             self.writes.is_needed = true;
@@ -182,13 +182,18 @@ impl SharePartition {
         }
     }
 
-    /// The next dead letters. Their state is stored, so no later leader delivers a job that has a letter.
+    /// Dead letters wait for the write of their state, so that no later leader delivers a job that has a letter.
+    pub(crate) fn allow_letters(&mut self) {
+        self.writes.letters_due = self.writes.sent;
+    }
+
+    /// The next dead letters.
     pub(crate) fn due_letters(&self) -> Vec<Letter> {
         if self.totals().archiving_records == 0 {
             return Vec::new();
         }
         let letter = |&Range { first, last, state, delivery_count, .. }| match state {
-            State::Archiving { is_rejected, sequence } if sequence <= self.writes.stored => {
+            State::Archiving { is_rejected, sequence } if sequence <= self.writes.letters_due => {
                 Some(Letter { first, last, delivery_count, is_rejected })
             }
             _ => None,

@@ -218,7 +218,7 @@ impl Ranges {
 
         // Doubling would take up to twice the memory of the budget.
         let length = self.list.len() - (to - from) + window.len();
-        let capacity = length + length / 8 + 4;
+        let capacity = length + length / 64 + 4;
         if length > self.list.capacity() {
             self.list.reserve_exact(capacity - self.list.len());
         }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use odradek_model::TopicIdPartition;
+use odradek_model::{Offset, TopicIdPartition};
 use odradek_share_state::ShareKey;
 
 use crate::budget::{Budget, Usage};
@@ -12,6 +12,9 @@ use crate::messages::{Owner, SessionId, SessionRequest, ShareError, Ticket};
 
 /// Partitions of one session: as many as a share group can have. Bounds the work of a request and of a close.
 const MAX_PARTITIONS: usize = 10_000;
+
+/// The lowest and highest offset in the responses that the client may not have received: usually its last one.
+pub(crate) type Unconfirmed = BTreeMap<ShareKey, (Offset, Offset)>;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SessionPartition {
@@ -30,6 +33,7 @@ struct Session {
     next_epoch: i32,
     fetches: usize,
     partitions: BTreeMap<TopicIdPartition, SessionPartition>,
+    unconfirmed: Unconfirmed,
 }
 
 impl Session {
@@ -100,6 +104,7 @@ impl Sessions {
             next_epoch: 1,
             fetches: 0,
             partitions: BTreeMap::new(),
+            unconfirmed: BTreeMap::new(),
         };
         self.by_name.entry(session.group.clone()).or_default().insert(session.member.clone(), self.last_owner);
         self.by_connection.insert((request.connection, self.last_owner));
@@ -159,6 +164,10 @@ impl Sessions {
         fetched.rotate_left(first);
         session.fetches = first + 1;
         Ok(fetched)
+    }
+
+    pub(crate) fn unconfirmed(&mut self, owner: Owner) -> Option<&mut Unconfirmed> {
+        Some(&mut self.by_owner.get_mut(&owner)?.unconfirmed)
     }
 
     pub(crate) fn of_connection(&self, connection: u64) -> Vec<Owner> {

@@ -59,7 +59,7 @@ pub(super) async fn run(client: &mut Client, output: Output, arguments: Argument
     };
     let stored = redrive.store_position(client).await;
     let printed = output::print_result(output, redrive.progress(), text);
-    if redrive.progress().redriven > 0 {
+    if outcome.is_ok() || redrive.progress().redriven > 0 {
         stored.context("cannot store the position, so the next redrive repeats the last jobs")?;
     }
     outcome.and(printed)

@@ -140,7 +140,7 @@ fn a_queue_is_purged_replayed_and_deleted() {
     assert_eq!(work(&dev, &[]).len(), 0);
     dev.ok(&["group", "reset", "q", "--shift=-2"]);
     assert_eq!(work(&dev, &[]).len(), 2);
-    assert_has(&dev.error(&["group", "delete-offsets", "q", "--topic=dlq.t", "--yes"]), "no offsets in topic dlq.t");
+    assert_has(&dev.refusal(&["group", "delete-offsets", "q", "--topic=dlq.t", "--yes"]), "no offsets in topic dlq.t");
     dev.ok(&["group", "delete-offsets", "q", "--topic=t", "--yes"]);
     assert_has(&dev.ok(&["group", "describe", "q"]), "No start offsets");
     assert_eq!(work(&dev, &[]).len(), 3);

@@ -19,6 +19,10 @@ use crate::share::Share;
 use crate::status::GroupType;
 use crate::streams::{self, Streams};
 
+/// The id is in the state of each partition, in each write of that state, and in each dead letter. This length adds at most
+/// half to the memory of a share partition.
+const MAX_SHARE_GROUP_ID_BYTES: usize = 512;
+
 impl GroupCoordinator {
     pub(super) fn consumer_heartbeat(&mut self, token: RequestToken, request: ConsumerHeartbeat) {
         if let Err(refusal) = consumer::validate_heartbeat(&request, &self.settings.consumer) {
@@ -81,6 +85,10 @@ impl GroupCoordinator {
 
     /// Replaces a classic group only if that has neither members nor offsets. An interrupted deletion leaves such a group.
     fn new_share_group(&self, id: &str) -> Result<Snapshot<Share>, Refusal> {
+        if id.len() > MAX_SHARE_GROUP_ID_BYTES {
+            let message = format!("The id of a share group can have {MAX_SHARE_GROUP_ID_BYTES} bytes.");
+            return Err(Refusal::new(GroupError::InvalidRequest, message));
+        }
         let has_members =
             self.classic_group(id).is_some_and(|group| !group.members.is_empty() || !group.pending_join.is_empty());
         if has_members || self.offsets.contains_key(id) {

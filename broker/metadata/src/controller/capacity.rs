@@ -21,8 +21,8 @@ const _: () = assert!(4 * MAX_METADATA_BYTES <= crate::log::MAX_SNAPSHOT_BYTES);
 /// Topics leave this part of the limit free, so that administrators can still stop the client that has created them, with
 /// an ACL, a quota or a password.
 const RESERVE_FRACTION: usize = 16;
-/// An internal topic may exceed the capacity of a broker if it needs at most this part of it. Two such topics and the
-/// capacity itself, five eighths of the open files, are fifteen sixteenths of them.
+/// An internal topic may exceed the capacity of a broker if it needs at most this part of it. All of them together
+/// get two such parts: with the capacity itself, five eighths of the open files, that is fifteen sixteenths of them.
 const INTERNAL_FRACTION: usize = 4;
 /// Three settings for each take 3 to 24 MB, depending on the ids, and ListConfigResources returns all ids at once.
 const MAX_GROUPS_WITH_SETTINGS: usize = 10_000;
@@ -120,7 +120,8 @@ impl<'a> Headroom<'a> {
         let new_replicas = self.new_replicas_in(records);
         for (&broker, &new) in &new_replicas {
             let (wanted, limit) = (self.replicas(broker) + new, self.max_replicas(broker));
-            if wanted > limit && new > exempt(limit) && !self.settings.has(PlantedBug::ReplicasUnlimited) {
+            let is_exempt = new <= exempt(limit) && wanted.saturating_sub(limit) <= 2 * exempt(limit);
+            if wanted > limit && !is_exempt && !self.settings.has(PlantedBug::ReplicasUnlimited) {
                 return Err(CapacityError::Replicas { broker, wanted, limit });
             }
         }

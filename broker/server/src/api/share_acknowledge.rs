@@ -14,7 +14,6 @@ use crate::authorization::Authorize;
 use crate::broker::Broker;
 use crate::request::{HandlerOutcome, RequestContext};
 use crate::request_threads::FEW_PARTITIONS;
-use crate::share::group_config;
 
 /// [`Session`] checks the group and each topic.
 impl Authorize for ShareAcknowledgeRequest {}
@@ -46,7 +45,7 @@ pub(crate) fn handle(
     if epoch == CLOSING_EPOCH {
         session.close(Attempt::Counted);
     }
-    response.acquisition_lock_timeout_ms = group_config(broker, &session.group).record_lock_duration_ms;
+    response.acquisition_lock_timeout_ms = session.config.record_lock_duration_ms;
     let partitions: Vec<_> = acknowledgements.into_keys().collect();
     HandlerOutcome::PendingOutcome(Box::pin(async move {
         let mut failures = stored.await;

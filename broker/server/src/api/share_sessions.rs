@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_metadata::Feature;
-use odradek_model::TopicIdPartition;
+use odradek_model::{ShareGroupConfig, TopicIdPartition};
 use odradek_net::Flow;
 use odradek_replicas::Replica;
 use odradek_security::acl::Operation;
@@ -22,7 +22,7 @@ use crate::authorization::Access;
 use crate::broker::{Broker, replica_of};
 use crate::error_table::share_code;
 use crate::request::RequestContext;
-use crate::share::{Driver, watch_connection};
+use crate::share::{Driver, group_config, watch_connection};
 
 /// The session epochs of the first and the last request.
 pub(super) const OPENING_EPOCH: i32 = 0;
@@ -58,6 +58,8 @@ pub(super) struct Session {
     pub(super) driver: Driver,
     pub(super) id: SessionId,
     pub(super) group: Arc<str>,
+    /// The group's settings when the request began.
+    pub(super) config: Arc<ShareGroupConfig>,
     access: Access,
     listener: Arc<str>,
 }
@@ -85,10 +87,16 @@ impl Session {
         let account = if let Flow::Principal(principal) = &client { Some(principal.name.as_str()) } else { None };
         let (driver, connection) = (Driver::of(broker, group), context.connection);
         let request = SessionRequest { group, member, epoch, account, connection: connection.end.id() };
-        let id = driver.call(|leader, _| leader.session(&request))?;
+        let id = driver.call(|leader, _| {
+            leader.session(&request).inspect(|id| {
+                if !connection.end.has_lost_response() {
+                    leader.responses_sent(*id);
+                }
+            })
+        })?;
         watch_connection(broker, &connection.end);
         let (access, listener) = (context.access.clone(), Arc::clone(&connection.listener));
-        Ok(Self { driver, id, group: group.into(), access, listener })
+        Ok(Self { driver, id, group: group.into(), config: group_config(broker, group), access, listener })
     }
 
     pub(super) fn key(&self, partition: TopicIdPartition) -> ShareKey {
@@ -119,7 +127,10 @@ impl Session {
             }
             let (key, batches) = (self.key(partition), batches.iter().map(acknowledgement).collect::<Vec<_>>());
             let (waiter, stored) = oneshot::channel();
-            self.driver.call(|leader, now| leader.acknowledge(self.id, &key, &batches, may_renew, waiter, now));
+            self.driver.call(|leader, now| {
+                leader.configure(&key, &self.config, now);
+                leader.acknowledge(self.id, &key, &batches, may_renew, waiter, now);
+            });
             pending.push((partition, stored));
         }
         let deadline = Instant::now() + ACKNOWLEDGEMENT_TIMEOUT;

@@ -86,8 +86,13 @@ pub(crate) fn watch_connection(broker: &Arc<Broker>, end: &Arc<ConnectionEnd>) {
 /// A delivery counts only if its record may have ended the worker.
 fn close_sessions(broker: &Arc<Broker>, end: &ConnectionEnd, reason: CloseReason) {
     let is_by_client = matches!(reason, CloseReason::Client | CloseReason::Truncated | CloseReason::Io);
-    let attempt = if is_by_client && !end.has_lost_response() { Attempt::Counted } else { Attempt::Refunded };
+    let attempt = if is_by_client { Attempt::Counted } else { Attempt::Refunded };
     for driver in Driver::all(broker) {
-        driver.call(|leader, now| leader.connection_closed(end.id(), attempt, now));
+        driver.call(|leader, now| {
+            if end.has_lost_response() {
+                leader.responses_lost(end.id(), now);
+            }
+            leader.connection_closed(end.id(), attempt, now);
+        });
     }
 }

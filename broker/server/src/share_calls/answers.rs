@@ -14,14 +14,16 @@ use odradek_wire::private::{
 };
 
 use crate::broker::Broker;
-use crate::share_state::encoding::{MEASURE, NOT_LOADED, decode_operation, encode_result, key_of};
+use crate::share_state::encoding::{decode_operation, encode_result, key_of};
 use crate::{consumer_lag, share};
 
 /// Calls that may be slow have their own lanes. A count may wait for a load, so the two must never share one.
 pub(super) fn lane_of(call: &ShareCall) -> PeerLane {
     match call.kind {
         ShareCall::CLAMP_OFFSET | ShareCall::INVALIDATE => PeerLane::ShareControl,
-        ShareCall::FIND_TIME | ShareCall::COUNT | MEASURE | ShareCall::GROUP_TOPICS => PeerLane::ShareQuestions,
+        ShareCall::FIND_TIME | ShareCall::COUNT | ShareCall::MEASURE | ShareCall::GROUP_TOPICS => {
+            PeerLane::ShareQuestions
+        }
         ShareCall::APPEND_DEAD_LETTERS => PeerLane::DeadLetters,
         _ => PeerLane::ShareState,
     }
@@ -63,8 +65,8 @@ pub(super) async fn answer(broker: &Arc<Broker>, call: ShareCall) -> ShareAnswer
             let found = broker.open_batches(move || find_start(&this, key.partition, Offset::MAX, Some(call.number)));
             found.await.ok_or(ErrorCode::OffsetNotAvailable)
         }
-        MEASURE if !share::is_loaded(broker, &key) => measure_log(broker, &call).await,
-        ShareCall::COUNT | MEASURE => {
+        ShareCall::MEASURE if !share::is_loaded(broker, &key) => measure_log(broker, &call).await,
+        ShareCall::COUNT | ShareCall::MEASURE => {
             share::counts(broker, key).await.map(|report| ShareAnswer { report, ..ShareAnswer::default() })
         }
         ShareCall::INVALIDATE => {
@@ -115,7 +117,7 @@ async fn measure_log(broker: &Broker, call: &ShareCall) -> Result<ShareAnswer, E
         offsets: vec![UnreadOffset { position: 0, offset: call.number }],
     };
     let response = consumer_lag::answer(broker, Arc::new(request)).await;
-    let mut answer = ShareAnswer { number: NOT_LOADED, ..ShareAnswer::default() };
+    let mut answer = ShareAnswer { number: ShareAnswer::NOT_LOADED, ..ShareAnswer::default() };
     match (&response.partitions[..], &response.timestamps[..]) {
         (_, [ConsumerLagResponse::NO_RECORD]) => {}
         ([range], &[timestamp]) if timestamp != ConsumerLagResponse::UNREADABLE => {

@@ -8,12 +8,6 @@ use odradek_share_state::{
 use odradek_wire::ErrorCode;
 use odradek_wire::private::{ShareAnswer, ShareCall, ShareChange, ShareRange, ShareWriter};
 
-/// A kind of call to the leader: as [`ShareCall::COUNT`] if the share partition is loaded. Otherwise the report has the lag
-/// and the timestamp of the offset in `number`.
-pub(crate) const MEASURE: i8 = 11;
-/// The `number` of the answer in that case.
-pub(crate) const NOT_LOADED: i64 = -1;
-
 pub(super) fn call_about(key: &ShareKey, kind: i8) -> ShareCall {
     let TopicIdPartition { topic, partition } = key.partition;
     ShareCall { kind, group: (&*key.group).into(), topic_id: topic.0, partition, ..ShareCall::default() }

@@ -156,7 +156,9 @@ async fn letters_do_not_go_round_for_ever() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_without_workers_is_measured_without_a_load() {
     let queue = with_dead_letters().await;
-    queue.add_batch(b"job", &[-9_000, -7_000, 0, 0, 0, 0], Compression::None).await;
+    queue.set("share.retry.backoff.ms", "60000").await;
+    queue.add_batch(b"job", &[-9_000], Compression::None).await;
+    queue.add_batch(b"job", &[-7_000; 5], Compression::None).await;
     let not_before = queue.broker.clock.now_ms() + 60_000;
     let delayed = StoredRange { not_before, delivery_count: 1, ..StoredRange::undelivered(0, 0) };
     store(&queue, vec![delayed, StoredRange::finished(2, 3)]).await;
@@ -166,4 +168,19 @@ async fn a_queue_without_workers_is_measured_without_a_load() {
     let mut worker = queue.worker("w");
     worker.take().await;
     has_series(&queue, &[("waiting_records", 0), ("delayed_records", 1), ("locked_records", 3)]).await;
+}
+
+/// The second change of the settings comes during the pause between two refreshes of the share partitions.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_that_is_rejected_just_after_the_setting_gets_a_letter() {
+    let queue = with_dead_letters().await;
+    queue.set(TOPIC_NAME, "").await;
+    queue.add(1).await;
+    let mut worker = queue.worker("w");
+    worker.take().await;
+    queue.set("share.retry.backoff.ms", "1").await;
+    queue.set(TOPIC_NAME, "dead").await;
+    assert_eq!(worker.acknowledge(0, 0, Reject).await, ErrorCode::None);
+    wait_for_start(&queue, 1).await;
+    assert_eq!(records(&queue, "dead").len(), 1);
 }

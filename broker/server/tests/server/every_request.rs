@@ -248,7 +248,7 @@ async fn no_response_has_a_name_that_its_client_may_not_see() {
         let client = client(user);
         let mut shown = BTreeSet::new();
         for &key in &keys {
-            let mut responses = 0;
+            let (mut responses, mut in_sessions) = (0, BTreeSet::new());
             for seed in 0..REQUESTS {
                 let mut source = Source::with_vocabulary(seed << 16 | key.code() as u64, Arc::clone(&vocabulary));
                 let versions = (key.max_version() - key.min_version() + 1) as u64;
@@ -257,11 +257,16 @@ async fn no_response_has_a_name_that_its_client_may_not_see() {
                 let (request, frame, response) = exchange(&cluster, &client, (key, version), &mut source).await;
                 let Some(response) = response else { continue };
                 responses += 1;
-                if let Some(text) = hidden.iter().find(|text| contains(&response, text) && !contains(&frame, text)) {
+                // A share session reports errors for the topic ids of its earlier requests too.
+                if let AnyRequest::ShareFetch(fetch) = &request {
+                    in_sessions.extend(fetch.topics.iter().map(|topic| topic.topic_id.as_bytes().to_vec()));
+                }
+                let is_known = |text: &Vec<u8>| contains(&frame, text) || in_sessions.contains(text);
+                if let Some(text) = hidden.iter().find(|text| contains(&response, text) && !is_known(text)) {
                     let text = String::from_utf8_lossy(text);
                     panic!("{user} sees {text:?} in the response to version {version} of {request:?}");
                 }
-                shown.extend(visible.iter().filter(|text| contains(&response, text) && !contains(&frame, text)));
+                shown.extend(visible.iter().filter(|text| contains(&response, text) && !is_known(text)));
             }
             assert!(responses > 0, "no response to {}", key.name());
         }

@@ -199,10 +199,12 @@ async fn only_a_connection_that_the_client_closes_costs_an_attempt() {
 
 /// With two requests the broker no longer reads from the socket, and does not see its end at once.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_disconnects_during_a_fetch_costs_no_attempt() {
+async fn a_client_that_disconnects_during_a_fetch_uses_attempts_only_of_the_jobs_that_it_has_received() {
     for requests in [1, 2] {
         let queue = Queue::new(&[]).await;
         let (mut gone, mut connection) = (queue.worker("gone"), queue.served.client("gone").await);
+        queue.add(1).await;
+        assert_eq!(gone.take().await, [(0, 0, 1)]);
         for _ in 0..requests {
             connection.send(gone.request(LONG_WAIT_MS)).await.unwrap();
         }
@@ -214,7 +216,13 @@ async fn a_client_that_disconnects_during_a_fetch_costs_no_attempt() {
         wait_until_async("the end is read", || requests > 1 || waiting.get() == 0).await;
         queue.add(1).await;
         wait_until_async("the fetch has ended", || waiting.get() == 0).await;
-        assert_eq!(queue.worker("next").take().await, [(0, 0, 1)], "{requests}");
+        let (mut next, mut jobs) = (queue.worker("next"), Vec::new());
+        while jobs.len() < 2 {
+            let ranges = next.take().await.into_iter();
+            jobs.extend(ranges.flat_map(|(first, last, count)| (first..=last).map(move |offset| (offset, count))));
+        }
+        jobs.sort_unstable();
+        assert_eq!(jobs, [(0, 2), (1, 1)], "{requests}");
     }
 }
 

@@ -262,3 +262,15 @@ async fn a_dead_letter_topic_is_created_only_for_a_change_that_is_made() {
         assert_eq!(cluster.image().topic("dlq.g").is_none(), validate_only);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_length_of_a_group_id_is_limited() {
+    let (cluster, _) = cluster(&[]).await;
+    for (bytes, error_code) in [(512, 0), (513, 42)] {
+        let id = "g".repeat(bytes);
+        let reset = AlterShareGroupOffsetsRequest { group_id: id.as_str().into(), topics: Vec::new() };
+        assert_eq!(cluster.ask(&reset, 0).await.error_code, error_code);
+        let join = ShareGroupHeartbeatRequest { group_id: id.into(), ..heartbeat("open", 0) };
+        assert_eq!(cluster.ask(&join, 1).await.error_code, error_code);
+    }
+}

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! How locks end: acknowledgements, expiry, and closed sessions.
 
-use odradek_model::{MonotonicTime, Timestamp};
+use odradek_model::{MonotonicTime, Offset, Timestamp};
 
 use super::SharePartition;
 use crate::messages::{Acknowledgement, Acquired, Attempt, NEVER, Now, Owner, ShareError};
@@ -121,7 +121,12 @@ impl SharePartition {
 
     /// Ends all locks of a member, without back-off.
     pub(crate) fn release_all(&mut self, owner: Owner, attempt: Attempt) {
-        let held: Vec<_> = self.ranges.all().iter().filter(|range| range.owner() == Some(owner)).copied().collect();
+        self.release(owner, 0, Offset::MAX, attempt);
+    }
+
+    /// The same from `first` to `last`.
+    pub(crate) fn release(&mut self, owner: Owner, first: Offset, last: Offset, attempt: Attempt) {
+        let held: Vec<_> = self.ranges.within(first, last).filter(|range| range.owner() == Some(owner)).collect();
         let mut changes = Vec::new();
         for range in held {
             push(&mut changes, if attempt == Attempt::Counted { self.fail(range, 0) } else { refund(range) });

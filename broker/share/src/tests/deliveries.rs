@@ -208,3 +208,12 @@ fn a_full_budget_slows_other_groups_but_stops_none() {
     hoarder.sleep(1000);
     assert_eq!((hoarder.wakes, budget.ranges()), (wakes + 1, 564));
 }
+
+#[test]
+fn dead_letters_make_room_in_a_full_coordinator() {
+    let (mut queue, a) = Queue::new(3);
+    queue.fetch(a, 3);
+    queue.store_error = Some(StateError::Full);
+    assert_eq!(queue.acknowledge(a, 0, 2, &[REJECT, ACCEPT, REJECT]), Err(ShareError::State(StateError::Full)));
+    assert_eq!((queue.letter_attempts.concat().len(), queue.budget.ranges()), (2, 0));
+}

@@ -19,7 +19,7 @@ pub struct Jobs {
     pub locked: i64,
     /// In back-off, or before their timestamp.
     pub delayed: i64,
-    /// Rejected or out of attempts, since the group was created or reset. A redrive does not lower it.
+    /// Rejected or out of attempts, in total. Neither a redrive nor a reset lowers it.
     pub dead: i64,
     /// Dead letters that the brokers have not written yet.
     pub pending_dead_letters: i64,

@@ -185,7 +185,7 @@ impl Evidence<'_> {
         if due == 0 {
             Verdict::new(VerdictKind::UpToDate, "Up to date", "No job is due.")
         } else if self.state == "Empty" {
-            Verdict::new(VerdictKind::Lagging, "No workers", format!("{subject} unfinished. Start a worker."))
+            Verdict::new(VerdictKind::Lagging, "No workers", format!("{subject} due. Start a worker."))
         } else if self.partitions.iter().any(PartitionLag::is_lagging) {
             let summary = self.lags_since.map_or("Lagging".into(), |since| since.lag_summary(self.now));
             let advice = "If most are waiting, add workers; otherwise look for a job that is slow or fails.";

@@ -56,6 +56,9 @@ impl ShareCall {
     pub const APPEND_DEAD_LETTERS: i8 = 9;
     /// To the group coordinator: the topics for which the group has state. Topic and partition are unused.
     pub const GROUP_TOPICS: i8 = 10;
+    /// To the leader: as `COUNT` if the share partition is loaded. Otherwise the report has the lag and the timestamp of
+    /// the offset in `number`.
+    pub const MEASURE: i8 = 11;
 }
 
 /// The epochs that fence a write.
@@ -109,6 +112,11 @@ pub struct ShareAnswer {
     pub report: QueueReport,
     /// The result of `GROUP_TOPICS`.
     pub topic_ids: Vec<Uuid>,
+}
+
+impl ShareAnswer {
+    /// The `number` of an answer to `MEASURE` for a share partition that is not loaded.
+    pub const NOT_LOADED: i64 = -1;
 }
 
 /// What a leader knows about a share partition.

@@ -138,6 +138,7 @@ impl Session {
         // Waits and throttling are correct, but take the fuzzer's time.
         match &mut request {
             AnyRequest::Fetch(fetch) => fetch.max_wait_ms = fetch.max_wait_ms.min(2),
+            AnyRequest::ShareFetch(fetch) => fetch.max_wait_ms = fetch.max_wait_ms.min(2),
             AnyRequest::AlterClientQuotas(alter) => {
                 alter.entries.iter_mut().flat_map(|entry| &mut entry.ops).for_each(|change| change.value += 1e9);
             }

@@ -2,6 +2,7 @@
 //! The committed records of a partition, as the leader of one epoch has them.
 
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
+use odradek_share::LogView;
 
 /// Rises with each record of a run. Unlike an offset, it is not used again after a truncation.
 pub(super) type JobId = u64;
@@ -37,6 +38,10 @@ pub(super) struct Log {
 impl Log {
     pub(super) fn end(&self) -> Offset {
         self.jobs.len() as Offset
+    }
+
+    pub(super) fn view(&self) -> LogView {
+        LogView { leader_epoch: self.leader_epoch, start: self.start, end: self.end() }
     }
 
     pub(super) fn job(&self, offset: Offset) -> Option<Job> {

@@ -13,14 +13,15 @@ use std::sync::Arc;
 
 use odradek_coordinator_runtime::AppendError;
 use odradek_groups::{GroupCoordinator, GroupRequest, GroupResponse};
-use odradek_model::{LeaderEpoch, MonotonicTime, ShareGroupConfig, Timestamp, TopicIdPartition};
+use odradek_model::{LeaderEpoch, MonotonicTime, Offset, ShareGroupConfig, Timestamp, TopicIdPartition};
 use odradek_quorum::quorum::QuorumInput;
+use odradek_share::{Letter, Offer, Ticket};
 use odradek_share_state::{ShareCoordinator, ShareKey, ShareStateSettings, StateError};
 
 use self::calls::{Answer, Attempt, Call};
 use self::groups::{Client, Group, StateJob};
-use self::leaders::{Broker, BrokerEvent};
-use self::requests::{Connection, Response};
+use self::leaders::Broker;
+use self::requests::{Connection, Request, Response};
 use self::workers::Worker;
 use super::checker::Checker;
 use super::host::{Host, Times};
@@ -33,7 +34,6 @@ use crate::{Happening, Outcome, Violation};
 
 const BROKERS: usize = 3;
 const TOPIC: &str = "jobs";
-const MAX_BATCH_RECORDS: usize = 8;
 const POLL_MS: u64 = 50;
 const FAULTS_MS: u64 = 25_000;
 /// The last late message arrives, and the last slow append ends.
@@ -83,6 +83,17 @@ enum Event {
     GroupAppended(LeaderEpoch),
 }
 
+#[derive(Debug)]
+enum BrokerEvent {
+    /// The broker learns the current leaders and configs.
+    Metadata,
+    Request(Connection, Box<Request>),
+    /// A fetch goes on, with the result of its read in a leader epoch if there was one.
+    Fetch(Connection, Option<Box<(ShareKey, LeaderEpoch, Offer)>>),
+    ConnectionClosed(Connection, odradek_share::Attempt),
+    DeadLettersWritten(ShareKey, LeaderEpoch, Ticket, Vec<Letter>),
+}
+
 struct World {
     sim: Simulation<QuorumInput, Event>,
     profile: Profile,
@@ -92,6 +103,8 @@ struct World {
     /// The partitions that exist, with their current leader epochs.
     partitions: BTreeMap<TopicIdPartition, LeaderEpoch>,
     logs: BTreeMap<(TopicIdPartition, LeaderEpoch), Log>,
+    /// No leader has planned to read these offsets or later ones.
+    planned_ends: BTreeMap<ShareKey, Offset>,
     brokers: Vec<Broker>,
     share_host: Host<ShareCoordinator, Attempt>,
     group_host: Host<GroupCoordinator, Client>,
@@ -122,6 +135,7 @@ impl World {
             topics: Arc::new(topics),
             partitions: BTreeMap::new(),
             logs: BTreeMap::new(),
+            planned_ends: BTreeMap::new(),
             share_host: Host::new(ShareStateSettings { planted_bug, ..ShareStateSettings::default() }),
             group_host: Host::new(groups::settings()),
             calls: BTreeMap::new(),

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What the controller refuses because brokers could not hold it, and the names of internal topics.
 
-use odradek_model::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use odradek_model::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use odradek_security::acl::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
 
 use super::*;
@@ -65,6 +65,8 @@ fn a_broker_gets_no_more_replicas_than_it_can_open() {
     assert_eq!((grow(51), grow(50)), (Err(full(1, 201, 200).into()), Ok(())));
     let outcomes = create(&mut cluster, &[(TRANSACTIONS_TOPIC, 5000), (OFFSETS_TOPIC, 50)]);
     assert_eq!(outcomes, [Err(full(1, 5200, 200).into()), Ok(())], "an internal topic of the usual size is exempt");
+    let outcomes = create(&mut cluster, &[(TRANSACTIONS_TOPIC, 50), (SHARE_STATE_TOPIC, 50)]);
+    assert_eq!(outcomes, [Ok(()), Err(full(1, 350, 200).into())], "the broker would run out of files");
 }
 
 #[test]

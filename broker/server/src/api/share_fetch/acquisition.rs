@@ -92,6 +92,8 @@ impl Fetch {
     pub(super) async fn acquire(&self) -> Acquisition {
         let broker = &self.session.driver.broker;
         let (mut deadline, mut measures) = (self.deadline, self.min_bytes > 1);
+        // Kept over the pause, after which the failed load may be in progress again.
+        let mut failures = Vec::new();
         loop {
             let (config, is_last) = (group_config(broker, &self.session.group), Instant::now() >= deadline);
             let result = Acquisition { lock_duration_ms: config.record_lock_duration_ms, ..Acquisition::default() };
@@ -118,9 +120,13 @@ impl Fetch {
                 continue;
             }
             if is_last || pass.has_records() || pass.next == Next::Respond {
+                if pass.result.failures.is_empty() && !pass.has_records() {
+                    pass.result.failures = failures;
+                }
                 return pass.result;
             }
             if !pass.result.failures.is_empty() {
+                failures = std::mem::take(&mut pass.result.failures);
                 deadline = deadline.min(Instant::now() + RETRY_PAUSE);
             }
             pass.wait(deadline).await;
@@ -149,6 +155,9 @@ impl Pass<'_> {
             if must_yield {
                 self.read_bytes = 0;
                 yield_now().await;
+            } else if !self.has_records() {
+                // All requests of a connection share its turn, and a client can send 64 at once.
+                tokio::task::consume_budget().await;
             }
         }
     }

@@ -73,6 +73,11 @@ fn describe(script: &mut Script<'_>, state: &str) -> Result<()> {
 fn with_a_member(script: &mut Script<'_>) -> Result<()> {
     let has_no_lag = |lines: &[String]| lines.iter().any(|line| line.ends_with(" 0"));
     script.until_output(&name("accepted"), SHARE_GROUPS, &of_group(&["--describe"]), has_no_lag)?;
+    // The epochs of the group, of its assignment and of the member rise with later heartbeats.
+    for (option, epochs) in [("--state", "Stable 3 3 1"), ("--members", "1 3 jobs:0")] {
+        let options = of_group(&["--describe", option, "--verbose"]);
+        script.until(&name(&format!("epochs, {option}")), SHARE_GROUPS, &options, &[epochs])?;
+    }
     describe(script, "stable")?;
     script.step(&name("as a consumer group"), CONSUMER_GROUPS, &of_group(&["--describe"]))?;
     for (tool, options, printed) in [

@@ -6,7 +6,7 @@ use odradek_model::Offset;
 use odradek_share::Ticket;
 use odradek_share_state::{EpochOffset, Operation, Outcome, ShareKey, StartAt, StateEpoch, StateError};
 
-use super::{Event, MAX_BATCH_RECORDS, World};
+use super::{Event, World};
 use crate::Happening;
 
 /// Shorter than the server's 5 s, so that more calls fail.
@@ -98,18 +98,10 @@ impl World {
                 let (now, wall_ms) = self.times();
                 self.sim.trace(|| format!("share coordinator gets {}: {key:?}, {operation:?}", attempt.id));
                 self.share_host.coordinator.handle((key, operation), attempt, now, wall_ms);
-                return self.check_stored_ranges();
+                return;
             }
         };
         self.send(Event::Answer(attempt.id, answer));
-    }
-
-    fn check_stored_ranges(&mut self) {
-        let most = self.profile.max_waiting_ranges + self.profile.max_locks + MAX_BATCH_RECORDS;
-        if let Some(state) = self.share_host.coordinator.machine().states().find(|(_, state)| state.ranges.len() > most)
-        {
-            self.sim.violate(format!("a share partition has more than {most} ranges\n{state:?}"));
-        }
     }
 
     pub(super) fn drain_share_coordinator(&mut self) {

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use odradek_model::{TopicId, TopicIdPartition};
 use uuid::Uuid;
 
-use super::leaders::{Broker, BrokerEvent};
-use super::{BROKERS, MAX_BATCH_RECORDS, TOPIC, World};
+use super::leaders::Broker;
+use super::{BROKERS, BrokerEvent, TOPIC, World};
 use crate::Happening;
 use crate::queues::log::{Job, Log, RecordKind};
 
+const MAX_BATCH_RECORDS: usize = 8;
 const MAX_PARTITIONS: usize = 3;
 const MAX_DELAY_MS: u64 = 8_000;
 

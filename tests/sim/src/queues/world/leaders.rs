@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use odradek_model::{LeaderEpoch, ShareGroupConfig, TopicIdPartition};
-use odradek_share::{Attempt, Budget, Effect, Letter, Limits, LogView, Now, Offer, ShareLeader, Ticket};
+use odradek_share::{Budget, Effect, Limits, Now, ShareLeader, Ticket};
 use odradek_share_state::{Operation, ShareKey, Writer};
 
 use super::calls::{Caller, Step};
-use super::requests::{Connection, Exchange, Request, Waiter};
-use super::{Event, World};
+use super::requests::{Connection, Exchange, Waiter};
+use super::{BrokerEvent, Event, World};
 use crate::Happening;
 use crate::queues::log::Log;
 use crate::queues::profile::{LOCK_MS, MAX_BACKOFF_MS, Mistake, Profile};
@@ -28,10 +28,6 @@ pub(super) fn config(profile: &Profile) -> ShareGroupConfig {
         dead_letter_topic: profile.has_dead_letters.then(|| "dlq.jobs".to_owned()),
         copy_record: true,
     }
-}
-
-pub(super) fn view(log: &Log) -> LogView {
-    LogView { leader_epoch: log.leader_epoch, start: log.start, end: log.end() }
 }
 
 pub(super) struct Broker {
@@ -71,17 +67,6 @@ impl Broker {
             behind_ms: 0,
         }
     }
-}
-
-#[derive(Debug)]
-pub(super) enum BrokerEvent {
-    /// The broker learns the current leaders and configs.
-    Metadata,
-    Request(Connection, Box<Request>),
-    /// A fetch goes on, with the result of its read in a leader epoch if there was one.
-    Fetch(Connection, Option<Box<(ShareKey, LeaderEpoch, Offer)>>),
-    ConnectionClosed(Connection, Attempt),
-    DeadLettersWritten(ShareKey, LeaderEpoch, Ticket, Vec<Letter>),
 }
 
 impl World {
@@ -181,7 +166,7 @@ impl World {
     /// Makes the current leader load the share partition.
     pub(super) fn count_jobs(&mut self, key: &ShareKey) {
         let Some(log) = self.current_log(key.partition) else { return };
-        let (view, config) = (view(log), Arc::clone(&self.config));
+        let (view, config) = (log.view(), Arc::clone(&self.config));
         let _ = self.call_leader(log.leader, |leader, now| leader.counts(key, view, &config, now));
     }
 }

@@ -9,11 +9,10 @@ use odradek_records::{Batch, BatchBuilder, BatchHeader, BatchOptions};
 use odradek_share::{Acknowledgement, Attempt, Demand, Offer, ReadPlan, SessionId, SessionRequest, ShareError};
 use odradek_share_state::ShareKey;
 
-use super::leaders::{BrokerEvent, view};
-use super::{Event, World};
+use super::{BrokerEvent, Event, World};
 use crate::Happening;
 use crate::queues::checker::{Context, MemberId, Received, Verdict};
-use crate::queues::log::{Job, RecordKind};
+use crate::queues::log::{Job, Log, RecordKind};
 
 /// The session epoch that closes a session.
 pub(super) const FINAL_EPOCH: i32 = -1;
@@ -206,11 +205,12 @@ impl World {
                 fetch.is_waiting = true;
                 return;
             };
-            let log = self.log_of(broker, key.partition).map(view).ok_or(ShareError::NotLeader);
+            let log = self.log_of(broker, key.partition).map(Log::view).ok_or(ShareError::NotLeader);
             match log.and_then(|log| {
                 self.call_leader(broker, |leader, now| leader.plan_read(session, &key, log, &config, now))
             }) {
                 Ok(Some(plan)) => {
+                    self.check_ranges(broker, &key, plan);
                     let (offer, after) = (self.read(&key, plan, &demand), self.disk_ms());
                     self.fetch(connection).needs_pass = true;
                     let read = Some(Box::new((key, plan.leader_epoch, offer)));
@@ -219,6 +219,18 @@ impl World {
                 Ok(None) => {}
                 Err(_) => self.exchange(connection).response.has_error = true,
             }
+        }
+    }
+
+    /// At the bounds of locks and of waiting ranges, new records wait. Ranges that exist may still be split.
+    fn check_ranges(&mut self, broker: usize, key: &ShareKey, plan: ReadPlan) {
+        let planned_end = self.planned_ends.entry(key.clone()).or_default();
+        let has_new_records = plan.end > *planned_end;
+        *planned_end = plan.end.max(*planned_end);
+        // The budget has only the sum of all share partitions.
+        let (ranges, is_alone) = (self.brokers[broker].budget.ranges(), self.brokers[broker].leader.keys().eq([key]));
+        if has_new_records && is_alone && ranges >= self.profile.max_waiting_ranges + self.profile.max_locks {
+            self.sim.violate(format!("a share partition reads new records above its bound\n{key:?}, {ranges} ranges"));
         }
     }
 

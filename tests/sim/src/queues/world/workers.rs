@@ -9,9 +9,8 @@ use odradek_model::{Offset, TopicIdPartition};
 use odradek_share::{Attempt, Demand};
 
 use super::groups::{Client, HEARTBEAT_INTERVAL_MS};
-use super::leaders::BrokerEvent;
 use super::requests::{Connection, FINAL_EPOCH, Request, Response};
-use super::{BROKERS, Event, TOPIC, World};
+use super::{BROKERS, BrokerEvent, Event, TOPIC, World};
 use crate::queues::checker::{MemberId, Verdict};
 use crate::queues::log::JobId;
 use crate::queues::profile::LOCK_MS;
