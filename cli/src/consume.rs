@@ -107,12 +107,14 @@ pub(crate) struct Arguments {
     #[arg(short, long, value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = NOT_FOR_QUEUES)]
     queue: Option<String>,
-    /// Whether a printed job is finished, is delivered again until it has no attempts left, or is dead.
+    /// Whether a printed job is finished, is delivered again until it has no attempts left, or is dead. `release` needs
+    /// --max-messages: it would use up the attempts of all jobs.
     #[arg(long, value_enum, value_name = "OUTCOME", default_value_t = Acknowledgement::Accept)]
     #[arg(requires = "queue", conflicts_with_all = NOT_FOR_QUEUES)]
     acknowledge: Acknowledgement,
     /// End after this number of records was printed.
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(required_if_eq("acknowledge", "release"))]
     max_messages: Option<u64>,
     /// End at the records that exist now, instead of waiting for new ones. A worker ends when no job waits.
     #[arg(short, long)]

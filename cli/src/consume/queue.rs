@@ -12,13 +12,15 @@ use odradek_client::{Acquired, Client, ShareConsumer, ShareOptions};
 use odradek_model::TopicName;
 use odradek_runtime::signals::StopSignals;
 use odradek_wire::messages::AcknowledgeType;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::format::RecordFormat;
 use crate::output::{self, ClosedOutput, check_output, count};
 
-/// Jobs that are locked at a time. With the default of 2,000 locks, 20 workers can share a partition.
+/// Most jobs that are locked at a time. With the default of 2,000 locks, 20 workers can share a partition.
 const MAX_JOBS: u8 = 100;
+/// Printing the jobs of a fetch should take less. Half of the shortest lock that brokers can be configured for.
+const PRINT_TIME: Duration = Duration::from_millis(500);
 /// How long the command waits for its last jobs when it ends, and then for leaving the group. A broker has 5 s to store an
 /// acknowledgement (`share.coordinator.write.timeout.ms`).
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -54,8 +56,10 @@ impl Worker {
                 () = output::closed() => {}
             }
         });
+        // Released jobs come back first, so small fetches would repeat them.
+        let mut fetch_size = if matches!(self.acknowledgement, Acknowledgement::Release) { MAX_JOBS } else { 1 };
         let outcome = loop {
-            let mut step = pin!(self.take_jobs(client, &mut consumer));
+            let mut step = pin!(self.take_jobs(client, &mut consumer, &mut fetch_size));
             tokio::select! {
                 outcome = &mut step => if !matches!(outcome, Ok(ControlFlow::Continue(()))) { break outcome },
                 // The jobs of a cancelled fetch would lose an attempt.
@@ -78,11 +82,17 @@ impl Worker {
         &mut self,
         client: &mut Client,
         consumer: &mut ShareConsumer,
+        fetch_size: &mut u8,
     ) -> anyhow::Result<ControlFlow<()>> {
         let wanted = self.left.and_then(|left| u8::try_from(left).ok()).unwrap_or(MAX_JOBS);
-        consumer.limit_records(wanted.min(MAX_JOBS).into());
+        consumer.limit_records(wanted.min(*fetch_size).into());
         let before = consumer.unconfirmed();
-        let printed = consumer.poll(client).await?.iter().try_for_each(|acquired| self.print(consumer, acquired));
+        let fetched = consumer.poll(client).await?;
+        let begun = Instant::now();
+        let printed = fetched.iter().try_for_each(|acquired| self.print(consumer, acquired));
+        if !fetched.is_empty() {
+            *fetch_size = next_fetch_size(*fetch_size, begun.elapsed());
+        }
         consumer.commit(client).await?;
         if consumer.unconfirmed() > before {
             let jobs = count((consumer.unconfirmed() - before).try_into()?, "printed job");
@@ -124,4 +134,10 @@ impl Worker {
         let mut partitions = own.flat_map(|topic| &topic.partitions);
         Ok(partitions.any(|one| one.error_code != 0 || one.queue.as_ref().map_or(one.lag, |jobs| jobs.waiting) > 0))
     }
+}
+
+/// Follows the reader of the output, so that locks do not expire while the command waits for it. Grows slowly, since the buffer
+/// of a pipe hides a slow reader at first.
+fn next_fetch_size(size: u8, print_time: Duration) -> u8 {
+    if print_time < PRINT_TIME { (size + 1).min(MAX_JOBS) } else { 1 }
 }

@@ -87,6 +87,10 @@ fn text(progress: &Progress) -> String {
     ];
     let notes = notes.into_iter().filter(|(number, _)| *number > 0);
     let mut notes: Vec<_> = notes.map(|(number, what)| format!("{} {what}", count(number, "dead letter"))).collect();
+    if progress.changed && progress.of_other_topics > 0 {
+        let group = output::escaped(&progress.group);
+        notes.push(format!("the next redrive does not try skipped letters, unless group {group}.redrive is reset"));
+    }
     notes.extend((!progress.changed).then(|| "nothing was changed (--dry-run)".to_owned()));
     let (verb, jobs) = (if progress.changed { "sent" } else { "can send" }, count(progress.redriven, "job"));
     let (source, targets) = (&progress.dead_letter_topic, joined(&progress.topics));

@@ -151,3 +151,42 @@ fn a_queue_is_purged_replayed_and_deleted() {
     assert_has(&dev.error(&["consume", "t", "--queue=classic", "-e"]), "not a share group");
     assert_has(&dev.error(&["group", "redrive", "classic"]), "not a queue");
 }
+
+#[test]
+fn a_reset_before_the_first_use_creates_a_share_group() {
+    let dev = start(&[]);
+    dev.ok_with(&["produce", "t", "-p0"], b"a\nb\nc\n");
+    dev.ok(&["group", "reset", "q", "--offsets=t:0=1"]);
+    assert_eq!(work(&dev, &["--acknowledge=reject"]).len(), 2);
+    await_jobs(&dev, [0, 0, 0, 2]);
+    dev.ok(&["group", "reset", "q.redrive", "--offsets=dlq.t:0=1"]);
+    assert_eq!(dev.json(&["group", "redrive", "q", "--yes"])["redriven"], 1);
+}
+
+#[test]
+fn jobs_are_not_used_up_or_repeated_by_surprise() {
+    let dev = start(&[]);
+    dev.ok(&["group", "alter", "q", "--set=share.retry.backoff.ms=600000"]);
+    dev.ok_with(&["produce", "t", "-p0"], b"a\nb\n");
+    let unbounded = dev.command(&["consume", "t", "--queue=q", "-e", "--acknowledge=release"]).output().unwrap();
+    assert_has(&String::from_utf8_lossy(&unbounded.stderr), "--max-messages");
+    work(&dev, &["-n1", "--acknowledge=release"]);
+    assert_eq!(work(&dev, &[]).len(), 1);
+    assert_has(&dev.refusal(&["group", "reset", "q", "--shift=0"]), "are delivered again");
+}
+
+#[test]
+fn a_worker_with_a_slow_reader_locks_one_job_at_a_time() {
+    let dev = start(&[]);
+    // Each job is larger than the buffer of a pipe.
+    dev.ok_with(&["produce", "t", "-p0"], format!("{}\n", "x".repeat(200_000)).repeat(4).as_bytes());
+    let mut worker = dev.command(&["consume", "t", "--queue=q", "-n4"]).spawn().unwrap();
+    let mut output = BufReader::new(worker.stdout.take().unwrap());
+    output.fill_buf().unwrap();
+    await_jobs(&dev, [3, 1, 0, 0]);
+    std::thread::sleep(std::time::Duration::from_millis(500));
+    output.skip_until(b'\n').unwrap();
+    await_jobs(&dev, [2, 1, 0, 0]);
+    assert_eq!(output.lines().count(), 3);
+    assert!(worker.wait().unwrap().success());
+}

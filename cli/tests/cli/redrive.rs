@@ -57,6 +57,7 @@ fn forged_letters_reach_no_other_topic() {
     for part in [
         "sent 1 job from dlq.t back to t\n",
         "3 dead letters skipped: not from a partition of this group",
+        "unless group q.redrive is reset",
         "1 dead letter skipped: not from this group",
         "1 dead letter skipped: the broker has not copied the job",
     ] {

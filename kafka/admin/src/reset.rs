@@ -7,13 +7,14 @@ use std::str::FromStr;
 
 use odradek_client::{Client, GroupDescription, Position};
 use odradek_model::{Offset, TopicName, TopicPartition};
+use odradek_wire::messages::ConfigSource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::command::Command;
 use crate::error::{Error, topic_name};
 use crate::group::{self, Member};
-use crate::overview::grouped_digits;
+use crate::overview::{REDRIVE_SUFFIX, grouped_digits};
 use crate::position;
 
 /// A topic, or some of its partitions. As text `orders` or `orders:1,3`.
@@ -156,14 +157,20 @@ pub struct ResetPlan {
     /// Whether the offsets are the start offsets of a share group. All jobs behind them are delivered, also finished ones.
     #[serde(skip)]
     pub is_queue: bool,
+    /// Whether a partition of a queue can repeat finished jobs although its offset does not move back.
+    #[serde(skip)]
+    pub repeats_jobs: bool,
 }
 
 impl ResetPlan {
-    /// A sentence about the records that the group will not read, if there are any.
+    /// Sentences about the records that the group will not read, or will unexpectedly read again.
     pub fn warning(&self) -> Option<String> {
         let skipped = self.skipped;
         let noun = if skipped == 1 { "record" } else { "records" };
-        (skipped > 0).then(|| format!("The group skips up to {} unread {noun}.", grouped_digits(skipped)))
+        let skips = (skipped > 0).then(|| format!("The group skips up to {} unread {noun}.", grouped_digits(skipped)));
+        let repeats =
+            self.repeats_jobs.then(|| "Finished jobs from the new offsets on are delivered again.".to_owned());
+        skips.into_iter().chain(repeats).reduce(|first, second| format!("{first} {second}"))
     }
 
     /// The command that sets exactly the new offsets.
@@ -196,7 +203,10 @@ type Offsets = BTreeMap<TopicPartition, Offset>;
 pub async fn plan(client: &mut Client, request: &ResetRequest) -> Result<ResetPlan, Error> {
     let group = &request.group;
     let described = client.describe_group(group).await?;
-    let is_queue = matches!(described, Some(GroupDescription::Share(_)));
+    let is_queue = match &described {
+        Some(described) => matches!(described, GroupDescription::Share(_)),
+        None => is_declared_queue(client, group).await?,
+    };
     let committed =
         if is_queue { client.share_start_offsets(group).await? } else { client.committed_offsets(group).await? };
     let mut requested = Offsets::new();
@@ -232,6 +242,16 @@ pub async fn plan(client: &mut Client, request: &ResetRequest) -> Result<ResetPl
     let adjustment = adjustment(&requested, &offsets);
     let starts = client.offsets(&offsets.keys().cloned().collect(), Position::Beginning).await?;
     let skipped = count_skipped(&committed, &starts, &offsets);
+    let mut repeats_jobs = false;
+    if is_queue && !group.ends_with(REDRIVE_SUFFIX) {
+        let ends = client.offsets(&offsets.keys().cloned().collect(), Position::End).await?;
+        repeats_jobs = offsets.iter().any(|(partition, after)| {
+            committed
+                .get(partition)
+                .zip(ends.get(partition))
+                .is_some_and(|(before, end)| (before..end).contains(&after))
+        });
+    }
     let members = group::members_of(described.as_ref());
     let partitions = offsets.into_iter().map(|(partition, after)| OffsetChange {
         after,
@@ -239,7 +259,32 @@ pub async fn plan(client: &mut Client, request: &ResetRequest) -> Result<ResetPl
         partition: partition.partition,
         topic: partition.topic.to_string(),
     });
-    Ok(ResetPlan { group: group.clone(), partitions: partitions.collect(), members, adjustment, skipped, is_queue })
+    Ok(ResetPlan {
+        group: group.clone(),
+        partitions: partitions.collect(),
+        members,
+        adjustment,
+        skipped,
+        is_queue,
+        repeats_jobs,
+    })
+}
+
+/// Whether a group that does not exist is meant as a share group. A reset creates the group, and workers cannot join one of
+/// another type.
+async fn is_declared_queue(client: &mut Client, group: &str) -> Result<bool, Error> {
+    if group.ends_with(REDRIVE_SUFFIX) {
+        return Ok(true);
+    }
+    match client.group_settings(group).await {
+        Ok(settings) => Ok(settings.iter().any(|setting| {
+            matches!(ConfigSource::try_from(setting.config_source), Ok(ConfigSource::Group))
+                && ["share.", "errors.deadletterqueue."].iter().any(|prefix| setting.name.starts_with(prefix))
+        })),
+        // A reset needs no DescribeConfigs, and groups have no settings before Kafka 4.0.
+        Err(error) if !error.is_retriable() => Ok(false),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// A partition without a committed offset is unread from its start. The first offsets in a topic skip nothing: they say
@@ -367,6 +412,7 @@ mod tests {
             adjustment: None,
             skipped: 0,
             is_queue: false,
+            repeats_jobs: false,
         };
         assert_eq!(plan.command().to_string(), "odradek group reset 'a b' --offsets orders:0=0,orders:1=0,orders:2=0");
         assert_eq!(

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use anyhow::ensure;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::events::v1::Event;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams};
 use odradek_crds::{Cluster, Group, Topic};
 use odradek_e2e::control_plane::ControlPlane;
 use odradek_harness::eventually_async;
@@ -14,7 +15,7 @@ use odradek_operator::controllers::{self, Scope};
 use serde_json::{Value, json};
 
 use crate::scenario::scenario;
-use crate::support::{PATIENCE, TestEnvironment, install_definitions, small_cluster, until};
+use crate::support::{PATIENCE, TestEnvironment, install_definitions, small_cluster, topic_condition, until};
 
 const HOME: &str = "groups";
 const RESET: &str = "share.auto.offset.reset";
@@ -28,12 +29,17 @@ async fn groups() {
     let client = plane.client().await.unwrap();
     install_definitions(&client).await;
     let test = TestEnvironment::new(&client, HOME).await;
+    Api::<CustomResourceDefinition>::all(client).delete("groups.odradek.dev", &DeleteParams::default()).await.unwrap();
+    until("Groups are not served", async || test.api::<Group>().list(&ListParams::default()).await.err()).await;
     let controllers = tokio::spawn(controllers::run(Scope::All, Arc::clone(&test.context)));
 
+    scenario!(topics_do_not_wait_for_the_definition_of_groups(&test));
+    install_definitions(&test.client).await;
     scenario!(a_group_waits_for_its_cluster_but_not_for_its_dead_letter_topic(&test));
     scenario!(drift_is_corrected_unless_the_group_is_paused_or_invalid(&test));
     scenario!(a_restored_group_adopts_only_settings_that_it_lists(&test));
     scenario!(a_renamed_resource_keeps_the_group(&test));
+    scenario!(a_status_with_another_name_deletes_no_group(&test));
     scenario!(a_deletion_waits_for_a_pause_and_for_members(&test));
     scenario!(a_team_needs_the_prefixes_of_group_and_dead_letter_topic(&test));
     controllers.abort();
@@ -83,6 +89,15 @@ async fn until_event(test: &TestEnvironment, reason: &str) {
 
 fn settings(test: &TestEnvironment, group: &str) -> Value {
     test.kafka.with_group(HOME, "c", group, |group| json!(group.settings))
+}
+
+async fn topics_do_not_wait_for_the_definition_of_groups(test: &TestEnvironment) {
+    test.create::<Topic>(&manifest("Topic", "early", json!({}))).await;
+    until("the Topic is reconciled", async || {
+        let topic = test.api::<Topic>().get("early").await.unwrap();
+        (topic_condition(&topic, "Ready") != "Unknown/NotReconciled").then_some(())
+    })
+    .await;
 }
 
 async fn a_group_waits_for_its_cluster_but_not_for_its_dead_letter_topic(test: &TestEnvironment) {
@@ -149,6 +164,19 @@ async fn a_renamed_resource_keeps_the_group(test: &TestEnvironment) {
     until_deleted(test, "old").await;
     wait(test, "new", READY).await;
     assert_eq!(settings(test, NAME), json!({LIMIT: "4"}));
+}
+
+async fn a_status_with_another_name_deletes_no_group(test: &TestEnvironment) {
+    let config = settings(test, "jobs");
+    create(test, "copy", json!({"deletionPolicy": "Delete"}), READY).await;
+    // With an invalid spec the operator does not correct the name.
+    edit(test, "copy", json!({"config": {"nothing": 1}})).await.unwrap();
+    wait(test, "copy", "Stalled/InvalidConfig").await;
+    let status = Patch::Merge(json!({"status": {"groupName": "jobs"}}));
+    test.api::<Group>().patch_status("copy", &PatchParams::default(), &status).await.unwrap();
+    delete(test, "copy").await;
+    until_deleted(test, "copy").await;
+    assert_eq!(settings(test, "jobs"), config);
 }
 
 async fn a_deletion_waits_for_a_pause_and_for_members(test: &TestEnvironment) {

@@ -85,7 +85,9 @@ impl ManagedResource for Group {
             cluster_ref: &self.spec.cluster_ref,
             paused: self.spec.paused,
             deletion_policy: self.spec.deletion_policy.unwrap_or_default(),
-            id: status.and_then(|status| status.group_name.as_deref()),
+            // Access and conflicts are checked for the name in the spec. The status has another one after a restore under a
+            // new name, or after an edit during the first reconciliation.
+            id: status.and_then(|status| status.group_name.as_deref()).filter(|name| *name == self.group_name()),
             observed_generation: status.and_then(|status| status.observed_generation),
             conditions: status.map_or(&[], |status| &status.conditions),
         }

@@ -95,7 +95,7 @@ impl World {
         let worker = &mut self.workers[index];
         match response {
             _ if worker.heartbeat != Some(heartbeat) => {
-                self.sim.trace(|| format!("worker {index} has given up on {response:?}"))
+                self.sim.trace(|| format!("worker {index} has given up on {response:?}"));
             }
             GroupResponse::ShareHeartbeat(Ok(response)) => {
                 (worker.member_epoch, worker.heartbeat) = (response.member_epoch, None);
