@@ -184,6 +184,7 @@ fn a_worker_with_a_slow_reader_locks_one_job_at_a_time() {
     let mut output = BufReader::new(worker.stdout.take().unwrap());
     output.fill_buf().unwrap();
     await_jobs(&dev, [3, 1, 0, 0]);
+    #[expect(clippy::disallowed_methods, reason = "the test plays a slow reader")]
     std::thread::sleep(std::time::Duration::from_millis(500));
     output.skip_until(b'\n').unwrap();
     await_jobs(&dev, [2, 1, 0, 0]);
