@@ -9,11 +9,12 @@ import java.util.Set;
 import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
+import org.apache.kafka.common.errors.TimeoutException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
  * Workers of a share group, each in a thread. tests/clients/queues/workers.rs describes the arguments and events. An exception
- * of the client ends the process.
+ * of the client ends the process, except the timeout of a commit.
  */
 public final class QueueWorkers {
     private static final Duration COMMIT_TIMEOUT = Duration.ofSeconds(10);
@@ -56,8 +57,13 @@ public final class QueueWorkers {
         printEvent("sent", jobs);
         jobs.forEach(job -> consumer.acknowledge(job, AcknowledgeType.valueOf(job.value().strip())));
         Set<Integer> confirmed = new HashSet<>();
-        consumer.commitSync(COMMIT_TIMEOUT).forEach((partition, error) ->
-                error.ifPresentOrElse(System.err::println, () -> confirmed.add(partition.partition())));
+        try {
+            consumer.commitSync(COMMIT_TIMEOUT).forEach((partition, error) ->
+                    error.ifPresentOrElse(System.err::println, () -> confirmed.add(partition.partition())));
+        } catch (TimeoutException e) {
+            // The client reports a timeout either for each partition, or in this way.
+            System.err.println(e);
+        }
         jobs.removeIf(job -> !confirmed.contains(job.partition()));
         printEvent("confirmed", jobs);
     }
