@@ -55,6 +55,6 @@ LABEL org.opencontainers.image.title="odradek" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /images/odradek/ /
 USER 65532:65532
-# Clients of `odradek dev`, HTTP of `odradek console`.
-EXPOSE 9092 9080
+# Clients of `odradek dev`, HTTP of `odradek console`, the schema registry.
+EXPOSE 9092 9080 8081
 ENTRYPOINT ["/usr/bin/odradek"]

@@ -33,10 +33,11 @@ log-model: setup-base ## Compares 100,000 random histories of a log with its mod
 	$(BUILD) ODRADEK_LOG_SEEDS=$(or $(SEEDS),0..100000) cargo_test_optimised --test log -- --nocapture model:: --skip cleaner::
 
 .PHONY: sim
-sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every planted mistake; the same for consumer, streams and share groups; 10,000 of whole clusters.
+sim: setup-base ## Runs 10,000 random histories of the quorum, then finds every planted mistake; the same for consumer, streams and share groups and the schema registry; 10,000 of whole clusters.
 	$(BUILD) ODRADEK_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --include-ignored --nocapture quorum::
 	$(BUILD) ODRADEK_GROUP_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture groups::
 	$(BUILD) ODRADEK_QUEUE_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture queues::
+	$(BUILD) ODRADEK_REGISTRY_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture registry::
 	$(BUILD) ODRADEK_CLUSTER_SEEDS=$(or $(SEEDS),0..10000) cargo_test_optimised --test sim -- --nocapture cluster::
 
 .PHONY: sim-mistakes
@@ -49,10 +50,11 @@ fuzz: setup-base ## Runs each fuzz target for FUZZ_SECONDS (default 60); ARGS=na
 
 ##@ Scenarios with the operator
 
-# The images that `make images` builds. Only consoles need the image `odradek`.
+# The images that `make images` builds. Only consoles and schema registries need the image `odradek`.
 SERVER_IMAGES = odradek-broker odradek-operator
 IMAGES = $(SERVER_IMAGES) odradek odradek-dev
-E2E_IMAGES = $(SERVER_IMAGES) $(if $(filter --include-ignored,$(ARGS))$(findstring console,$(ARGS)),odradek)
+E2E_REGISTRY = $(filter --include-ignored --ignored,$(ARGS))$(findstring registry,$(ARGS))
+E2E_IMAGES = $(SERVER_IMAGES) $(if $(E2E_REGISTRY)$(findstring console,$(ARGS)),odradek)
 
 # The scenarios also need the next minor version of the brokers and the operator: the same sources with another name. The long
 # scenario `updates_…` needs the next two.
@@ -75,6 +77,7 @@ kind-down: ## Removes the cluster of `make kind` with its records.
 # Images with the programs of `make test`. This version is the last, so that its programs stay in the build folder.
 .PHONY: e2e-images
 e2e-images: setup-images
+	$(if $(E2E_REGISTRY),tools/setup/install registry)
 	for version in $(LATER_VERSIONS); do \
 		ODRADEK_VERSION=$$version tools/checks/test-programs; \
 		ODRADEK_VERSION=$$version ODRADEK_BUILD_PROFILE=debug tools/release/images $(SERVER_IMAGES); \
@@ -142,6 +145,10 @@ check-queues: setup-clients ## Share groups with Java, Python and franz-go: 200,
 .PHONY: check-tools
 check-tools: setup-streams ## Kafka's administration tools against three brokers and three of Kafka's, outputs compared.
 	tools/checks/run tools $(ARGS)
+
+.PHONY: check-registry
+check-registry: setup-registry ## The schema registry: six clients, 20,000 pairs of schemas against Confluent's classes, killed instances; ARGS=name.
+	tools/checks/run registry $(ARGS)
 
 .PHONY: check-ecosystem
 check-ecosystem: setup-ecosystem ## Kafka Connect between two databases, and MirrorMaker 2, while brokers are killed.
@@ -286,15 +293,17 @@ help: ## Lists these targets.
 		END { print "Every day"; for (i = 1; i <= count; i++) printf "%s", first[names[i]]; printf "%s", rest } \
 	' $(MAKEFILE_LIST)
 
-.PHONY: setup-base setup-test setup-clients setup-ecosystem setup-streams setup-frameworks setup-console setup-bench setup-images setup-release setup-e2e setup-lint
+.PHONY: setup-base setup-test setup-clients setup-ecosystem setup-registry setup-streams setup-frameworks setup-console setup-bench setup-images setup-release setup-e2e setup-lint
 setup-base:
 	@tools/setup/install base
 setup-test:
-	@tools/setup/install base clients control-plane monitoring browser
+	@tools/setup/install base clients registry control-plane monitoring browser
 setup-clients:
 	@tools/setup/install base clients
 setup-ecosystem:
 	@tools/setup/install base clients databases
+setup-registry:
+	@tools/setup/install base clients registry registry-node
 setup-streams:
 	@tools/setup/install base clients streams
 setup-frameworks:

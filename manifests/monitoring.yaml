@@ -41,6 +41,32 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
+  name: odradek-operator-services
+  namespace: odradek-system
+  labels:
+    app.kubernetes.io/name: odradek-operator
+    app.kubernetes.io/instance: odradek-operator
+    app.kubernetes.io/part-of: odradek
+spec:
+  namespaceSelector:
+    any: true
+  selector:
+    matchLabels:
+      app.kubernetes.io/managed-by: odradek-operator
+    matchExpressions:
+    - {key: app.kubernetes.io/component, operator: In, values: [console, schema-registry]}
+  podMetricsEndpoints:
+  - port: metrics
+    path: /metrics
+    relabelings:
+    - sourceLabels: [__meta_kubernetes_pod_name]
+      targetLabel: instance
+    - sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance]
+      targetLabel: odradek_cluster
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
   name: odradek-operator
   namespace: odradek-system
   labels:
@@ -285,6 +311,30 @@ spec:
       annotations:
         summary: "The operator has reconciled no {{ or $labels.kind \"resource\" }} for 30 minutes."
         runbook_url: docs/guides/alerts.md#odradekoperatorstopped
+  - name: odradek-schema-registry
+    rules:
+    # An instance that does not answer counts as 0.
+    - alert: OdradekSchemaRegistryCannotWrite
+      expr: |
+        max by (namespace, odradek_cluster) (
+          odradek_registry_leader * (1 - odradek_registry_store_failed)
+          or 0 * up{odradek_cluster!="",container="schema-registry"}
+        ) == 0
+      for: 5m
+      labels:
+        severity: critical
+      annotations:
+        summary: "No instance of the schema registry of cluster {{ $labels.odradek_cluster }} can register schemas."
+        runbook_url: docs/guides/alerts.md#odradekschemaregistrycannotwrite
+    # Pods that do not exist, or have no node, are no targets of Prometheus.
+    - alert: OdradekSchemaRegistryNotReady
+      expr: max by (namespace, name) (odradek_operator_condition{type="SchemaRegistryReady",status="False"}) == 1
+      for: 15m
+      labels:
+        severity: warning
+      annotations:
+        summary: "Not all instances of the schema registry of Cluster {{ $labels.name }} run with its spec."
+        runbook_url: docs/guides/alerts.md#odradekschemaregistrynotready
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -348,7 +398,12 @@ data:
         {"collapsed":false,"gridPos":{"h":1,"w":24,"x":0,"y":65},"id":35,"panels":[],"title":"Rebalance","type":"row"},
         {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Replicas on each broker.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":0,"y":66},"id":36,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"kafka_server_replicamanager_partitioncount{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}","format":"time_series","instant":false,"legendFormat":"{{instance}}","range":true,"refId":"A"}],"title":"Replicas","type":"timeseries"},
         {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Reassignments in progress, and partitions whose preferred replica is not the leader.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":66},"id":37,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_reassigning_partitions{namespace=\"$namespace\",odradek_cluster=\"$cluster\"})","format":"time_series","instant":false,"legendFormat":"reassigning","range":true,"refId":"A"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(kafka_controller_kafkacontroller_preferredreplicaimbalancecount{namespace=\"$namespace\",odradek_cluster=\"$cluster\"})","format":"time_series","instant":false,"legendFormat":"without their preferred leader","range":true,"refId":"B"}],"title":"Partitions that move","type":"timeseries"},
-        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"What the reassignments in progress have not copied yet.","fieldConfig":{"defaults":{"min":0,"unit":"bytes"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":66},"id":38,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_reassignment_remaining_bytes{namespace=\"$namespace\",odradek_cluster=\"$cluster\"})","format":"time_series","instant":false,"legendFormat":"remaining","range":true,"refId":"A"}],"title":"Bytes to copy","type":"timeseries"}
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"What the reassignments in progress have not copied yet.","fieldConfig":{"defaults":{"min":0,"unit":"bytes"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":66},"id":38,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_reassignment_remaining_bytes{namespace=\"$namespace\",odradek_cluster=\"$cluster\"})","format":"time_series","instant":false,"legendFormat":"remaining","range":true,"refId":"A"}],"title":"Bytes to copy","type":"timeseries"},
+        {"collapsed":false,"gridPos":{"h":1,"w":24,"x":0,"y":74},"id":39,"panels":[],"title":"Schema registry","type":"row"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Responses of all instances by status. Serialisers ask for things that may not exist, so 404 is normal.","fieldConfig":{"defaults":{"min":0,"unit":"reqps"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":0,"y":75},"id":40,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum by (code) (rate(odradek_registry_http_requests_total{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"{{code}}","range":true,"refId":"A"}],"title":"Registry requests","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"99th percentile of the time until a response.","fieldConfig":{"defaults":{"min":0,"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":75},"id":41,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"histogram_quantile(0.99, sum by (method, le) (rate(odradek_registry_http_request_duration_seconds_bucket{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}[$__rate_interval])))","format":"time_series","instant":false,"legendFormat":"{{method}}","range":true,"refId":"A"}],"title":"Registry latency","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"One instance is the leader, and all have read the topic _schemas to its end.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":75},"id":42,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_registry_leader{namespace=\"$namespace\",odradek_cluster=\"$cluster\"})","format":"time_series","instant":false,"legendFormat":"leaders","range":true,"refId":"A"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"odradek_registry_lag_records{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}","format":"time_series","instant":false,"legendFormat":"{{instance}} records behind","range":true,"refId":"B"}],"title":"Registry instances","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Registered schemas by format.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":24,"x":0,"y":83},"id":43,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"max by (format) (odradek_registry_schemas{namespace=\"$namespace\",odradek_cluster=\"$cluster\"})","format":"time_series","instant":false,"legendFormat":"{{format}}","range":true,"refId":"A"}],"title":"Schemas","type":"timeseries"}
       ]
     }
 ---

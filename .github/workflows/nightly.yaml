@@ -26,6 +26,7 @@ jobs:
           - check-clients-failover
           - check-console
           - check-ecosystem
+          - check-registry
           - check-exactly-once
           - check-exactly-once-frameworks
           - check-failover

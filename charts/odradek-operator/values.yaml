@@ -14,7 +14,7 @@ brokerImage:
   repository: odradek-broker
 
 consoleImage:
-  # Repository of the image with the command odradek in the same registry, for Clusters with spec.console. Its tag is the version
+  # Repository of the image with the command odradek in the same registry, for consoles and schema registries. Its tag is the version
   # of the operator.
   repository: odradek
 
@@ -57,7 +57,7 @@ affinity: {}
 
 # Objects for a Prometheus and a Grafana that you already have (docs/reference/metrics.md).
 monitoring:
-  # PodMonitors for the operator, and for the brokers in the watched namespaces. They need prometheus-operator.
+  # PodMonitors for the operator, and for the pods of Clusters in the watched namespaces. They need prometheus-operator.
   podMonitor:
     enabled: false
     # Labels by which Prometheus selects objects, often {release: NAME}.

@@ -19,7 +19,7 @@ use odradek_plan::certificates::Identity;
 use odradek_plan::cluster::certificates::text_of;
 use odradek_plan::cluster::client_access::{self, ClientListener};
 use odradek_plan::conditions;
-use odradek_plan::user::client_files::{self, CERTIFICATE, KEY, Login, PASSWORD, Proof, USERNAME};
+use odradek_plan::user::client_files::{self, CERTIFICATE, KEY, Login, PASSWORD, Proof, REGISTRY_URL, USERNAME};
 use odradek_plan::user::secret;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -107,6 +107,13 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
         warnings.push(format!(
             "only clients inside Kubernetes reach {bootstrap_servers}, and kubectl port-forward does not help; other \
              clients need a listener of Cluster {} with the type nodeport or loadbalancer",
+            reference.name
+        ));
+    } else if let Some(url) = text_of(&secret, REGISTRY_URL).filter(|url| is_internal(url)) {
+        warnings.push(format!(
+            "only clients inside Kubernetes reach the schema registry at {}; other clients need an Ingress, and its \
+             address in spec.schemaRegistry.publicUrl of Cluster {}",
+            escaped(&url),
             reference.name
         ));
     }
@@ -220,8 +227,8 @@ fn for_listener(user: &User, secret: &Secret, cluster: &Cluster, wanted: Option<
 }
 
 /// Whether the addresses are those of a Service, which only the DNS of Kubernetes knows.
-fn is_internal(bootstrap_servers: &str) -> bool {
-    bootstrap_servers.contains(".svc:")
+fn is_internal(addresses: &str) -> bool {
+    addresses.contains(".svc:")
 }
 
 /// Makes a `librdkafka.conf` of a User's Secret work in every working directory, if the files are in `folder`.

@@ -6,6 +6,8 @@ mod jaas;
 mod login;
 mod profile;
 mod properties;
+pub(crate) mod registry;
+mod registry_settings;
 mod stores;
 
 use std::ffi::OsString;
@@ -20,6 +22,7 @@ use tokio::sync::watch;
 
 use crate::output::UsageError;
 use command_config::CommandConfig;
+pub(crate) use files::Files;
 pub(crate) use stores::system_tls;
 
 /// Environment variable with the addresses of the brokers. `odradek dev --exec` sets it for its command.
@@ -31,8 +34,8 @@ pub(crate) const PROFILE_VARIABLE: &str = "ODRADEK_PROFILE";
 const HELP_HEADING: &str = "Connection";
 /// Kafka's port, if the user names none.
 const DEFAULT_PORT: u16 = 9092;
-/// How often a console looks for changed files. The kubelet takes about a minute to update a mounted Secret.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+/// How often a service looks for changed files. The kubelet takes about a minute to update a mounted Secret.
+pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub(crate) struct ClusterOptions {
@@ -78,7 +81,9 @@ impl ClusterOptions {
     pub(crate) fn watch_config(&self) -> Result<watch::Receiver<ClientConfig>> {
         let (sender, receiver) = watch::channel(self.config()?);
         if let Some(file) = self.file()?.filter(|file| file.can_reload()) {
-            tokio::spawn(follow(file.clone(), self.bootstrap_server.clone(), sender));
+            // The first addresses stay.
+            let addresses = receiver.borrow().bootstrap.clone();
+            tokio::spawn(follow(file.clone(), sender, move |file| Ok(with_addresses(Some(file), &addresses))));
         }
         Ok(receiver)
     }
@@ -136,6 +141,12 @@ pub(crate) fn read_config(path: &Path) -> Result<ClientConfig> {
     Ok(with_addresses(Some(&CommandConfig::read(path)?), &[]))
 }
 
+/// As [`read_config`], with a new value whenever the files change. Needs a runtime.
+pub(crate) fn watch_config(path: &Path) -> Result<watch::Receiver<ClientConfig>> {
+    let command_config = Some(path.into());
+    ClusterOptions { bootstrap_server: Vec::new(), command_config, profile: None, file: OnceLock::new() }.watch_config()
+}
+
 /// The configuration of the file. `addresses` take precedence over its own.
 fn with_addresses(file: Option<&CommandConfig>, addresses: &[String]) -> ClientConfig {
     let mut config = file.map_or_else(|| ClientConfig::plaintext(Vec::new()), |file| file.config.clone());
@@ -147,17 +158,16 @@ fn with_addresses(file: Option<&CommandConfig>, addresses: &[String]) -> ClientC
     config
 }
 
-/// Publishes each change of the files while the channel has receivers. The first addresses stay.
-async fn follow(mut file: CommandConfig, addresses: Vec<String>, sender: watch::Sender<ClientConfig>) {
-    let addresses = with_addresses(Some(&file), &addresses).bootstrap;
+/// Publishes each change of the files while the channel has receivers.
+async fn follow<T>(mut file: CommandConfig, sender: watch::Sender<T>, convert: impl Fn(&CommandConfig) -> Result<T>) {
     while tokio::time::timeout(RELOAD_INTERVAL, sender.closed()).await.is_err() {
         let Ok((outcome, reloaded)) = tokio::task::spawn_blocking(move || (file.reload(), file)).await else { return };
         file = reloaded;
-        match outcome {
-            Ok(false) => {}
-            Ok(true) => {
+        match outcome.and_then(|has_changed| has_changed.then(|| convert(&file)).transpose()) {
+            Ok(None) => {}
+            Ok(Some(value)) => {
                 tracing::info!("client configuration changed; new connections use it");
-                sender.send_replace(with_addresses(Some(&file), &addresses));
+                sender.send_replace(value);
             }
             Err(error) => {
                 tracing::warn!(

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use odradek_admin::records::{Filter, Ranges, TopicMask};
+use odradek_admin::records::{Filter, Lookup, Ranges};
 use odradek_client::{
     Client, ConsumedRecord, Consumer, HEARTBEAT_INTERVAL, Isolation, Membership, Position, Subject, must_rejoin,
 };
@@ -17,13 +17,16 @@ use odradek_wire::ErrorCode;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
 use crate::connection::ClusterOptions;
+use crate::connection::registry::RegistryAddress;
 use crate::next_steps::suggest_name;
 use crate::output::{self, ClosedOutput, Output, UsageError, check_output};
 use odradek_admin::position;
 
+mod decoding;
 mod format;
 mod queue;
 
+use decoding::RecordDecoder;
 use format::{PLACEHOLDERS, RecordFormat};
 use queue::{Acknowledgement, Worker};
 
@@ -128,8 +131,13 @@ pub(crate) struct Arguments {
     /// Print each record as this text with placeholders. As in kcat, no line end is added.
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["output", "key_separator"])]
     format: Option<RecordFormat>,
+    /// Print the stored bytes. By default, keys and values with a schema of the registry are printed as JSON.
+    #[arg(long)]
+    raw: bool,
     #[command(flatten)]
     cluster: ClusterOptions,
+    #[command(flatten)]
+    registry: RegistryAddress,
     /// Output format: only the values, or one JSON object per record.
     #[arg(short, long, value_enum, default_value_t = Output::Text)]
     output: Output,
@@ -149,6 +157,8 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         IsolationLevel::ReadCommitted => Isolation::ReadCommitted,
         IsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
     });
+    let registry = if arguments.raw { None } else { arguments.registry.find(&arguments.cluster).await? };
+    let decoder = RecordDecoder::new(registry, &arguments.topic);
     let mut stop = StopSignals::listen()?;
     let format = match arguments.output {
         Output::Text => arguments.format.unwrap_or_else(|| RecordFormat::lines(arguments.key_separator.as_deref())),
@@ -156,7 +166,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     };
     if let Some(group) = arguments.queue {
         let Arguments { topic, acknowledge: acknowledgement, max_messages: left, exit_at_end, .. } = arguments;
-        let worker = Worker { group, topic, format, acknowledgement, left, exit_at_end };
+        let worker = Worker { group, topic, format, decoder, acknowledgement, left, exit_at_end };
         let outcome = worker.run(&mut client, &mut stop).await;
         return suggest_name(&mut client, outcome.map(|()| ExitCode::SUCCESS)).await;
     }
@@ -168,6 +178,8 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         left: arguments.max_messages,
         filter: arguments.filter.unwrap_or_default(),
         format,
+        decoder,
+        lookup: None,
         consumer: Consumer::new(BTreeMap::new()),
         committed: BTreeMap::new(),
         ends: BTreeMap::new(),
@@ -210,6 +222,9 @@ struct Reader {
     left: Option<u64>,
     filter: Filter,
     format: RecordFormat,
+    decoder: RecordDecoder,
+    /// Loads the schemas of the next record. It outlasts a heartbeat, which cancels [`Self::print_next`].
+    lookup: Option<Lookup>,
     consumer: Consumer,
     /// Offsets that the group has.
     committed: BTreeMap<TopicPartition, Offset>,
@@ -373,6 +388,10 @@ impl Reader {
         if !self.waiting.is_empty() && self.checked.elapsed() >= LEADER_INTERVAL {
             return self.start_waiting(client).await;
         }
+        if let Some(lookup) = &mut self.lookup {
+            lookup.await;
+            self.lookup = None;
+        }
         let fetched = self.consumer.next(client).await?;
         for skipped in self.consumer.take_skipped() {
             let (partition, from, to) = (skipped.partition, skipped.from, skipped.to);
@@ -381,18 +400,24 @@ impl Reader {
         }
         let is_terminal = io::stdout().is_terminal();
         let mut out = BufWriter::new(io::stdout().lock());
-        let (format, left, no_mask) = (&self.format, &mut self.left, TopicMask::default());
+        let (format, left) = (&self.format, &mut self.left);
         let mut positions = Vec::new();
         for fetched in fetched {
-            if *left == Some(0) {
+            if *left == Some(0) || self.lookup.is_some() {
                 break;
             }
-            let end = self.ends.get(&fetched.partition).copied().unwrap_or(Offset::MAX);
+            let mut end = self.ends.get(&fetched.partition).copied().unwrap_or(Offset::MAX);
             let next = fetched.for_each(|record: ConsumedRecord<'_>| {
                 if record.offset >= end {
                     return Ok(ControlFlow::Break(()));
                 }
-                let record = no_mask.apply(record);
+                self.lookup = self.decoder.load_schemas(&record);
+                if self.lookup.is_some() {
+                    // This record is fetched again.
+                    end = record.offset;
+                    return Ok(ControlFlow::Break(()));
+                }
+                let record = self.decoder.decode(&fetched.partition, record);
                 if !self.filter.matches(&record) {
                     return Ok(ControlFlow::Continue(()));
                 }

@@ -15,6 +15,7 @@ mod plan;
 mod ports;
 mod ready;
 mod reconciler;
+mod registry;
 mod security;
 
 use std::ffi::OsString;
@@ -42,6 +43,7 @@ use plan::Plan;
 use ports::{ExtraListener, ListenAddress};
 use ready::Ready;
 use reconciler::Reconciler;
+use registry::{Registry, RegistryOptions};
 use security::SecurityOptions;
 
 use crate::connection::read_config;
@@ -61,7 +63,7 @@ const PRIVATE_MODE: u32 = 0o700;
 
 const EXAMPLES: &str = "\
 Examples:
-  Run a broker on localhost:9092 with temporary data, and its console on http://localhost:9080:
+  Run a broker on localhost:9092 with temporary data, a console on port 9080, a registry on 8081:
     odradek dev
 
   Explore a small shop with live orders, a compacted topic and lagging groups:
@@ -145,6 +147,8 @@ struct Options {
     http: Option<SocketAddr>,
     #[command(flatten)]
     console: ConsoleOptions,
+    #[command(flatten)]
+    registry: RegistryOptions,
     /// Directory for data. Several brokers use the subdirectories broker-0, broker-1, ... By default data is
     /// temporary and removed at exit.
     #[arg(long, value_name = "DIR")]
@@ -208,7 +212,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 }
 
 fn run_brokers(options: &Options) -> anyhow::Result<ExitCode> {
-    let level = format!("{CHANGE_LOG_TARGET}=info,odradek_console::login=info,{}", options.log_level);
+    let level = format!("{CHANGE_LOG_TARGET}=info,odradek_service::login=info,{}", options.log_level);
     logging::start(&LogConfig { level: Some(level), ..LogConfig::default() })
         .map_err(|error| UsageError(format!("--log-level: {error}")))?;
     let runtime = runtime()?;
@@ -246,13 +250,15 @@ fn run_brokers(options: &Options) -> anyhow::Result<ExitCode> {
 
 async fn serve(
     options: &Options,
-    files: Option<Files>,
+    mut files: Option<Files>,
     folder: &Path,
     temporary: bool,
     mut stop: signals::StopSignals,
 ) -> anyhow::Result<ExitCode> {
     let (plan, sockets) = Plan::new(options, folder, files.as_ref().map(|files| &files.cluster)).await?;
     let console = if options.exec { None } else { options.console.bind(&options.listen()).await? };
+    let registry =
+        options.registry.bind(&options.listen(), &plan, files.as_mut().map(|files| &mut files.cluster)).await?;
     let cluster = Arc::new(Cluster::new(&plan));
     let reconciler = files.map(|files| Reconciler::new(files, &plan, Arc::clone(&cluster)));
     let mut reconciler = reconciler.transpose()?;
@@ -275,9 +281,13 @@ async fn serve(
         }
     };
     let control = ControlSocket::open(options.control.as_deref(), &plan, Arc::clone(&cluster))?;
-    // The brokers are of use without it.
+    // The brokers are of use without these two.
+    let registry = registry.and_then(|bound| {
+        let started = Registry::start(bound, &plan, client_files.as_ref(), reconciler.as_ref());
+        started.inspect_err(|error| files::print(&format!("no schema registry: {error:#}"))).ok()
+    });
     let console = console.and_then(|bound| {
-        let started = Console::start(bound, &plan, client_files.as_ref(), reconciler.as_ref());
+        let started = Console::start(bound, &plan, client_files.as_ref(), reconciler.as_ref(), registry.as_ref());
         started.inspect_err(|error| files::print(&format!("no console: {error:#}"))).ok()
     });
     let ready = Ready {
@@ -288,6 +298,7 @@ async fn serve(
         control: control.as_ref(),
         reconciler: reconciler.as_ref(),
         console: console.as_ref(),
+        registry: registry.as_ref(),
     };
     ready::announce(options.output, ready)?;
     if options.node.is_some() {
@@ -296,8 +307,9 @@ async fn serve(
     let outcome = {
         let end = async {
             if options.exec {
-                command::run(&options.command, &bootstrap, properties.as_deref(), folder, control.as_ref(), &mut stop)
-                    .await
+                let (url, properties) =
+                    (registry.as_ref().map(|registry| registry.url.as_str()), properties.as_deref());
+                command::run(&options.command, &bootstrap, url, properties, folder, control.as_ref(), &mut stop).await
             } else {
                 stop.requested().await;
                 Ok(ExitCode::SUCCESS)
@@ -319,8 +331,8 @@ async fn serve(
     if let Some(demo) = demo {
         demo.abort();
     }
-    if let Some(console) = console {
-        console.server.stop().await;
+    for server in console.map(|console| console.server).into_iter().chain(registry.map(|registry| registry.server)) {
+        server.stop().await;
     }
     cluster.stop().await;
     outcome

@@ -23,7 +23,10 @@ mod output;
 mod partition;
 mod plugin;
 mod produce;
+mod registry;
 mod request;
+mod schema;
+mod service;
 mod settings;
 #[cfg(test)]
 mod shown_commands;
@@ -76,8 +79,13 @@ enum Command {
     Consume(consume::Arguments),
     /// Copy selected records to another topic.
     Copy(copy::Arguments),
+    /// List, describe, register, check and delete schemas.
+    #[command(alias = "schemas")]
+    Schema(schema::Arguments),
     /// Serve web pages that show and search a cluster.
     Console(Box<console::Arguments>),
+    /// Serve a schema registry with Confluent's API.
+    Registry(Box<registry::Arguments>),
     /// Write Cluster, Topic and User resources for a cluster of Strimzi or Apache Kafka.
     Convert(Box<convert::Arguments>),
     /// Show the state of a Cluster on Kubernetes. Needs kubectl.
@@ -108,7 +116,9 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Produce(arguments) => runtime()?.block_on(produce::run(arguments)),
         Command::Consume(arguments) => runtime()?.block_on(consume::run(arguments)),
         Command::Copy(arguments) => runtime()?.block_on(copy::run(arguments)),
+        Command::Schema(arguments) => runtime()?.block_on(schema::run(arguments)),
         Command::Console(arguments) => runtime()?.block_on(console::run(*arguments)),
+        Command::Registry(arguments) => runtime()?.block_on(registry::run(*arguments)),
         Command::Convert(arguments) => runtime()?.block_on(convert::run(&arguments)),
         Command::Status(arguments) => runtime()?.block_on(status::run(arguments)),
         Command::Request(command) => runtime()?.block_on(request::run(command)),

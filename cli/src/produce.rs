@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek produce`: writes lines from the standard input to a topic.
+mod encoding;
 mod json;
 
 use std::io::Read as _;
@@ -20,6 +21,7 @@ use tokio::sync::mpsc;
 use crate::connection::ClusterOptions;
 use crate::next_steps::suggest_name;
 use crate::output::{self, Output, count};
+use encoding::{Encoders, SchemaOptions};
 use odradek_admin::position::now_ms;
 
 /// Bytes per read of the standard input.
@@ -48,7 +50,7 @@ Examples:
     echo alice: | odradek produce scores --key-separator : --empty-as-null
 
   Copy records with their keys, headers and timestamps:
-    odradek consume orders -e -o json | odradek produce orders-copy --create --input json";
+    odradek consume orders -e --raw -o json | odradek produce orders-copy --create --input json";
 
 /// Write lines from the standard input to a topic.
 ///
@@ -96,6 +98,8 @@ pub(crate) struct Arguments {
     /// Format of the result.
     #[arg(short, long, value_enum, default_value_t = Output::Text)]
     output: Output,
+    #[command(flatten)]
+    schemas: SchemaOptions,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -141,15 +145,16 @@ struct LineFormat {
     key_separator: Option<String>,
     empty_as_null: bool,
     headers: Vec<(Bytes, Option<Bytes>)>,
+    encoders: Encoders,
 }
 
 impl LineFormat {
     /// The record of a line. An error completes "line 7".
     fn record(&self, line: Bytes, timestamp: i64) -> Result<NewRecord, String> {
         if self.input == Output::Json {
-            let mut record = json::record(&line, timestamp)?;
+            let mut record = json::record(&line, timestamp, &self.encoders)?;
             record.headers.extend_from_slice(&self.headers);
-            return Ok(record);
+            return self.encoders.encode(record);
         }
         let (key, value) = match &self.key_separator {
             None => (self.key.clone(), line),
@@ -160,7 +165,7 @@ impl LineFormat {
             }
         };
         let value = (!value.is_empty() || !self.empty_as_null).then_some(value);
-        Ok(NewRecord { key, value, headers: self.headers.clone(), timestamp })
+        self.encoders.encode(NewRecord { key, value, headers: self.headers.clone(), timestamp })
     }
 }
 
@@ -176,6 +181,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         },
         compression: arguments.compression.codec(),
     };
+    let encoders = arguments.schemas.load(&arguments.cluster, &arguments.topic).await?;
     if arguments.create {
         create_if_missing(&mut client, &arguments.topic).await?;
     }
@@ -187,10 +193,12 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         key_separator: arguments.key_separator,
         empty_as_null: arguments.empty_as_null,
         headers: arguments.headers.into_iter().map(|(name, value)| (name.into(), Some(value.into()))).collect(),
+        encoders,
     };
     let write = async {
         let Some(value) = arguments.value else { return write_lines(&mut client, &mut producer, &format).await };
-        Ok(producer.write(&mut client, format.record(value.into(), now_ms()).into_iter().collect()).await?)
+        let record = format.record(value.into(), now_ms()).map_err(|reason| anyhow!("the record {reason}"))?;
+        Ok(producer.write(&mut client, vec![record]).await?)
     };
     let mut stop = StopSignals::listen()?;
     let outcome = tokio::select! {
@@ -313,8 +321,14 @@ mod tests {
     fn a_line_has_a_key_and_a_value() {
         let record = |separator: Option<&str>, empty_as_null, line: &'static [u8]| {
             let key_separator = separator.map(str::to_owned);
-            let format =
-                LineFormat { input: Output::Text, key: None, key_separator, empty_as_null, headers: Vec::new() };
+            let format = LineFormat {
+                input: Output::Text,
+                key: None,
+                key_separator,
+                empty_as_null,
+                headers: Vec::new(),
+                encoders: Encoders::default(),
+            };
             let record = format.record(Bytes::from_static(line), 1).ok()?;
             Some((record.key.map(|key| key.to_vec()), record.value.map(|value| value.to_vec())))
         };

@@ -19,6 +19,7 @@ use crate::listener::{CertificateSource, ListenerConfiguration};
 use crate::logging::Logging;
 use crate::network::NetworkPolicyPeer;
 use crate::schema;
+use crate::schema_registry::{SchemaRegistry, SchemaRegistryStatus};
 use crate::security::{Authorization, CertificateAuthority, ListenerAuthentication};
 use crate::template::{HostSpread, Resources, Template};
 
@@ -148,6 +149,11 @@ pub struct ClusterSpec {
     /// A web console for the Cluster, as the Deployment and the Service <cluster>-console. {} gives one that only reads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub console: Option<Console>,
+
+    /// A schema registry with Confluent's API, as the Deployment and the Service <cluster>-schema-registry. {} gives two
+    /// instances.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schema_registry: Option<SchemaRegistry>,
 
     /// If true, the operator applies no changes of the spec, and neither restarts brokers nor moves replicas. It still renews
     /// certificates. Topics, Groups and Users of the Cluster are paused too.
@@ -366,6 +372,10 @@ pub struct ClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub listeners: Vec<ListenerStatus>,
+
+    /// How clients reach the schema registry. The condition SchemaRegistryReady says whether it runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schema_registry: Option<SchemaRegistryStatus>,
 
     /// State of each broker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -25,6 +25,7 @@ pub mod names;
 pub mod network;
 pub mod render;
 mod schema;
+pub mod schema_registry;
 pub mod security;
 pub mod template;
 pub mod topic;

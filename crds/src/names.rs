@@ -8,11 +8,15 @@ pub const PRIVATE_PORT: i32 = 9090;
 pub const HTTP_PORT: i32 = 9404;
 /// Port of the console and its Service.
 pub const CONSOLE_PORT: i32 = 9080;
+/// Port of the schema registry and its Service.
+pub const SCHEMA_REGISTRY_PORT: i32 = 8081;
 
 /// Label with the name of the Cluster.
 pub const CLUSTER_LABEL: &str = "odradek.dev/cluster";
 /// Label of the console's pod with the name of the Cluster, in place of [`CLUSTER_LABEL`].
 pub const CONSOLE_LABEL: &str = "odradek.dev/console";
+/// As [`CONSOLE_LABEL`], for the pods of the schema registry.
+pub const SCHEMA_REGISTRY_LABEL: &str = "odradek.dev/schema-registry";
 /// Label with the broker id; on a PersistentVolumeClaim also an annotation.
 pub const BROKER_ID: &str = "odradek.dev/broker-id";
 /// Annotation with the Kafka cluster id: of a PersistentVolumeClaim that of its data, and of all objects of a Cluster. By
@@ -32,7 +36,7 @@ pub const ZONE_ANNOTATION: &str = "odradek.dev/zone";
 pub const RESTART_ANNOTATION: &str = "odradek.dev/restart";
 /// Annotation of a User. Each new value replaces the generated password. The User's Secret has the last value too.
 pub const ROTATE_ANNOTATION: &str = "odradek.dev/rotate";
-/// Annotation of the console's User with the name of the listener that its Secret is for.
+/// Annotation of an HTTP service's User with the name of the listener that its Secret is for.
 pub const LISTENER_ANNOTATION: &str = "odradek.dev/listener";
 /// Annotation of a User's Secret with the salt of the password.
 pub const SALT_ANNOTATION: &str = "odradek.dev/salt";
@@ -173,13 +177,18 @@ pub fn disruption_budget(cluster: &str) -> String {
     format!("{cluster}-brokers")
 }
 
-/// Name of all objects of the console.
-pub fn console(cluster: &str) -> String {
-    format!("{cluster}-console")
+/// Name of the objects of an HTTP service. `component` is `console` or `schema-registry`.
+pub fn http_service(cluster: &str, component: &str) -> String {
+    format!("{cluster}-{component}")
 }
 
-// Services of listeners for clients outside of Kubernetes. All other Services end with a broker id, `bootstrap`, `console`
-// or `brokers`, and neither the name of a listener nor an id has a `-`. So no other Cluster has a Service of this name.
+/// Name of the Secret with the certificate of an HTTP service. `<service>-tls` is left for that of the user's Ingress.
+pub fn http_service_certificate(cluster: &str, component: &str) -> String {
+    format!("{cluster}-{component}-server-tls")
+}
+
+// Services of listeners for clients outside of Kubernetes. All other Services end with a broker id, `bootstrap`, `brokers`,
+// `console` or `registry`, and neither the name of a listener nor an id has a `-`. So no other Cluster has a Service of this name.
 
 /// Last part of these names. With it, the longest one has 63 characters.
 const EXTERNAL: &str = "-external";
@@ -254,7 +263,8 @@ mod tests {
         let mut all = std::collections::BTreeSet::new();
         let mut count = 0;
         for cluster in ["c", "c-web", "c-0", "c-web-0", "c-bootstrap", "c-web-0-external", "c-web-bootstrap"] {
-            let own = [bootstrap_service(cluster), brokers_service(cluster), broker(cluster, 0), console(cluster)];
+            let [console, registry] = ["console", "schema-registry"].map(|component| http_service(cluster, component));
+            let own = [bootstrap_service(cluster), brokers_service(cluster), broker(cluster, 0), console, registry];
             assert!(own.iter().all(|name| !is_external_service(name)));
             let listeners = ["web", "bootstrap", "brokers", "external"];
             let external = listeners.iter().flat_map(|listener| {

@@ -69,11 +69,17 @@ impl<'a> Clients<'a> {
 
     /// The settings for Java's clients.
     pub fn java_settings(&self) -> Result<String> {
-        let Some(files) = &self.files else { return Ok(String::new()) };
-        Ok(std::fs::read_to_string(files.path().join("client.properties"))?)
+        if self.files.is_some() { self.file("client.properties") } else { Ok(String::new()) }
     }
 
-    fn command(&self, program: impl AsRef<OsStr>) -> Result<Command> {
+    /// A file of the User's Secret.
+    pub fn file(&self, name: &str) -> Result<String> {
+        let files = self.files.as_ref().context("these clients have no User")?;
+        std::fs::read_to_string(files.path().join(name)).with_context(|| format!("reading {name} of the Secret"))
+    }
+
+    /// Any program, in the network of the clients and in the folder with their files.
+    pub fn command(&self, program: impl AsRef<OsStr>) -> Result<Command> {
         let mut command = match self.node {
             Some(node) => self.cluster.client_command_on(node, program)?,
             None => Command::new(program),

@@ -53,7 +53,8 @@ pub struct Options {
     #[arg(long, env = "ODRADEK_BROKER_IMAGE", default_value = "localhost/odradek-broker")]
     pub broker_image: String,
 
-    /// Repository of the image with the command odradek, which runs consoles. The tag is the version of the operator.
+    /// Repository of the image with the command odradek, which runs consoles and schema registries.
+    /// The tag is the version of the operator.
     #[arg(long, env = "ODRADEK_CONSOLE_IMAGE", default_value = "localhost/odradek")]
     pub console_image: String,
 

@@ -47,7 +47,7 @@ function order(number) {
   return { key: `customer-${number % 7}`, value, headers: { trace: "4bf92f3577b34da6a3ce929d0e0e4736" }, timestamp };
 }
 
-async function prepare({ client, listeners, url }) {
+async function prepare({ client, listeners, url, registry }) {
   await client.createTopics(["orders", "empty"], { partitions: 6, settings: { "retention.ms": 86_400_000 } });
   await client.createTopics([LONG], { partitions: 1 });
   await client.write(
@@ -64,6 +64,12 @@ async function prepare({ client, listeners, url }) {
     [`User:${LONG}`, "ALLOW", "WRITE", "TOPIC", LONG],
   ]);
   const headers = { authorization: `Basic ${btoa(`managed:${PASSWORD}`)}` };
+  for (const type of ["int", "long"]) {
+    const schema = JSON.stringify({ type: "record", name: "Order", fields: [{ name: LONG, type }] });
+    const request = { method: "POST", headers, body: JSON.stringify({ schema }) };
+    const registered = await fetch(`${registry}/subjects/${LONG}-value/versions`, request);
+    assert.ok(registered.ok, await registered.text());
+  }
   for (const name of ["billing", LONG]) {
     const created = await callApi(url, ["/api/v1/changes/create-user", { name, password: PASSWORD }], headers);
     assert.ok(created.ok, await created.text());

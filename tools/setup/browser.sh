@@ -12,17 +12,6 @@ browser_packages() {
   echo "$cache/browser-packages-$(key "" "$root/tests/browser/package-lock.json")"
 }
 
-# fetch_browser_packages FOLDER: all packages, complete or not at all. None of their installation scripts runs.
-fetch_browser_packages() {
-  local folder="$1"
-  [ -d "$folder" ] && return
-  rm -rf "$folder.new"
-  mkdir -p "$folder.new"
-  cp "$root"/tests/browser/package*.json "$folder.new/"
-  (cd "$folder.new" && step npm "downloading the packages of the browser checks" npm ci --ignore-scripts --no-audit --no-fund)
-  mv "$folder.new" "$folder"
-}
-
 install_browser() {
   local packages
   packages="$(browser_packages)"
@@ -33,7 +22,8 @@ install_browser() {
   [ -d "$packages" ] || need npm npm
   packages_present
   node_present
-  [ -d "$packages" ] || locked browser-packages fetch_browser_packages "$packages"
+  [ -d "$packages" ] ||
+    locked browser-packages fetch_npm_packages "$packages" "the packages of the browser checks" "$root/tests/browser"
 }
 
 if [ "${BASH_SOURCE[0]}" = "$0" ]; then

@@ -5,7 +5,8 @@
 # `tools/setup/install clients` sources this file; it also runs alone.
 #
 # usage: tools/setup/clients.sh [--jars | --clients-jar | --connect-jars | --connect-plugins | --streams-jars |
-#                         --flink-jars | --spring-jars | --postgres | --python]
+#                         --flink-jars | --spring-jars | --postgres | --python | --registry-jars | --registry-python |
+#                         --registry-node]
 #   (nothing)           install what is missing; says nothing when all is there
 #   --jars              print the folder of Apache Kafka's jars, whether they are there or not
 #   --clients-jar       print the path of the kafka-clients jar (ODRADEK_KAFKA_CLIENTS_JAR)
@@ -16,6 +17,9 @@
 #   --spring-jars       print the folder of Spring Boot's jars
 #   --postgres          print the folder of PostgreSQL's server programs
 #   --python            print the path of the Python that has confluent-kafka
+#   --registry-jars     print the folder of the jars with Confluent's client of the schema registry
+#   --registry-python   print the path of the Python that has Confluent's serialisers and the formats' reference libraries
+#   --registry-node     print the folder node_modules with the clients of the schema registry
 if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   set -euo pipefail
   . "$(dirname "${BASH_SOURCE[0]}")/cache.sh"
@@ -38,6 +42,9 @@ flink_folder() { jars_folder flink; }
 spring_folder() { jars_folder spring; }
 plugins_folder() { jars_folder debezium-postgres debezium-jdbc; }
 python_folder() { echo "$cache/python-$(key "" "$setup/clients-requirements.txt")"; }
+registry_jars_folder() { jars_folder registry; }
+registry_python_folder() { echo "$cache/python-$(key "" "$setup/registry-requirements.txt")"; }
+registry_node_folder() { echo "$cache/registry-packages-$(key "" "$root/tests/clients/node/package-lock.json")"; }
 
 clients_jar() {
   local version
@@ -95,6 +102,30 @@ install_frameworks() {
   [ -d "$spring" ] || locked jars fetch_jars "$spring" "Spring Boot (about 30 MB)" spring
 }
 
+# The schema registry's clients for Java and Python, and the reference libraries of its formats.
+install_registry() {
+  local jars
+  jars="$(registry_jars_folder)"
+  need_python
+  [ -d "$jars" ] || need maven mvn
+  packages_present
+  [ -d "$jars" ] || locked jars fetch_jars "$jars" "Confluent's registry client (about 25 MB)" registry
+  locked python fetch_python_packages "$(registry_python_folder)" "Confluent's serialisers for Python (about 30 MB)" \
+    "$setup/registry-requirements.txt"
+}
+
+# The schema registry's clients for Node.js.
+install_registry_node() {
+  local packages
+  packages="$(registry_node_folder)"
+  need nodejs node
+  [ -d "$packages" ] || need npm npm
+  packages_present
+  node_present
+  [ -d "$packages" ] ||
+    locked registry-packages fetch_npm_packages "$packages" "the registry's clients for Node.js" "$root/tests/clients/node"
+}
+
 # The databases, and Kafka Connect's plugins for them.
 install_databases() {
   local plugins
@@ -125,6 +156,9 @@ if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   --connect-plugins) plugins_folder ;;
   --postgres) postgres_programs ;;
   --python) echo "$(python_folder)/bin/python3" ;;
+  --registry-jars) echo "$(registry_jars_folder)/registry" ;;
+  --registry-python) echo "$(registry_python_folder)/bin/python3" ;;
+  --registry-node) echo "$(registry_node_folder)/node_modules" ;;
   *)
     sed -n '3,/^if/s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" | grep -v '^if' >&2
     exit 2

@@ -21,7 +21,7 @@ pub enum Feature {
     /// the members.
     ConsumerGroups = 6,
     /// Share groups (KIP-932) with dead letters (KIP-1191). An older broker would neither serve their partitions nor store
-    /// their state.
+    /// their state. Also the topic settings that validate schemas, which an older broker does not know.
     ShareGroups = 7,
 }
 

@@ -84,6 +84,8 @@ pub enum PeerLane {
     ShareQuestions,
     /// Dead letters for a partition that another broker leads.
     DeadLetters,
+    /// Reads of `_schemas`, for validated topics.
+    Schemas,
     /// Client requests forwarded to the controller.
     Forwarding(u8),
     /// Fetches of followers that are in sync or nearly so, and other requests to leaders.
@@ -97,7 +99,7 @@ impl PeerLane {
     /// which came in one request; other responses are as bounded as their requests.
     fn max_response_size(self) -> usize {
         match self {
-            Self::Replication(_) | Self::Reassignment(_) => frame::MAX_REQUEST_SIZE + (56 << 20),
+            Self::Replication(_) | Self::Reassignment(_) | Self::Schemas => frame::MAX_REQUEST_SIZE + (56 << 20),
             Self::Quorum
             | Self::Heartbeat
             | Self::Control

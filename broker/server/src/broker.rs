@@ -50,6 +50,7 @@ use crate::producer_ids::ProducerIdManager;
 use crate::refused_batches::RefusedBatches;
 use crate::request_memory::RequestMemory;
 use crate::request_threads::RequestThreads;
+use crate::schema_ids::SchemaIds;
 use crate::streams_creations::StreamsCreations;
 
 pub(crate) use self::coordinator_kinds::CoordinatorDescription;
@@ -123,6 +124,8 @@ pub struct Broker {
     pub(crate) reconnections: Arc<Reconnections>,
     /// Batches that were refused before they reached a partition.
     pub(crate) refused_batches: RefusedBatches,
+    /// The schemas that validated topics accept.
+    pub(crate) schema_ids: SchemaIds,
     /// The topics that are being created automatically.
     pub(crate) auto_creations: Mutex<HashSet<String>>,
     pub(crate) streams_creations: StreamsCreations,
@@ -242,6 +245,7 @@ impl Broker {
             internal_topic_failures: LogRateLimiter::default(),
             reconnections: Arc::default(),
             refused_batches: RefusedBatches::default(),
+            schema_ids: SchemaIds::default(),
             auto_creations: Mutex::default(),
             streams_creations: StreamsCreations::default(),
             streams_warnings: LogRateLimiter::default(),

@@ -149,6 +149,10 @@ impl Dispatcher {
                 let (this, owned) = (self.clone(), connection.clone());
                 self.start_on_request_thread(connection, Box::new(move || this.respond(work(), reply, &owned, true)))
             }
+            HandlerOutcome::Starting(future) => {
+                let (this, connection) = (self.clone(), connection.clone());
+                StartedRequest::Starting(Box::pin(async move { this.respond(future.await, reply, &connection, false) }))
+            }
             HandlerOutcome::PendingOutcome(future) => {
                 let (this, connection) = (self.clone(), connection.clone());
                 StartedRequest::Pending(Box::pin(async move {

@@ -98,6 +98,10 @@ pub struct Metrics {
     pub cold_fetches: Counter,
     /// Operations that ACLs denied.
     pub authorization_failures: Counter,
+    /// Batches for topics that validate schemas which were refused for invalid records.
+    pub schema_refusals: Counter,
+    /// Failed attempts to read `_schemas` to its end.
+    pub schema_read_failures: Counter,
     /// Leaders that this broker's controller has elected although they may lack committed records.
     pub unclean_elections: Counter,
     /// Waiting Fetch requests.

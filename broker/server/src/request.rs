@@ -72,6 +72,8 @@ pub enum HandlerOutcome<T> {
     /// The rest of the start is expensive and runs on another thread. Until then no later request of the connection is
     /// started.
     Expensive(Box<dyn FnOnce() -> Self + Send>),
+    /// The start has to wait. Until then no later request of the connection is started.
+    Starting(Pin<Box<dyn Future<Output = Self> + Send>>),
     /// As `Pending`, but the rest is known only then. It is usually expensive.
     PendingOutcome(Pin<Box<dyn Future<Output = Self> + Send>>),
     /// No response is sent (`acks=0`).
@@ -112,6 +114,7 @@ impl<T> HandlerOutcome<T> {
             Self::Ready(response) => Self::Ready(add(refusals, response)),
             Self::Pending(future) => Self::Pending(Box::pin(async move { add(refusals, future.await) })),
             Self::Expensive(work) => Self::Expensive(Box::new(move || work().with_refusals(refusals))),
+            Self::Starting(future) => Self::Starting(Box::pin(async move { future.await.with_refusals(refusals) })),
             Self::PendingOutcome(future) => {
                 Self::PendingOutcome(Box::pin(async move { future.await.with_refusals(refusals) }))
             }

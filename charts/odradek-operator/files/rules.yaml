@@ -219,3 +219,27 @@ groups:
     annotations:
       summary: "The operator has reconciled no {{ or $labels.kind \"resource\" }} for 30 minutes."
       runbook_url: docs/guides/alerts.md#odradekoperatorstopped
+- name: odradek-schema-registry
+  rules:
+  # An instance that does not answer counts as 0.
+  - alert: OdradekSchemaRegistryCannotWrite
+    expr: |
+      max by (namespace, odradek_cluster) (
+        odradek_registry_leader * (1 - odradek_registry_store_failed)
+        or 0 * up{odradek_cluster!="",container="schema-registry"}
+      ) == 0
+    for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: "No instance of the schema registry of cluster {{ $labels.odradek_cluster }} can register schemas."
+      runbook_url: docs/guides/alerts.md#odradekschemaregistrycannotwrite
+  # Pods that do not exist, or have no node, are no targets of Prometheus.
+  - alert: OdradekSchemaRegistryNotReady
+    expr: max by (namespace, name) (odradek_operator_condition{type="SchemaRegistryReady",status="False"}) == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Not all instances of the schema registry of Cluster {{ $labels.name }} run with its spec."
+      runbook_url: docs/guides/alerts.md#odradekschemaregistrynotready

@@ -3,22 +3,24 @@
 {{- $labels := include "odradek-operator.labels" . | fromYaml }}
 {{- if $monitoring.podMonitor.enabled }}
 {{- $podMonitorLabels := merge dict ($monitoring.podMonitor.labels | default dict) $labels }}
+{{- range $pods := list "broker" "service" }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ .Release.Name }}-brokers
-  namespace: {{ .Release.Namespace }}
+  name: {{ $.Release.Name }}-{{ $pods }}s
+  namespace: {{ $.Release.Namespace }}
   labels:
     {{- toYaml $podMonitorLabels | nindent 4 }}
 spec:
   namespaceSelector:
-    {{- with .Values.watchNamespaces }}
+    {{- with $.Values.watchNamespaces }}
     matchNames: {{ toJson . }}
     {{- else }}
     any: true
     {{- end }}
-  {{- .Files.Get "files/broker-pods.yaml" | fromYaml | toYaml | nindent 2 }}
+  {{- $.Files.Get (printf "files/%s-pods.yaml" $pods) | fromYaml | toYaml | nindent 2 }}
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor

@@ -9,6 +9,7 @@ use odradek_client::ClientConfig;
 
 use super::files::Files;
 use super::properties::Properties;
+use super::registry_settings::RegistrySettings;
 use super::{login, parse_address, stores};
 
 /// Settings of librdkafka that Java's client does not have.
@@ -21,6 +22,8 @@ pub(super) struct CommandConfig {
     files: Files,
     /// Has no addresses if the file has none.
     pub(super) config: ClientConfig,
+    /// An error concerns only the commands that use a registry.
+    pub(super) registry: Result<RegistrySettings, String>,
 }
 
 /// Without the content of the files.
@@ -33,8 +36,8 @@ impl fmt::Debug for CommandConfig {
 impl CommandConfig {
     pub(super) fn read(path: &Path) -> Result<Self> {
         let mut files = Files::default();
-        let config = read(path, &mut files)?;
-        Ok(Self { path: path.to_owned(), files, config })
+        let (config, registry) = read(path, &mut files)?;
+        Ok(Self { path: path.to_owned(), files, config, registry })
     }
 
     /// Whether [`Self::reload`] is possible.
@@ -49,18 +52,22 @@ impl CommandConfig {
             return Ok(false);
         }
         self.files = Files::default();
-        let config = read(&self.path, &mut self.files)?;
+        let (config, registry) = read(&self.path, &mut self.files)?;
         // A console decides at its start whether it needs a login, and a half-written file must not turn TLS off.
         let kind = |config: &ClientConfig| (config.tls.is_some(), config.sasl.is_some());
         ensure!(kind(&config) == kind(&self.config), "turning TLS or the account on or off needs a restart");
-        self.config = config;
+        (self.config, self.registry) = (config, registry);
         Ok(true)
     }
 }
 
-fn read(path: &Path, files: &mut Files) -> Result<ClientConfig> {
+fn read(path: &Path, files: &mut Files) -> Result<(ClientConfig, Result<RegistrySettings, String>)> {
     let content = files.read(path).context("--command-config")?;
-    let config = Properties::parse(&content).and_then(|settings| interpret(&settings, files));
+    let config = Properties::parse(&content).and_then(|settings| {
+        let config = interpret(&settings, files)?;
+        let registry = RegistrySettings::read(&settings, &config, files);
+        Ok((config, registry.map_err(|error| format!("--command-config {}: {error:#}", path.display()))))
+    });
     config.with_context(|| format!("--command-config {}", path.display()))
 }
 

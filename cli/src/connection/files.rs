@@ -20,22 +20,22 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
 
 /// The files that a configuration was made from, with their content. Has no `Debug`, since some have passwords.
 #[derive(Clone, Default)]
-pub(super) struct Files(Vec<(PathBuf, Option<Vec<u8>>)>);
+pub(crate) struct Files(Vec<(PathBuf, Option<Vec<u8>>)>);
 
 impl Files {
     /// As [`read`]. Also remembers a file that is missing.
-    pub(super) fn read(&mut self, path: &Path) -> Result<Vec<u8>> {
+    pub(crate) fn read(&mut self, path: &Path) -> Result<Vec<u8>> {
         let content = read(path);
         self.0.push((path.to_owned(), content.as_ref().ok().cloned()));
         content
     }
 
     /// Whether they can be read again: pipes cannot.
-    pub(super) fn are_regular(&self) -> bool {
+    pub(crate) fn are_regular(&self) -> bool {
         self.0.iter().all(|(path, _)| path.is_file())
     }
 
-    pub(super) fn have_changed(&self) -> bool {
+    pub(crate) fn have_changed(&self) -> bool {
         self.0.iter().any(|(path, content)| read(path).ok() != *content)
     }
 }

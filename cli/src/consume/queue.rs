@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use clap::ValueEnum;
-use odradek_admin::records::TopicMask;
 use odradek_client::{Acquired, Client, ShareConsumer, ShareOptions};
 use odradek_model::TopicName;
 use odradek_runtime::signals::StopSignals;
 use odradek_wire::messages::AcknowledgeType;
 use tokio::time::{Instant, timeout};
 
+use super::decoding::RecordDecoder;
 use super::format::RecordFormat;
 use crate::output::{self, ClosedOutput, check_output, count};
 
@@ -37,6 +37,7 @@ pub(super) struct Worker {
     pub(super) group: String,
     pub(super) topic: TopicName,
     pub(super) format: RecordFormat,
+    pub(super) decoder: RecordDecoder,
     pub(super) acknowledgement: Acknowledgement,
     /// Number of jobs that are still to be printed.
     pub(super) left: Option<u64>,
@@ -88,6 +89,7 @@ impl Worker {
         consumer.limit_records(wanted.min(*fetch_size).into());
         let before = consumer.unconfirmed();
         let fetched = consumer.poll(client).await?;
+        self.load_schemas(&fetched).await?;
         let begun = Instant::now();
         let printed = fetched.iter().try_for_each(|acquired| self.print(consumer, acquired));
         if !fetched.is_empty() {
@@ -106,8 +108,22 @@ impl Worker {
         Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     }
 
+    async fn load_schemas(&self, fetched: &[Acquired]) -> anyhow::Result<()> {
+        let mut lookups = Vec::new();
+        for acquired in fetched {
+            acquired.for_each(|record, _| {
+                lookups.extend(self.decoder.load_schemas(&record));
+                anyhow::Ok(ControlFlow::Continue(()))
+            })?;
+        }
+        for lookup in lookups {
+            lookup.await;
+        }
+        Ok(())
+    }
+
     fn print(&mut self, consumer: &mut ShareConsumer, acquired: &Acquired) -> anyhow::Result<()> {
-        let (is_terminal, no_mask) = (io::stdout().is_terminal(), TopicMask::default());
+        let is_terminal = io::stdout().is_terminal();
         let mut out = BufWriter::new(io::stdout().lock());
         let outcome = match self.acknowledgement {
             Acknowledgement::Accept => AcknowledgeType::Accept,
@@ -118,7 +134,7 @@ impl Worker {
             if self.left == Some(0) {
                 return Ok(ControlFlow::Break(()));
             }
-            let job = no_mask.apply(record);
+            let job = self.decoder.decode(acquired.partition(), record);
             check_output(self.format.write(&mut out, is_terminal, acquired.partition(), &job, Some(delivery_count)))?;
             check_output(out.flush())?;
             consumer.acknowledge(acquired, record.offset, outcome);

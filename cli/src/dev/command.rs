@@ -14,6 +14,7 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use super::control::{CONTROL_VARIABLE, ControlSocket};
+use crate::connection::registry::REGISTRY_VARIABLE;
 use crate::connection::{BOOTSTRAP_VARIABLE, CONFIG_VARIABLE, PROFILE_VARIABLE};
 
 /// How long the command may take to end after a signal. Then it is killed.
@@ -28,6 +29,7 @@ const SIGNAL_CODE: i32 = 128;
 pub(super) async fn run(
     command: &[OsString],
     bootstrap: &str,
+    registry_url: Option<&str>,
     client_properties: Option<&Path>,
     folder: &Path,
     control: Option<&ControlSocket>,
@@ -38,13 +40,16 @@ pub(super) async fn run(
     };
     let mut command = Command::new(program);
     command.args(arguments).env("BOOTSTRAP_SERVERS", bootstrap).env(BOOTSTRAP_VARIABLE, bootstrap);
-    command.env_remove(PROFILE_VARIABLE);
+    command.env_remove(PROFILE_VARIABLE).env_remove(REGISTRY_VARIABLE);
     command.env("ODRADEK_DATA_DIR", folder).kill_on_drop(true);
     // An inherited file has the account of another cluster.
     match client_properties {
         Some(path) => command.env(CONFIG_VARIABLE, path),
         None => command.env_remove(CONFIG_VARIABLE),
     };
+    if let Some(url) = registry_url {
+        command.env("SCHEMA_REGISTRY_URL", url).env(REGISTRY_VARIABLE, url);
+    }
     if let Some(control) = control {
         command.env(CONTROL_VARIABLE, control.path());
     }

@@ -7,14 +7,17 @@ use anyhow::{Result, anyhow};
 use clap::Args;
 use futures::future::BoxFuture;
 use odradek_client::ClientConfig;
-use odradek_console::{ClusterStatus, LoginOptions, Options, Owners, Platform, Server};
+use odradek_console::{ClusterStatus, LoginOptions, Options, Owners, Platform};
+use odradek_service::{Endpoints, Server};
 use tokio::sync::watch;
 
 use super::plan::Plan;
 use super::ports::{self, Bound, ListenAddress};
 use super::reconciler::Reconciler;
+use super::registry::Registry;
 use super::security::ClientFiles;
 use crate::connection::read_config;
+use crate::connection::registry::own_registry;
 use crate::console::DEFAULT_PORT;
 
 #[derive(Debug, Args)]
@@ -57,6 +60,7 @@ impl Console {
         plan: &Plan,
         files: Option<&ClientFiles>,
         reconciler: Option<&Reconciler>,
+        registry: Option<&Registry>,
     ) -> Result<Self> {
         let (config, file, has_login) = match (reconciler, files) {
             (Some(reconciler), _) => listener_of_files(plan, reconciler)?,
@@ -66,6 +70,7 @@ impl Console {
             }
             (None, None) => (ClientConfig::plaintext(addresses(&plan.bootstrap())), None, false),
         };
+        let registry = registry.map(|registry| own_registry(&registry.url, file.as_deref())).transpose()?;
         let command_arguments = match file {
             Some(file) => vec!["--command-config".to_owned(), file.display().to_string()],
             None => vec!["--bootstrap-server".to_owned(), config.bootstrap.join(",")],
@@ -74,13 +79,15 @@ impl Console {
             cluster_name: "odradek dev".to_owned(),
             allow_changes: true,
             command_arguments,
+            registry: registry.map(|registry| watch::channel(registry).1),
             platform: reconciler.map(|reconciler| Arc::new(FileResources(reconciler.owners())) as Arc<dyn Platform>),
             ..Options::default()
         };
         let url = format!("http://localhost:{}", bound.address().port());
         let sockets = bound.0.into_iter().map(|(_, socket)| socket).collect();
         let login = has_login.then_some(LoginOptions { oidc: None });
-        Ok(Self { server: Server::start(sockets, options, watch::channel(config).1, login)?, url, has_login })
+        let server = odradek_console::start(Endpoints::plain(sockets), options, watch::channel(config).1, login)?;
+        Ok(Self { server, url, has_login })
     }
 }
 

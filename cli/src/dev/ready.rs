@@ -8,6 +8,7 @@ use super::console::Console;
 use super::control::ControlSocket;
 use super::plan::{EXTRA_LISTENER, Plan};
 use super::reconciler::Reconciler;
+use super::registry::Registry;
 use super::security::ClientFiles;
 use crate::output::Output;
 
@@ -21,10 +22,11 @@ pub(super) struct Ready<'a> {
     pub(super) control: Option<&'a ControlSocket>,
     pub(super) reconciler: Option<&'a Reconciler>,
     pub(super) console: Option<&'a Console>,
+    pub(super) registry: Option<&'a Registry>,
 }
 
 pub(super) fn announce(output: Output, ready: Ready<'_>) -> anyhow::Result<()> {
-    let Ready { plan, cluster, temporary, files, control, reconciler, console } = ready;
+    let Ready { plan, cluster, temporary, files, control, reconciler, console, registry } = ready;
     let mut out = std::io::stdout().lock();
     let bootstrap = plan.bootstrap();
     let users = reconciler.map(Reconciler::users).unwrap_or_default();
@@ -35,6 +37,7 @@ pub(super) fn announce(output: Output, ready: Ready<'_>) -> anyhow::Result<()> {
                 "bootstrapServers": bootstrap,
                 "http": plan.brokers[0].config.http.map(|address| address.to_string()),
                 "console": console.map(|console| &console.url),
+                "schemaRegistry": registry.map(|registry| &registry.url),
                 "dataDir": plan.folder.to_string_lossy(),
                 "temporary": temporary,
                 "pid": std::process::id(),
@@ -54,6 +57,10 @@ pub(super) fn announce(output: Output, ready: Ready<'_>) -> anyhow::Result<()> {
             if let Some(Console { url, has_login, .. }) = console {
                 let login = if *has_login { "  (log in with the name and password of a user)" } else { "" };
                 writeln!(out, "\nSee it in a browser: {url}{login}")?;
+            }
+            if let Some(Registry { url, has_login, .. }) = registry {
+                let login = if *has_login { "  (with the login of a user)" } else { "" };
+                writeln!(out, "\nThe schema registry: SCHEMA_REGISTRY_URL={url}{login}")?;
             }
             if let Some(files) = &files {
                 writeln!(out, "\nClients need the settings in {}:", files.properties.display())?;

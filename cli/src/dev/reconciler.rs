@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, bail};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use odradek_client::Tls;
+use odradek_client::{ClientConfig, Tls};
 use odradek_console::Owners;
 use odradek_crds::{DeletionPolicy, names};
+use odradek_plan::cluster::client_access;
 use odradek_plan::cluster::reference::ClusterState;
 use odradek_plan::cluster::validate::ValidationError;
 use odradek_plan::group::status::{GroupOutcome, GroupState};
@@ -126,6 +127,25 @@ impl Reconciler {
         let authority = self.certificates.path(&names::cluster_ca_certificate(&self.key.name)).join("ca.crt");
         let tls = (open.tls == Some(true)).then(|| Ok(Tls::from_pem(&std::fs::read(authority)?)?));
         Some((open.name.clone(), tls))
+    }
+
+    /// The private listeners with the operator's certificate: the registry needs no User here.
+    pub(super) fn operator_client(&self, plan: &Plan) -> Result<ClientConfig> {
+        let tls = Some(broker_access::client_tls(&self.certificates, &self.key)?);
+        Ok(ClientConfig { tls, ..ClientConfig::plaintext(plan.private_addresses()) })
+    }
+
+    /// The listener at which the callers of the registry log in, if they do.
+    pub(super) fn registry_login(&self) -> Result<Option<ClientConfig>> {
+        let local = &self.files.cluster;
+        let Some(chosen) = local.registry_listener().filter(|listener| listener.authentication.is_some()) else {
+            return Ok(None);
+        };
+        let found = client_access::listeners(&local.cluster).into_iter().find(|listener| listener.name == chosen.name);
+        let listener = found.ok_or_else(|| anyhow!("listener {} has no address", chosen.name))?;
+        let tls = listener.ca.map(|pem| Tls::from_pem(pem.as_bytes())).transpose()?;
+        let addresses = listener.bootstrap_servers.split(',').map(str::to_owned).collect();
+        Ok(Some(ClientConfig { tls, ..ClientConfig::plaintext(addresses) }))
     }
 
     /// Whether the Cluster has ACLs.

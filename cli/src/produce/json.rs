@@ -4,7 +4,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use odradek_client::NewRecord;
+use odradek_records::RecordPart;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use super::encoding::Encoders;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -13,6 +17,8 @@ struct Record {
     #[serde(default)]
     key_base64: bool,
     key_size: Option<u64>,
+    key_schema: Option<IgnoredAny>,
+    value_schema: Option<IgnoredAny>,
     #[serde(flatten)]
     value: Value,
     #[serde(default)]
@@ -55,13 +61,18 @@ impl Value {
 }
 
 /// Ignores topic, partition and offset. An error completes "line 7".
-pub(super) fn record(line: &[u8], now: i64) -> Result<NewRecord, String> {
+pub(super) fn record(line: &[u8], now: i64, encoders: &Encoders) -> Result<NewRecord, String> {
     let record: Record = serde_json::from_slice(line).map_err(|error| {
         let reason = error.to_string().replace(" at line 1 ", " at ");
         format!(r#"is not a record such as {{"key":"a","value":"b"}}: {reason}"#)
     })?;
     if record.header_count.is_some() {
         return Err(SHORTENED.to_owned());
+    }
+    for (part, schema) in RecordPart::ALL.into_iter().zip([record.key_schema, record.value_schema]) {
+        if schema.is_some() && !encoders.encodes(part) {
+            return Err(format!("has a decoded {0}; read it with `consume --raw`, or add --{0}-schema", part.name()));
+        }
     }
     let timestamp = record.timestamp.unwrap_or(now);
     if timestamp < -1 {

@@ -41,6 +41,9 @@ pub(super) struct Summary {
     pub(super) brokers: Vec<Broker>,
     pub(super) rollout: Option<Rollout>,
     pub(super) rebalance: Option<Rebalance>,
+    /// Address of the schema registry inside Kubernetes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) schema_registry: Option<String>,
     pub(super) conditions: Vec<Condition>,
 }
 
@@ -102,6 +105,7 @@ impl Summary {
             brokers,
             rollout: status.rollout,
             rebalance: status.rebalance,
+            schema_registry: status.schema_registry.map(|registry| registry.url),
             conditions,
         }
     }
@@ -141,6 +145,7 @@ fn is_ok(type_: &str, status: &str) -> Option<bool> {
         | "CertificatesValid"
         | "ListenersReady"
         | "ConsoleReady"
+        | "SchemaRegistryReady"
         | "RolloutComplete"
         | "Balanced" => "True",
         "Stalled" | "ScaleDownBlocked" | "NodeLost" | "NodeShared" | "DiskNearlyFull" => "False",

@@ -1,8 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Tests of how the console starts: in `odradek dev`, and as `odradek console`.
+use std::fs::File;
 use std::io::Write as _;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::process::Stdio;
+
+use bytes::Bytes;
+use odradek_client::Tls;
+use odradek_client::http::{Request, send};
+use odradek_harness::certificates::{Ca, Validity};
+use odradek_harness::{ports, wait_until};
 
 use crate::http::Console;
 use crate::process::{Dev, error_line, run};
@@ -55,4 +62,38 @@ fn the_command_starts_without_its_cluster_but_not_for_other_machines_without_a_l
     assert_eq!(console.send("GET /livez", &[], "").status, 200);
     let page = console.send("GET /", &[], "").body;
     assert!(page.contains("reach broker 127.0.0.1:1"), "{page}");
+}
+
+#[test]
+fn the_command_serves_tls_with_the_last_usable_certificate_and_has_metrics() {
+    let folder = tempfile::tempdir().unwrap();
+    let [config, log] = ["client.properties", "log"].map(|name| folder.path().join(name));
+    std::fs::write(&config, "bootstrap.servers=127.0.0.1:1\n").unwrap();
+    let [old, new] = ["old", "new"].map(|name| Ca::new(name).unwrap());
+    let [first, second] = [&old, &new].map(|ca| ca.sign("console", &["127.0.0.1"], Validity::Always).unwrap());
+    let (certificate, key) = first.write(folder.path(), "tls").unwrap();
+    let metrics = SocketAddr::from(([127, 0, 0, 1], ports::free::<1>().unwrap()[0]));
+    let arguments = [
+        format!("--tls-cert-file={}", certificate.display()),
+        format!("--tls-key-file={}", key.display()),
+        format!("--metrics-listen={metrics}"),
+    ];
+    let console =
+        Console::start(&config, &arguments.each_ref().map(String::as_str), File::create(&log).unwrap().into());
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let is_trusted = |ca: &Ca| {
+        let (origin, tls) = (format!("https://{}", console.address), Tls::from_pem(ca.pem().as_bytes()).unwrap());
+        let request = Request::get(format!("{origin}/api/v1/openapi.json")).header("origin", origin).body(Bytes::new());
+        runtime.block_on(send(request.unwrap(), Some(&tls), 1 << 20)).is_ok_and(|response| response.status() == 200)
+    };
+
+    std::fs::write(certificate, second.certificate).unwrap();
+    wait_until("the wrong key is logged", || std::fs::read_to_string(&log).unwrap().contains("keeping the old one"));
+    assert_eq!([&old, &new].map(is_trusted), [true, false]);
+    std::fs::write(key, second.key).unwrap();
+    wait_until("the new certificate is served", || is_trusted(&new));
+
+    let text = odradek_harness::http::get(metrics, "/metrics").unwrap().body;
+    let line = r#"odradek_console_http_requests_total{method="GET",route="/api/v1/openapi.json",code="200"} 2"#;
+    assert!(text.contains(line), "{text}");
 }

@@ -9,7 +9,7 @@ use crate::terminal::{PROGRAMS, Terminal};
 use crate::{ONE_OFFSETS_PARTITION, assert_has};
 
 /// In an order in which no example deletes what a later one needs.
-const CLIENT_COMMANDS: [&str; 13] = [
+const CLIENT_COMMANDS: [&str; 15] = [
     "health",
     "broker",
     "produce",
@@ -22,6 +22,8 @@ const CLIENT_COMMANDS: [&str; 13] = [
     "user",
     "acl",
     "console",
+    "schema",
+    "registry",
     "completion",
 ];
 
@@ -32,6 +34,7 @@ const EXPECTED_ERRORS: [&str; 4] =
 
 /// The files that the examples name. A console starts without reaching its cluster, so its account need not exist.
 const FILES: &str = r#"echo {} > order.json
+echo '{"type": "record", "name": "Order", "fields": []}' > order.avsc
 echo a-long-secret | tee password.txt > alice.txt
 echo security.protocol=PLAINTEXT > admin.properties
 printf '%s\n' security.protocol=SASL_SSL sasl.mechanism=SCRAM-SHA-512 > client.properties
@@ -106,9 +109,16 @@ fn the_examples_for_clients_run() -> Result<()> {
             producer.begin()?;
             producer.write("orders", 3, "open")?;
         }
+        if name == "schema" {
+            terminal.run(&format!("export ODRADEK_SCHEMA_REGISTRY_URL={}", dev.registry_url()))?;
+            dev.ok(&["produce", "orders", "--create"]);
+        }
         for example in examples(&[name]) {
             let outcome = match name {
-                "console" => terminal.serve(&example),
+                "registry" if example.contains(" import ") => {
+                    terminal.run(&example.replace("http://registry.example.com:8081", dev.registry_url())).map(drop)
+                }
+                "console" | "registry" => terminal.serve(&example),
                 "user" => terminal.run(&format!("exec < password.txt; {example}")).map(drop),
                 _ => terminal.run(&example.replace("kafka:9093", dev.bootstrap())).map(drop),
             };

@@ -75,7 +75,7 @@ fn visitors_have_the_rights_of_their_own_account() {
     std::fs::write(&with_certificate, cluster.read("carol", "client.properties") + "security.protocol=SASL_SSL")
         .unwrap();
     let refused = start_console(&with_certificate, &[]).get(TOPICS, &basic("alice", &password));
-    assert!(refused.body.contains("requires a client certificate, which visitors do not have"), "{refused:?}");
+    assert!(refused.body.contains("requires a client certificate, which callers do not have"), "{refused:?}");
 }
 
 #[test]

@@ -21,6 +21,8 @@ mod process;
 mod queues;
 mod records;
 mod redrive;
+mod registry;
+mod schemas;
 mod security;
 mod status;
 mod streams_groups;
@@ -47,6 +49,7 @@ impl Dev {
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(BINARY);
         command.args(arguments).env("ODRADEK_BOOTSTRAP_SERVER", self.bootstrap());
+        command.env("ODRADEK_SCHEMA_REGISTRY_URL", self.registry_url());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
@@ -225,6 +228,9 @@ fn every_command_has_examples_and_completions() {
         &["produce"],
         &["consume"],
         &["copy"],
+        &["schema"],
+        &["schema", "check"],
+        &["registry", "import"],
         &["status"],
         &["restart"],
         &["rebalance"],

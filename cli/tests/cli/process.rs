@@ -36,6 +36,11 @@ impl Dev {
         self.ready["bootstrapServers"].as_str().unwrap()
     }
 
+    /// Empty without a registry.
+    pub(crate) fn registry_url(&self) -> &str {
+        self.ready["schemaRegistry"].as_str().unwrap_or_default()
+    }
+
     pub(crate) fn stop(mut self) -> Option<i32> {
         self.terminate()
     }

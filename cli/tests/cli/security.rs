@@ -54,7 +54,7 @@ spec:
 
 /// A cluster of [`RESOURCES`], and a folder for files.
 pub(crate) struct Secured {
-    dev: Dev,
+    pub(crate) dev: Dev,
     pub(crate) folder: tempfile::TempDir,
 }
 
@@ -77,7 +77,7 @@ impl Secured {
         std::fs::read_to_string(self.path(user, key)).unwrap()
     }
 
-    fn write(&self, settings: &str) -> PathBuf {
+    pub(crate) fn write(&self, settings: &str) -> PathBuf {
         let path = self.folder.path().join("changed.properties");
         std::fs::write(&path, settings).unwrap();
         path

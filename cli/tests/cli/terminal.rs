@@ -58,7 +58,7 @@ impl Terminal {
     pub(crate) fn serve(&mut self, command: &str) -> Result<()> {
         self.stop_server()?;
         let mut command = command.to_owned();
-        for (usual, free) in [":9080", ":9092", ":19092"].into_iter().zip(ports::free::<3>()?) {
+        for (usual, free) in [":9080", ":9092", ":19092", ":8081"].into_iter().zip(ports::free::<4>()?) {
             command = command.replace(usual, &format!(":{free}"));
         }
         let log = tempfile::tempdir_in(&self.home)?.keep().join("server.log");

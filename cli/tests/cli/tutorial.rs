@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The commands of the README, the tutorial for a laptop and the guide to queues. `e2e` runs the tutorial for Kubernetes.
+//! The commands of the README, the tutorial for a laptop and the guides to queues and schemas. `e2e` runs the
+//! tutorial for Kubernetes.
 use anyhow::{Context as _, Result};
 use odradek_harness::documented::read_steps;
 use odradek_harness::{TIMEOUT, checkout, eventually, jars};
 
+use crate::process::Dev;
 use crate::terminal::{PROGRAMS, Terminal};
 
 /// Other targets than `run` only have to exist.
@@ -32,6 +34,17 @@ fn the_commands_of_the_readme_run() -> Result<()> {
 #[test]
 fn the_tutorial_for_a_laptop_runs() -> Result<()> {
     follow("docs/tutorials/laptop.md")
+}
+
+#[test]
+fn the_guide_to_schemas_runs() -> Result<()> {
+    let (dev, mut terminal) = (Dev::start(&[]), Terminal::open()?);
+    dev.bootstrap().clone_into(&mut terminal.bootstrap);
+    terminal.run(&format!("export PATH=~/{PROGRAMS}:$PATH ODRADEK_SCHEMA_REGISTRY_URL={}", dev.registry_url()))?;
+    for step in read_steps("docs/guides/schemas.md")? {
+        step.check_output(&terminal.run(&step.commands.replace("http://localhost:8081", dev.registry_url()))?)?;
+    }
+    Ok(())
 }
 
 #[test]

@@ -25,6 +25,7 @@ mod records;
 mod recovery;
 mod release;
 mod scaling;
+mod schema_registry;
 mod secured;
 mod settings;
 mod three_brokers;
@@ -102,8 +103,9 @@ const SCENARIOS: &[Scenario] = scenarios![
     LocalNodes Long placement::brokers_run_where_and_how_the_spec_says,
     IgnoredPolicies Long listener_options::listeners_have_their_certificates_ports_and_peers,
     LocalNodes Long settings::settings_change_while_the_brokers_run,
-    // Needs the image `odradek`, which `make e2e` builds if its arguments have the word "console".
+    // These two need the image `odradek`, which `make e2e` builds if its arguments have the word "console" or "registry".
     LocalNodes Long console::a_console_comes_and_goes_with_its_field,
+    LocalNodes Long schema_registry::clients_use_the_schema_registry_through_a_restart,
     ApiServer Long mistakes::every_mistake_can_be_corrected,
     LocalNodes Long outage_status::the_status_says_what_is_lost,
     LocalNodes Long many::failing_clusters_delay_no_other,
@@ -121,7 +123,7 @@ const RIGHTS_WITHOUT_REQUESTS: &[&str] = &[
     "update odradek.dev/clusters/finalizers",
     "update odradek.dev/topics/finalizers",
     "update odradek.dev/users/finalizers",
-    // The API server may ask for them when an object gets another owner. The removal of a console needs some too.
+    // The API server may ask for them when an object gets another owner. The removal of an HTTP service needs some too.
     "delete coordination.k8s.io/leases",
     "delete /serviceaccounts",
     "delete rbac.authorization.k8s.io/roles",
@@ -141,7 +143,7 @@ const RIGHTS_WITHOUT_REQUESTS: &[&str] = &[
     "patch coordination.k8s.io/leases",
     "patch networking.k8s.io/networkpolicies",
     "patch rbac.authorization.k8s.io/rolebindings",
-    // For `spec.console`, which a long scenario and the operator's own tests cover.
+    // For `spec.console` and `spec.schemaRegistry`, which long scenarios and the operator's own tests cover.
     "get apps/deployments",
     "create apps/deployments",
     "patch apps/deployments",

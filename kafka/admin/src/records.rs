@@ -6,6 +6,7 @@
 mod backward;
 mod columns;
 mod decimal;
+mod decoder;
 mod field;
 mod filter;
 mod json;
@@ -21,6 +22,7 @@ mod tests;
 mod write;
 
 pub use columns::{Columns, Mark};
+pub use decoder::{Decoded, DecodedRecord, Decoder, Decoding, Lookup, WriterSchema};
 pub use filter::{Filter, FilterError};
 pub use json::{Token, indent, tokens};
 pub use mask::{Mask, MaskError, Masked, TopicMask};

@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Administration of ACLs, and the operations that they allow the client's own account.
 
+use std::collections::BTreeMap;
+
 use odradek_model::TopicName;
 use odradek_wire::messages::{
     AclCreation, CreateAclsRequest, DescribeAclsResponse, DescribeClusterRequest, MetadataRequest,
 };
-use odradek_wire::requests;
+use odradek_wire::{ErrorCode, requests};
 
 use crate::cluster::Client;
 use crate::error::{Error, Subject, check};
@@ -90,5 +92,25 @@ impl Client {
         let found = response.topics.into_iter().next().unwrap_or_default();
         check(|| Subject::Topic(topic.clone()), found.error_code, None)?;
         Ok(found.topic_authorized_operations)
+    }
+
+    /// As [`Self::topic_operations`], by name, for topics that need not exist. A hidden topic has no operations.
+    pub async fn operations_of_topics(&mut self, topics: &[TopicName]) -> Result<BTreeMap<String, i32>, Error> {
+        let names = topics.iter().flat_map(|topic| requests::describe_topic(topic).topics.unwrap_or_default());
+        let topics = Some(names.collect::<Vec<_>>());
+        let response = self
+            .call(|version| MetadataRequest {
+                topics: topics.clone(),
+                allow_auto_topic_creation: false,
+                include_topic_authorized_operations: version >= 8,
+                ..MetadataRequest::default()
+            })
+            .await?;
+        check(|| Subject::Cluster, response.error_code, None)?;
+        let operations = response.topics.into_iter().filter_map(|found| {
+            let is_hidden = found.error_code == ErrorCode::TopicAuthorizationFailed.code();
+            Some((found.name?.into(), if is_hidden { 0 } else { found.topic_authorized_operations }))
+        });
+        Ok(operations.collect())
     }
 }

@@ -158,6 +158,11 @@ impl Client {
         &self.config
     }
 
+    /// Uses these settings for new connections, such as a renewed certificate.
+    pub fn set_config(&mut self, config: ClientConfig) {
+        self.config = Arc::new(config);
+    }
+
     /// Which records [`Consumer`](crate::Consumer)s get, and where partitions end for them. By default all records.
     pub fn set_isolation(&mut self, isolation: Isolation) {
         self.isolation = isolation;

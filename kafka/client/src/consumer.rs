@@ -43,6 +43,14 @@ pub(crate) const RESPONSE_BYTES: i32 = 8 << 20;
 /// The outcome of a request to a leader.
 type FetchOutcome = (i32, Result<(FetchResponse, LeaderConnection), Error>);
 
+#[derive(Clone, Copy, Debug)]
+struct Leader {
+    id: i32,
+    /// Makes a former leader refuse the fetch (KIP-320). It would otherwise go on serving as a follower, which learns of
+    /// committed records late.
+    epoch: i32,
+}
+
 /// Reads partitions from given offsets on.
 #[derive(Debug)]
 pub struct Consumer {
@@ -50,7 +58,7 @@ pub struct Consumer {
     /// Offset of the next record of each partition.
     positions: BTreeMap<TopicPartition, Offset>,
     /// A partition that has failed has none until the next lookup.
-    leaders: BTreeMap<TopicPartition, i32>,
+    leaders: BTreeMap<TopicPartition, Leader>,
     /// When the leaders may be looked up again.
     next_lookup: Instant,
     /// Brokers that did not respond. They are asked for metadata last.
@@ -181,7 +189,7 @@ impl Consumer {
                 error
             }
         };
-        let led = self.leaders.iter().filter(|(_, id)| **id == leader).map(|(partition, _)| partition.clone());
+        let led = self.leaders.iter().filter(|(_, one)| one.id == leader).map(|(partition, _)| partition.clone());
         self.note_failure(led.collect(), error)?;
         Ok(Vec::new())
     }
@@ -227,7 +235,7 @@ impl Consumer {
         }
         self.next_lookup = Instant::now() + LOOKUP_INTERVAL;
         let brokers: BTreeSet<i32> = client.brokers().collect();
-        self.leaders = leaders.into_iter().filter(|(_, leader)| brokers.contains(leader)).collect();
+        self.leaders = leaders.into_iter().filter(|(_, leader)| brokers.contains(&leader.id)).collect();
         let leaderless: Vec<_> = self.positions.keys().filter(|one| !self.leaders.contains_key(one)).cloned().collect();
         let Some(first) = leaderless.first() else { return Ok(()) };
         let no_leader = || Error::refused(Subject::Partition(first.clone()), ErrorCode::LeaderNotAvailable);
@@ -239,8 +247,10 @@ impl Consumer {
     fn start_requests(&mut self, client: &Client) {
         let mut requests: BTreeMap<i32, FetchRequest> = BTreeMap::new();
         for (partition, offset) in &self.positions {
-            let Some(&leader) = self.leaders.get(partition).filter(|id| !self.busy.contains_key(id)) else { continue };
-            let request = requests.entry(leader).or_insert_with(|| FetchRequest {
+            let Some(&leader) = self.leaders.get(partition).filter(|one| !self.busy.contains_key(&one.id)) else {
+                continue;
+            };
+            let request = requests.entry(leader.id).or_insert_with(|| FetchRequest {
                 max_wait_ms: MAX_WAIT_MS,
                 min_bytes: 1,
                 max_bytes: self.response_bytes,
@@ -253,6 +263,7 @@ impl Consumer {
             if let Some(topic) = request.topics.last_mut() {
                 topic.partitions.push(FetchPartition {
                     partition: partition.partition,
+                    current_leader_epoch: leader.epoch,
                     fetch_offset: *offset,
                     partition_max_bytes: PARTITION_BYTES,
                     ..FetchPartition::default()
@@ -315,15 +326,17 @@ impl Consumer {
     }
 }
 
-/// The leader of each partition; -1 for none.
-fn leaders_in(metadata: &MetadataResponse) -> Result<BTreeMap<TopicPartition, i32>, Error> {
+/// The leader of each partition; with the id -1 for none.
+fn leaders_in(metadata: &MetadataResponse) -> Result<BTreeMap<TopicPartition, Leader>, Error> {
     check(|| Subject::Cluster, metadata.error_code, None)?;
     let mut leaders = BTreeMap::new();
     for found in &metadata.topics {
         let Some(topic) = found.name.as_deref().and_then(|name| TopicName::new(name).ok()) else { continue };
         check(|| Subject::Topic(topic.clone()), found.error_code, None)?;
         let name = |partition| TopicPartition { topic: topic.clone(), partition };
-        leaders.extend(found.partitions.iter().map(|one| (name(one.partition_index), one.leader_id)));
+        for one in &found.partitions {
+            leaders.insert(name(one.partition_index), Leader { id: one.leader_id, epoch: one.leader_epoch });
+        }
     }
     Ok(leaders)
 }

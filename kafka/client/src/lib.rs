@@ -8,7 +8,7 @@
 //!
 //! [`ClientConfig`] has the addresses, [`Tls`] and [`Sasl`].
 //!
-//! Uses only Kafka's protocol, and HTTP for OAuth tokens. Must not depend on a command line, on files, or on how a
+//! Uses only Kafka's protocol, and HTTP for OAuth tokens and schema registries. Must not depend on a command line, on files, or on how a
 //! broker works.
 
 mod acls;
@@ -16,6 +16,7 @@ mod cluster;
 mod connection;
 mod consumer;
 mod error;
+mod group_member;
 mod groups;
 pub mod http;
 mod isolation;
@@ -23,6 +24,7 @@ mod membership;
 mod memory;
 pub mod oauth;
 mod offsets;
+mod partition_client;
 mod partitioner;
 mod producer;
 mod propagation;
@@ -40,13 +42,15 @@ pub use cluster::Client;
 pub use connection::ClientConfig;
 pub use consumer::{ConsumedRecord, Consumer, Fetched, LargeBatch, Skipped};
 pub use error::{Error, Subject};
+pub use group_member::{GroupMember, GroupProtocol, must_rejoin};
 pub use groups::{GroupDescription, assigned_partitions};
 pub use isolation::Isolation;
-pub use membership::{HEARTBEAT_INTERVAL, Membership, must_rejoin};
+pub use membership::{HEARTBEAT_INTERVAL, Membership};
 pub use memory::{RecordMemory, Reservation};
 pub use oauth::TokenSource;
 pub use odradek_security::sasl::ScramMechanism;
 pub use offsets::Position;
+pub use partition_client::PartitionClient;
 pub use partitioner::partition_of;
 pub use producer::{Acks, NewRecord, Producer, ProducerOptions, Written};
 pub use sasl::Sasl;

@@ -7,52 +7,41 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use odradek_model::{Offset, TopicName, TopicPartition};
-use odradek_wire::ErrorCode;
 use odradek_wire::consumer_protocol::{self, AssignedPartitions, Assignment, PROTOCOL_TYPE, Subscription};
-use odradek_wire::messages::{
-    HeartbeatRequest, JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse, JoinGroupResponseMember,
-    LeaveGroupRequest, MemberIdentity, SyncGroupRequest, SyncGroupRequestAssignment,
-};
+use odradek_wire::messages::{JoinGroupResponse, JoinGroupResponseMember, SyncGroupRequestAssignment};
 
-use crate::cluster::{Client, JOIN_TIMEOUT, REQUEST_TIMEOUT};
-use crate::error::{Error, Subject, check};
-use crate::groups::{Committer, partitions_of};
+use crate::cluster::{Client, JOIN_TIMEOUT};
+use crate::error::{Error, Subject};
+use crate::group_member::{GroupMember, GroupProtocol};
+use crate::groups::partitions_of;
 use crate::retry::Retry;
 
 /// Interval of the heartbeats, Kafka's `heartbeat.interval.ms`.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
-/// The coordinator removes a member without heartbeats after this time, Kafka's `session.timeout.ms`.
-const SESSION_TIMEOUT_MS: i32 = 45_000;
-/// How long the coordinator waits for a member to join again when the group rebalances.
-const REBALANCE_TIMEOUT_MS: i32 = 60_000;
-/// Name of the range assignor.
-const RANGE: &str = "range";
+/// The session timeout is Kafka's default of `session.timeout.ms`.
+const RANGE: GroupProtocol = GroupProtocol {
+    protocol_type: PROTOCOL_TYPE,
+    name: "range",
+    session_timeout_ms: 45_000,
+    rebalance_timeout_ms: 60_000,
+};
 
-/// A member of a group.
+/// A member of a consumer group.
 #[derive(Debug)]
 pub struct Membership {
-    group: String,
+    member: GroupMember,
     topics: Vec<TopicName>,
-    committer: Committer,
-}
-
-/// Whether a member must join again before it can go on: the group rebalances, or the session has expired.
-pub fn must_rejoin(error: &Error) -> bool {
-    matches!(
-        error.code(),
-        Some(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId)
-    )
 }
 
 impl Membership {
     /// A member that has not joined yet.
     pub fn new(group: String, topics: Vec<TopicName>) -> Self {
-        Self { group, topics, committer: Committer { generation: -1, member_id: String::new() } }
+        Self { member: GroupMember::new(group, RANGE), topics }
     }
 
     /// Name of the group.
     pub fn group(&self) -> &str {
-        &self.group
+        &self.member.group
     }
 
     /// Joins the group, or joins again. Returns the partitions that are assigned to this member.
@@ -63,106 +52,49 @@ impl Membership {
                 Ok(partitions) => return Ok(partitions),
                 Err(error) => error,
             };
-            match error.code() {
-                // The new member id is known now.
-                Some(ErrorCode::MemberIdRequired | ErrorCode::RebalanceInProgress) => {}
-                Some(ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration) => self.committer.member_id.clear(),
-                _ => return Err(error),
-            }
-            if !retry.pause().await {
+            if !self.member.prepare_rejoin(&error) || !retry.pause().await {
                 return Err(error);
             }
         }
     }
 
     async fn try_join(&mut self, client: &mut Client) -> Result<Vec<TopicPartition>, Error> {
-        let unreadable = |reason: String| Error::Unreadable { subject: Subject::Group(self.group.clone()), reason };
+        let subject = self.member.subject();
+        let unreadable = |reason: String| Error::Unreadable { subject: subject.clone(), reason };
         let topics = self.topics.iter().map(|topic| topic.as_str().into()).collect();
         let subscription = Subscription { topics, user_data: None };
         let metadata = consumer_protocol::encode(&subscription).map_err(|error| unreadable(error.to_string()))?;
-        let request = JoinGroupRequest {
-            group_id: self.group.as_str().into(),
-            session_timeout_ms: SESSION_TIMEOUT_MS,
-            rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
-            member_id: self.committer.member_id.as_str().into(),
-            protocol_type: PROTOCOL_TYPE.into(),
-            protocols: vec![JoinGroupRequestProtocol { name: RANGE.into(), metadata }],
-            ..JoinGroupRequest::default()
-        };
-        let joined =
-            client.call_coordinator(&self.group, JOIN_TIMEOUT, |_| request.clone(), |joined| joined.error_code).await?;
-        if !joined.member_id.is_empty() {
-            joined.member_id.as_str().clone_into(&mut self.committer.member_id);
-        }
-        check(|| self.subject(), joined.error_code, None)?;
-        self.committer.generation = joined.generation_id;
+        let joined = self.member.join(client, metadata).await?;
         let assignments = if joined.leader == joined.member_id && !joined.skip_assignment {
             assign(client, &joined).await?
         } else {
             Vec::new()
         };
-        let request = SyncGroupRequest {
-            group_id: self.group.as_str().into(),
-            generation_id: joined.generation_id,
-            member_id: joined.member_id.clone(),
-            protocol_type: Some(PROTOCOL_TYPE.into()),
-            protocol_name: joined.protocol_name.clone(),
-            assignments,
-            ..SyncGroupRequest::default()
-        };
-        let synced =
-            client.call_coordinator(&self.group, JOIN_TIMEOUT, |_| request.clone(), |synced| synced.error_code).await?;
-        check(|| self.subject(), synced.error_code, None)?;
-        if synced.assignment.is_empty() {
+        let assignment = self.member.sync(client, &joined, assignments).await?;
+        if assignment.is_empty() {
             return Ok(Vec::new());
         }
-        let assignment = consumer_protocol::decode::<Assignment>(synced.assignment);
+        let assignment = consumer_protocol::decode::<Assignment>(assignment);
         Ok(partitions_of(&assignment.map_err(|error| unreadable(error.to_string()))?))
     }
 
-    /// Tells the coordinator that this member is alive. See [`must_rejoin`] for its errors.
+    /// Tells the coordinator that this member is alive. See [`must_rejoin`](crate::must_rejoin) for its errors.
     pub async fn heartbeat(&mut self, client: &mut Client) -> Result<(), Error> {
-        let request = HeartbeatRequest {
-            group_id: self.group.as_str().into(),
-            generation_id: self.committer.generation,
-            member_id: self.committer.member_id.as_str().into(),
-            ..HeartbeatRequest::default()
-        };
-        let response =
-            client.call_coordinator(&self.group, REQUEST_TIMEOUT, |_| request.clone(), |response| response.error_code);
-        check(|| self.subject(), response.await?.error_code, None)
+        self.member.heartbeat(client).await
     }
 
-    /// Commits offsets. See [`must_rejoin`] for its errors.
+    /// Commits offsets. See [`must_rejoin`](crate::must_rejoin) for its errors.
     pub async fn commit(
         &mut self,
         client: &mut Client,
         offsets: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<(), Error> {
-        client.commit(&self.group, &self.committer, offsets).await
+        client.commit(&self.member.group, &self.member.committer, offsets).await
     }
 
     /// Leaves the group, so that its other members get the partitions at once.
     pub async fn leave(&mut self, client: &mut Client) -> Result<(), Error> {
-        if self.committer.member_id.is_empty() {
-            return Ok(());
-        }
-        let member_id = || self.committer.member_id.as_str().into();
-        let request = |version: i16| {
-            let group_id = self.group.as_str().into();
-            if version < 3 {
-                return LeaveGroupRequest { group_id, member_id: member_id(), members: vec![] };
-            }
-            let member = MemberIdentity { member_id: member_id(), ..MemberIdentity::default() };
-            LeaveGroupRequest { group_id, members: vec![member], ..LeaveGroupRequest::default() }
-        };
-        let response =
-            client.call_coordinator(&self.group, REQUEST_TIMEOUT, request, |response| response.error_code).await?;
-        check(|| self.subject(), response.error_code, None)
-    }
-
-    fn subject(&self) -> Subject {
-        Subject::Group(self.group.clone())
+        self.member.leave(client).await
     }
 }
 

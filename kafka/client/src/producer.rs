@@ -50,6 +50,16 @@ pub struct NewRecord {
     pub timestamp: Timestamp,
 }
 
+pub(crate) fn encode_batch(options: BatchOptions, records: &[NewRecord]) -> Bytes {
+    let mut batch = BatchBuilder::new(options);
+    for record in records {
+        let headers: Vec<_> =
+            record.headers.iter().map(|(key, value)| RecordHeader { key, value: value.as_deref() }).collect();
+        batch.append(record.timestamp, record.key.as_deref(), record.value.as_deref(), &headers);
+    }
+    batch.build()
+}
+
 /// What was written to a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Written {
@@ -272,19 +282,14 @@ impl Producer {
     fn encode(&self, partition: i32, records: &[NewRecord]) -> Bytes {
         let (producer_id, producer_epoch) = self.identity.unwrap_or((NO_PRODUCER_ID, NO_PRODUCER_EPOCH));
         let next = self.sequences.get(&partition).copied().unwrap_or(0);
-        let mut batch = BatchBuilder::new(BatchOptions {
+        let options = BatchOptions {
             compression: self.compression,
             producer_id,
             producer_epoch,
             base_sequence: if self.identity.is_some() { next } else { NO_SEQUENCE },
             ..BatchOptions::default()
-        });
-        for record in records {
-            let headers: Vec<_> =
-                record.headers.iter().map(|(key, value)| RecordHeader { key, value: value.as_deref() }).collect();
-            batch.append(record.timestamp, record.key.as_deref(), record.value.as_deref(), &headers);
-        }
-        batch.build()
+        };
+        encode_batch(options, records)
     }
 
     /// Handles the result of one partition. Returns an error after which the batch can be repeated.

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use odradek_security::sasl::{SaslMechanism, ScramMechanism};
 use odradek_wire::client::{ClientError, Connection};
@@ -108,6 +110,17 @@ impl Sasl {
         if let Proof::Scram(scram) = &self.0.proof {
             scram.forget_password();
         }
+    }
+
+    /// The password (Basic) or the token (Bearer) as the value of HTTP's header `Authorization`. `None` after
+    /// [`Self::forget_password`].
+    pub async fn http_authorization(&self) -> Result<Option<String>, TokenError> {
+        let basic = |user: &str, password: &str| format!("Basic {}", BASE64.encode(format!("{user}:{password}")));
+        Ok(match &self.0.proof {
+            Proof::Scram(scram) => scram.password().map(|password| basic(&scram.user, &password)),
+            Proof::Plain { user, password } => Some(basic(user, password)),
+            Proof::Token { source, .. } => Some(format!("Bearer {}", source.token().await?)),
+        })
     }
 
     /// Whether a broker has refused the password or the token on any connection, or no further token can be had.

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odradek_model::{TopicName, TopicPartition};
+use odradek_model::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     DescribeProducersRequest, DescribeProducersTopic, DescribeTransactionsRequest, DescribedTransaction,
@@ -156,11 +156,24 @@ impl Client {
     /// Aborts the open transaction of a transactional id, and fences its producer. Returns when all partitions know it.
     /// `timeout_ms` is the transaction timeout that the id has from now on.
     pub async fn abort_transaction(&mut self, id: &str, timeout_ms: i32) -> Result<(), Error> {
+        self.init_producer(id, timeout_ms, None).await.map(drop)
+    }
+
+    /// Returns the producer id of a transactional id with its next epoch, after aborting an open transaction. With
+    /// `current`, the coordinator refuses if another producer has got a later epoch than that (KIP-360).
+    pub async fn init_producer(
+        &mut self,
+        id: &str,
+        timeout_ms: i32,
+        current: Option<(i64, i16)>,
+    ) -> Result<(i64, i16), Error> {
+        let (producer_id, producer_epoch) = current.unwrap_or((NO_PRODUCER_ID, NO_PRODUCER_EPOCH));
         let key = Coordinated::Transaction(id.to_owned());
         let request = InitProducerIdRequest {
             transactional_id: Some(id.into()),
             transaction_timeout_ms: timeout_ms,
-            ..InitProducerIdRequest::default()
+            producer_id,
+            producer_epoch,
         };
         let mut retry = Retry::within(REQUEST_TIMEOUT);
         loop {
@@ -169,7 +182,7 @@ impl Client {
             match check(|| Subject::Transaction(id.to_owned()), response.error_code, None) {
                 // The transaction is being aborted.
                 Err(error) if error.code() == Some(ErrorCode::ConcurrentTransactions) && retry.pause().await => {}
-                outcome => return outcome,
+                outcome => return outcome.map(|()| (response.producer_id, response.producer_epoch)),
             }
         }
     }

@@ -50,6 +50,7 @@ pub enum StoredCompression {
 
 /// All settings of a topic. Times are in milliseconds, sizes in bytes.
 #[derive(Clone, PartialEq, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct TopicSettings {
     /// `cleanup.policy`.
     pub cleanup: CleanupPolicy,
@@ -102,6 +103,10 @@ pub struct TopicSettings {
     pub unclean_leader_election: bool,
     /// `errors.deadletterqueue.group.enable`: whether share groups may write dead letters to the topic.
     pub accepts_dead_letters: bool,
+    /// `confluent.key.schema.validation`: whether keys need the id of a registered schema.
+    pub validates_key_schema: bool,
+    /// `confluent.value.schema.validation`: whether values need the id of a registered schema.
+    pub validates_value_schema: bool,
 }
 
 /// Defaults of topic settings that the configuration of the brokers determines (`log.*` and others).
@@ -209,6 +214,8 @@ impl Default for TopicSettings {
             follower_throttled: ThrottledReplicas::NONE,
             unclean_leader_election: false,
             accepts_dead_letters: false,
+            validates_key_schema: false,
+            validates_value_schema: false,
         }
     }
 }
@@ -222,6 +229,12 @@ impl TopicSettings {
     /// The description of a setting.
     pub fn description(name: &str) -> Option<&'static SettingDescription> {
         DESCRIPTIONS.binary_search_by_key(&name, |description| description.name).ok().map(|at| &DESCRIPTIONS[at])
+    }
+
+    /// Whether a topic validates the schemas of keys or values. Brokers have no default for that.
+    pub fn validates_schemas(overrides: &TopicOverrides) -> bool {
+        let is_true = |name: &str| overrides.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        is_true("confluent.key.schema.validation") || is_true("confluent.value.schema.validation")
     }
 
     /// The names of all settings, for error messages.
@@ -305,6 +318,8 @@ impl TopicSettings {
                     *level = long() as i32;
                 }
             }
+            "confluent.key.schema.validation" => self.validates_key_schema = is_true(),
+            "confluent.value.schema.validation" => self.validates_value_schema = is_true(),
             "delete.retention.ms" => self.delete_retention_ms = long(),
             "errors.deadletterqueue.group.enable" => self.accepts_dead_letters = is_true(),
             "flush.messages" => self.flush_messages = Some(long()).filter(|n| *n != i64::MAX).map(|n| n as u64),

@@ -19,6 +19,7 @@ mod control;
 mod header;
 mod record;
 mod retain;
+mod schema_id;
 mod unread;
 mod validate;
 mod varint;
@@ -30,5 +31,8 @@ pub use control::{ControlRecord, ControlRecordError, TransactionMarker};
 pub use header::{BatchError, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, assign, increment_sequence};
 pub use record::{MalformedRecord, Record, RecordHeader, RecordHeaders};
 pub use retain::RetainedBatch;
+pub use schema_id::{RecordPart, SchemaId, SchemaRules};
 pub use unread::{COUNTED_OFFSETS, UnreadCounter, UnreadRecords, record_age};
-pub use validate::{BatchOrigin, ProduceError, ProduceRules, RecordError, ValidatedBatch, validate_produced};
+pub use validate::{
+    BatchOrigin, ProduceError, ProduceRules, RecordError, ValidatedBatch, validate_produced, validate_with_schemas,
+};

@@ -30,6 +30,7 @@ use crate::codec::{Compression, DecompressError, MAX_DECOMPRESSED_BYTES, Recompr
 use crate::control::TransactionMarker;
 use crate::header::{BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, MAGIC_AT, checksum_of, checksum_of_parts};
 use crate::record::MalformedRecord;
+use crate::schema_id::{RecordPart, SchemaId, SchemaRules};
 
 /// Smallest length field of any record format (`LegacyRecord.RECORD_OVERHEAD_V0`).
 const LENGTH_MIN_ANY_MAGIC: i32 = 14;
@@ -327,10 +328,21 @@ pub fn validate_produced(
     now_ms: Timestamp,
     scanned_bytes: &mut u64,
 ) -> Result<ValidatedBatch, ProduceError> {
+    validate_with_schemas(batch, rules, None, now_ms, scanned_bytes)
+}
+
+/// Like [`validate_produced`]. With `schemas`, a record without a registered schema id is invalid too.
+pub fn validate_with_schemas(
+    batch: &Bytes,
+    rules: &ProduceRules,
+    schemas: Option<&SchemaRules<'_>>,
+    now_ms: Timestamp,
+    scanned_bytes: &mut u64,
+) -> Result<ValidatedBatch, ProduceError> {
     let header = check_header(batch, rules)?;
     let codec = header.compression().map_err(|_| ProduceError::UnknownCompression((header.attributes & 0x07) as u8))?;
     let payload = batch.slice(HEADER_BYTES..);
-    let mut validator = RecordValidator::new(&header, rules, now_ms);
+    let mut validator = RecordValidator { schemas, ..RecordValidator::new(&header, rules, now_ms) };
     let size = match codec {
         Compression::None => {
             *scanned_bytes += payload.len() as u64;
@@ -440,6 +452,11 @@ fn check_header(batch: &[u8], rules: &ProduceRules) -> Result<BatchHeader, Produ
 pub(crate) struct RecordValidator<'a> {
     header: &'a BatchHeader,
     rules: &'a ProduceRules,
+    schemas: Option<&'a SchemaRules<'a>>,
+    /// The last valid id of a key and of a value.
+    accepted_ids: [Option<SchemaId>; 2],
+    /// Index of the last invalid record.
+    last_invalid: Option<i32>,
     /// Range of valid timestamps. Saturating, so that a limit of `i64::MAX` accepts everything.
     earliest_ms: Timestamp,
     latest_ms: Timestamp,
@@ -459,6 +476,9 @@ impl<'a> RecordValidator<'a> {
         Self {
             header,
             rules,
+            schemas: None,
+            accepted_ids: [None; 2],
+            last_invalid: None,
             earliest_ms,
             latest_ms: now_ms.saturating_add(rules.timestamp_after_max_ms),
             next_index: 0,
@@ -492,9 +512,33 @@ impl<'a> RecordValidator<'a> {
         }
     }
 
+    /// Validates the schema ids of the record that was checked last. `id_bytes` returns what begins with the id of a part;
+    /// `None` if the part is null.
+    #[inline]
+    pub(crate) fn check_schema_ids<'r>(&mut self, id_bytes: impl Fn(RecordPart) -> Option<&'r [u8]>) {
+        let Some(schemas) = self.schemas else { return };
+        for &part in schemas.parts {
+            let Some(bytes) = id_bytes(part) else { continue };
+            let (accepted, index) = (&mut self.accepted_ids[part as usize], self.next_index - 1);
+            match SchemaId::split(bytes) {
+                Some((id, _)) if *accepted == Some(id) => {}
+                Some((id, _)) if (schemas.is_registered)(part, id) => *accepted = Some(id),
+                // A response names a record once.
+                _ if self.last_invalid == Some(index) => {}
+                Some((id, _)) => self.add_error(index, false, || {
+                    format!("schema {id} is not registered under the topic's {} subject", part.name())
+                }),
+                None => self.add_error(index, false, || {
+                    format!("the {0} has no schema id, which confluent.{0}.schema.validation requires", part.name())
+                }),
+            }
+        }
+    }
+
     #[cold]
     fn add_error(&mut self, batch_index: i32, timestamp: bool, message: impl FnOnce() -> String) {
         self.timestamps |= timestamp;
+        self.last_invalid = Some(batch_index);
         self.total += 1;
         if self.errors.len() < MAX_RECORD_ERRORS {
             self.errors.push(RecordError { batch_index, message: message() });

@@ -17,6 +17,7 @@ use odradek_plan::OPERATOR;
 use odradek_plan::certificates::Certificate;
 use odradek_plan::cluster::ObservedCluster;
 use odradek_plan::cluster::certificates::{self, CertificateState};
+use odradek_plan::cluster::http_service::ServiceKind;
 use odradek_plan::cluster::pod::{self, PodState};
 use odradek_plan::cluster::reference::ClusterState;
 use odradek_plan::cluster::status::PhaseFailure;
@@ -41,7 +42,7 @@ pub fn forget(cluster: &ClusterKey, context: &Context) {
 }
 
 impl Writer<'_> {
-    /// Creates and renews the certificates of the brokers and of the operator.
+    /// Creates and renews the certificates of the brokers, of the operator and of the HTTP services.
     pub(super) async fn write_certificates(&self, observed: &ObservedCluster) -> CertificateState {
         let (checks, cluster) = (&self.context.certificate_checks, key(self.cluster));
         let pod = |broker: &Broker| pod::state(observed.pods.get(&broker.id));
@@ -97,6 +98,11 @@ impl Writer<'_> {
         }
         for secret in &plan.writes {
             if let Err(error) = self.write_secret(&secrets, secret).await {
+                let is_for = |kind: &ServiceKind| kind.certificate(&self.valid.name) == secret.name_any();
+                if let Some(kind) = ServiceKind::ALL.into_iter().find(is_for) {
+                    plan.state.fail_service(kind, call_failure(error));
+                    continue;
+                }
                 // The next ones depend on this one.
                 plan.state.brokers.retain(|broker| plan.existing.contains(broker));
                 plan.state.fail(call_failure(error));

@@ -6,10 +6,10 @@
 
 mod admission;
 pub mod certificates;
-mod console;
 pub mod deletion;
 mod external;
 pub mod fetch;
+mod http_service;
 mod objects;
 mod restart;
 mod rollout;
@@ -28,7 +28,7 @@ use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, ClusterStatus};
 use odradek_plan::cluster::certificates::VOLUMES_NOT_RESTORED;
-use odradek_plan::cluster::console::condition as console_condition;
+use odradek_plan::cluster::http_service::condition as service_condition;
 use odradek_plan::cluster::pod::{self, PodState};
 use odradek_plan::cluster::status::ReconcileReport;
 use odradek_plan::cluster::validate::{Pause, ValidatedCluster};
@@ -85,9 +85,9 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
         report.fail(Some(failure));
     }
     let writer = Writer { cluster, valid: &valid, context: &context };
-    report.console = Box::pin(writer.reconcile_console(&report.observed)).await;
-    // No watch reports the progress of the console.
-    let awaits_console = report.console.as_ref().is_some_and(|console| console.status == ConditionStatus::False);
+    report.http_services = Box::pin(writer.reconcile_http_services(&report)).await;
+    // No watch reports their progress.
+    let awaits_service = report.http_services.iter().any(|service| service.status == ConditionStatus::False);
     let status = status::status(cluster, &valid, &report, &Context::now());
     let settled = status::is_settled(&status) && !matches!(report.view, Some(Err(_)));
     let is_stalled = conditions::find(&status.conditions, "Stalled").is_some_and(|stalled| stalled.status == "True");
@@ -99,7 +99,7 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     if matches!(report.bootstrap, Some(Ok(()))) {
         Box::pin(revoke_deleted(cluster, &context)).await;
     }
-    if settled && !awaits_console || changed {
+    if settled && !awaits_service || changed {
         context.backoff.reset(KIND, &namespace, &name);
     }
     if let Some(wait) = report.scaling.next_step_after() {
@@ -110,7 +110,7 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     }
     context.stalled_clusters.remove(&key(cluster));
     if settled {
-        let wait = if awaits_console { context.backoff.next(KIND, &namespace, &name).min(RESYNC) } else { RESYNC };
+        let wait = if awaits_service { context.backoff.next(KIND, &namespace, &name).min(RESYNC) } else { RESYNC };
         return Ok(Action::requeue(wait));
     }
     if waits_only_for_scheduler(&report) {
@@ -244,9 +244,7 @@ async fn write_status(cluster: &Cluster, status: ClusterStatus, context: &Contex
 fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
     match (condition.type_.as_str(), condition.status.as_str()) {
         // A new load balancer takes minutes.
-        ("Ready" | "Available" | "Paused" | console_condition::TYPE, "True") | ("ListenersReady", "False") => {
-            Some(EventType::Normal)
-        }
+        ("Ready" | "Available" | "Paused", "True") | ("ListenersReady", "False") => Some(EventType::Normal),
         // A new Cluster is not available yet.
         ("Available", "False") if condition.reason == "Deleting" || !was_available => None,
         ("Stalled" | "NodeLost" | "NodeShared" | "DiskNearlyFull" | "ScaleDownBlocked", "True")
@@ -258,8 +256,9 @@ fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
         },
         ("ConfigurationApplied", "False") if condition.reason == "RestartRequired" => Some(EventType::Normal),
         ("ConfigurationApplied", "False") if condition.reason == "Overridden" => Some(EventType::Warning),
-        (console_condition::TYPE, "False") if console_condition::needs_attention(&condition.reason) => {
-            Some(EventType::Warning)
+        (type_, "True") if service_condition::is_of_service(type_) => Some(EventType::Normal),
+        (type_, "False") if service_condition::is_of_service(type_) => {
+            service_condition::needs_attention(&condition.reason).then_some(EventType::Warning)
         }
         ("CertificatesValid", "False") => Some(EventType::Warning),
         ("StorageReady", "False") if condition.reason != "Pending" => Some(EventType::Warning),

@@ -63,7 +63,7 @@ impl Writer<'_> {
                 return Ok(());
             }
             let mut policy = objects.network_policy.clone();
-            let live = self.get(&policy).await?;
+            let live = self.get_named(&policy.name_any()).await?;
             if let Some(live) = &live {
                 build::keep_former_ports(&mut policy, live, self.valid);
             }
@@ -253,16 +253,16 @@ impl Writer<'_> {
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned,
     {
-        self.write(desired, self.get(desired).await?.as_ref()).await
+        self.write(desired, self.get_named(&desired.name_any()).await?.as_ref()).await
     }
 
-    async fn get<K>(&self, desired: &K) -> Result<Option<K>, CallError>
+    pub(super) async fn get_named<K>(&self, name: &str) -> Result<Option<K>, CallError>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
     {
-        let (kind, name) = (K::kind(&()), desired.name_any());
+        let kind = K::kind(&());
         let api: Api<K> = Api::namespaced(self.context.client.clone(), &self.valid.namespace);
-        with_timeout(format!("get {kind} {name}"), api.get_opt(&name)).await
+        with_timeout(format!("get {kind} {name}"), api.get_opt(name)).await
     }
 
     /// Writes a volume, which belongs to the Kafka cluster and not to the resource.

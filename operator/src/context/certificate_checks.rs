@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use odradek_crds::listener::CertificateSource;
 use odradek_plan::cluster::certificates::{AuthoritySource, CertificateState};
+use odradek_plan::cluster::http_service::{self, ServiceKind};
 use odradek_plan::cluster::validate::ValidatedCluster;
 use odradek_plan::kafka::ClusterKey;
 
@@ -27,6 +28,7 @@ struct Inputs {
     authorities: [AuthoritySource; 2],
     /// The own certificates, with the names of their listeners.
     listeners: Vec<(String, CertificateSource)>,
+    http_services: Vec<ServiceKind>,
 }
 
 impl Inputs {
@@ -43,6 +45,7 @@ impl Inputs {
             listeners: (valid.listeners.iter())
                 .filter_map(|listener| Some((listener.name.clone(), listener.own_certificate()?.clone())))
                 .collect(),
+            http_services: http_service::with_tls(valid),
         }
     }
 }

@@ -1,58 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Tests of `spec.console` with a real API server and fake brokers. The operator has the permissions of the plain install.
 
-use std::sync::Arc;
-
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service, ServiceAccount};
-use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
+use k8s_openapi::api::core::v1::{Pod, Secret, ServiceAccount};
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::{Client, ResourceExt};
 use odradek_crds::{Cluster, Topic, User};
 use odradek_e2e::control_plane::ControlPlane;
-use odradek_e2e::kubeconfig;
-use odradek_operator::context::Context;
-use odradek_operator::metrics::Metrics;
-use odradek_operator::user;
 use odradek_plan::cluster::certificates::text_of;
-use odradek_plan::cluster::reference::ClusterState;
+use odradek_plan::cluster::http_service::ServiceKind;
 use serde_json::{Value, json};
 
+use crate::http_services::{self, assert_converged, client_of, kinds, make_available, reconcile_user};
 use crate::scenario::scenario;
-use crate::support::plain_install::install;
-use crate::support::{Requests, TestEnvironment, cluster_condition, condition, small_cluster, until};
+use crate::support::{Requests, TestEnvironment, condition, until};
 
 const NAME: &str = "c-console";
 /// The resources that only a console needs in the reconciliation of a Cluster.
 const OWN_RESOURCES: [&str; 2] = ["deployments", "users"];
-/// The resources that the operator writes for a console.
-const WRITTEN_RESOURCES: [&str; 9] = [
-    "deployments",
-    "users",
-    "services",
-    "configmaps",
-    "serviceaccounts",
-    "roles",
-    "rolebindings",
-    "clusters",
-    "events",
-];
 
 #[tokio::test]
 async fn console() {
     let plane = ControlPlane::start().await.unwrap();
-    let client = plane.client().await.unwrap();
-    install(&client).await;
-    let operator = client_of(&plane, "odradek-system:odradek-operator").await;
-    until("the operator may list its resources", async || {
-        Api::<Topic>::all(operator.clone()).list(&ListParams::default()).await.ok()?;
-        Api::<User>::all(operator.clone()).list(&ListParams::default()).await.ok()?;
-        Api::<Cluster>::all(operator.clone()).list(&ListParams::default()).await.ok()
-    })
-    .await;
-    let mut test = TestEnvironment::new(&client, "shop").await;
-    let (kafka, settings) = (Arc::clone(&test.context.kafka), test.context.settings.clone());
-    test.context = Arc::new(Context::new(operator, kafka, settings, Metrics::default(), "test"));
+    let test = http_services::environment(&plane).await;
 
     scenario!(a_cluster_without_the_field_costs_no_request(&test));
     scenario!(the_field_creates_a_console(&test));
@@ -62,44 +32,8 @@ async fn console() {
     scenario!(objects_of_others_are_neither_used_nor_deleted(&test));
 }
 
-async fn client_of(plane: &ControlPlane, account: &str) -> Client {
-    let file = plane.kubeconfig_for(&format!("system:serviceaccount:{account}"), None).unwrap();
-    kubeconfig::client(&file).await.unwrap()
-}
-
-/// Changes the spec and reconciles. Returns `ConsoleReady`, and checks that the brokers are not affected.
 async fn edit(test: &TestEnvironment, spec: Value) -> Option<String> {
-    test.api::<Cluster>().patch("c", &PatchParams::default(), &Patch::Merge(json!({"spec": spec}))).await.unwrap();
-    // The API server refuses a RoleBinding until its cache has the new Role.
-    until("the API server knows the Role", async || {
-        test.reconcile("c").await;
-        let cluster = test.cluster("c").await;
-        assert_eq!(cluster_condition(&cluster, "Ready"), "True/Reconciled");
-        let conditions = cluster.status.unwrap().conditions;
-        let found = conditions.iter().find(|condition| condition.type_ == "ConsoleReady");
-        let is_early = found.is_some_and(|found| found.message.contains("the new Role"));
-        (!is_early).then(|| found.map(|found| format!("{}/{}", found.status, found.reason)))
-    })
-    .await
-}
-
-async fn reconcile_user(test: &TestEnvironment) {
-    let (live, cluster) = (test.api::<User>().get(NAME).await.unwrap(), ClusterState::of(&test.cluster("c").await));
-    Box::pin(user::reconcile(&live, &cluster, &test.context)).await.unwrap();
-}
-
-/// The kinds of which an object has the console's name.
-async fn kinds(test: &TestEnvironment) -> String {
-    let found = [
-        ("Service", test.api::<Service>().get_opt(NAME).await.unwrap().is_some()),
-        ("ServiceAccount", test.api::<ServiceAccount>().get_opt(NAME).await.unwrap().is_some()),
-        ("Role", test.api::<Role>().get_opt(NAME).await.unwrap().is_some()),
-        ("RoleBinding", test.api::<RoleBinding>().get_opt(NAME).await.unwrap().is_some()),
-        ("User", test.api::<User>().get_opt(NAME).await.unwrap().is_some()),
-        ("ConfigMap", test.api::<ConfigMap>().get_opt(NAME).await.unwrap().is_some()),
-        ("Deployment", test.api::<Deployment>().get_opt(NAME).await.unwrap().is_some()),
-    ];
-    found.iter().filter(|(_, exists)| *exists).map(|(kind, _)| *kind).collect::<Vec<_>>().join(" ")
+    http_services::edit(test, ServiceKind::Console, spec).await
 }
 
 async fn arguments(test: &TestEnvironment) -> String {
@@ -108,11 +42,7 @@ async fn arguments(test: &TestEnvironment) -> String {
 }
 
 async fn a_cluster_without_the_field_costs_no_request(test: &TestEnvironment) {
-    let listeners = "{name: plain, port: 9092, type: internal},
-    {name: first, port: 9093, type: internal, authentication: {type: scram-sha-512}},
-    {name: people, port: 9094, type: internal, tls: true, authentication: {type: scram-sha-512}}]
-  authorization: {type: simple}";
-    test.create::<Cluster>(&small_cluster("c").replace("{name: plain, port: 9092, type: internal}]", listeners)).await;
+    test.create::<Cluster>(&http_services::cluster()).await;
     let before = Requests::of(&test.client, &["deployments"]).await;
     test.kafka.serve(&test.namespace, "c");
     test.reconcile("c").await;
@@ -123,17 +53,15 @@ async fn a_cluster_without_the_field_costs_no_request(test: &TestEnvironment) {
 
 async fn the_field_creates_a_console(test: &TestEnvironment) {
     assert_eq!(edit(test, json!({"console": {}})).await.unwrap(), "False/WaitingForUser");
-    assert_eq!(kinds(test).await, "Service ServiceAccount Role RoleBinding User");
-    reconcile_user(test).await;
+    assert_eq!(kinds(test, NAME).await, "Service ServiceAccount Role RoleBinding User");
+    reconcile_user(test, NAME).await;
     let properties = text_of(&test.api::<Secret>().get(NAME).await.unwrap(), "client.properties").unwrap();
     assert!(properties.starts_with("bootstrap.servers=c-bootstrap.shop.svc:9094\nsecurity.protocol=SASL_SSL\n"));
     assert_eq!(test.kafka.user_of(&test.namespace, "c", NAME).unwrap().acls.len(), 3);
     assert_eq!(edit(test, json!({})).await.unwrap(), "False/Starting");
 
     // As the controllers of Kubernetes and the kubelet do. The namespace admits only restricted pods.
-    let deployments = test.api::<Deployment>();
-    let live = deployments.get(NAME).await.unwrap();
-    let template = live.spec.unwrap().template;
+    let template = test.api::<Deployment>().get(NAME).await.unwrap().spec.unwrap().template;
     let mut pod = Pod { metadata: template.metadata.unwrap(), spec: template.spec, status: None };
     pod.metadata.name = Some("c-console-a".into());
     test.api::<Pod>().create(&PostParams::default(), &pod).await.unwrap();
@@ -145,17 +73,9 @@ async fn the_field_creates_a_console(test: &TestEnvironment) {
     assert_eq!(condition(&status.conditions, "ConsoleReady").message, "pod c-console-a is ErrImagePull: not found");
     assert_eq!(status.replicas, Some(1));
     test.api::<Pod>().delete("c-console-a", &DeleteParams::default()).await.unwrap();
-    let available = json!({"status": {"observedGeneration": live.metadata.generation,
-        "replicas": 1, "updatedReplicas": 1, "readyReplicas": 1, "availableReplicas": 1}});
-    deployments.patch_status(NAME, &PatchParams::default(), &Patch::Merge(available)).await.unwrap();
+    make_available(test, NAME).await;
     assert_eq!(edit(test, json!({})).await.unwrap(), "True/Available");
     assert_converged(test).await;
-}
-
-async fn assert_converged(test: &TestEnvironment) {
-    let before = Requests::of(&test.client, &WRITTEN_RESOURCES).await;
-    test.reconcile("c").await;
-    assert_eq!(Requests::of(&test.client, &WRITTEN_RESOURCES).await.writes, before.writes, "no-op writes were sent");
 }
 
 async fn the_pod_may_read_only_its_resources(test: &TestEnvironment, pod: Client) {
@@ -177,7 +97,7 @@ async fn changes_reach_the_console_unless_they_are_refused_or_paused(test: &Test
     let masked = json!({"console": {"masks": ["a:key"], "resources": {"limits": {"memory": "1024Mi"}}}});
     assert_eq!(edit(test, masked).await.unwrap(), "False/Starting");
     let before = arguments(test).await;
-    assert!(before.ends_with("--login --mask=a:key"), "{before}");
+    assert!(before.ends_with("--login --cluster=c --namespace=shop --mask=a:key"), "{before}");
     assert_converged(test).await;
 
     let refused = json!({"console": {"listener": "none", "masks": null}});
@@ -187,29 +107,28 @@ async fn changes_reach_the_console_unless_they_are_refused_or_paused(test: &Test
     assert_eq!(arguments(test).await, before);
 
     assert_eq!(edit(test, json!({"paused": null})).await.unwrap(), "False/Starting");
-    assert_eq!(kinds(test).await, "Service ServiceAccount Role RoleBinding ConfigMap Deployment");
+    assert_eq!(kinds(test, NAME).await, "Service ServiceAccount Role RoleBinding ConfigMap Deployment");
     let spec = test.api::<Deployment>().get(NAME).await.unwrap().spec.unwrap().template.spec.unwrap();
-    assert_eq!(spec.containers[0].liveness_probe, None, "no probe reaches a console on loopback");
     assert!(spec.volumes.unwrap().iter().all(|volume| volume.secret.is_none()));
     assert_converged(test).await;
 
     // As garbage collection does.
     test.api::<Secret>().delete(NAME, &DeleteParams::default()).await.unwrap();
     edit(test, json!({"console": {"listener": null}})).await;
-    reconcile_user(test).await;
+    reconcile_user(test, NAME).await;
     edit(test, json!({})).await;
-    assert_eq!(kinds(test).await, "Service ServiceAccount Role RoleBinding User Deployment");
+    assert_eq!(kinds(test, NAME).await, "Service ServiceAccount Role RoleBinding User Deployment");
 }
 
 async fn no_object_is_left_after_the_removal(test: &TestEnvironment) {
     let user = test.api::<User>().get(NAME).await.unwrap();
     assert_eq!(edit(test, json!({"paused": true, "console": null})).await.unwrap(), "Unknown/Paused");
-    assert_eq!(kinds(test).await, "Service ServiceAccount Role RoleBinding User Deployment");
+    assert_eq!(kinds(test, NAME).await, "Service ServiceAccount Role RoleBinding User Deployment");
     assert_eq!(edit(test, json!({"paused": null})).await, None);
     let before = Requests::of(&test.client, &OWN_RESOURCES).await;
     test.reconcile("c").await;
     assert_eq!(Requests::of(&test.client, &OWN_RESOURCES).await.reads, before.reads);
-    assert_eq!(kinds(test).await, "");
+    assert_eq!(kinds(test, NAME).await, "");
     // This control plane has no garbage collection.
     let secret = test.api::<Secret>().get(NAME).await.unwrap();
     assert_eq!(Some(secret.owner_references()[0].uid.clone()), user.uid());
@@ -219,15 +138,15 @@ async fn no_object_is_left_after_the_removal(test: &TestEnvironment) {
 async fn objects_of_others_are_neither_used_nor_deleted(test: &TestEnvironment) {
     let account = test.create::<ServiceAccount>("{metadata: {name: c-console}}").await;
     assert_eq!(edit(test, json!({"console": {}})).await.unwrap(), "False/NameTaken");
-    assert_eq!(kinds(test).await, "Service ServiceAccount");
+    assert_eq!(kinds(test, NAME).await, "Service ServiceAccount");
     assert_eq!(edit(test, json!({"console": null})).await, None);
-    assert_eq!(kinds(test).await, "ServiceAccount");
+    assert_eq!(kinds(test, NAME).await, "ServiceAccount");
     assert_eq!(test.api::<ServiceAccount>().get(NAME).await.unwrap(), account);
     test.api::<ServiceAccount>().delete(NAME, &DeleteParams::default()).await.unwrap();
 
     test.create::<Secret>("{metadata: {name: c-console}, stringData: {client.properties: of others}}").await;
     edit(test, json!({"console": {}})).await;
-    reconcile_user(test).await;
+    reconcile_user(test, NAME).await;
     assert_eq!(edit(test, json!({})).await.unwrap(), "False/UserStalled");
-    assert_eq!(kinds(test).await, "Service ServiceAccount Role RoleBinding User", "no pod mounts the Secret");
+    assert_eq!(kinds(test, NAME).await, "Service ServiceAccount Role RoleBinding User", "no pod mounts the Secret");
 }

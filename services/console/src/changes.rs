@@ -49,7 +49,7 @@ pub(crate) fn register(routes: &mut Routes) {
     for form in FORMS {
         form.register(routes);
     }
-    let change = Operation::change;
+    let change = Operation::post;
     let create_topic = change("/changes/create-topic", "createTopic", "Creates a topic.");
     add(routes, create_topic.returns::<CreatedTopic>(), Change::CreateTopic);
     let alter_topic = change("/changes/alter-topic", "alterTopic", "Adds partitions to a topic, or changes settings.");
@@ -92,7 +92,7 @@ where
             Err(failure) => failure.problem.into_response(),
         }
     };
-    routes.api(operation.body::<T>(), handler);
+    routes.api_change(operation.body::<T>(), handler);
 }
 
 async fn preview_reset(caller: Caller, Json(request): Json<ResetRequest>) -> Result<Json<ResetPlan>, Problem> {

@@ -7,8 +7,8 @@ use axum::http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST, ORIGI
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
+use odradek_service::Guard;
 
-use crate::options::{PublicUrl, is_loopback};
 use crate::problem::Problem;
 use crate::routes::API;
 use crate::state::Console;
@@ -39,7 +39,7 @@ pub(crate) async fn add_headers(mut response: Response) -> Response {
 /// Refuses requests for a name that is not the console's. By DNS rebinding, an attacker's name can lead to this address,
 /// and the attacker's page can read the response. So that response is plain text without anything about the cluster.
 pub(crate) async fn check_host(State(console): State<Console>, request: Request, next: Next) -> Response {
-    if is_own_host(text(request.headers(), HOST.as_str()).unwrap_or_default(), &console.options().public_urls) {
+    if console.guard().is_own_host(text(request.headers(), HOST.as_str()).unwrap_or_default()) {
         return next.run(request).await;
     }
     let detail = "This console does not serve the host of this address. Open it as localhost, or name the address with \
@@ -53,8 +53,7 @@ pub(crate) async fn check_origin(
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    let urls = &console.options().public_urls;
-    admit(request.method(), request.uri().path(), request.headers(), urls).map_err(Problem::forbidden)?;
+    admit(request.method(), request.uri().path(), request.headers(), console.guard()).map_err(Problem::forbidden)?;
     Ok(next.run(request).await)
 }
 
@@ -62,20 +61,13 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
 
-fn is_own_host(host: &str, public_urls: &[PublicUrl]) -> bool {
-    is_loopback(host) || public_urls.iter().any(|url| url.has_host(host))
-}
-
 /// The error is the reason of the refusal.
-fn admit(method: &Method, path: &str, headers: &HeaderMap, public_urls: &[PublicUrl]) -> Result<(), &'static str> {
+fn admit(method: &Method, path: &str, headers: &HeaderMap, guard: &Guard) -> Result<(), &'static str> {
     let header = |name: &str| text(headers, name);
     let reads = method == Method::GET || method == Method::HEAD;
     let reads_page = reads && !path.starts_with(API);
     let host = header(HOST.as_str()).unwrap_or_default();
-    let is_own = |origin: &str| {
-        (is_loopback(host) && origin.strip_prefix("http://") == Some(host))
-            || public_urls.iter().any(|url| url.to_string() == origin)
-    };
+    let is_own = |origin: &str| guard.is_own_origin(origin, host);
     let is_admitted = match (header("sec-fetch-site"), header(ORIGIN.as_str())) {
         (Some("same-origin"), _) => true,
         // The address bar, or a bookmark.
@@ -108,12 +100,14 @@ fn is_from_script(headers: &HeaderMap) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use odradek_service::Endpoints;
+
     use super::*;
 
     const TAIL: &str = "/api/v1/topics/orders/tail";
 
-    fn public_urls() -> Vec<PublicUrl> {
-        vec!["http://kafka.example.com".parse().unwrap()]
+    fn guard() -> Guard {
+        Guard::new(&Endpoints::plain(Vec::new()), vec!["http://kafka.example.com".parse().unwrap()])
     }
 
     fn admits(method: &str, path: &str, headers: &[(&'static str, &'static str)]) -> bool {
@@ -121,18 +115,7 @@ mod tests {
         for (name, value) in [("host", "localhost:9080")].iter().chain(headers) {
             map.insert(*name, HeaderValue::from_static(value));
         }
-        admit(&method.parse().unwrap(), path, &map, &public_urls()).is_ok()
-    }
-
-    #[test]
-    fn only_loopback_and_public_hosts_are_served() {
-        for own in ["localhost", "LOCALHOST:1", "127.0.0.1:9080", "[::1]:9080", "kafka.example.com"] {
-            assert!(is_own_host(own, &public_urls()), "{own}");
-        }
-        let others = ["", "evil.test", "localhost.evil.test", "127.0.0.1.evil.test", "evil.test@localhost", "0.0.0.0"];
-        for other in others.into_iter().chain(["10.0.0.1:9080", "kafka.example.com:81"]) {
-            assert!(!is_own_host(other, &public_urls()), "{other}");
-        }
+        admit(&method.parse().unwrap(), path, &map, &guard()).is_ok()
     }
 
     #[test]

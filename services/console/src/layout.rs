@@ -12,6 +12,7 @@ use crate::{assets, urls};
 pub(crate) enum Section {
     Health,
     Topics,
+    Schemas,
     Groups,
     Brokers,
     Users,
@@ -22,13 +23,18 @@ pub(crate) enum Section {
 }
 
 /// Section, label, URL, and the key that opens it after `g`.
-const NAVIGATION: [(Section, &str, &str, &str); 5] = [
+const NAVIGATION: [(Section, &str, &str, &str); 6] = [
     (Section::Health, "Health", "/", "h"),
     (Section::Topics, "Topics", "/topics", "t"),
+    (Section::Schemas, "Schemas", "/schemas", "s"),
     (Section::Groups, "Groups", "/groups", "g"),
     (Section::Brokers, "Brokers", "/brokers", "b"),
     (Section::Users, "Users", "/users", "u"),
 ];
+
+fn navigation(options: &Options) -> impl Iterator<Item = (Section, &str, &str, &str)> {
+    NAVIGATION.into_iter().filter(|(section, ..)| *section != Section::Schemas || options.registry.is_some())
+}
 
 /// A page of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,7 +148,7 @@ impl Page {
                         (self.body)
                         div #announcer.unseen role="status" {}
                     }
-                    (keys_dialog())
+                    (keys_dialog(options))
                 }
             }
         }
@@ -155,7 +161,7 @@ impl Page {
                 a.brand href="/" { img src=(assets::url("icon.svg")) alt="" width="22" height="22"; "Odradek" }
                 @if self.section != Section::Login {
                     nav.tabs aria-label="Sections" {
-                        @for (section, label, url, key) in NAVIGATION {
+                        @for (section, label, url, key) in navigation(options) {
                             a href=(url) data-key=(key) aria-current=[(section == self.section).then_some("true")] {
                                 (label)
                             }
@@ -229,7 +235,7 @@ fn topic_tabs(name: &str, current: TopicTab, options: &Options) -> Markup {
     }
 }
 
-fn keys_dialog() -> Markup {
+fn keys_dialog(options: &Options) -> Markup {
     html! {
         dialog #keys aria-labelledby="keys-title" {
             form.stack method="dialog" {
@@ -238,7 +244,7 @@ fn keys_dialog() -> Markup {
                     dt { kbd { "/" } } dd { "Search" }
                     dt { kbd { "j" } " " kbd { "k" } } dd { "Next and previous row" }
                     dt { kbd { "Esc" } } dd { "Close the record" }
-                    @for (_, label, _, key) in NAVIGATION { dt { kbd { "g" } " then " kbd { (key) } } dd { (label) } }
+                    @for (_, label, _, key) in navigation(options) { dt { kbd { "g" } " then " kbd { (key) } } dd { (label) } }
                     dt { kbd { "?" } } dd { "This list" }
                 }
                 label.check { input #use-keys type="checkbox" checked; span { "Use these shortcuts" } }

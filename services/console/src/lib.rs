@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The console: pages and a JSON API for one Kafka-compatible cluster. [`Server::start`] runs it.
+//! The console: pages and a JSON API for one Kafka-compatible cluster. [`start`] runs it.
 //!
 //! A request passes `guard` (host and origin) and `login`, and reaches a handler in one of the modules that
 //! `register` names. The handler calls `odradek-admin` with a client of the visitor's account, and returns a page or
@@ -31,6 +31,7 @@ mod problem;
 mod records;
 mod render;
 mod routes;
+mod schemas;
 mod server;
 mod session;
 mod settings;
@@ -42,15 +43,16 @@ mod users;
 
 pub use change_log::CHANGE_LOG_TARGET;
 pub use login::{LoginOptions, OidcOptions};
-pub use options::{Options, PublicUrl};
+pub use options::Options;
 pub use platform::{ClusterStatus, Condition, Owner, Owners, Platform};
-pub use server::{Server, StartError};
+pub use server::start;
 
 /// Adds the pages and operations of all modules.
 fn register(routes: &mut routes::Routes) {
     records::register(routes);
     health::register(routes);
     topics::register(routes);
+    schemas::register(routes);
     groups::register(routes);
     brokers::register(routes);
     changes::register(routes);

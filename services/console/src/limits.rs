@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The limits that decide how much memory the console holds, their sum, and the share of one visitor.
-mod share;
-
+//! The limits that decide how much memory the console holds, and their sum.
 use odradek_client::RecordMemory;
+use odradek_service::{LARGE_RESPONSE, MAX_HEAD, TLS_BUFFER_BYTES};
 
-pub(crate) use share::{Limit, LimitKey, Peer, Permit, Size};
+/// Names the console in the messages of its limits, in its threads and in its metrics.
+pub(crate) const SERVICE: &str = "console";
 
-const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
 /// Size of the records of a batch: what a broker with 512 MiB accepts. A record of 20 MB fits.
@@ -23,15 +22,13 @@ pub(crate) const MAX_RESULT_BYTES: usize = 2 * MAX_BATCH_BYTES;
 /// Open connections. A browser opens at most 6. Half of the usual limit of 1,024 descriptors remains for connections to
 /// brokers.
 pub(crate) const MAX_CONNECTIONS: usize = 512;
-/// Size of the head of a request, and of the buffers of a connection: a URL of 8 KiB, a token, and the cookies of all
-/// other programs on localhost.
-pub(crate) const MAX_HEAD: usize = 64 * KIB;
-/// A larger response counts in [`MAX_RESULT_BYTES`].
-pub(crate) const LARGE_RESPONSE: usize = 128 * KIB;
 /// Size of the body of a request: a record of Kafka's default maximum, 1 MiB, of which a form encodes each byte as three.
 pub(crate) const MAX_BODY: usize = 4 * MIB;
 /// Size of all bodies that are larger than [`MAX_HEAD`] together.
 pub(crate) const MAX_BODIES: usize = 4 * MAX_BODY;
+/// Size of the parsed schemas, and of the one large record that is decoded at a time. The small records of all readers, with
+/// 64 KiB each, take about as much.
+pub(crate) const MAX_SCHEMA_MEMORY: usize = 4 * MIB;
 
 /// What the thread of a search or a tail keeps of zstd: the window of a small batch, a block, and tables.
 const THREAD_BYTES: usize = 2 * RecordMemory::SMALL_BATCH_BYTES;
@@ -44,8 +41,9 @@ const MAX_MEMORY: usize = BASE_BYTES
     + RecordMemory::total_bytes(MAX_BATCH_BYTES)
     + (MAX_SEARCHES + MAX_TAILS) * (STREAM_BUFFER_BYTES + THREAD_BYTES)
     + MAX_RESULT_BYTES
-    + MAX_CONNECTIONS * (MAX_HEAD + LARGE_RESPONSE)
-    + MAX_BODIES;
+    + MAX_CONNECTIONS * (MAX_HEAD + LARGE_RESPONSE + TLS_BUFFER_BYTES)
+    + MAX_BODIES
+    + 3 * MAX_SCHEMA_MEMORY;
 
 const _: () =
-    assert!(MAX_MEMORY == 470 * MIB, "docs/design/memory.md has this sum, and the pod of a console has 512 MiB");
+    assert!(MAX_MEMORY == 508 * MIB, "docs/design/memory.md has this sum, and the pod of a console has 512 MiB");

@@ -3,15 +3,12 @@
 //! if the brokers accept a connection with the visitor's password or token.
 
 mod accounts;
-mod attempts;
-mod cached;
 mod cookies;
 mod oidc;
 mod pages;
 mod return_path;
 
-use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::HeaderMap;
@@ -20,20 +17,18 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::{Extension, Router};
 use odradek_client::ClientConfig;
+use odradek_service::{Caller, Peer, Sessions, Use};
 use tokio::sync::watch;
 
-use crate::limits::Peer;
+use crate::limits::SERVICE;
 use crate::problem::Problem;
 use crate::routes::API;
-use crate::session::{Caller, Sessions, Use};
+use crate::session::Streams;
 use crate::state::Console;
 use accounts::Accounts;
 use cookies::Cookie;
 pub use oidc::OidcOptions;
 use return_path::ReturnPath;
-
-/// How often expired sessions are ended. Their streams go on for at most this time.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Options of a console whose visitors log in. Passwords are accepted if the listener has SCRAM, or PLAIN with TLS.
 #[derive(Clone, Debug, Default)]
@@ -60,15 +55,15 @@ impl Login {
         cluster: watch::Receiver<ClientConfig>,
         options: Option<LoginOptions>,
     ) -> Self {
-        let sessions = Sessions::new(cluster, console.memory().clone());
+        let sessions = Sessions::new(SERVICE, cluster, console.memory().clone())
+            .keep_passwords(console.options().shares_login_with_registry());
         let Some(options) = options else { return Self(Mode::Anonymous(sessions.anonymous())) };
-        let accounts = Arc::new(Accounts::new(sessions, options.oidc));
-        tokio::spawn(remove_expired(Arc::downgrade(&accounts)));
-        Self(Mode::Required(accounts))
+        Self(Mode::Required(Arc::new(Accounts::start(sessions, options.oidc))))
     }
 
     /// Lets only requests with a session reach these routes.
     pub(crate) fn protect(&self, routes: Router<Console>) -> Router<Console> {
+        let routes = routes.layer(Extension(Arc::new(Streams::default())));
         match &self.0 {
             Mode::Anonymous(caller) => routes.layer(Extension(caller.clone())),
             Mode::Required(accounts) => routes.layer(from_fn_with_state(Arc::clone(accounts), require_session)),
@@ -81,14 +76,6 @@ impl Login {
             Mode::Anonymous(_) => Router::new(),
             Mode::Required(accounts) => pages::routes().layer(Extension(Arc::clone(accounts))),
         }
-    }
-}
-
-async fn remove_expired(accounts: Weak<Accounts>) {
-    loop {
-        tokio::time::sleep(EXPIRY_INTERVAL).await;
-        let Some(accounts) = accounts.upgrade() else { return };
-        accounts.sessions.remove_expired();
     }
 }
 
@@ -131,9 +118,10 @@ async fn find_caller(
     is_api: bool,
 ) -> Result<Option<Caller>, Problem> {
     let purpose = if headers.contains_key("odradek-refresh") { Use::Refresh } else { Use::Request };
-    let caller = Cookie::Session.read(headers).and_then(|id| accounts.sessions.find(&accounts.cookie_key(id), purpose));
+    let caller =
+        Cookie::Session.read(headers).and_then(|id| accounts.sessions().find(&accounts.cookie_key(id), purpose));
     match headers.get(AUTHORIZATION) {
-        Some(header) if caller.is_none() && is_api => accounts.authorize(peer, header.as_bytes()).await.map(Some),
+        Some(header) if caller.is_none() && is_api => Ok(Some(accounts.authorize(peer, header.as_bytes()).await?)),
         _ => Ok(caller),
     }
 }

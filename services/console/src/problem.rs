@@ -4,6 +4,7 @@ use std::fmt;
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use odradek_service::Refusal;
 use odradek_wire::ErrorCode;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -98,9 +99,29 @@ impl IntoResponse for Problem {
     }
 }
 
+impl From<Refusal> for Problem {
+    fn from(refusal: Refusal) -> Self {
+        Self::new(refusal.status, refusal.detail)
+    }
+}
+
 impl From<odradek_client::Error> for Problem {
     fn from(error: odradek_client::Error) -> Self {
         odradek_admin::Error::from(error).into()
+    }
+}
+
+impl From<odradek_registry_client::Error> for Problem {
+    fn from(error: odradek_registry_client::Error) -> Self {
+        use odradek_registry_client::Error::{Invalid, Refused, Unavailable};
+        let status = match error {
+            // The status 401 would lead to the console's login.
+            Refused { status: 401 | 403, .. } => StatusCode::FORBIDDEN,
+            Refused { status: 404, .. } => StatusCode::NOT_FOUND,
+            Refused { status: 400 | 422, .. } | Invalid(_) => StatusCode::BAD_REQUEST,
+            Refused { .. } | Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self::new(status, error.to_string())
     }
 }
 

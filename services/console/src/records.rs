@@ -42,8 +42,8 @@ pub(crate) fn register(routes: &mut Routes) {
     let summary = "Returns the bytes of a record's `key` or `value`.";
     let download = Operation::get("/topics/{name}/records/{partition}/{offset}/{part}", "downloadRecord", summary);
     routes.api(download.downloads(), detail::download);
-    let write = Operation::change("/topics/{name}/write", "writeRecord", "Writes one record.");
-    routes.api(write.body::<WriteRequest>().returns::<WrittenRecord>(), forms::api_write);
-    let copy = Operation::change("/topics/{name}/copy", "copyRecords", "Copies records to another topic.");
-    routes.api(copy.body::<CopyRequest>().returns::<Copied>(), forms::api_copy);
+    let write = Operation::post("/topics/{name}/write", "writeRecord", "Writes one record.");
+    routes.api_change(write.body::<WriteRequest>().returns::<WrittenRecord>(), forms::api_write);
+    let copy = Operation::post("/topics/{name}/copy", "copyRecords", "Copies records to another topic.");
+    routes.api_change(copy.body::<CopyRequest>().returns::<Copied>(), forms::api_copy);
 }

@@ -11,13 +11,13 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use maud::html;
+use odradek_service::{Caller, Refusal};
 
 use crate::confirmation::{Confirmation, Waiting};
 use crate::html::{Tone, message, notice};
 use crate::layout::{Page, Section, Viewer};
 use crate::problem::Problem;
 use crate::routes::API;
-use crate::session::Caller;
 use crate::state::Console;
 
 /// The cookie with the key of a [`Confirmation`].
@@ -63,7 +63,9 @@ pub(crate) async fn render(
         head.headers.append(SET_COOKIE, cookie);
     }
     let is_plain = head.headers.get(CONTENT_TYPE).is_none_or(|found| found.as_bytes().starts_with(b"text/plain"));
-    let content = match (head.extensions.remove::<Page>(), head.extensions.remove::<Problem>()) {
+    let problem =
+        head.extensions.remove::<Problem>().or_else(|| head.extensions.remove::<Refusal>().map(Problem::from));
+    let content = match (head.extensions.remove::<Page>(), problem) {
         (Some(page), _) => Ok(page),
         (None, Some(problem)) => Err(problem),
         (None, None) if head.status.is_client_error() && is_plain => Err(rejection(head.status, body).await),

@@ -1,25 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The table of routes. Each module adds its pages and operations; the router and the OpenAPI document are both made
 //! from it, so the document lists exactly what is served.
-mod openapi;
-
-use std::mem::take;
-
 use axum::extract::{Request, State};
 use axum::handler::Handler;
 use axum::http::Method;
-use axum::http::header::CONTENT_TYPE;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Router};
-use bytes::Bytes;
 use futures::future::BoxFuture;
+pub(crate) use odradek_service::Operation;
+use odradek_service::{Api, RouteTable};
+use schemars::SchemaGenerator;
 
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemDocument};
 use crate::state::Console;
-use openapi::Document;
-pub(crate) use openapi::Operation;
 
 /// What all paths of the API begin with.
 pub(crate) const API: &str = "/api/v1";
@@ -27,24 +22,29 @@ pub(crate) const API: &str = "/api/v1";
 /// Adds a value to all requests.
 type Share = Box<dyn FnOnce(Router<Console>) -> Router<Console> + Send>;
 
-/// The routes so far. Paths have parameters in braces: `/topics/{name}`. Parameters at the same position need the same
-/// name in all paths.
+/// The routes so far. [`RouteTable`] has the form of paths.
 pub(crate) struct Routes {
     console: Console,
-    router: Router<Console>,
-    document: Document,
+    table: RouteTable<Console>,
     shared: Vec<Share>,
     tasks: Vec<BoxFuture<'static, ()>>,
 }
 
 impl Routes {
     pub(crate) fn new(console: Console) -> Self {
-        Self { console, router: Router::new(), document: Document::new(), shared: Vec::new(), tasks: Vec::new() }
+        let table = RouteTable::new(Api {
+            title: "Odradek console",
+            prefix: API,
+            media_type: "application/json",
+            error_media_type: "application/problem+json",
+            error: SchemaGenerator::subschema_for::<ProblemDocument>,
+        });
+        Self { console, table, shared: Vec::new(), tasks: Vec::new() }
     }
 
     /// A page, by GET. It must change nothing.
     pub(crate) fn page<T: 'static>(&mut self, path: &str, handler: impl Handler<T, Console>) {
-        self.add(path, get(handler));
+        self.table.route(path, get(handler));
     }
 
     /// A POST that changes the cluster. It is refused unless the console allows changes.
@@ -62,15 +62,16 @@ impl Routes {
         self.add_guarded(path, get(show).post(submit));
     }
 
-    /// An operation of the API.
+    /// An operation of the API that changes nothing.
     pub(crate) fn api<T: 'static>(&mut self, operation: Operation, handler: impl Handler<T, Console>) {
-        let path = format!("{API}{}", operation.path);
-        match operation.kind {
-            openapi::Kind::Get => self.page(&path, handler),
-            openapi::Kind::Post => self.add(&path, post(handler)),
-            openapi::Kind::Change => self.change(&path, handler),
-        }
-        self.document.add(operation);
+        self.table.operation(operation, handler);
+    }
+
+    /// A POST of the API that changes the cluster. It is refused unless the console allows changes.
+    pub(crate) fn api_change<T: 'static>(&mut self, operation: Operation, handler: impl Handler<T, Console>) {
+        let path =
+            self.table.describe(operation.description("Needs a console that was started with `--allow-changes`."));
+        self.change(&path, handler);
     }
 
     /// Gives a value to the handlers of all modules, as `Extension<T>`.
@@ -85,18 +86,11 @@ impl Routes {
 
     /// The router, and the tasks to run beside it.
     pub(crate) fn finish(self) -> (Router<Console>, Vec<BoxFuture<'static, ()>>) {
-        let document = Bytes::from(self.document.finish(API).to_string());
-        let serve = move || std::future::ready(([(CONTENT_TYPE, "application/json")], document.clone()));
-        let router = self.router.route(&format!("{API}/openapi.json"), get(serve));
-        (self.shared.into_iter().fold(router, |router, share| share(router)), self.tasks)
-    }
-
-    fn add(&mut self, path: &str, methods: MethodRouter<Console>) {
-        self.router = take(&mut self.router).route(path, methods);
+        (self.shared.into_iter().fold(self.table.finish(), |router, share| share(router)), self.tasks)
     }
 
     fn add_guarded(&mut self, path: &str, methods: MethodRouter<Console>) {
-        self.add(path, methods.route_layer(from_fn_with_state(self.console.clone(), require_changes)));
+        self.table.route(path, methods.route_layer(from_fn_with_state(self.console.clone(), require_changes)));
     }
 }
 

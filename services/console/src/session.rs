@@ -1,26 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Sessions: how a request handler reaches the brokers with the account of its visitor. Must not depend on pages, or
-//! on how visitors log in.
+//! The sender of a request, with the limits of its searches and tails. The sessions are those of `odradek-service`.
 
-mod pool;
-mod table;
-
-use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::ops::Deref;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use odradek_client::{Client, ClientConfig, Error, RecordMemory, Sasl, Tls};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::{Instant, timeout};
+use odradek_service::{Limit, Permit, Size};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
 
-use crate::limits::{Limit, LimitKey, MAX_SEARCHES, MAX_TAILS, Peer, Permit, Size};
+use crate::limits::{MAX_SEARCHES, MAX_TAILS, SERVICE};
 use crate::problem::Problem;
-use pool::Pool;
-pub(crate) use pool::PooledClient;
-pub(crate) use table::{SessionKey, Sessions};
 
 /// Tails of one session: more than a browser keeps open to one server with HTTP/1.1.
 const MAX_SESSION_TAILS: usize = 8;
@@ -28,194 +21,69 @@ const MAX_SESSION_TAILS: usize = 8;
 /// page of the previous search.
 const SEARCH_WAIT: Duration = Duration::from_secs(2);
 
-/// The account of a login.
+/// The searches and tails of all sessions. It is in the extensions of each request.
 #[derive(Debug)]
-pub(crate) struct Account {
-    /// The user name, or the subject of the token.
-    pub(crate) name: String,
-    /// The name on pages.
-    pub(crate) display_name: String,
-    /// What proves the identity on further connections.
-    pub(crate) sasl: Sasl,
-}
-
-/// What all sessions share.
-#[derive(Debug)]
-struct Shared {
-    cluster: watch::Receiver<ClientConfig>,
+pub(crate) struct Streams {
     searches: Limit,
     tails: Limit,
-    idle_clients: Arc<Semaphore>,
-    memory: RecordMemory,
 }
 
-impl Shared {
-    fn new(cluster: watch::Receiver<ClientConfig>, memory: RecordMemory) -> Self {
-        let searches = Limit::new("searches", Size::Count(MAX_SEARCHES));
-        let tails = Limit::new("live tails", Size::Count(MAX_TAILS));
-        Self { cluster, searches, tails, idle_clients: permits(pool::MAX_IDLE_CLIENTS), memory }
-    }
-
-    /// The brokers and the authorities of the console, without its own account and its client certificate.
-    fn caller_config(&self, sasl: Option<Sasl>) -> ClientConfig {
-        let own = self.cluster.borrow();
-        ClientConfig { bootstrap: own.bootstrap.clone(), tls: own.tls.clone().map(Tls::without_identity), sasl }
+impl Default for Streams {
+    fn default() -> Self {
+        Self {
+            searches: Limit::new(SERVICE, "searches", Size::Count(MAX_SEARCHES)),
+            tails: Limit::new(SERVICE, "live tails", Size::Count(MAX_TAILS)),
+        }
     }
 }
 
-fn permits(count: usize) -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(count))
-}
-
-#[derive(Debug)]
-struct Session {
-    shared: Arc<Shared>,
-    /// `None` in a console without login, where all visitors have one session.
-    account: Option<Account>,
-    pool: Pool,
+/// The searches and tails of one session.
+struct SessionStreams {
     searches: Arc<Semaphore>,
     tails: Arc<Semaphore>,
-    last_use: Mutex<Instant>,
-    /// Each running request of [`Use::Request`] has a reference to it.
-    activity: Arc<()>,
-    has_ended: watch::Sender<bool>,
 }
 
-impl Session {
-    fn new(shared: Arc<Shared>, account: Option<Account>) -> Self {
-        let (clients, searches, tails) = match account {
-            Some(_) => (pool::MAX_SESSION_CLIENTS, 1, MAX_SESSION_TAILS),
-            // Only the limits of the console apply.
-            None => (pool::MAX_SHARED_CLIENTS, Semaphore::MAX_PERMITS, Semaphore::MAX_PERMITS),
-        };
-        Self {
-            pool: Pool::new(clients, Arc::clone(&shared.idle_clients)),
-            shared,
-            account,
-            searches: permits(searches),
-            tails: permits(tails),
-            last_use: Mutex::new(Instant::now()),
-            activity: Arc::default(),
-            has_ended: watch::Sender::new(false),
-        }
+impl Default for SessionStreams {
+    fn default() -> Self {
+        Self { searches: Arc::new(Semaphore::new(1)), tails: Arc::new(Semaphore::new(MAX_SESSION_TAILS)) }
     }
-
-    fn last_use(&self) -> Instant {
-        *self.last_use.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn mark_used(&self) {
-        *self.last_use.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
-    }
-
-    fn end(&self) {
-        self.has_ended.send_replace(true);
-    }
-
-    /// Also if the password has changed, the user is deleted, or the token cannot be renewed.
-    fn has_ended(&self) -> bool {
-        if self.account.as_ref().is_some_and(|account| account.sasl.is_refused()) {
-            self.end();
-        }
-        *self.has_ended.borrow()
-    }
-
-    async fn connect(&self) -> Result<Client, Error> {
-        let config = match &self.account {
-            Some(account) => self.shared.caller_config(Some(account.sasl.clone())),
-            None => self.shared.cluster.borrow().clone(),
-        };
-        let mut client = Client::connect(config).await?;
-        client.set_memory(self.shared.memory.clone());
-        Ok(client)
-    }
-}
-
-/// What a session is needed for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Use {
-    /// The visitor has caused the request. The session is not idle until the request or its stream ends.
-    Request,
-    /// A page refreshes itself, also while the visitor is away.
-    Refresh,
 }
 
 /// The sender of a request. Handlers get it as an argument, and streams keep it.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    session: Arc<Session>,
-    limit_key: LimitKey,
-    /// See [`Session::activity`].
-    _activity: Option<Arc<()>>,
+    session: odradek_service::Caller,
+    streams: Arc<Streams>,
+}
+
+impl Deref for Caller {
+    type Target = odradek_service::Caller;
+
+    fn deref(&self) -> &Self::Target {
+        &self.session
+    }
 }
 
 impl Caller {
-    fn new(session: Arc<Session>, purpose: Use) -> Self {
-        let activity = (purpose == Use::Request).then(|| {
-            session.mark_used();
-            Arc::clone(&session.activity)
-        });
-        // Only the request tells the address.
-        let limit_key = match &session.account {
-            Some(account) => LimitKey::Account(account.name.as_str().into()),
-            None => LimitKey::Address(Ipv4Addr::UNSPECIFIED.into()),
-        };
-        Self { session, limit_key, _activity: activity }
-    }
-
-    /// Whose share of the console's limits the request uses.
-    pub(crate) fn limit_key(&self) -> &LimitKey {
-        &self.limit_key
-    }
-
-    /// The user name, or the subject of the token. `None` in a console without login.
-    pub(crate) fn account(&self) -> Option<&str> {
-        self.session.account.as_ref().map(|account| account.name.as_str())
-    }
-
-    /// The name for the header of a page. `None` in a console without login.
-    pub(crate) fn display_name(&self) -> Option<&str> {
-        self.session.account.as_ref().map(|account| account.display_name.as_str())
-    }
-
-    /// A client of the visitor's account, for the requests of one page. Waits while all clients of the session are in
-    /// use, so a handler holds only one at a time.
-    pub(crate) async fn client(&self) -> Result<PooledClient, Error> {
-        PooledClient::take(Arc::clone(&self.session)).await
-    }
-
-    /// A new client of the visitor's account, for records. The permit of the caller bounds their number.
-    pub(crate) async fn dedicated_client(&self) -> Result<Client, Error> {
-        self.session.connect().await
+    /// Without a login all visitors share one session, so only the limits of the console apply.
+    fn own_streams(&self) -> Arc<SessionStreams> {
+        if self.account().is_some() { self.state() } else { Arc::default() }
     }
 
     /// Allows a search until the permit is dropped.
     pub(crate) async fn search_permit(&self) -> Result<StreamPermit, Problem> {
-        let Ok(Ok(own)) = timeout(SEARCH_WAIT, Arc::clone(&self.session.searches).acquire_owned()).await else {
+        let Ok(Ok(own)) = timeout(SEARCH_WAIT, Arc::clone(&self.own_streams().searches).acquire_owned()).await else {
             return Err(Problem::too_many("another search of your session is running; stop it, or wait for it"));
         };
-        Ok(StreamPermit {
-            _permits: (own, self.session.shared.searches.acquire(&self.limit_key, 1, SEARCH_WAIT).await?),
-        })
+        Ok(StreamPermit { _permits: (own, self.streams.searches.acquire(self.limit_key(), 1, SEARCH_WAIT).await?) })
     }
 
     /// Allows a tail until the permit is dropped.
     pub(crate) fn tail_permit(&self) -> Result<StreamPermit, Problem> {
-        let own = Arc::clone(&self.session.tails).try_acquire_owned().map_err(|_| {
+        let own = Arc::clone(&self.own_streams().tails).try_acquire_owned().map_err(|_| {
             Problem::too_many(format!("your session has {MAX_SESSION_TAILS} live tails, its limit; stop one"))
         })?;
-        Ok(StreamPermit { _permits: (own, self.session.shared.tails.try_acquire(&self.limit_key, 1)?) })
-    }
-
-    /// See [`Self::ended`].
-    pub(crate) fn has_ended(&self) -> bool {
-        self.session.has_ended()
-    }
-
-    /// Completes when the visitor has logged out or the session has expired. Cancel safe.
-    pub(crate) async fn ended(&self) {
-        // The session has the sender, so the channel is open.
-        let _ = self.session.has_ended.subscribe().wait_for(|has_ended| *has_ended).await;
+        Ok(StreamPermit { _permits: (own, self.streams.tails.try_acquire(self.limit_key(), 1)?) })
     }
 }
 
@@ -223,10 +91,9 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
     type Rejection = StatusCode;
 
     /// Only routes behind the login have a visitor.
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {
-        let (caller, peer) =
-            parts.extensions.get::<Self>().zip(parts.extensions.get::<Peer>()).ok_or(StatusCode::UNAUTHORIZED)?;
-        Ok(Self { limit_key: peer.limit_key(), ..caller.clone() })
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, StatusCode> {
+        let streams = parts.extensions.get::<Arc<Streams>>().cloned().ok_or(StatusCode::UNAUTHORIZED)?;
+        Ok(Self { session: odradek_service::Caller::from_request_parts(parts, state).await?, streams })
     }
 }
 
@@ -234,4 +101,49 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
 #[derive(Debug)]
 pub(crate) struct StreamPermit {
     _permits: (OwnedSemaphorePermit, Permit),
+}
+
+#[cfg(test)]
+mod tests {
+    use odradek_client::{ClientConfig, RecordMemory, Sasl};
+    use odradek_service::{Account, Sessions};
+    use tokio::sync::watch;
+
+    use super::*;
+
+    fn sessions() -> (Sessions, Arc<Streams>) {
+        let cluster = watch::channel(ClientConfig::plaintext(vec!["b:1".into()])).1;
+        (Sessions::new(SERVICE, cluster, RecordMemory::default()), Arc::default())
+    }
+
+    fn log_in((sessions, streams): &(Sessions, Arc<Streams>), number: u8, name: &str) -> Caller {
+        let account = Account { name: name.into(), display_name: name.into(), sasl: Sasl::plain(name, "secret") };
+        Caller { session: sessions.start([number; 32], account, None, None).unwrap(), streams: Arc::clone(streams) }
+    }
+
+    #[tokio::test]
+    async fn a_session_has_one_search_an_account_two_and_the_console_four() {
+        let sessions = sessions();
+        let names = ["alice", "alice", "bob", "bob", "alice", "carol"];
+        let visitors: Vec<_> = (0..).zip(names).map(|(number, name)| log_in(&sessions, number, name)).collect();
+        let mut permits = Vec::new();
+        for caller in &visitors[..4] {
+            permits.push(caller.search_permit().await.unwrap());
+        }
+        let refusals = futures::future::join_all([0, 4, 5].map(|index| visitors[index].search_permit())).await;
+        for (refusal, text) in refusals.into_iter().zip(["your session", "your account", "the console"]) {
+            assert!(refusal.unwrap_err().detail.contains(text), "{text}");
+        }
+        permits.pop();
+        assert!(visitors[5].search_permit().await.is_ok());
+    }
+
+    #[test]
+    fn the_sessions_of_one_account_leave_tails_for_others() {
+        let sessions = sessions();
+        let all: Vec<_> = (1..=20).map(|n| log_in(&sessions, n, "mallory")).collect();
+        let tails: Vec<_> = all.iter().flat_map(|caller| std::iter::from_fn(|| caller.tail_permit().ok())).collect();
+        assert_eq!(tails.len(), 32);
+        assert!(log_in(&sessions, 0, "alice").tail_permit().is_ok());
+    }
 }

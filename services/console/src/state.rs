@@ -4,12 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use odradek_admin::records::TopicMask;
 use odradek_client::RecordMemory;
+use odradek_model::TopicName;
+use odradek_registry_client::{Loader, Registry, TopicDecoder};
+use odradek_service::{Caller, Guard, Limit, LimitKey, Permit, Size};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::{Limit, LimitKey, MAX_BATCH_BYTES, MAX_RESULT_BYTES, Permit, Size};
+use crate::limits::{MAX_BATCH_BYTES, MAX_RESULT_BYTES, MAX_SCHEMA_MEMORY, SERVICE};
 use crate::options::Options;
 use crate::platform::{ClusterStatus, Owner, Owners};
 use crate::problem::Problem;
@@ -27,23 +31,30 @@ pub(crate) struct Console(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     options: Options,
+    guard: Guard,
     stop: CancellationToken,
     status: Cached<Option<ClusterStatus>>,
     owners: Cached<Arc<Owners>>,
     results: Limit,
     memory: RecordMemory,
+    schemas: Loader,
 }
 
 impl Console {
-    pub(crate) fn new(options: Options) -> Self {
+    pub(crate) fn new(options: Options, guard: Guard, stop: CancellationToken) -> Self {
         let (status, owners) = (Cached(Mutex::new(None)), Cached(Mutex::new(None)));
-        let results = Limit::new("downloads, copies and large responses", Size::Bytes(MAX_RESULT_BYTES));
+        let results = Limit::new(SERVICE, "downloads, copies and large responses", Size::Bytes(MAX_RESULT_BYTES));
         let memory = RecordMemory::new(MAX_BATCH_BYTES);
-        Self(Arc::new(Shared { options, stop: CancellationToken::new(), status, owners, results, memory }))
+        let schemas = Loader::new(MAX_SCHEMA_MEMORY);
+        Self(Arc::new(Shared { options, guard, stop, status, owners, results, memory, schemas }))
     }
 
     pub(crate) fn options(&self) -> &Options {
         &self.0.options
+    }
+
+    pub(crate) fn guard(&self) -> &Guard {
+        &self.0.guard
     }
 
     /// Is cancelled when the console stops. Streams end then.
@@ -51,14 +62,41 @@ impl Console {
         &self.0.stop
     }
 
+    /// The schema registry, with the account of the visitor.
+    pub(crate) fn registry(&self, caller: &Caller) -> Result<Registry, Problem> {
+        let missing =
+            "this console has no schema registry; `--registry`, or `spec.schemaRegistry` of a Cluster, adds one";
+        let registry = self.options().registry.as_ref().ok_or_else(|| Problem::not_found(missing))?.borrow().clone();
+        Ok(match caller.account().zip(caller.sasl()) {
+            Some((name, sasl)) => registry.for_caller(name, sasl),
+            None => registry,
+        })
+    }
+
+    pub(crate) fn schemas(&self) -> &Loader {
+        &self.0.schemas
+    }
+
+    /// Decodes the records of a topic for a visitor, and hides their masked fields.
+    pub(crate) fn mask(&self, caller: &Caller, topic: &TopicName) -> TopicMask {
+        let decoder =
+            self.registry(caller).map(|registry| TopicDecoder::shared(registry, self.schemas().clone(), topic));
+        TopicMask::new(&self.options().masks, topic).with_decoder(decoder.ok())
+    }
+
     /// The memory for records, which all clients of the console share.
     pub(crate) fn memory(&self) -> &RecordMemory {
         &self.0.memory
     }
 
+    /// The limit of [`MAX_RESULT_BYTES`].
+    pub(crate) fn results(&self) -> &Limit {
+        &self.0.results
+    }
+
     /// Counts bytes in [`MAX_RESULT_BYTES`] until the permit is dropped. Does not wait.
     pub(crate) fn reserve_result(&self, limit_key: &LimitKey, bytes: usize) -> Result<Permit, Problem> {
-        self.0.results.try_acquire(limit_key, bytes)
+        Ok(self.0.results.try_acquire(limit_key, bytes)?)
     }
 
     /// Refuses a change unless the console allows changes.

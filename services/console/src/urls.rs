@@ -63,6 +63,16 @@ pub(crate) fn principal(principal: &str) -> String {
     principal.strip_prefix("User:").map_or_else(|| with_query("/users", &[("q", principal)]), user)
 }
 
+/// A version of a subject.
+pub(crate) fn schema(subject: &str, version: impl Display) -> String {
+    format!("/schema?subject={}&version={version}", encode(subject))
+}
+
+/// Leads to a version with this id, preferably one of the subject.
+pub(crate) fn schema_of_id(id: i32, subject: &str) -> String {
+    format!("/schemas/{id}?subject={}", encode(subject))
+}
+
 pub(crate) fn broker(id: impl Display) -> String {
     format!("/brokers/{id}")
 }

@@ -176,8 +176,22 @@ pub(crate) fn produce_keyed(bootstrap: &str, topic: &str, records: u64, keys: u6
 /// # Errors
 /// A record fails.
 pub(crate) fn produce(bootstrap: &str, topic: &str, partitions: i32, records: u64) -> Result<Instant> {
+    produce_with_prefix(bootstrap, topic, partitions, records, &[])
+}
+
+/// As [`produce`], with values that begin with `prefix`.
+pub(crate) fn produce_with_prefix(
+    bootstrap: &str,
+    topic: &str,
+    partitions: i32,
+    records: u64,
+    prefix: &[u8],
+) -> Result<Instant> {
     let (producer, counter) = producer(bootstrap, &PRODUCER, records)?;
-    let values = values(&mut Random::new(1), VALUE_BYTES);
+    let mut values = values(&mut Random::new(1), VALUE_BYTES);
+    for value in &mut values {
+        value[..prefix.len()].copy_from_slice(prefix);
+    }
     for number in 0..records {
         // 32 successive records belong to one partition, so that batches are full with any number of partitions.
         let partition = i32::try_from(number / 32 % u64::try_from(partitions)?)?;

@@ -10,6 +10,7 @@ mod groups;
 mod load;
 mod machine;
 mod queues;
+mod registry;
 mod report;
 mod secured;
 mod simulation;
@@ -62,6 +63,8 @@ enum Part {
     Groups,
     /// One broker: share groups (KIP-932); about 4 minutes.
     Queues,
+    /// The schema registry, hostile schemas, and validation by the broker; only Odradek; about 4 minutes.
+    Registry,
 }
 
 const EXAMPLES: &str = "\
@@ -89,8 +92,8 @@ struct Arguments {
     /// Parts to measure, separated by commas [default: all].
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
-    /// Runs of the parts `single`, `replication`, `stall`, `transactions`, `cleaner`, `secured`, `groups` and `queues` [default: 5,
-    /// 3, 3, 3, 3, 1, 1 and 1; 1 with --quick].
+    /// Runs of the parts `single`, `replication`, `stall`, `transactions`, `cleaner`, `secured`, `groups`, `queues` and
+    /// `registry` [default: 5, 3, 3, 3, 3, 1, 1, 1 and 3; 1 with --quick].
     #[arg(long)]
     runs: Option<u32>,
     /// Megabytes (10^6 bytes) that the part `single` writes and reads in each run [default: 2000; 200 with --quick].
@@ -187,6 +190,11 @@ impl Arguments {
                 let mut plan = queues::QueuesPlan::new(quick);
                 plan.runs = self.runs.unwrap_or(plan.runs).max(1);
                 (queues::settings(&plan), queues::measure(&plan, self.alone)?)
+            }
+            Part::Registry => {
+                let mut plan = registry::RegistryPlan::new(quick);
+                plan.runs = self.runs.unwrap_or(plan.runs).max(1);
+                (registry::settings(&plan), registry::measure(&plan)?)
             }
         })
     }

@@ -14,6 +14,7 @@
 pub mod connect;
 pub mod databases;
 pub mod history;
+pub mod hostile_schemas;
 pub mod keyed;
 pub mod kills;
 pub mod native;

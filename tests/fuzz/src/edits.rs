@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Changes of valid bytes and files, as the fuzzer's input describes them.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -40,6 +41,28 @@ pub(crate) fn edit(input: &mut Unstructured<'_>, bytes: &mut Vec<u8>) -> Result<
         bytes.splice(replaced, replacement);
     }
     Ok(())
+}
+
+/// As [`edit`], but mostly with whole words and symbols, which come from the text itself, the boundaries or the input.
+pub(crate) fn edit_text(input: &mut Unstructured<'_>, text: &str) -> Result<String> {
+    let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
+    let original: Vec<_> = text.as_bytes().chunk_by(|left, right| is_word(left) && is_word(right)).collect();
+    let words: Vec<_> = (0..original.len()).filter(|index| is_word(&original[*index][0])).collect();
+    let mut tokens: Vec<_> = original.iter().copied().map(Cow::Borrowed).collect();
+    for _ in 0..input.int_in_range(0..=MAX_EDITS)? {
+        let (at, from) = (*input.choose(&words)?, *input.choose(&words)?);
+        // Up to one of the next words: that is often a whole statement or member.
+        let count = input.int_in_range(1..=16)?;
+        let end = |start| words.get(words.partition_point(|word| *word < start) + count).copied().unwrap_or(start);
+        match input.int_in_range(0..=5)? {
+            0 | 1 => tokens[at] = original[from].into(),
+            2 => tokens[at] = input.choose(&BOUNDARIES)?.to_string().into_bytes().into(),
+            3 => tokens[at..end(at)].fill(Cow::default()),
+            4 => drop(tokens[at].to_mut().splice(..0, original[from..end(from)].concat())),
+            _ => tokens[input.choose_index(original.len())?] = short_bytes(input, 16)?.to_vec().into(),
+        }
+    }
+    Ok(String::from_utf8_lossy(&tokens.concat()).into_owned())
 }
 
 /// CRC-32C, the checksum of all formats.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Fuzz targets for everything that a broker reads from the network or from its disk. `make fuzz` runs them under
-//! libFuzzer; `make test` replays the inputs in `tests/fuzz/corpus`.
+//! Fuzz targets for everything that a broker or the schema registry reads from the network or from a disk. `make fuzz`
+//! runs them under libFuzzer; `make test` replays the inputs in `tests/fuzz/corpus`.
 //!
 //! A target panics if the product does, or if one of the properties in the target's module does not hold. Most targets
 //! start from valid data and let the input edit it, and they repair checksums: random bytes would end at the first check.
@@ -13,6 +13,9 @@ pub mod log_files;
 pub mod metadata_log;
 pub mod requests;
 pub mod sasl;
+pub mod schema_records;
+pub mod schema_values;
+pub mod schemas;
 pub mod share_journal;
 
 use arbitrary::Unstructured;
@@ -21,7 +24,7 @@ use arbitrary::Unstructured;
 pub type Target = fn(&mut Unstructured<'_>) -> arbitrary::Result<()>;
 
 /// The targets, by the names of their programs and of their folders in `tests/fuzz/corpus`.
-pub const TARGETS: [(&str, Target); 8] = [
+pub const TARGETS: [(&str, Target); 11] = [
     ("batches", batches::check),
     ("frames", frames::check),
     ("group_journal", group_journal::check),
@@ -29,6 +32,9 @@ pub const TARGETS: [(&str, Target); 8] = [
     ("metadata_log", metadata_log::check),
     ("requests", requests::check),
     ("sasl", sasl::check),
+    ("schema_records", schema_records::check),
+    ("schema_values", schema_values::check),
+    ("schemas", schemas::check),
     ("share_journal", share_journal::check),
 ];
 

@@ -5,6 +5,7 @@
 use crate::binary;
 use crate::metadata;
 use crate::process::{Process, launched_by, wait_with_deadline};
+use crate::registry::RegistryApi;
 use crate::test_folder::TestFolder;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
@@ -159,6 +160,11 @@ impl DevCluster {
     /// The client addresses of all brokers.
     pub fn bootstrap(&self) -> String {
         self.ready["bootstrapServers"].as_str().unwrap_or_default().to_owned()
+    }
+
+    /// The schema registry of this process.
+    pub fn registry(&self) -> RegistryApi {
+        RegistryApi::of_dev(&self.ready)
     }
 
     /// The folder with the brokers' data.

@@ -25,7 +25,8 @@ fn classpath(option: &str) -> Result<Vec<PathBuf>> {
             jars.push(path);
         }
     }
-    ensure!(!jars.is_empty(), "no jars in {}: run `tools/setup/install clients streams frameworks`", folder.display());
+    let parts = "clients streams frameworks registry";
+    ensure!(!jars.is_empty(), "no jars in {}: run `tools/setup/install {parts}`", folder.display());
     jars.sort();
     Ok(jars)
 }
@@ -81,6 +82,25 @@ pub fn python() -> Result<PathBuf> {
     let python = folder("--python")?;
     ensure!(python.is_file(), "{} is missing: run `tools/setup/install clients`", python.display());
     Ok(python)
+}
+
+/// The jars with Confluent's client of the schema registry and with Avro, in packages that Flink has renamed.
+pub fn registry_classpath() -> Result<Vec<PathBuf>> {
+    classpath("--registry-jars")
+}
+
+/// The Python that has Confluent's serialisers, and the reference libraries of the schema registry's formats.
+pub fn registry_python() -> Result<PathBuf> {
+    let python = folder("--registry-python")?;
+    ensure!(python.is_file(), "{} is missing: run `tools/setup/install registry`", python.display());
+    Ok(python)
+}
+
+/// The folder `node_modules` with the clients of the schema registry.
+pub fn registry_node_modules() -> Result<PathBuf> {
+    let modules = folder("--registry-node")?;
+    ensure!(modules.is_dir(), "{} is missing: run `tools/setup/install registry-node`", modules.display());
+    Ok(modules)
 }
 
 /// `java` with `jars` as its class path and quiet logs.

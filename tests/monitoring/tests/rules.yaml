@@ -494,3 +494,56 @@ tests:
     values: 1x60
   alert_rule_test:
   - {alertname: OdradekOperatorStopped, eval_time: 60m, exp_alerts: []}
+
+- name: schema registries that change their leader, have none, have lost their topic, and are down
+  interval: 1m
+  input_series:
+  - series: odradek_registry_leader{odradek_cluster="good",instance="a"}
+    values: 1 1 0x20
+  - series: odradek_registry_store_failed{odradek_cluster="good",instance="a"}
+    values: 0x20
+  - series: odradek_registry_leader{odradek_cluster="good",instance="b"}
+    values: 0 0 0 0 1x20
+  - series: odradek_registry_store_failed{odradek_cluster="good",instance="b"}
+    values: 0x20
+  - series: odradek_registry_leader{odradek_cluster="leaderless",instance="a"}
+    values: 0x20
+  - series: odradek_registry_store_failed{odradek_cluster="leaderless",instance="a"}
+    values: 0x20
+  - series: odradek_registry_leader{odradek_cluster="failed",instance="a"}
+    values: 1x20
+  - series: odradek_registry_store_failed{odradek_cluster="failed",instance="a"}
+    values: 1x20
+  - series: up{odradek_cluster="down",container="schema-registry"}
+    values: 0x20
+  - series: up{odradek_cluster="without",container="console"}
+    values: 1x20
+  - series: odradek_operator_condition{name="down",type="SchemaRegistryReady",status="False"}
+    values: 1x20
+  - series: odradek_operator_condition{name="good",type="SchemaRegistryReady",status="True"}
+    values: 1x20
+  alert_rule_test:
+  - {alertname: OdradekSchemaRegistryCannotWrite, eval_time: 4m, exp_alerts: []}
+  - alertname: OdradekSchemaRegistryCannotWrite
+    eval_time: 8m
+    exp_alerts:
+    - exp_labels: {severity: critical, odradek_cluster: down}
+      exp_annotations:
+        summary: No instance of the schema registry of cluster down can register schemas.
+        runbook_url: docs/guides/alerts.md#odradekschemaregistrycannotwrite
+    - exp_labels: {severity: critical, odradek_cluster: failed}
+      exp_annotations:
+        summary: No instance of the schema registry of cluster failed can register schemas.
+        runbook_url: docs/guides/alerts.md#odradekschemaregistrycannotwrite
+    - exp_labels: {severity: critical, odradek_cluster: leaderless}
+      exp_annotations:
+        summary: No instance of the schema registry of cluster leaderless can register schemas.
+        runbook_url: docs/guides/alerts.md#odradekschemaregistrycannotwrite
+  - {alertname: OdradekSchemaRegistryNotReady, eval_time: 14m, exp_alerts: []}
+  - alertname: OdradekSchemaRegistryNotReady
+    eval_time: 18m
+    exp_alerts:
+    - exp_labels: {severity: warning, name: down}
+      exp_annotations:
+        summary: Not all instances of the schema registry of Cluster down run with its spec.
+        runbook_url: docs/guides/alerts.md#odradekschemaregistrynotready

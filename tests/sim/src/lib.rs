@@ -7,6 +7,7 @@
 //! - [`cluster`]: whole clusters, with replicated topics and clients.
 //! - [`groups`]: a consumer group on one group coordinator.
 //! - [`queues`]: share groups, with their leaders and both coordinators.
+//! - [`registry`]: instances of the schema registry, on a model of the brokers.
 //!
 //! The simulations have the same surroundings: `simulation` is time, events and processes, with their messages and
 //! their requests to the API server; `network` is the state of the links, `lease` that of the controller Lease. A seed
@@ -24,6 +25,7 @@ mod network;
 pub mod queues;
 pub mod quorum;
 mod random;
+pub mod registry;
 mod simulation;
 mod tally;
 

@@ -217,6 +217,19 @@ happenings! {
         QueueDeleted,
         QueueTopicRecreated,
     }
+    /// In the simulation of the schema registry.
+    REGISTRY {
+        SchemaRegistered,
+        /// A subject changed between the checks of a schema and its write.
+        RegistrationStale,
+        RegistryElected,
+        /// The brokers refused a leader that did not know of its successor.
+        RegistryFenced,
+        ReaderStalled,
+        /// The transactional id got a new producer id after the last epoch.
+        EpochsExhausted,
+        TransactionalIdExpired,
+    }
 }
 
 /// Counts.

@@ -224,3 +224,29 @@ rows:
     queries:
     - legend: remaining
       expr: sum(odradek_reassignment_remaining_bytes{$scope})
+- title: Schema registry
+  panels:
+  - title: Registry requests
+    description: Responses of all instances by status. Serialisers ask for things that may not exist, so 404 is normal.
+    unit: reqps
+    queries:
+    - legend: "{{code}}"
+      expr: sum by (code) (rate(odradek_registry_http_requests_total{$scope}[$__rate_interval]))
+  - title: Registry latency
+    description: 99th percentile of the time until a response.
+    unit: s
+    queries:
+    - legend: "{{method}}"
+      expr: histogram_quantile(0.99, sum by (method, le) (rate(odradek_registry_http_request_duration_seconds_bucket{$scope}[$__rate_interval])))
+  - title: Registry instances
+    description: One instance is the leader, and all have read the topic _schemas to its end.
+    queries:
+    - legend: leaders
+      expr: sum(odradek_registry_leader{$scope})
+    - legend: "{{instance}} records behind"
+      expr: odradek_registry_lag_records{$scope}
+  - title: Schemas
+    description: Registered schemas by format.
+    queries:
+    - legend: "{{format}}"
+      expr: max by (format) (odradek_registry_schemas{$scope})

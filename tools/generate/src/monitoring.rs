@@ -17,7 +17,8 @@ const CHART_FILES: &str = "charts/odradek-operator/files";
 
 pub(crate) fn render() -> Result<Vec<GeneratedFile>> {
     let mut objects = vec![
-        manifest::broker_pod_monitor(&read(&format!("{CHART_FILES}/broker-pods.yaml"))?),
+        manifest::cluster_pod_monitor("-brokers", &read(&format!("{CHART_FILES}/broker-pods.yaml"))?),
+        manifest::cluster_pod_monitor("-services", &read(&format!("{CHART_FILES}/service-pods.yaml"))?),
         manifest::operator_pod_monitor(&read(&format!("{CHART_FILES}/operator-pods.yaml"))?),
         manifest::rules(&read(&format!("{CHART_FILES}/rules.yaml"))?),
     ];

@@ -30,7 +30,7 @@ const EXCEPTIONS: &[Exception] = &[
     ("tests/sim/src/quorum", "run, slow_links, world", "share `impl World`"),
     (
         "operator/plan/src/cluster",
-        "brokers, build, certificates, client_access, client_properties, console, external, lease, \
+        "brokers, build, certificates, client_access, client_properties, external, http_service, lease, \
          pod_additions, rebalance, rollout, status, validate, version, volume, volume_reader",
         PLAN,
     ),

@@ -2,7 +2,7 @@
 //! Validates the settings of a topic against the cluster's feature level. Settings that need a higher level are refused
 //! by name instead of being accepted without effect.
 
-use odradek_model::{SettingError, SettingKind, TopicDefaults, TopicOverrides, TopicSettings};
+use odradek_model::{SettingDescription, SettingError, SettingKind, TopicDefaults, TopicOverrides, TopicSettings};
 
 use crate::{Feature, Image};
 
@@ -57,6 +57,9 @@ pub(super) fn stored_value<'a>(name: &str, value: &'a str) -> Result<&'a str, Se
 /// Whether all brokers know a topic setting at the cluster's feature level.
 pub fn is_topic_setting_supported(image: &Image, name: &str) -> bool {
     let level = image.feature_level();
+    if TopicSettings::description(name).is_some_and(SettingDescription::is_for_schemas) {
+        return level >= Feature::ShareGroups.level();
+    }
     level >= Feature::Compaction.level()
         || LEVEL_1_SETTINGS.contains(&name)
         || (level >= Feature::Replication.level() && LEVEL_2_SETTINGS.contains(&name))
@@ -76,7 +79,7 @@ fn check_feature_level(image: &Image, name: &str, value: &str) -> Result<(), Set
         && (!needs_share_groups || level >= Feature::ShareGroups.level());
     match TopicSettings::description(name) {
         Some(description) if !is_supported => {
-            let reason = if needs_share_groups {
+            let reason = if needs_share_groups || description.is_for_schemas() {
                 "it needs feature level 7"
             } else if level < Feature::Replication.level() && LEVEL_2_SETTINGS.contains(&name) {
                 "it needs feature level 2"
@@ -131,6 +134,7 @@ mod tests {
             ("segment.jitter.ms", "5", Feature::Compaction.level()),
             ("compression.type", "producer", 1),
             ("compression.type", "zstd", Feature::Compaction.level()),
+            ("confluent.value.schema.validation", "false", Feature::ShareGroups.level()),
             ("cleanup.policy", "", Feature::Compaction.level()),
             ("errors.deadletterqueue.group.enable", "false", Feature::Compaction.level()),
             ("errors.deadletterqueue.group.enable", "TRUE", Feature::ShareGroups.level()),

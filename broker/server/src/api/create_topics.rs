@@ -146,7 +146,8 @@ fn result(
     let layers = BrokerLayers::new(&image, broker.id, &broker.settings.configured);
     // The only default that depends on the topic.
     let min_in_sync = created.settings.min_insync_replicas.to_string();
-    let configs = TopicSettings::descriptions().iter().map(|setting| {
+    let listed = TopicSettings::descriptions().iter().filter(|setting| setting.is_listed(&created.overrides));
+    let configs = listed.map(|setting| {
         let default = if setting.name == "min.insync.replicas" { &*min_in_sync } else { setting.default };
         let effective = layers.topic_setting(setting, &created.overrides, default);
         CreatableTopicConfigs {

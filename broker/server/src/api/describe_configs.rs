@@ -121,7 +121,7 @@ fn topic(broker: &Broker, name: &str) -> Outcome {
     // The only default that depends on the topic. Tools compare it with the ISR.
     let min_in_sync = default_min_isr(topic).to_string();
     let supported = TopicSettings::descriptions().iter().filter(|d| is_topic_setting_supported(&image, d.name));
-    let configs = supported.map(|setting| {
+    let configs = supported.filter(|setting| setting.is_listed(&topic.overrides)).map(|setting| {
         let default = if setting.name == "min.insync.replicas" { &*min_in_sync } else { setting.default };
         let value = layers.topic_setting(setting, &topic.overrides, default);
         describe(setting.name, value, setting.kind, setting.documentation(), false)

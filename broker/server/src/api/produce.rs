@@ -21,7 +21,7 @@ use odradek_wire::messages::{
 use odradek_wire::{ErrorCode, Text};
 use tokio::time::{Instant, timeout_at};
 
-use self::validation::{ProducedBatch, Validation, has_transactional_records, names_a_partition_twice};
+use self::validation::{Interruption, ProducedBatch, Validation, has_transactional_records, names_a_partition_twice};
 use super::current_leader;
 use crate::authorization::{Access, Authorization, Authorize, refuse};
 use crate::broker::Broker;
@@ -92,7 +92,7 @@ pub(crate) fn handle(
     } else {
         None
     };
-    let mut validation = Validation {
+    let validation = Validation {
         broker: Arc::clone(broker),
         topics: request.topic_data,
         version: context.version,
@@ -103,6 +103,7 @@ pub(crate) fn handle(
         request_error,
         batches: Vec::new(),
         scanned_bytes: 0,
+        schemas_read: None,
     };
     let client = Producer {
         connection: context.connection.clone(),
@@ -115,13 +116,27 @@ pub(crate) fn handle(
         },
         time: Duration::from_millis(request.timeout_ms.max(0) as u64).min(LONGEST_WAIT),
     };
-    if validation.validate_first_part() {
-        return append(validation, client);
+    validate_and_append(validation, client, Validation::validate_first_part)
+}
+
+/// Continues the validation with `validate`. Later requests of the connection start only after the batches of this one have
+/// their places in the logs.
+fn validate_and_append(
+    mut validation: Validation,
+    client: Producer,
+    validate: fn(&mut Validation) -> Result<(), Interruption>,
+) -> HandlerOutcome<ProduceResponse> {
+    match validate(&mut validation) {
+        Ok(()) => append(validation, client),
+        Err(Interruption::Exhausted) => HandlerOutcome::Expensive(Box::new(move || {
+            validate_and_append(validation, client, Validation::validate_rest)
+        })),
+        Err(Interruption::UnknownSchema) => HandlerOutcome::Starting(Box::pin(async move {
+            validation.schemas_read = Some(validation.broker.schema_ids.catch_up().await);
+            validation.now_ms = validation.broker.clock.now_ms();
+            validate_and_append(validation, client, Validation::validate_first_part)
+        })),
     }
-    HandlerOutcome::Expensive(Box::new(move || {
-        validation.validate_rest();
-        append(validation, client)
-    }))
 }
 
 /// The sender of a request, and what it expects.

@@ -91,6 +91,10 @@ pub(super) fn write(text: &mut Exposition, metrics: &Metrics, recent: &mut Recen
     text.counter(name, "Fetch sessions evicted from the cache").value(metrics.fetch_session_evictions.get());
     text.counter("odradek_authorization_failures_total", "Operations that ACLs denied")
         .value(metrics.authorization_failures.get());
+    text.counter("odradek_schema_validation_refusals_total", "Batches with invalid records for validated topics")
+        .value(metrics.schema_refusals.get());
+    text.counter("odradek_schema_validation_read_failures_total", "Failed attempts to read _schemas")
+        .value(metrics.schema_read_failures.get());
     let labelled = metrics.labelled_counts();
     write_refusals(text, &labelled);
     write_connections(text, &labelled);

@@ -7,7 +7,8 @@ use std::path::Path;
 use anyhow::{Context as _, Result, bail, ensure};
 use k8s_openapi::jiff::Timestamp;
 use odradek_convert::validate::operator_settings;
-use odradek_crds::cluster::{ListenerStatus, ListenerType};
+use odradek_crds::cluster::{Listener, ListenerStatus, ListenerType};
+use odradek_crds::schema_registry::SchemaRegistryStatus;
 use odradek_crds::security::AuthenticationType;
 use odradek_crds::topic::ClusterRef;
 use odradek_crds::{Cluster, ClusterStatus, names};
@@ -40,6 +41,10 @@ pub(in crate::dev) struct LocalCluster {
     pub(in crate::dev) brokers: u16,
     /// Whether the files expect more brokers, so that their Topics may have too many replicas.
     is_reduced: bool,
+    /// Whether the files have `spec.schemaRegistry`. The registry runs in any case.
+    has_registry: bool,
+    /// The address of the registry for the files of Users.
+    registry_url: Option<String>,
 }
 
 impl LocalCluster {
@@ -61,6 +66,7 @@ impl LocalCluster {
         let brokers = overrides.brokers.unwrap_or(replicas.min(MAX_BROKERS));
         let is_default = resources.cluster.is_none();
         let is_reduced = is_default || brokers < replicas;
+        let has_registry = cluster.spec.schema_registry.take().is_some();
         let ignored = keep_used_fields(&mut cluster, brokers)?;
         if !ignored.is_empty() {
             notes.push(format!("{source}: without effect on one machine: {}", ignored.join(", ")));
@@ -83,7 +89,7 @@ impl LocalCluster {
         {
             *factor = json!(brokers);
         }
-        let local = Self { cluster, source, is_default, brokers, is_reduced };
+        let local = Self { cluster, source, is_default, brokers, is_reduced, has_registry, registry_url: None };
         local.validate()?;
         Ok(local)
     }
@@ -100,6 +106,22 @@ impl LocalCluster {
     /// The replication factor of a Topic on the brokers that run here.
     pub(in crate::dev) fn limit_replicas(&self, replicas: i32) -> i32 {
         if self.is_reduced { replicas.min(i32::from(self.brokers)) } else { replicas }
+    }
+
+    /// The listener whose clients the registry serves: one that is open to everyone, or else the first one with SASL.
+    pub(in crate::dev) fn registry_listener(&self) -> Option<&Listener> {
+        let spec = &self.cluster.spec;
+        let has_sasl = |listener: &&Listener| {
+            listener.authentication.as_ref().is_some_and(|login| login.type_ != AuthenticationType::Tls)
+        };
+        let open =
+            spec.listeners.iter().find(|listener| listener.authentication.is_none() && spec.authorization.is_none());
+        open.or_else(|| spec.listeners.iter().find(has_sasl))
+    }
+
+    /// Gives Users the address of the registry, if they get one on Kubernetes. Precedes [`Self::set_addresses`].
+    pub(in crate::dev) fn set_registry_url(&mut self, url: String) {
+        self.registry_url = self.has_registry.then_some(url);
     }
 
     fn validate(&self) -> Result<ValidatedCluster> {
@@ -167,7 +189,11 @@ impl LocalCluster {
             certificates: certificates.clone(),
             ..ListenerStatus::default()
         });
+        let schema_registry = self.registry_url.clone().zip(self.registry_listener()).map(|(url, listener)| {
+            SchemaRegistryStatus { url, listener: listener.name.clone(), ..SchemaRegistryStatus::default() }
+        });
         self.cluster.status = Some(ClusterStatus {
+            schema_registry,
             ready_replicas: Some(i32::from(self.brokers)),
             listeners: listeners.collect(),
             ..ClusterStatus::default()

@@ -5,10 +5,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
+use odradek_client::Tls;
 use odradek_crds::names;
 use odradek_plan::cluster::certificates::{tls_identity, trusted_certificates};
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::kafka::wire::{Addresses, TlsClient, TlsFiles};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::dev::cluster::Cluster;
 use crate::dev::files::secrets::SecretFolder;
@@ -22,22 +25,27 @@ pub(super) struct BrokerAccess {
     pub(super) certificates: SecretFolder,
 }
 
-impl BrokerAccess {
-    fn read_certificate(&self, cluster: &ClusterKey) -> Result<TlsClient> {
-        let read = |name: String| {
-            let secret = self.certificates.read(&name)?;
-            secret.with_context(|| format!("{} is missing", self.certificates.path(&name).display()))
-        };
-        let own = read(names::operator_certificate(&cluster.name))?;
-        let identity = tls_identity(&own).context("the operator has no certificate")?;
-        let trust = read(names::private_trust(&cluster.name))?;
-        let files = TlsFiles {
-            certificate: identity.certificate.into_bytes(),
-            key: identity.key.into_bytes(),
-            client_ca: trusted_certificates(&trust).map(String::into_bytes),
-        };
-        Ok(TlsClient::checking_names(&files)?)
-    }
+fn read_certificate(certificates: &SecretFolder, cluster: &ClusterKey) -> Result<TlsFiles> {
+    let read = |name: String| {
+        let secret = certificates.read(&name)?;
+        secret.with_context(|| format!("{} is missing", certificates.path(&name).display()))
+    };
+    let own = read(names::operator_certificate(&cluster.name))?;
+    let identity = tls_identity(&own).context("the operator has no certificate")?;
+    let trust = read(names::private_trust(&cluster.name))?;
+    Ok(TlsFiles {
+        certificate: identity.certificate.into_bytes(),
+        key: identity.key.into_bytes(),
+        client_ca: trusted_certificates(&trust).map(String::into_bytes),
+    })
+}
+
+/// The same certificate for a client of `odradek-client`.
+pub(super) fn client_tls(certificates: &SecretFolder, cluster: &ClusterKey) -> Result<Tls> {
+    let files = read_certificate(certificates, cluster)?;
+    let chain = CertificateDer::pem_slice_iter(&files.certificate).flatten().collect();
+    let trust = Tls::from_pem(&files.client_ca.unwrap_or_default())?;
+    Ok(trust.with_identity(chain, PrivateKeyDer::from_pem_slice(&files.key)?)?)
 }
 
 impl Addresses for BrokerAccess {
@@ -55,6 +63,7 @@ impl Addresses for BrokerAccess {
         &'a self,
         cluster: &'a ClusterKey,
     ) -> Pin<Box<dyn Future<Output = Result<TlsClient, String>> + Send + 'a>> {
-        Box::pin(async { self.read_certificate(cluster).map_err(|error| format!("{error:#}")) })
+        let read = || anyhow::Ok(TlsClient::checking_names(&read_certificate(&self.certificates, cluster)?)?);
+        Box::pin(async move { read().map_err(|error| format!("{error:#}")) })
     }
 }

@@ -5,12 +5,14 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::{Arc, MutexGuard};
 
 use odradek_client::ConsumedRecord;
 use odradek_model::{Offset, Timestamp, TopicName};
 use odradek_records::{RecordHeader, RecordHeaders};
 use thiserror::Error;
 
+use super::decoder::{Decoded, Decoder, Decoding, Lookup};
 use super::field::Field;
 use super::json::{self, Found};
 
@@ -18,6 +20,8 @@ use super::json::{self, Found};
 const HIDDEN: &[u8] = b"***";
 /// Replaces a hidden member of JSON.
 const HIDDEN_MEMBER: &[u8] = b"\"***\"";
+/// Replaces the reason for a masked part that is not decoded: reasons quote the bytes.
+const HIDDEN_REASON: &str = "the schema is not available or does not match; a mask hides the details";
 
 /// Fields to hide in the topics that match a pattern, written as `customers*:value.card,header.token`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +86,7 @@ pub struct TopicMask {
     key: Vec<Vec<String>>,
     value: Vec<Vec<String>>,
     headers: Vec<String>,
+    decoder: Option<Arc<dyn Decoder>>,
 }
 
 impl TopicMask {
@@ -98,20 +103,82 @@ impl TopicMask {
         combined
     }
 
-    /// The record without its hidden parts. Null stays null.
+    /// Decodes records before their fields are hidden.
+    #[must_use]
+    pub fn with_decoder(self, decoder: Option<Arc<dyn Decoder>>) -> Self {
+        Self { decoder, ..self }
+    }
+
+    /// Whether a part of each key is hidden.
+    pub fn hides_in_keys(&self) -> bool {
+        !self.key.is_empty()
+    }
+
+    /// Whether a part of each value is hidden.
+    pub fn hides_in_values(&self) -> bool {
+        !self.value.is_empty()
+    }
+
+    /// The lookup to await before [`Self::apply`] can decode this record, if it needs one.
+    pub fn load_schemas(&self, record: &ConsumedRecord<'_>) -> Option<Lookup> {
+        self.decoder.as_ref()?.load_schemas(record)
+    }
+
+    pub(super) async fn may_decode_keys(&self) -> bool {
+        let Some(decoder) = &self.decoder else { return false };
+        decoder.may_decode_keys().await
+    }
+
+    /// The decoded record without its hidden parts. Null stays null. See [`Decoder::decode`] for blocking.
     pub fn apply<'a>(&'a self, record: ConsumedRecord<'a>) -> Masked<'a> {
-        let hide_all = |bytes: &'a [u8], paths: &[Vec<String>]| {
-            paths.iter().fold(Cow::Borrowed(bytes), |bytes, path| hide(&bytes, path).map_or(bytes, Cow::Owned))
-        };
+        let decoded = self.decoder.as_ref().map(|decoder| decoder.decode(&record)).unwrap_or_default();
+        let (key, key_decoding) = hide_all(record.key, decoded.key, &self.key);
+        let (value, value_decoding) = hide_all(record.value, decoded.value, &self.value);
         Masked {
             offset: record.offset,
             timestamp: record.timestamp,
-            key: record.key.map(|key| hide_all(key, &self.key)),
-            value: record.value.map(|value| hide_all(value, &self.value)),
+            key,
+            value,
+            key_decoding,
+            value_decoding,
             headers: record.headers,
             hidden_headers: &self.headers,
+            _memory: decoded.memory,
         }
     }
+}
+
+/// A key or a value without the fields of `paths`.
+fn hide_all<'a>(
+    stored: Option<&'a [u8]>,
+    decoded: Option<Result<Decoded, String>>,
+    paths: &[Vec<String>],
+) -> (Option<Cow<'a, [u8]>>, Decoding) {
+    let Some(stored) = stored else { return (None, None) };
+    let (bytes, decoding) = match decoded.filter(|_| !paths.iter().any(Vec::is_empty)) {
+        None => (Cow::Borrowed(stored), None),
+        Some(Ok(Decoded { text, schema })) if schema.format == "PROTOBUF" => {
+            (Cow::Owned(hide_packed_messages(text.into_bytes(), paths)), Some(Ok(schema)))
+        }
+        Some(Ok(Decoded { text, schema })) => (Cow::Owned(text.into_bytes()), Some(Ok(schema))),
+        Some(Err(reason)) if paths.is_empty() => (Cow::Borrowed(stored), Some(Err(reason))),
+        Some(Err(_)) => (Cow::Borrowed(HIDDEN), Some(Err(HIDDEN_REASON.to_owned()))),
+    };
+    (Some(paths.iter().fold(bytes, |bytes, path| hide(&bytes, path).map_or(bytes, Cow::Owned))), decoding)
+}
+
+/// Hides the content of each `google.protobuf.Any` that a path leads into, if the schema does not declare its type. It is
+/// then `type_url`, and `value` in base64.
+fn hide_packed_messages(mut text: Vec<u8>, paths: &[Vec<String>]) -> Vec<u8> {
+    for parent in paths.iter().flat_map(|path| (0..path.len()).map(|length| &path[..length])) {
+        let member = |name: &str| [parent, &[name.to_owned()]].concat();
+        let mut is_packed = false;
+        json::find(&text, &member("type_url"), |role, _| is_packed |= role == Found::Value);
+        if is_packed {
+            text = hide(&text, &member("value")).unwrap_or(text);
+        }
+    }
+    text
 }
 
 /// Replaces what the path leads to; `None` if there is nothing to hide. Text that is not JSON is hidden as a whole, and
@@ -137,7 +204,7 @@ fn hide(text: &[u8], path: &[String]) -> Option<Vec<u8>> {
 }
 
 /// A record after its masks were applied.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Masked<'a> {
     /// Offset of the record.
     pub offset: Offset,
@@ -147,8 +214,11 @@ pub struct Masked<'a> {
     pub key: Option<Cow<'a, [u8]>>,
     /// The value, or null.
     pub value: Option<Cow<'a, [u8]>>,
+    pub key_decoding: Decoding,
+    pub value_decoding: Decoding,
     headers: RecordHeaders<'a>,
     hidden_headers: &'a [String],
+    _memory: Option<MutexGuard<'a, ()>>,
 }
 
 impl Masked<'_> {

@@ -91,10 +91,13 @@ pub struct Progress {
     pub waiting: bool,
     /// Whether the reader waits because the memory that it shares with others is in use.
     pub waiting_for_memory: bool,
+    /// Whether a key or a value with a schema was not decoded, so that the filter could not read its fields.
+    pub undecoded: bool,
 }
 
 /// What a search or a tail reports.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "events are passed on, and never stored")]
 pub enum Event<'a> {
     /// A record that matches.
     Record(Record),
@@ -164,6 +167,7 @@ impl Reader {
             return Err(Error::invalid("partition", message));
         }
         let reads_all = is_tail || query.all_partitions || query.partition.is_some() || count == 1;
+        let reads_all = reads_all || (query.filter.exact_key().is_some() && query.mask.may_decode_keys().await);
         let key_partition = query.filter.exact_key().filter(|_| !reads_all).map(|key| partition_of(key, count as i32));
         partitions.retain(|index, _| query.partition.or(key_partition).is_none_or(|only| only == *index));
         let (led, leaderless) = partitions.keys().copied().partition(|index| partitions[index]);
@@ -256,9 +260,9 @@ impl Reader {
         while !self.unread().is_empty() {
             for mut fetched in self.scan.fetch(PATIENCE).await? {
                 let partition = fetched.partition.clone();
-                let read = self.scan.read(&mut fetched, |record| {
+                let read = self.scan.read(&mut fetched, &self.query.mask, |record| {
                     self.progress.read += 1;
-                    let record = Record::new(&partition, &self.query.mask.apply(record), self.query.preview_bytes);
+                    let record = Record::new(&partition, &record, self.query.preview_bytes);
                     if keep(record) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
                 });
                 if read.await?.is_break() {
@@ -355,15 +359,15 @@ impl Reader {
         loop {
             let (mut wish, mut first_record) = (ControlFlow::Continue(()), None);
             let (before, mut too_large) = (self.scan.unread().get(partition.partition), None);
-            let read = self.scan.read(&mut fetched, |record| {
+            let read = self.scan.read(&mut fetched, &self.query.mask, |record| {
                 // After each pause the batch is decompressed again, which may itself take longer than the interval.
                 let begun = *first_record.get_or_insert_with(Instant::now);
-                let record = self.query.mask.apply(record);
                 if self.query.filter.exceeds_budget(&record) {
                     too_large = Some(record.offset);
                     return ControlFlow::Break(());
                 }
                 self.progress.read += 1;
+                self.progress.undecoded |= record.key_decoding.iter().chain(&record.value_decoding).any(Result::is_err);
                 let found = self.query.filter.matches(&record).then(|| Record {
                     fields: self.columns.cells(&record),
                     ..Record::new(&partition, &record, self.query.preview_bytes)

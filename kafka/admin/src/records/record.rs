@@ -10,6 +10,7 @@ use odradek_model::{Offset, TopicPartition};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::decoder::WriterSchema;
 use super::mask::Masked;
 
 /// What a header counts in a preview in addition to its bytes, so that the number of empty headers is bounded too.
@@ -35,6 +36,12 @@ pub struct Record {
     /// Size of the whole key in bytes. Present only if `key` is shortened.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_size: Option<usize>,
+    /// Present only if `key` is decoded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_schema: Option<WriterSchema>,
+    /// Why a key that names a schema is not decoded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_error: Option<String>,
     /// The value, or null.
     pub value: Option<String>,
     /// Whether `value` is in base64.
@@ -43,6 +50,12 @@ pub struct Record {
     /// Size of the whole value in bytes. Present only if `value` is shortened.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value_size: Option<usize>,
+    /// Present only if `value` is decoded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value_schema: Option<WriterSchema>,
+    /// Why a value that names a schema is not decoded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value_error: Option<String>,
     /// The headers, in their order.
     pub headers: Vec<Header>,
     /// Number of all headers. Present only if `headers` lacks some.
@@ -96,9 +109,13 @@ impl Record {
             key,
             key_base64,
             key_size,
+            key_schema: record.key_decoding.clone().and_then(Result::ok),
+            key_error: record.key_decoding.clone().and_then(Result::err),
             value,
             value_base64,
             value_size,
+            value_schema: record.value_decoding.clone().and_then(Result::ok),
+            value_error: record.value_decoding.clone().and_then(Result::err),
             header_count: Some(record.header_count()).filter(|count| *count > headers.len()),
             headers,
             fields: Vec::new(),

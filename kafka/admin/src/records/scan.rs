@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
-use odradek_client::{Client, ConsumedRecord, Consumer, Error, Fetched, Isolation, Position, RecordMemory, Subject};
+use odradek_client::{Client, Consumer, Error, Fetched, Isolation, Position, RecordMemory, Subject};
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_wire::ErrorCode;
 use tokio::time::{Instant, sleep};
 
+use super::mask::{Masked, TopicMask};
 use super::ranges::Ranges;
 
 /// Size of a response. Small responses occupy a broker only briefly.
@@ -131,24 +132,38 @@ impl Scan {
     }
 
     /// Calls `visit` with each unread record of a response, and marks it as read, until `visit` breaks. Then another
-    /// call continues behind that record. Waits for the memory to decompress. Can be cancelled without losing records.
+    /// call continues behind that record. Waits for the memory to decompress, and for schemas.
+    /// Can be cancelled without losing records.
     pub(super) async fn read(
         &mut self,
         fetched: &mut Fetched,
-        mut visit: impl FnMut(ConsumedRecord<'_>) -> ControlFlow<()>,
+        mask: &TopicMask,
+        mut visit: impl FnMut(Masked<'_>) -> ControlFlow<()>,
     ) -> Result<ControlFlow<()>, Error> {
         let (index, memory) = (fetched.partition.partition, self.client.memory().clone());
         let (mut flow, mut reserved) = (ControlFlow::Continue(()), RecordMemory::SMALL_BATCH_BYTES);
+        // One lookup for each record, so that the scan advances also if the schemas are not kept.
+        let (mut lookup, mut looked_up) = (None, None);
         while let Some(Range { start: mut next, end }) = self.unread.get(index) {
             fetched.offset = next;
             let outcome = fetched.for_each_within(&memory.reserve(reserved).await, |record| {
                 if record.offset >= end {
                     return Ok::<_, Error>(ControlFlow::Break(()));
                 }
+                lookup = mask.load_schemas(&record).filter(|_| looked_up != Some(record.offset));
+                if lookup.is_some() {
+                    looked_up = Some(record.offset);
+                    return Ok(ControlFlow::Break(()));
+                }
                 next = record.offset + 1;
-                flow = visit(record);
+                flow = visit(mask.apply(record));
                 Ok(if next < end { flow } else { ControlFlow::Break(()) })
             });
+            if let Some(lookup) = lookup.take() {
+                self.advance(index, next);
+                lookup.await;
+                continue;
+            }
             self.advance(index, outcome.as_ref().map_or(next, |(next, _)| *next));
             let (start, Some(large)) = outcome? else { break };
             if reserved >= memory.batch_bytes() && start < end {

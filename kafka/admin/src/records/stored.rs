@@ -41,8 +41,8 @@ pub(super) async fn read_stored<T>(
     scan.assign(Ranges::from_iter([(id.partition, id.offset..id.offset + 1)]));
     while !scan.unread().is_empty() {
         for mut fetched in scan.fetch(Duration::ZERO).await? {
-            let read = scan.read(&mut fetched, |record| {
-                converted = (record.offset == id.offset).then(|| convert(&partition, &mask.apply(record)));
+            let read = scan.read(&mut fetched, mask, |record| {
+                converted = (record.offset == id.offset).then(|| convert(&partition, &record));
                 ControlFlow::Continue(())
             });
             let _ = read.await?;

@@ -24,12 +24,16 @@ pub const MAX_COPY_BYTES: usize = 32 << 20;
 
 /// A record to write.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct WriteRequest {
     /// The key. By default null.
     pub key: Option<String>,
     /// The value. Null deletes the key in a compacted topic.
     pub value: Option<String>,
+    /// Encodes the key, which is JSON: `latest` or a version of the subject `TOPIC-key`, or `id:N`.
+    pub key_schema: Option<String>,
+    /// Encodes the value, which is JSON: `latest` or a version of the subject `TOPIC-value`, or `id:N`.
+    pub value_schema: Option<String>,
     /// The headers.
     #[serde(default)]
     pub headers: Vec<NewHeader>,
@@ -59,12 +63,25 @@ pub struct WrittenRecord {
 }
 
 impl WriteRequest {
+    /// The record with the present time, before it is encoded.
+    pub fn record(&self) -> NewRecord {
+        let bytes = |text: &String| Bytes::from(text.clone());
+        NewRecord {
+            key: self.key.as_ref().map(bytes),
+            value: self.value.as_ref().map(bytes),
+            headers: self.headers.iter().map(|header| (bytes(&header.key), Some(bytes(&header.value)))).collect(),
+            timestamp: now_ms(),
+        }
+    }
+
     /// The command that writes this record.
     pub fn command(&self, topic: &TopicName) -> Command {
         let command = Command::new("produce")
             .argument(topic)
             .options("--key", &self.key)
             .option("--value", self.value.as_deref().unwrap_or_default())
+            .options("--key-schema", &self.key_schema)
+            .options("--value-schema", &self.value_schema)
             .options("--header", self.headers.iter().map(|header| format!("{}={}", header.key, header.value)))
             .options("--partition", self.partition);
         if self.value.is_none() { command.flag("--empty-as-null") } else { command }
@@ -72,15 +89,13 @@ impl WriteRequest {
 }
 
 /// Writes a record exactly once, to all in-sync replicas.
-pub async fn write(client: &mut Client, topic: &TopicName, request: &WriteRequest) -> Result<WrittenRecord, Error> {
-    let bytes = |text: &String| Bytes::from(text.clone());
-    let record = NewRecord {
-        key: request.key.as_ref().map(bytes),
-        value: request.value.as_ref().map(bytes),
-        headers: request.headers.iter().map(|header| (bytes(&header.key), Some(bytes(&header.value)))).collect(),
-        timestamp: now_ms(),
-    };
-    let mut producer = new_producer(client, topic, request.partition).await?;
+pub async fn write(
+    client: &mut Client,
+    topic: &TopicName,
+    partition: Option<i32>,
+    record: NewRecord,
+) -> Result<WrittenRecord, Error> {
+    let mut producer = new_producer(client, topic, partition).await?;
     producer.write(client, vec![record]).await?;
     let written = producer.written().first_key_value();
     let (partition, offset) = written.map_or((-1, -1), |(partition, written)| (*partition, written.first_offset));

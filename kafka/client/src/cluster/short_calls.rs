@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use odradek_wire::Request;
 use odradek_wire::client::ClientError;
+use odradek_wire::messages::MetadataRequest;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -40,6 +41,17 @@ impl Client {
             }
         }
         Err(failure.unwrap_or_else(|| self.config.no_address()))
+    }
+
+    /// Replaces all connections by one to a broker that responds within `limit`, and forgets the coordinator. For
+    /// callers that have cancelled a late request: the next one would wait for the same broker.
+    pub async fn reconnect_within(&mut self, limit: Duration) -> Result<(), Error> {
+        let mut silent = self.coordinator.take().map(|(_, broker)| broker).into_iter().collect();
+        self.connections.clear();
+        let request = |_| MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+        let response = self.call_within(limit, &mut silent, request).await?;
+        self.set_brokers(&response);
+        Ok(())
     }
 
     /// Sends a request to one broker, which must respond within `limit`.

@@ -84,6 +84,10 @@ impl Scram {
         self.secret.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn password(&self) -> Option<String> {
+        self.secret().password.clone()
+    }
+
     pub(super) fn forget_password(&self) {
         self.secret().password = None;
     }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The table of topic settings of Kafka 4.4 (`LogConfig`), with the broker settings that are their defaults
-//! (`ServerTopicConfigSynonyms`).
+//! (`ServerTopicConfigSynonyms`), and Confluent's settings for the validation of schemas.
 
-use super::SettingError;
+use super::{SettingError, TopicOverrides};
 use crate::{SettingKind, SettingSupport};
 
 /// Describes a topic setting.
@@ -50,6 +50,16 @@ impl SettingDescription {
         }
     }
 
+    /// Whether it is one of Confluent's settings for the validation of schemas, which Kafka does not have.
+    pub fn is_for_schemas(&self) -> bool {
+        self.name.starts_with("confluent.")
+    }
+
+    /// Whether responses list it for a topic. Tools copy these lists to Kafka, which refuses names that it does not know.
+    pub fn is_listed(&self, overrides: &TopicOverrides) -> bool {
+        !self.is_for_schemas() || overrides.contains_key(self.name)
+    }
+
     /// Documentation, with the reason if the setting has no effect.
     pub fn documentation(&self) -> String {
         self.support.document(self.meaning)
@@ -93,7 +103,7 @@ const RETENTION_MS: SettingKind = SettingKind::OrNegative(&SettingKind::Long { m
 const RETENTION: SettingKind = SettingKind::OrNegative(&SettingKind::Int { min: 1, max: i32::MAX });
 
 /// All topic settings, ordered by name.
-pub(super) const DESCRIPTIONS: [SettingDescription; 36] = [
+pub(super) const DESCRIPTIONS: [SettingDescription; 40] = [
     SettingDescription {
         name: "cleanup.policy",
         broker_settings: &[same("log.cleanup.policy", "delete")],
@@ -135,6 +145,38 @@ pub(super) const DESCRIPTIONS: [SettingDescription; 36] = [
         default: "3",
         support: SettingSupport::Obeyed,
         meaning: "Level of Zstandard, if compression.type is zstd.",
+    },
+    SettingDescription {
+        name: "confluent.key.schema.validation",
+        broker_settings: &[],
+        kind: SettingKind::Boolean,
+        default: "false",
+        support: SettingSupport::Obeyed,
+        meaning: "Whether brokers refuse a key without the id of a schema of the subject TOPIC-key. Null passes.",
+    },
+    SettingDescription {
+        name: "confluent.key.subject.name.strategy",
+        broker_settings: &[],
+        kind: SettingKind::Text,
+        default: "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+        support: SettingSupport::DefaultOnly("other strategies need parsed schemas"),
+        meaning: "How brokers find the subject of a key.",
+    },
+    SettingDescription {
+        name: "confluent.value.schema.validation",
+        broker_settings: &[],
+        kind: SettingKind::Boolean,
+        default: "false",
+        support: SettingSupport::Obeyed,
+        meaning: "Whether brokers refuse a value without the id of a schema of the subject TOPIC-value. Null passes.",
+    },
+    SettingDescription {
+        name: "confluent.value.subject.name.strategy",
+        broker_settings: &[],
+        kind: SettingKind::Text,
+        default: "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+        support: SettingSupport::DefaultOnly("other strategies need parsed schemas"),
+        meaning: "How brokers find the subject of a value.",
     },
     SettingDescription {
         name: "delete.retention.ms",

@@ -7,6 +7,7 @@ use std::cell::RefCell;
 use super::{ProduceError, RecordValidator};
 use crate::codec::{Compression, DecompressError, Decompressor, DecompressorState, OutputBuffer};
 use crate::record::{MalformedRecord, Record};
+use crate::schema_id::RecordPart;
 use crate::varint::{Cursor, MAX_VARINT_BYTES, NextByte, read_varint, read_varlong};
 
 /// Records up to this size are decompressed completely and parsed in place. Larger ones are skipped piece by
@@ -29,7 +30,7 @@ pub(super) fn scan_uncompressed(
     let mut rest = payload;
     for _ in 0..count {
         let (record, after) = Record::parse(rest).map_err(|error| malformed(validator, error))?;
-        validator.check_record(record.timestamp_delta, record.offset_delta, record.key.is_some());
+        check_whole_record(&record, validator);
         rest = after;
     }
     if rest.is_empty() { Ok(payload.len() as u64) } else { Err(malformed(validator, MalformedRecord::Count)) }
@@ -64,6 +65,16 @@ pub(super) fn scan_compressed(
         buffer.shrink();
         result
     })
+}
+
+#[inline]
+fn check_whole_record(record: &Record<'_>, validator: &mut RecordValidator<'_>) {
+    validator.check_record(record.timestamp_delta, record.offset_delta, record.key.is_some());
+    validator.check_schema_ids(|part| {
+        let data = if part == RecordPart::Key { record.key } else { record.value }?;
+        let header = record.headers.iter().filter(|header| header.key == part.header()).last();
+        Some(header.and_then(|header| header.value).unwrap_or(data))
+    });
 }
 
 fn produce_error(error: DecompressError, limit: usize) -> ProduceError {
@@ -159,48 +170,78 @@ fn scan_stream(
             let body = stream.buffer.bytes().get(..length);
             let body = body.ok_or_else(|| malformed(validator, MalformedRecord::Truncated))?;
             let record = Record::parse_body(body).map_err(|error| malformed(validator, error))?;
-            validator.check_record(record.timestamp_delta, record.offset_delta, record.key.is_some());
+            check_whole_record(&record, validator);
             stream.consume(length);
         } else {
-            let (timestamp_delta, offset_delta, has_key) =
-                skip_record(stream, length).map_err(|error| malformed(validator, error))?;
-            validator.check_record(timestamp_delta, offset_delta, has_key);
+            skip_record(stream, length, validator).map_err(|error| malformed(validator, error))?;
         }
     }
     stream.ensure(1);
     if stream.buffer.available() == 0 { Ok(()) } else { Err(malformed(validator, MalformedRecord::Count)) }
 }
 
-/// Skips the body of a large record. Same checks as `Record::parse_body`.
-fn skip_record(stream: &mut Stream<'_, '_>, length: usize) -> Result<(i64, i32, bool), MalformedRecord> {
+/// The first bytes of a skipped field: one more than the longest schema id, and than the longest name of its header.
+#[derive(Default)]
+struct FieldStart {
+    buffer: [u8; 18],
+    length: usize,
+}
+
+impl FieldStart {
+    fn bytes(&self) -> &[u8] {
+        &self.buffer[..self.length]
+    }
+}
+
+/// Skips the body of a large record, and validates it. Same checks as `Record::parse_body`.
+fn skip_record(
+    stream: &mut Stream<'_, '_>,
+    length: usize,
+    validator: &mut RecordValidator<'_>,
+) -> Result<(), MalformedRecord> {
     let end = stream.read + length as u64;
     let _attributes = stream.next_byte().ok_or(MalformedRecord::Truncated)?;
     let timestamp_delta = read_varlong(stream).ok_or(MalformedRecord::Truncated)?;
     let offset_delta = read_varint(stream).ok_or(MalformedRecord::Truncated)?;
-    let has_key = skip_nullable(stream, end)?;
-    skip_nullable(stream, end)?;
+    let parts = [skip_nullable(stream, end)?, skip_nullable(stream, end)?];
+    let mut id_headers = [None, None];
     let headers = read_varint(stream).ok_or(MalformedRecord::Truncated)?;
     if headers < 0 {
         return Err(MalformedRecord::Number("number of headers"));
     }
     for _ in 0..headers {
-        if !skip_nullable(stream, end)? {
-            return Err(MalformedRecord::Number("header key length"));
+        let key = skip_nullable(stream, end)?.ok_or(MalformedRecord::Number("header key length"))?;
+        let value = skip_nullable(stream, end)?;
+        if let Some(at) = RecordPart::ALL.iter().position(|part| part.header() == key.bytes()) {
+            id_headers[at] = value;
         }
-        skip_nullable(stream, end)?;
     }
     match end.checked_sub(stream.read) {
-        Some(0) => Ok((timestamp_delta, offset_delta, has_key)),
+        Some(0) => {
+            validator.check_record(timestamp_delta, offset_delta, parts[0].is_some());
+            validator.check_schema_ids(|part| {
+                let data = parts[part as usize].as_ref()?;
+                Some(id_headers[part as usize].as_ref().unwrap_or(data).bytes())
+            });
+            Ok(())
+        }
         Some(rest) => Err(MalformedRecord::Length { declared: length, difference: rest as usize }),
         None => Err(MalformedRecord::Truncated),
     }
 }
 
-/// Skips a nullable field, which must end by `end`. Returns whether it is not null.
-fn skip_nullable(stream: &mut Stream<'_, '_>, end: u64) -> Result<bool, MalformedRecord> {
+/// Skips a nullable field, which must end by `end`. Returns `None` for null.
+fn skip_nullable(stream: &mut Stream<'_, '_>, end: u64) -> Result<Option<FieldStart>, MalformedRecord> {
     match usize::try_from(read_varint(stream).ok_or(MalformedRecord::Truncated)?) {
         Ok(length) if stream.read + length as u64 > end => Err(MalformedRecord::Truncated),
-        Ok(length) => stream.skip(length).map(|()| true).ok_or(MalformedRecord::Truncated),
-        Err(_) => Ok(false),
+        Ok(length) => {
+            let mut start = FieldStart::default();
+            start.length = length.min(start.buffer.len());
+            stream.ensure(start.length);
+            let first = stream.buffer.bytes().get(..start.length).ok_or(MalformedRecord::Truncated)?;
+            start.buffer[..first.len()].copy_from_slice(first);
+            stream.skip(length).map(|()| Some(start)).ok_or(MalformedRecord::Truncated)
+        }
+        Err(_) => Ok(None),
     }
 }

@@ -5,3 +5,4 @@ mod codecs;
 mod format;
 mod produce;
 mod retain;
+mod schema_ids;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use kube_core::ResourceExt;
-use odradek_crds::cluster::{Cluster, Listener, ListenerStatus};
+use odradek_crds::cluster::{Cluster, Listener, ListenerStatus, ListenerType};
 use odradek_crds::names;
 use odradek_crds::security::AuthenticationType;
 use odradek_security::sasl::ScramMechanism;
@@ -23,6 +23,19 @@ pub struct ClientListener {
     /// Whether connections are encrypted.
     pub tls: bool,
     /// Certificates of the authority in PEM format, if connections are encrypted.
+    pub ca: Option<String>,
+    /// The schema registry of the Cluster, if it has one.
+    pub registry: Option<ClientRegistry>,
+}
+
+/// The schema registry as the clients of a listener see it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ClientRegistry {
+    /// Value of the client setting `schema.registry.url`.
+    pub url: String,
+    /// The authentication of the listener that checks the logins at the registry.
+    pub authentication: ListenerAuthentication,
+    /// Certificates of the authority in PEM format; `None` without TLS, and for the address of an Ingress.
     pub ca: Option<String>,
 }
 
@@ -96,9 +109,20 @@ pub fn listeners(cluster: &Cluster) -> Vec<ClientListener> {
             authentication: authentication(listener),
             tls: has_tls,
             ca: (has_tls && !status.certificates.is_empty()).then(|| status.certificates.concat()),
+            registry: registry(cluster, listener),
         })
     });
     listeners.collect()
+}
+
+fn registry(cluster: &Cluster, of_clients: &Listener) -> Option<ClientRegistry> {
+    let status = cluster.status.as_ref()?.schema_registry.as_ref()?;
+    let of_logins = cluster.spec.listeners.iter().find(|listener| listener.name == status.listener)?;
+    let (url, ca) = match &status.public_url {
+        Some(url) if of_clients.type_ != ListenerType::Internal => (url, None),
+        _ => (&status.url, (!status.certificates.is_empty()).then(|| status.certificates.concat())),
+    };
+    Some(ClientRegistry { url: url.trim_end_matches('/').to_owned(), authentication: authentication(of_logins), ca })
 }
 
 fn authentication(listener: &Listener) -> ListenerAuthentication {
@@ -161,6 +185,7 @@ status:
                 authentication: ListenerAuthentication::Scram(ScramMechanism::Sha512),
                 tls: true,
                 ca: Some("AB".into()),
+                registry: None,
             }]
         );
         assert_eq!(super_users(&cluster), ["admin"]);

@@ -17,9 +17,14 @@ impl OmittedKinds {
         let listener = spec.listeners.iter().position(|listener| !listener.network_policy_peers.is_empty());
         let metrics = (!spec.metrics_network_policy_peers.is_empty()).then(|| "metricsNetworkPolicyPeers".to_owned());
         let field = listener.map(|index| format!("listeners[{index}].networkPolicyPeers")).or(metrics)?;
+        self.refuse_field(&format!("spec.{field}"))
+    }
+
+    /// As [`Self::refuse_peers`], for the field with this path, which has peers.
+    pub(super) fn refuse_field(self, field: &str) -> Option<String> {
         self.network_policies.then(|| {
             format!(
-                "spec.{field}: no effect, since the operator writes no NetworkPolicy; remove the field and write a policy \
+                "{field}: no effect, since the operator writes no NetworkPolicy; remove the field and write a policy \
                  of your own, or set networkPolicies.enabled in the operator's chart"
             )
         })

@@ -64,8 +64,6 @@ pub fn is_updated(stateful_set: &StatefulSet, pod: Option<&Pod>) -> Option<bool>
 
 /// Name of the broker's container, by which dashboards for Kafka select its series.
 pub(super) const CONTAINER: &str = "kafka";
-/// Name of the console's container.
-pub(super) const CONSOLE_CONTAINER: &str = "console";
 
 /// Maximum length of messages copied from containers, the scheduler or conditions.
 const MAX_MESSAGE: usize = 400;

@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::{
     Affinity, Container, EnvVar, PodSecurityContext, TopologySpreadConstraint, Volume, VolumeMount,
 };
 use kube_core::ResourceExt;
+use odradek_crds::template::ServicePod;
 use odradek_crds::{Cluster, names};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -61,9 +62,8 @@ impl Additions {
     pub fn resolve(cluster: &Cluster, observed: &ObservedCluster, errors: &mut Vec<ValidationError>) -> Self {
         match parse(cluster) {
             Ok(additions) => Self::Accepted(Box::new(additions)),
-            Err(mut faults) => {
-                faults.truncate(MAX_NAMED);
-                errors.push(ValidationError { reason: "InvalidPodTemplate", message: faults.join("; ") });
+            Err(faults) => {
+                errors.push(refusal(faults));
                 let present = observed.stateful_sets.iter();
                 Self::Present(present.filter_map(|(id, live)| Some((*id, recorded(live)?))).collect())
             }
@@ -111,7 +111,23 @@ pub fn parse(cluster: &Cluster) -> Result<PodAdditions, Vec<String>> {
         faults.check_mounts(&additions);
         faults.check_sidecars(cluster, &additions);
     }
-    if faults.0.is_empty() { Ok(additions) } else { Err(faults.0) }
+    if faults.0.is_empty() { Ok(additions) } else { Err(faults.within(PATH)) }
+}
+
+/// The additions to the pods of the HTTP service whose field has this path.
+pub(super) fn of_service(path: &str, given: &ServicePod) -> Result<PodAdditions, ValidationError> {
+    let mut faults = Faults::default();
+    let additions = PodAdditions {
+        affinity: faults.optional("affinity", given.affinity.as_ref()),
+        topology_spread_constraints: faults.list("topologySpreadConstraints", &given.topology_spread_constraints),
+        ..PodAdditions::default()
+    };
+    if faults.0.is_empty() { Ok(additions) } else { Err(refusal(faults.within(&format!("{path}.pod")))) }
+}
+
+fn refusal(mut faults: Vec<String>) -> ValidationError {
+    faults.truncate(MAX_NAMED);
+    ValidationError { reason: "InvalidPodTemplate", message: faults.join("; ") }
 }
 
 /// The messages about refused fields.
@@ -119,8 +135,13 @@ pub fn parse(cluster: &Cluster) -> Result<PodAdditions, Vec<String>> {
 struct Faults(Vec<String>);
 
 impl Faults {
+    /// The messages, for fields within the one with this path.
+    fn within(&self, path: &str) -> Vec<String> {
+        self.0.iter().map(|fault| format!("{path}.{fault}")).collect()
+    }
+
     fn refuse(&mut self, field: &str, problem: &str) {
-        self.0.push(format!("{PATH}.{field}: {problem}"));
+        self.0.push(format!("{field}: {problem}"));
     }
 
     fn optional<T: DeserializeOwned + Serialize + Default>(&mut self, field: &str, given: Option<&Value>) -> T {

@@ -18,6 +18,7 @@ use odradek_crds::{Cluster, ClusterStatus, names};
 
 use super::certificates::CertificateState;
 use super::external::{ExternalAddresses, is_external};
+use super::http_service::schema_registry;
 use super::rebalance;
 use super::rollout::BrokerState;
 use super::validate::{Broker, Pause, Storage, ValidatedCluster, bytes};
@@ -103,8 +104,8 @@ pub struct ReconcileReport {
     pub lost_node: Option<PhaseFailure>,
     /// A volume that is nearly full.
     pub nearly_full: Option<PhaseFailure>,
-    /// The condition of the console, if the Cluster has one.
-    pub console: Option<NewCondition>,
+    /// The conditions of the HTTP services that the Cluster has.
+    pub http_services: Vec<NewCondition>,
 }
 
 /// Replicas that move, and brokers that leave.
@@ -171,6 +172,7 @@ pub fn status(cluster: &Cluster, valid: &ValidatedCluster, report: &ReconcileRep
         controller: view.and_then(|view| view.controller).map(|controller| controller.id),
         feature_level: view.map(|view| view.feature_level).or(previous.feature_level),
         listeners: listeners(valid, report, &previous.listeners),
+        schema_registry: schema_registry::status(valid, report, previous.schema_registry),
         brokers: broker_list,
         rollout: Some(rollout),
         rebalance: report.scaling.rebalance.clone().or(previous.rebalance),
@@ -279,7 +281,7 @@ fn new_conditions(
     all.extend([brokers_ready, storage, configuration, report.certificates.condition(now.0), complete]);
     all.extend(paused(cluster, valid));
     all.extend(listeners_ready);
-    all.extend(report.console.clone());
+    all.extend(report.http_services.clone());
     all.extend(balanced);
     all.extend(scaling::blocked(valid, report));
     all.extend(placement::warnings(valid, &report.observed));

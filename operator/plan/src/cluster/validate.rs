@@ -19,8 +19,8 @@ use super::broker_settings::BrokerSettings;
 use super::brokers::BrokerSet;
 use super::build::VERSION_SOURCE;
 use super::certificates::AuthoritySource;
-use super::console::{self, ValidatedConsole};
 use super::external::ExternalAddresses;
+use super::http_service::{self, HttpServices};
 use super::omitted::OmittedKinds;
 use super::pod_additions::Additions;
 use super::status::PhaseFailure;
@@ -42,7 +42,7 @@ pub struct OperatorSettings {
     pub version: String,
     /// Repository of the brokers' image, without a tag.
     pub repository: String,
-    /// Repository of the image with the command `odradek`, which runs consoles, without a tag.
+    /// Repository of the image with the command `odradek`, which runs the HTTP services, without a tag.
     pub console_repository: String,
     /// Pull policy of new images; `None` for the default of Kubernetes.
     pub pull_policy: Option<String>,
@@ -184,8 +184,8 @@ pub struct ValidatedCluster {
     pub resources: Option<ResourceRequirements>,
     /// User-defined additions.
     pub template: Template,
-    /// The console, or why it is refused, which does not affect the brokers; `None` if the Cluster has none.
-    pub console: Option<Result<ValidatedConsole, ValidationError>>,
+    /// The console and the schema registry. A refused one does not affect the brokers.
+    pub http_services: HttpServices,
     /// Value of the annotation that requests a restart.
     pub restart: Option<String>,
     /// What the operator must not change.
@@ -306,7 +306,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
         may_create,
         resources: spec.resources.as_ref().map(requirements),
         template: spec.template.clone().unwrap_or_default(),
-        console: console::validate(spec, operator),
+        http_services: http_service::validate(cluster, operator),
         restart: restart_request(cluster, observed),
         pause,
         operator_namespace: operator.namespace.clone(),

@@ -11,8 +11,8 @@ use odradek_security::sasl::ScramMechanism;
 
 use crate::certificates::Identity;
 use crate::cluster::certificates::text_of;
-use crate::cluster::client_access::{ClientListener, ListenerAuthentication};
-use crate::cluster::client_properties::{PROPERTIES, line, lines, trust_store};
+use crate::cluster::client_access::{ClientListener, ClientRegistry, ListenerAuthentication};
+use crate::cluster::client_properties::{self, PROPERTIES, line, lines, trust_store};
 
 /// Name of the file with the user's name.
 pub const USERNAME: &str = "username";
@@ -24,12 +24,27 @@ pub const CA: &str = "ca.crt";
 pub const CERTIFICATE: &str = "user.crt";
 /// Name of the file with the key of the certificate.
 pub const KEY: &str = "user.key";
+/// Name of the file with the address of the schema registry.
+pub const REGISTRY_URL: &str = "schema-registry-url";
+const REGISTRY_CA: &str = "schema-registry-ca.crt";
+const REGISTRY_LOGIN: &str = "basic.auth.user.info";
 const BOOTSTRAP_SERVERS: &str = "bootstrap-servers";
 const LIBRDKAFKA: &str = "librdkafka.conf";
 const JAAS_CONFIG: &str = "sasl.jaas.config";
 /// The files that depend on the type of authentication or on the listener.
-pub(super) const OPTIONAL: [&str; 8] =
-    [PASSWORD, CA, CERTIFICATE, KEY, BOOTSTRAP_SERVERS, PROPERTIES, LIBRDKAFKA, JAAS_CONFIG];
+pub(super) const OPTIONAL: [&str; 11] = [
+    PASSWORD,
+    CA,
+    CERTIFICATE,
+    KEY,
+    BOOTSTRAP_SERVERS,
+    PROPERTIES,
+    LIBRDKAFKA,
+    JAAS_CONFIG,
+    REGISTRY_URL,
+    REGISTRY_CA,
+    REGISTRY_LOGIN,
+];
 
 /// A user, and how it proves its identity.
 #[derive(Clone, Copy, Debug)]
@@ -68,9 +83,9 @@ impl Proof<'_> {
         }
     }
 
-    /// Whether the listener accepts it.
-    fn is_accepted(&self, listener: &ClientListener) -> bool {
-        match (self, listener.authentication) {
+    /// Whether a listener with this authentication accepts it.
+    fn is_accepted(&self, authentication: ListenerAuthentication) -> bool {
+        match (self, authentication) {
             (Self::Password(_, own), ListenerAuthentication::Scram(mechanism)) => mechanism == *own,
             (Self::Password(..), ListenerAuthentication::Plain)
             | (Self::Certificate(_), ListenerAuthentication::Certificate) => true,
@@ -79,7 +94,7 @@ impl Proof<'_> {
     }
 }
 
-/// The listeners from which [`listener`] chooses: all, unless the User names one, as that of a console does.
+/// The listeners from which [`listener`] chooses: all, unless the User names one, as that of an HTTP service does.
 pub fn candidates<'a>(user: &User, listeners: &'a [ClientListener]) -> &'a [ClientListener] {
     let Some(name) = user.annotations().get(names::LISTENER_ANNOTATION) else { return listeners };
     listeners.iter().find(|listener| listener.name == *name).map_or(&[], std::slice::from_ref)
@@ -88,7 +103,7 @@ pub fn candidates<'a>(user: &User, listeners: &'a [ClientListener]) -> &'a [Clie
 /// The listener for a user: the first one with SCRAM, or else the first one with PLAIN, which reveals the password to
 /// the broker.
 pub fn listener<'a>(proof: &Proof<'_>, listeners: &'a [ClientListener]) -> Option<&'a ClientListener> {
-    let usable = || listeners.iter().filter(|listener| proof.is_accepted(listener));
+    let usable = || listeners.iter().filter(|listener| proof.is_accepted(listener.authentication));
     let mut others = usable().filter(|listener| listener.authentication != ListenerAuthentication::Plain);
     others.next().or_else(|| usable().next())
 }
@@ -96,7 +111,10 @@ pub fn listener<'a>(proof: &Proof<'_>, listeners: &'a [ClientListener]) -> Optio
 /// Whether the Secret of a User is for this listener, but has other certificates to trust.
 pub fn has_other_authority(secret: &Secret, listener: &ClientListener) -> bool {
     let is_same = text_of(secret, BOOTSTRAP_SERVERS).as_ref() == Some(&listener.bootstrap_servers);
-    is_same && text_of(secret, CA).zip(listener.ca.as_ref()).is_some_and(|(present, current)| present != *current)
+    let differs =
+        |file, current: Option<&String>| text_of(secret, file).zip(current).is_some_and(|(old, new)| old != *new);
+    let of_registry = listener.registry.as_ref().and_then(|registry| registry.ca.as_ref());
+    is_same && (differs(CA, listener.ca.as_ref()) || differs(REGISTRY_CA, of_registry))
 }
 
 /// The files by name. Without a listener, they have only the name of the user and its proof. `type` and `provider` are
@@ -121,6 +139,9 @@ pub fn files(login: &Login<'_>, listener: Option<&ClientListener>) -> BTreeMap<&
             settings.librdkafka.push(("ssl.ca.location", CA.into()));
             files.insert(CA, ca.clone());
         }
+        if let Some(registry) = &listener.registry {
+            add_registry(login, registry, &mut settings, &mut files);
+        }
         files.extend([
             (BOOTSTRAP_SERVERS, listener.bootstrap_servers.clone()),
             (PROPERTIES, lines(&settings.java)),
@@ -143,6 +164,25 @@ impl Settings {
         self.java.push((name, value.to_owned()));
         self.librdkafka.push((name, value.to_owned()));
     }
+}
+
+/// Adds nothing if the registry would refuse the user. librdkafka refuses unknown settings, so its serializers get single files.
+fn add_registry(
+    login: &Login<'_>,
+    registry: &ClientRegistry,
+    settings: &mut Settings,
+    files: &mut BTreeMap<&'static str, String>,
+) {
+    match login.proof {
+        _ if registry.authentication == ListenerAuthentication::None => {}
+        Proof::Password(password, _) if login.proof.is_accepted(registry.authentication) => {
+            files.insert(REGISTRY_LOGIN, format!("{}:{password}", login.username));
+        }
+        _ => return,
+    }
+    settings.java.extend(client_properties::registry(registry));
+    files.insert(REGISTRY_URL, registry.url.clone());
+    files.extend(registry.ca.clone().map(|ca| (REGISTRY_CA, ca)));
 }
 
 fn authenticate(
@@ -199,6 +239,7 @@ mod tests {
             bootstrap_servers,
             authentication,
             tls: true,
+            registry: None,
             ca: Some("-----A-----\nB\n-----C-----\n".into()),
         }
     }

@@ -52,7 +52,7 @@ fn observed(objects: BrokerObjects) -> ObservedCluster {
     }
 }
 
-fn documents(objects: &[serde_json::Value]) -> String {
+pub(crate) fn documents(objects: &[serde_json::Value]) -> String {
     let documents: Vec<String> = objects.iter().map(odradek_crds::render::definition_yaml).collect();
     format!("# SPDX-License-Identifier: Apache-2.0\n{}", documents.join("---\n"))
 }
@@ -97,14 +97,17 @@ fn fixtures_build_the_expected_objects() {
     inputs.sort();
     assert!(inputs.len() >= 2, "fixtures are missing");
     for input in inputs {
-        let actual = yaml(&fixture(&input));
-        let path = folder.join(input.replace(".yaml", ".expected.yaml"));
-        if std::env::var_os("UPDATE_EXPECTED").is_some() {
-            std::fs::write(&path, &actual).unwrap();
-        }
-        let expected = std::fs::read_to_string(&path).unwrap_or_default();
-        assert!(actual == expected, "{input} differs from {}:\n{actual}", path.display());
+        assert_expected(input.trim_end_matches(".yaml"), &yaml(&fixture(&input)));
     }
+}
+
+pub(crate) fn assert_expected(name: &str, actual: &str) {
+    let path = checkout().join(format!("operator/plan/tests/fixtures/{name}.expected.yaml"));
+    if std::env::var_os("UPDATE_EXPECTED").is_some() {
+        std::fs::write(&path, actual).unwrap();
+    }
+    let expected = std::fs::read_to_string(&path).unwrap_or_default();
+    assert!(actual == expected, "{name} differs from {}:\n{actual}", path.display());
 }
 
 /// Update this file only for a version that has not been released: a changed pod template restarts the brokers of all

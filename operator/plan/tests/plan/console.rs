@@ -4,73 +4,24 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use k8s_openapi::api::core::v1::Pod;
 use odradek_crds::{Cluster, User, names};
-use odradek_plan::cluster::build::{self, ConsoleObjects};
-use odradek_plan::cluster::console::{self, Step, condition};
+use odradek_plan::cluster::http_service::ServiceKind::Console;
+use odradek_plan::cluster::http_service::condition;
 use odradek_plan::cluster::reference::ClusterState;
 use odradek_plan::cluster::status::ReconcileReport;
-use odradek_plan::cluster::{ObservedCluster, client_access};
-use odradek_plan::conditions::NewCondition;
+use odradek_plan::cluster::{build, client_access};
 use odradek_plan::user::{client_files, validate as validate_user};
 use serde_json::{Value, json};
 
-use crate::planned::{cluster, created, status_of, validated, yaml};
+use crate::http_services::{Built, CLEAR, MACHINES, OPEN, OUTSIDE, SCRAM, TOKENS, running, step, text, with_peers};
+use crate::planned::{created, status_of, validated, yaml};
 
-const OPEN: &str = "{name: open, port: 9092, type: internal}";
-const CLEAR: &str = "{name: clear, port: 9093, type: internal, authentication: {type: scram-sha-512}}";
-const SCRAM: &str = "{name: scram, port: 9094, type: internal, tls: true, authentication: {type: scram-sha-512}}";
-const OUTSIDE: &str = "{name: outside, port: 9095, type: nodeport, tls: true, authentication: {type: scram-sha-512}}";
-const MACHINES: &str = "{name: machines, port: 9096, type: internal, tls: true, authentication: {type: tls}}";
-const TOKENS: &str = "{name: tokens, port: 9097, type: internal, tls: true, authentication: {type: oauth,
-    oauth: {jwksUri: 'https://id.example/keys', issuer: 'https://id.example', audience: [kafka]}}}";
-
-/// A Cluster with these listeners and further fields, whose status has the addresses of the listeners.
-fn running(listeners: &[&str], fields: &str) -> Cluster {
-    let mut cluster = cluster(&format!("{{listeners: [{}], {fields}}}", listeners.join(", ")));
-    let report = ReconcileReport { observed: created(&cluster), ..ReconcileReport::default() };
-    let mut status = status_of(&cluster, &report);
-    for listener in &mut status.listeners {
-        listener.certificates = vec!["-CA-\nA\n".into()];
-        if listener.bootstrap_servers.is_empty() {
-            listener.bootstrap_servers = "192.0.2.1:30000".into();
-        }
-    }
-    cluster.status = Some(status);
-    cluster
-}
-
-fn objects(cluster: &Cluster) -> ConsoleObjects {
-    let observed = created(cluster);
-    let valid = validated(cluster, &observed);
-    match console::step(cluster, &valid, &observed) {
-        Step::Write(console, listener) => build::console(&valid, console, &listener),
-        other => panic!("{other:?}"),
-    }
-}
-
-fn text(condition: &NewCondition) -> String {
-    format!("{}/{}: {}", condition.status.as_str(), condition.reason, condition.message)
-}
-
-/// The next step as text.
-fn step(cluster: &Cluster, observed: &ObservedCluster) -> String {
-    match console::step(cluster, &validated(cluster, observed), observed) {
-        Step::Write(_, listener) => format!("Write {}", listener.name),
-        Step::Report(condition) => text(&condition),
-        other => format!("{other:?}"),
-    }
-}
-
-fn pod(objects: &ConsoleObjects) -> &PodSpec {
-    objects.deployment.spec.as_ref().unwrap().template.spec.as_ref().unwrap()
-}
-
-/// The arguments after those that every console has.
-fn arguments(objects: &ConsoleObjects) -> String {
-    let all = pod(objects).containers[0].args.as_ref().unwrap().join(" ");
-    let always = "console --command-config=/etc/odradek/client/client.properties --cluster=c --namespace=shop ";
-    all.strip_prefix(always).unwrap().to_owned()
+/// The arguments after those for files, without those that every console has.
+fn arguments(built: &Built) -> String {
+    let all = built.arguments();
+    let (before, after) = all[all.find("--listen").unwrap()..].split_once(" --cluster=c --namespace=shop").unwrap();
+    format!("{before}{after}")
 }
 
 fn json(object: &impl serde::Serialize) -> Value {
@@ -88,7 +39,7 @@ fn the_listener_is_the_named_one_or_the_best_for_a_login() {
         (&[SCRAM, OPEN], "{listener: open}", "open"),
     ] {
         let cluster = running(listeners, &format!("console: {console}"));
-        assert_eq!(step(&cluster, &created(&cluster)), format!("Write {expected}"), "{console}");
+        assert_eq!(step(Console, &cluster, &created(&cluster)), format!("Write {expected}"), "{console}");
     }
 }
 
@@ -109,13 +60,13 @@ fn a_refused_console_names_its_field_and_does_not_affect_the_brokers() {
     ] {
         let (with, without) = (running(listeners, &format!("console: {console}")), running(listeners, ""));
         let observed = created(&with);
-        let found = step(&with, &observed);
+        let found = step(Console, &with, &observed);
         assert!(found.starts_with(&format!("False/{expected}")), "{found}");
         assert_eq!(observed.stateful_sets, created(&without).stateful_sets);
 
         let mut report = ReconcileReport { observed, ..ReconcileReport::default() };
         let before = status_of(&without, &report);
-        report.console = Some(condition::not_ready("NoLogin", "refused"));
+        report.http_services = vec![condition::not_ready(Console, "NoLogin", "refused")];
         let after = status_of(&with, &report);
         assert_eq!(crate::planned::condition(&after, "ConsoleReady").unwrap(), "False/NoLogin: refused");
         for type_ in ["Ready", "Stalled", "Reconciling", "ConfigurationApplied"] {
@@ -130,23 +81,23 @@ fn a_console_with_passwords_has_a_user_that_may_only_describe() {
         template: {pod: {imagePullSecrets: [{name: registry}], nodeSelector: {pool: kafka}}},
         console: {allowChanges: true, showRecords: false, masks: ['a*:value.$(HOME)'], publicUrl: 'https://k.example'}";
     let cluster = running(&[CLEAR, SCRAM], fields);
-    let built = objects(&cluster);
+    let built = Built::of(Console, &cluster);
     assert_eq!(
         arguments(&built),
         "--listen=[::]:9080 --public-url=https://k.example --public-url=http://c-console.shop.svc:9080 --login \
          --allow-changes --no-records --mask=a*:value.$$(HOME)"
     );
-    let spec = json(pod(&built));
+    let spec = json(built.pod());
     assert_eq!(spec["containers"][0]["image"], concat!("registry.example/odradek:", env!("CARGO_PKG_VERSION")));
-    assert_eq!(spec["containers"][0]["readinessProbe"]["httpGet"], json!({"path": "/livez", "port": 9080}));
+    assert_eq!(spec["containers"][0]["readinessProbe"]["httpGet"], json!({"path": "/readyz", "port": 9404}));
     assert_eq!((&spec["imagePullSecrets"], &spec["nodeSelector"]), (&json!([{"name": "registry"}]), &Value::Null));
     assert_eq!(spec["volumes"][0]["secret"]["secretName"], "c-console");
-    assert_eq!(built.config_map, None);
+    assert_eq!(built.objects.config_map, None);
     let rules = "[{apiGroups: [odradek.dev], resources: [clusters], resourceNames: [c], verbs: [get]},
                   {apiGroups: [odradek.dev], resources: [topics, users], verbs: [list]}]";
-    assert_eq!(json(&built.role.rules), yaml::<Value>(rules));
+    assert_eq!(json(&built.objects.role.unwrap().0.rules), yaml::<Value>(rules));
 
-    let user = built.user.unwrap();
+    let user = built.objects.user.unwrap();
     let acls = "[{resource: {type: cluster}, operations: [Describe]},
                  {resource: {type: topic, name: '*'}, operations: [Describe]},
                  {resource: {type: group, name: '*'}, operations: [Describe]}]";
@@ -157,63 +108,75 @@ fn a_console_with_passwords_has_a_user_that_may_only_describe() {
     assert_eq!(client_files::candidates(&user, &listeners), &listeners[1..]);
     assert_eq!(client_files::candidates(&User::new("other", user.spec), &listeners), listeners);
 
-    let unauthorized = objects(&running(&[SCRAM], "console: {}"));
-    assert_eq!(unauthorized.user.unwrap().spec.authorization, None);
+    let unauthorized = Built::of(Console, &running(&[SCRAM], "console: {}"));
+    assert_eq!(unauthorized.objects.user.unwrap().spec.authorization, None);
 }
 
 #[test]
 fn without_authentication_the_console_is_on_loopback_unless_everyone_is_admitted() {
-    let private = objects(&running(&[OPEN], "console: {resources: {limits: {memory: 1Gi}}}"));
+    let private = Built::of(Console, &running(&[OPEN], "console: {resources: {limits: {memory: 1Gi}}}"));
     assert_eq!(arguments(&private), "--listen=127.0.0.1:9080");
-    let container = &pod(&private).containers[0];
-    assert_eq!((&container.readiness_probe, &container.liveness_probe), (&None, &None));
+    let container = &private.pod().containers[0];
     assert_eq!(json(&container.resources), json!({"limits": {"memory": "1Gi"}}));
-    assert_eq!(private.user, None);
-    let file = &private.config_map.unwrap().data.unwrap()["client.properties"];
+    assert_eq!(private.objects.user, None);
+    let file = &private.objects.config_map.unwrap().data.unwrap()["client.properties"];
     assert_eq!(file, "bootstrap.servers=c-bootstrap.shop.svc:9092\nsecurity.protocol=PLAINTEXT\n");
 
-    let public = objects(&running(&[OPEN], "console: {allowAnonymous: true}"));
+    let public = Built::of(Console, &running(&[OPEN], "console: {allowAnonymous: true}"));
     assert_eq!(arguments(&public), "--listen=[::]:9080 --public-url=http://c-console.shop.svc:9080 --allow-anonymous");
-    let with_login = objects(&running(&[OPEN, SCRAM], "console: {allowAnonymous: true}"));
+    let with_login = Built::of(Console, &running(&[OPEN, SCRAM], "console: {allowAnonymous: true}"));
     assert!(arguments(&with_login).ends_with(":9080 --login"));
+}
+
+#[test]
+fn a_console_has_tls_peers_and_a_placement_only_on_request() {
+    let plain = Built::of(Console, &running(&[&with_peers(SCRAM)], "console: {}"));
+    assert!(!plain.arguments().contains("--tls") && plain.objects.network_policy.is_none());
+    let field = "console: {tls: true, networkPolicyPeers: [{podSelector: {}}], pod: {tolerations: [{key: web}]}}";
+    let built = Built::of(Console, &running(&[SCRAM], field));
+    let expected =
+        "--tls-key-file=/etc/odradek/tls/tls.key --listen=[::]:9080 --public-url=https://c-console.shop.svc:9080";
+    assert!(built.arguments().contains(expected), "{}", built.arguments());
+    assert_eq!(json(built.pod())["tolerations"], json!([{"key": "web"}]));
+    let rule: Value = yaml("{from: [{podSelector: {}}], ports: [{port: 9080, protocol: TCP}]}");
+    assert_eq!(json(&built.objects.network_policy)["spec"]["ingress"][1], rule);
 }
 
 #[test]
 fn a_console_with_a_provider_gets_its_secret_as_a_file() {
     let oidc = "console: {oidc: {clientId: console, scope: openid kafka, clientSecretRef: {name: sso, key: secret}}}";
-    let built = objects(&running(&[TOKENS], oidc));
-    let expected = "--login --oidc-issuer=https://id.example --oidc-client-id=console \
-                    --oidc-client-secret-file=/etc/odradek/oidc/client-secret --oidc-scope=openid kafka";
+    let cluster = running(&[TOKENS], oidc);
+    let built = Built::of(Console, &cluster);
+    assert!(built.arguments().contains(" --oidc-client-secret-file=/etc/odradek/oidc/secret "));
+    let expected = "--login --oidc-issuer=https://id.example --oidc-client-id=console --oidc-scope=openid kafka";
     assert!(arguments(&built).ends_with(expected), "{}", arguments(&built));
-    let spec = json(pod(&built));
-    let volume = "{name: oidc, secret: {secretName: sso, items: [{key: secret, path: client-secret}]}}";
-    assert_eq!(spec["volumes"][2], yaml::<Value>(volume));
+    let spec = json(built.pod());
+    let volume = "{name: oidc, secret: {secretName: sso, items: [{key: secret, path: secret}]}}";
+    assert_eq!(spec["volumes"][1], yaml::<Value>(volume));
     let mount = json!({"name": "oidc", "mountPath": "/etc/odradek/oidc", "readOnly": true});
-    assert_eq!(spec["containers"][0]["volumeMounts"][2], mount);
+    assert_eq!(spec["containers"][0]["volumeMounts"][1], mount);
     assert_eq!(
-        built.config_map.unwrap().data.unwrap()["client.properties"],
+        built.objects.config_map.unwrap().data.unwrap()["client.properties"],
         "bootstrap.servers=c-bootstrap.shop.svc:9097\nsecurity.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\n\
          ssl.truststore.type=PEM\nssl.truststore.certificates=-CA-\\nA\n"
     );
 
-    let reference = yaml("{name: sso, key: secret}");
-    let found = |data: &str| condition::of_client_secret(&reference, Some(&yaml(&format!("{{data: {data}}}"))));
+    let file = validated(&cluster, &created(&cluster)).http_services[&Console].clone().unwrap().secret_files.remove(0);
+    let found = |data: &str| condition::of_secret_file(Console, &file, Some(&yaml(&format!("{{data: {data}}}"))));
     assert_eq!(found("{secret: YQ==}"), None);
     assert_eq!(found("{other: YQ==}").unwrap().reason, "SecretNotFound");
 }
 
 #[test]
 fn the_network_policy_admits_the_pod_which_no_selector_of_brokers_matches() {
-    let with_peers =
-        |listener: &str| listener.replacen('{', "{networkPolicyPeers: [{podSelector: {matchLabels: {a: b}}}], ", 1);
     let cluster = running(&[&with_peers(CLEAR), &with_peers(SCRAM), OPEN], "console: {}");
-    let (built, valid) = (objects(&cluster), validated(&cluster, &created(&cluster)));
+    let (built, valid) = (Built::of(Console, &cluster), validated(&cluster, &created(&cluster)));
     let labels = built.deployment.spec.unwrap().template.metadata.unwrap().labels.unwrap();
     let matches = |selector: &Value| {
         let selector: BTreeMap<String, String> = serde_json::from_value(selector.clone()).unwrap();
         selector.iter().all(|(name, value)| labels.get(name) == Some(value))
     };
-    assert!(matches(&json(&built.service)["spec"]["selector"]));
+    assert!(matches(&json(&built.objects.service)["spec"]["selector"]));
 
     let of_brokers = build::cluster(&valid);
     let policy = json(&of_brokers.network_policy);
@@ -242,19 +205,22 @@ fn the_network_policy_admits_the_pod_which_no_selector_of_brokers_matches() {
 fn objects_are_removed_while_the_service_or_the_condition_is_left() {
     let mut without = running(&[SCRAM], "");
     let mut observed = created(&without);
-    assert_eq!(step(&without, &observed), "Nothing");
-    let report = ReconcileReport { console: Some(condition::not_ready("Starting", "")), ..ReconcileReport::default() };
+    assert_eq!(step(Console, &without, &observed), "Nothing");
+    let report = ReconcileReport {
+        http_services: vec![condition::not_ready(Console, "Starting", "")],
+        ..ReconcileReport::default()
+    };
     let reported = Cluster { status: Some(status_of(&without, &report)), ..without.clone() };
-    assert_eq!(step(&reported, &observed), "Remove");
+    assert_eq!(step(Console, &reported, &observed), "Remove");
 
     let mut with = running(&[SCRAM], "console: {}");
-    observed.services.insert("c-console".into(), objects(&with).service);
-    assert_eq!(step(&without, &observed), "Remove");
+    observed.services.insert("c-console".into(), Built::of(Console, &with).objects.service);
+    assert_eq!(step(Console, &without, &observed), "Remove");
     with.status = None;
-    assert!(step(&with, &observed).starts_with("False/WaitingForBrokers: listener scram"));
+    assert!(step(Console, &with, &observed).starts_with("False/WaitingForBrokers: listener scram"));
     for cluster in [&mut with, &mut without] {
         cluster.spec.paused = Some(true);
-        assert!(step(cluster, &observed).starts_with("Unknown/Paused"));
+        assert!(step(Console, cluster, &observed).starts_with("Unknown/Paused"));
     }
 }
 
@@ -262,11 +228,11 @@ fn objects_are_removed_while_the_service_or_the_condition_is_left() {
 fn the_condition_says_why_the_console_does_not_run() {
     let cluster = running(&[SCRAM], "console: {}");
     let valid = validated(&cluster, &created(&cluster));
-    let console = valid.console.clone().unwrap().unwrap();
+    let console = valid.http_services[&Console].clone().unwrap();
     let deployment = |status: &str| -> Deployment {
         yaml(&format!("{{metadata: {{name: c-console, generation: 2}}, status: {status}}}"))
     };
-    let available = |status: &str| condition::of_available(&valid, &console, &deployment(status)).as_ref().map(text);
+    let available = |status: &str| condition::of_available(&console, &deployment(status)).as_ref().map(text);
     assert_eq!(
         available("{observedGeneration: 2, replicas: 1, updatedReplicas: 1, availableReplicas: 1}").unwrap(),
         "True/Available: visitors log in with their accounts of listener scram; open http://localhost:9080 after kubectl \
@@ -277,7 +243,7 @@ fn the_condition_says_why_the_console_does_not_run() {
 
     let refused = deployment("{conditions: [{type: ReplicaFailure, status: 'True', message: exceeded quota}]}");
     let expected = "False/PodRejected: Deployment c-console cannot create its pod: exceeded quota";
-    assert_eq!(text(&condition::of_unavailable(&refused, &[])), expected);
+    assert_eq!(text(&condition::of_unavailable(&console, &refused, &[])), expected);
     let pods: Vec<Pod> = yaml(
         "[{metadata: {name: new, creationTimestamp: '2026-01-02T00:00:00Z'}, status: {containerStatuses: [{name: console,
            image: i, imageID: i, ready: false, restartCount: 3, state: {waiting: {reason: CrashLoopBackOff}},
@@ -285,5 +251,5 @@ fn the_condition_says_why_the_console_does_not_run() {
           {metadata: {name: evicted, creationTimestamp: '2026-01-01T00:00:00Z'}}]",
     );
     let expected = "False/PodNotReady: pod new is CrashLoopBackOff: invalid mask";
-    assert_eq!(text(&condition::of_unavailable(&deployment("{}"), &pods)), expected);
+    assert_eq!(text(&condition::of_unavailable(&console, &deployment("{}"), &pods)), expected);
 }

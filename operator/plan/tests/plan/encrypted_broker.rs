@@ -147,6 +147,7 @@ async fn a_user_writes_with_the_files_in_its_secret(
     let signer = Signer { identity, replaces_other_issuers: true };
     let signed = user::certificate::determine(&user, &authority, &signer, None, Timestamp::now()).unwrap();
     let listener = ClientListener {
+        registry: None,
         name: "machines".into(),
         bootstrap_servers: machines.to_string(),
         authentication: ListenerAuthentication::Certificate,

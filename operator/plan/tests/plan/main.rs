@@ -6,9 +6,11 @@
 mod build_expected;
 mod console;
 mod encrypted_broker;
+mod http_services;
 mod listeners;
 mod local_broker;
 mod placement;
 mod planned;
 mod real_broker;
+mod schema_registry;
 mod users;

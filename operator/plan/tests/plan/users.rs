@@ -84,7 +84,14 @@ fn files(broker: &RunningBroker, listener: &str, credential: &Credential) -> BTr
         _ => ListenerAuthentication::Scram(mechanism),
     };
     let bootstrap_servers = broker.address(listener).unwrap().to_string();
-    let listener = ClientListener { name: listener.into(), bootstrap_servers, authentication, tls: false, ca: None };
+    let listener = ClientListener {
+        name: listener.into(),
+        bootstrap_servers,
+        authentication,
+        tls: false,
+        ca: None,
+        registry: None,
+    };
     let login = Login { username: "shop", proof: Proof::Password(&credential.password, mechanism) };
     client_files::files(&login, Some(&listener))
 }

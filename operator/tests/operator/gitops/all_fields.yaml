@@ -68,6 +68,23 @@ spec:
     publicUrl: https://console.example.com
     oidc: {clientId: console, clientSecretRef: {name: console, key: secret}, issuer: "https://login.example.com", scope: openid}
     resources: *resources
+    tls: false
+    networkPolicyPeers: *peers
+    pod: &service-pod
+      metadata: {labels: {team: a}, annotations: {example.com/owner: a}}
+      nodeSelector: {pool: web}
+      priorityClassName: important
+      tolerations: [{key: dedicated, operator: Equal, value: web, effect: NoExecute, tolerationSeconds: 0}]
+      affinity: {}
+      topologySpreadConstraints: [{maxSkew: 1, topologyKey: example.com/zone, whenUnsatisfiable: ScheduleAnyway}]
+  schemaRegistry:
+    replicas: 3
+    listener: inner
+    tls: false
+    publicUrl: https://schemas.example.com
+    networkPolicyPeers: *peers
+    resources: *resources
+    pod: *service-pod
   template:
     persistentVolumeClaim: &template
       metadata: {labels: {team: a}, annotations: {example.com/owner: a}}

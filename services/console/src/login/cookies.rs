@@ -9,8 +9,8 @@ use axum::http::header::{HOST, SET_COOKIE};
 use axum::http::{HeaderMap, HeaderName};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use odradek_service::is_loopback;
 
-use crate::options::is_loopback;
 use crate::render::cookie;
 
 /// Time for the login at the provider, including a second factor.

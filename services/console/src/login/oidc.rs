@@ -16,16 +16,14 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use odradek_client::oauth::{RenewedToken, TokenEndpoint, remaining_lifetime, unverified_claims};
 use odradek_client::{Sasl, Tls, http};
+use odradek_service::{Account, Cached, is_loopback};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::cached::Cached;
 use super::cookies::{FLOW_TIMEOUT, random_id};
 use super::return_path::ReturnPath;
-use crate::options::is_loopback;
 use crate::problem::Problem;
-use crate::session::Account;
 
 /// Maximum size of the provider's configuration. Keycloak's has 6 KB.
 const MAX_CONFIGURATION_BYTES: usize = 256 * 1024;
@@ -113,12 +111,12 @@ pub(super) struct Provider {
     key: hmac::Key,
     /// Times in cookies count from here.
     started: Instant,
-    endpoints: Cached<Endpoints>,
+    endpoints: Cached<Endpoints, Problem>,
 }
 
 impl Provider {
     pub(super) fn new(options: OidcOptions, key: hmac::Key) -> Self {
-        Self { options, key, started: Instant::now(), endpoints: Cached::new() }
+        Self { options, key, started: Instant::now(), endpoints: Cached::default() }
     }
 
     fn derive(&self, purpose: &str, cookie: &str) -> String {

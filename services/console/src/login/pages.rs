@@ -9,18 +9,16 @@ use axum::response::{AppendHeaders, IntoResponse as _, Redirect, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Form, Router};
 use maud::html;
+use odradek_service::{Accepted, MAX_PASSWORD_BYTES, Peer, Use};
 use serde::Deserialize;
 
-use super::accounts::{Accepted, Accounts, MAX_PASSWORD_BYTES};
+use super::accounts::Accounts;
 use super::cookies::{Cookie, host, random_id};
 use super::oidc::{Callback, Provider};
 use super::return_path::ReturnPath;
 use crate::html::{Field, Tone, message, notice};
 use crate::layout::{Page, Section};
-use crate::limits::Peer;
-use crate::options::is_loopback;
 use crate::problem::Problem;
-use crate::session::Use;
 use crate::state::Console;
 
 pub(super) const LOGIN: &str = "/login";
@@ -56,8 +54,8 @@ struct PasswordForm {
 /// The console's origin in the browser. An error if the browser's connection has neither TLS nor stays on its machine.
 fn secure_origin(console: &Console, request: &HeaderMap) -> Result<String, Problem> {
     let host = host(request);
-    if is_loopback(host) {
-        return Ok(format!("http://{host}"));
+    if let Some(origin) = console.guard().loopback_origin(host) {
+        return Ok(origin);
     }
     let public = console.options().public_urls.iter().find(|url| url.is_https() && url.has_host(host));
     public.map(ToString::to_string).ok_or_else(|| {
@@ -85,8 +83,8 @@ struct LoginPage<'a> {
 impl LoginPage<'_> {
     async fn render(self, accounts: &Accounts) -> Page {
         let has_provider = accounts.provider.is_some();
-        let (has_password, obstacle) = match accounts.password_mechanisms().await {
-            Ok(_) => (true, None),
+        let (has_password, obstacle) = match accounts.require_passwords().await.map_err(Problem::from) {
+            Ok(()) => (true, None),
             // The brokers may be back when the visitor has typed the password.
             Err(problem) if problem.status.is_server_error() => (!has_provider, Some(problem)),
             Err(problem) => (false, (!has_provider).then_some(problem)),
@@ -125,7 +123,7 @@ async fn show(
     }
     let next = ReturnPath::new(&target.next);
     let key = Cookie::Session.read(&request).map(|id| accounts.cookie_key(id));
-    if key.is_some_and(|key| accounts.sessions.find(&key, Use::Request).is_some()) {
+    if key.is_some_and(|key| accounts.sessions().find(&key, Use::Request).is_some()) {
         return Redirect::to(next.as_str()).into_response();
     }
     let is_cross_site = request.get("sec-fetch-site").is_some_and(|site| site == "cross-site");
@@ -141,7 +139,8 @@ async fn submit(
 ) -> Result<Response, Problem> {
     secure_origin(&console, &request)?;
     let next = ReturnPath::new(&form.next);
-    let accepted = accounts.check_password(&peer, Cookie::Browser.read(&request), &form.username, &form.password).await;
+    let browser = Cookie::Browser.read(&request).and_then(|cookie| accounts.known_browser(cookie, &form.username));
+    let accepted = accounts.check_password(&peer, browser, &form.username, &form.password).await.map_err(Problem::from);
     Ok(match accepted.and_then(|accepted| start_session(&accounts, &request, accepted)) {
         Ok(cookie) => {
             let browser = Cookie::Browser.set(&request, &accounts.browser_cookie(&form.username));
@@ -170,7 +169,7 @@ fn start_session(
 
 fn end_session(accounts: &Accounts, request: &HeaderMap) {
     if let Some(id) = Cookie::Session.read(request) {
-        accounts.sessions.end(&accounts.cookie_key(id));
+        accounts.sessions().end(&accounts.cookie_key(id));
     }
 }
 

@@ -54,6 +54,7 @@ pub(super) struct Sizes {
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "camelCase")]
 #[schemars(rename = "RecordStreamLine")]
+#[expect(clippy::large_enum_variant, reason = "a line is encoded at once")]
 pub(super) enum Line {
     /// Which partitions are left out. A tail has all records that are written after this line.
     Start(Scope),
@@ -153,7 +154,7 @@ async fn check(
     if preview_bytes > MAX_PREVIEW_BYTES || sizes.limit == Some(0) {
         return Err(Problem::bad_request(format!("`preview` is at most {MAX_PREVIEW_BYTES}, and `limit` at least 1")));
     }
-    let query = reads.parse(caller, || selection.query(console.options(), &topic, preview_bytes)).await??;
+    let query = reads.parse(caller, || selection.query(console.mask(caller, &topic), &topic, preview_bytes)).await??;
     require(rights_on(caller, &topic).await?, Operation::Read, &topic)?;
     Ok(query)
 }

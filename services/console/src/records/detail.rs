@@ -7,17 +7,18 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use maud::{Markup, html};
 use odradek_admin::acl::Operation;
-use odradek_admin::records::{self, Masked, Record, RecordId, Token, TopicMask};
+use odradek_admin::records::{self, Masked, Record, RecordId, Token, TopicMask, WriterSchema};
 use odradek_admin::topic_name;
 use odradek_model::{TopicName, TopicPartition};
+use odradek_service::Permit;
 
 use super::content::{self, Content};
 use super::list::mask_notice;
 use super::selection::{require, rights_on};
 use super::worker::{self, Reads};
+use crate::html::{Tone, message, notice};
 use crate::json::Json;
 use crate::layout::{Page, Section};
-use crate::limits::Permit;
 use crate::problem::Problem;
 use crate::session::Caller;
 use crate::state::Console;
@@ -37,11 +38,12 @@ async fn read<T: Send + 'static>(
     (console, reads, caller): (&Console, &Reads, &Caller),
     topic: &TopicName,
     id: RecordId,
+    mask: TopicMask,
     convert: impl FnMut(&TopicPartition, &Masked<'_>) -> T + Send + 'static,
 ) -> Result<T, Problem> {
     console.require_records()?;
     require(rights_on(caller, topic).await?, Operation::Read, topic)?;
-    let (mask, topic, account) = (TopicMask::new(&console.options().masks, topic), topic.clone(), caller.clone());
+    let (topic, account) = (topic.clone(), caller.clone());
     let work = Box::pin(async move {
         let found = records::read_one(account.dedicated_client().await?, &topic, id, &mask, convert).await?;
         found.ok_or_else(|| Problem::not_found(records::missing_record(&topic, id)))
@@ -59,7 +61,8 @@ pub(super) async fn json(
     caller: Caller,
     Path((name, partition, offset)): Path<(String, i32, i64)>,
 ) -> Result<Json<Record>, Problem> {
-    read((&console, &reads, &caller), &topic_name(&name)?, RecordId { partition, offset }, preview).await.map(Json)
+    let (topic, id) = (topic_name(&name)?, RecordId { partition, offset });
+    read((&console, &reads, &caller), &topic, id, console.mask(&caller, &topic), preview).await.map(Json)
 }
 
 /// A response body, charged to the download budget until it is sent.
@@ -102,7 +105,11 @@ pub(super) async fn download(
         let bytes = if is_key { &record.key } else { &record.value }.as_deref()?;
         Some(state.reserve_result(&limit_key, bytes.len()).map(|permit| Download::new(bytes.to_vec(), permit)))
     };
-    let download = read((&console, &reads, &caller), &topic, RecordId { partition, offset }, convert).await?;
+    let mask = console.mask(&caller, &topic);
+    // The stored bytes, unless a mask must hide fields in them.
+    let is_masked = if is_key { mask.hides_in_keys() } else { mask.hides_in_values() };
+    let mask = if is_masked { mask } else { mask.with_decoder(None) };
+    let download = read((&console, &reads, &caller), &topic, RecordId { partition, offset }, mask, convert).await?;
     let download = download.ok_or_else(|| Problem::not_found(format!("the {part} of this record is null")))??;
     Ok(download.into_attachment(&format!("{topic}-{partition}-{offset}-{part}.bin")))
 }
@@ -114,7 +121,7 @@ pub(super) async fn page(
     Path((name, partition, offset)): Path<(String, i32, i64)>,
 ) -> Result<Page, Problem> {
     let (topic, id) = (topic_name(&name)?, RecordId { partition, offset });
-    let record = read((&console, &reads, &caller), &topic, id, preview).await?;
+    let record = read((&console, &reads, &caller), &topic, id, console.mask(&caller, &topic), preview).await?;
     let url = urls::record(&name, partition, offset);
     let from_here = [("from", &*offset.to_string()), ("partition", &partition.to_string())];
     let actions = html! {
@@ -131,16 +138,22 @@ pub(super) async fn page(
         div #record.stack {
             p.muted { "Partition " (partition) " · Offset " (offset) " · " (content::timestamp(record.timestamp)) }
             (headers(&record))
-            (part("Value", Content::value(&record), &url))
-            (part("Key", Content::key(&record), &url))
+            @if let Some(reason) = &record.value_error { (not_decoded("value", reason)) }
+            (part("Value", Content::value(&record), record.value_schema, &name, &url))
+            @if let Some(reason) = &record.key_error { (not_decoded("key", reason)) }
+            (part("Key", Content::key(&record), record.key_schema, &name, &url))
         }
     };
     let page = Page::new(Section::Topics, format!("Record {id}")).crumb("Topics", "/topics");
     Ok(page.crumb(&name, urls::topic(&name)).actions(actions).body(body))
 }
 
+fn not_decoded(part: &str, reason: &str) -> Markup {
+    notice(Tone::Warning, message(&format!("the {part} is not decoded: {reason}")))
+}
+
 /// The key or the value, as indented JSON, as text or as hex.
-fn part(label: &str, content: Option<Content>, record_url: &str) -> Markup {
+fn part(label: &str, content: Option<Content>, schema: Option<WriterSchema>, topic: &str, record_url: &str) -> Markup {
     let name = label.to_lowercase();
     let id = format!("record-{name}");
     let content = match content {
@@ -159,6 +172,12 @@ fn part(label: &str, content: Option<Content>, record_url: &str) -> Markup {
             div {
                 span {
                     strong { (label) } " " (kind) ", " (format::count(content.size, "byte"))
+                    @if let Some(schema) = schema {
+                        ", decoded from " (schema.format)
+                        @if let Some(id) = schema.id {
+                            " with " a href=(urls::schema_of_id(id, &format!("{topic}-{name}"))) { "schema " (id) }
+                        }
+                    }
                     @if has_more_bytes && (!is_whole || text.is_none()) { "; only the first KiB is shown" }
                 }
                 span.actions {
@@ -176,7 +195,7 @@ fn part(label: &str, content: Option<Content>, record_url: &str) -> Markup {
                 @else if let Some(text) = text { (text) }
                 @else { (content::hex_dump(start)) }
             }
-            @if text.is_some() {
+            @if text.is_some() && schema.is_none() {
                 details.hint {
                     summary { "The " (name) " in hex" @if has_more_bytes { " (first KiB)" } }
                     pre { (content::hex_dump(start)) }

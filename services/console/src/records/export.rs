@@ -39,7 +39,8 @@ pub(super) async fn download(
     console.require_records()?;
     let topic = topic_name(&name)?;
     require(rights_on(&caller, &topic).await?, Operation::Read, &topic)?;
-    let query = reads.parse(&caller, || selection.query(console.options(), &topic, MAX_PART_BYTES)).await??;
+    let query =
+        reads.parse(&caller, || selection.query(console.mask(&caller, &topic), &topic, MAX_PART_BYTES)).await??;
     let (permit, account) = (caller.search_permit().await?, caller.clone());
     let memory = console.reserve_result(caller.limit_key(), MEMORY_BYTES)?;
     let work = Box::pin(async move {

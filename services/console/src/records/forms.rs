@@ -14,10 +14,12 @@ use odradek_admin::records::{self, Copied, CopyRequest, NewHeader, RecordId, Wri
 use odradek_admin::{Command, Error, topic_name};
 use odradek_client::Client;
 use odradek_model::TopicName;
+use odradek_records::RecordPart;
+use odradek_registry_client::{Encoder, subject_of};
 use serde::Deserialize;
 
 use super::list::mask_notice;
-use super::selection::{parse_partition, require, rights_on};
+use super::selection::{given, parse_partition, require, rights_on};
 use super::worker::{self, Reads};
 use crate::confirmation::Confirmation;
 use crate::html::{Field, Tone, checkbox, command_line, copyable, link, message, notice};
@@ -86,9 +88,43 @@ impl Context {
         Ok(work.await??)
     }
 
+    /// `field` is the field of the request that has `choice`.
+    async fn encoder(
+        &self,
+        part: RecordPart,
+        field: &'static str,
+        choice: Option<&str>,
+    ) -> Result<Option<Encoder>, Failure> {
+        let Some(choice) = choice else { return Ok(None) };
+        let (registry, subject) = (self.console.registry(&self.caller)?, subject_of(&self.topic, part));
+        let _permit = self.reads.permit(&self.caller).await?;
+        let loaded = async { Encoder::load(&registry, self.console.schemas(), &subject, choice.parse()?, None).await };
+        loaded.await.map(Some).map_err(|error| Failure { field: Some(field), problem: error.into() })
+    }
+
+    /// What the form proposes: `latest` if the topic has this subject.
+    async fn default_schema(&self, part: RecordPart) -> String {
+        let Ok(registry) = self.console.registry(&self.caller) else { return String::new() };
+        let versions = registry.versions(&subject_of(&self.topic, part)).await.unwrap_or_default();
+        if versions.is_empty() { String::new() } else { "latest".to_owned() }
+    }
+
     async fn write(&self, request: WriteRequest) -> Result<WrittenRecord, Failure> {
         let topic = self.topic.clone();
-        let write = move |mut client| async move { records::write(&mut client, &topic, &request).await };
+        let key = self.encoder(RecordPart::Key, "keySchema", request.key_schema.as_deref()).await?;
+        let value = self.encoder(RecordPart::Value, "valueSchema", request.value_schema.as_deref()).await?;
+        let record = self.reads.parse(&self.caller, || {
+            let mut record = request.record();
+            for (part, encoder) in RecordPart::ALL.into_iter().zip([key, value]) {
+                let encoded = encoder.map_or(Ok(()), |encoder| encoder.encode_part(&mut record, part));
+                encoded.map_err(|error| Error::invalid(part.name(), error))?;
+            }
+            Ok::<_, Error>(record)
+        });
+        // Before the change, whose errors are logged: those of an encoder quote the content.
+        let record = record.await??;
+        let write =
+            move |mut client| async move { records::write(&mut client, &topic, request.partition, record).await };
         self.change("write record", self.topic.to_string(), write).await
     }
 
@@ -148,11 +184,13 @@ fn preview(headers: &HeaderMap, command: &str, page: Page) -> Response {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub(super) struct WriteInput {
     key: String,
     value: String,
     null: bool,
+    key_schema: String,
+    value_schema: String,
     headers: String,
     partition: String,
 }
@@ -172,20 +210,33 @@ impl WriteInput {
             key: Some(self.key.clone()).filter(|key| !key.is_empty()),
             // Browsers send each line break as CR LF.
             value: (!self.null).then(|| self.value.replace("\r\n", "\n")),
+            key_schema: given(&self.key_schema).map(str::to_owned),
+            value_schema: given(&self.value_schema).map(str::to_owned),
             headers: headers.collect::<Result<_, Error>>()?,
             partition: parse_partition(&self.partition)?,
         })
     }
 
     fn command(&self, context: &Context) -> String {
-        command_text(context.console.options(), self.request().map(|request| request.command(&context.topic)))
+        let options = context.console.options();
+        let registry = given(&self.key_schema).or(given(&self.value_schema)).and(options.registry_urls());
+        command_text(
+            options,
+            self.request().map(|request| request.command(&context.topic).options("--registry", registry)),
+        )
     }
 
     fn page(&self, context: &Context, failure: Option<&Failure>) -> Page {
         let fields = html! {
-            (Field::text("key", "Key", &self.key).hint("Without a text the key is null."))
+            (Field::text("key", "Key", &self.key).hint("Without a text the key is null.").error(error_of(failure, "key")))
             (Field::lines("value", "Value", &self.value, 8).error(error_of(failure, "value")))
             (checkbox("null", "Write null, a tombstone for compacted topics", self.null))
+            @if context.console.options().registry.is_some() {
+                (Field::text("keySchema", "Key schema", &self.key_schema).error(error_of(failure, "keySchema")))
+                (Field::text("valueSchema", "Value schema", &self.value_schema)
+                    .hint("Encodes JSON: latest, a version, or id:N. Without a schema the text is written as it is.")
+                    .error(error_of(failure, "valueSchema")))
+            }
             (Field::lines("headers", "Headers", &self.headers, 2)
                 .hint("One NAME=VALUE on each line.")
                 .error(error_of(failure, "headers")))
@@ -205,7 +256,9 @@ pub(super) async fn show_write(
 ) -> Result<Page, Problem> {
     let context = Context::new(console, reads, caller, &name)?;
     context.require(Operation::Write).await?;
-    Ok(WriteInput::default().page(&context, None))
+    let (key_schema, value_schema) =
+        tokio::join!(context.default_schema(RecordPart::Key), context.default_schema(RecordPart::Value));
+    Ok(WriteInput { key_schema, value_schema, ..WriteInput::default() }.page(&context, None))
 }
 
 pub(super) async fn preview_write(

@@ -95,11 +95,12 @@ pub(super) async fn page(
             .body(html! { (form(&name, &selection, field, &error)) (help(true)) })
             .into_response())
     };
-    let query = match reads.parse(&caller, || selection.query(options, &topic, CELL_BYTES)).await? {
-        Ok(query) => query,
-        Err(error @ Error::Invalid { field, .. }) => return failed(page, Some(field), error.into()),
-        Err(error) => return Err(error.into()),
-    };
+    let query =
+        match reads.parse(&caller, || selection.query(console.mask(&caller, &topic), &topic, CELL_BYTES)).await? {
+            Ok(query) => query,
+            Err(error @ Error::Invalid { field, .. }) => return failed(page, Some(field), error.into()),
+            Err(error) => return Err(error.into()),
+        };
     let mode = match (follow.is_some(), query.filter.is_empty(), query.from) {
         (true, ..) => Mode::Tail,
         (false, false, _) => Mode::Search,
@@ -264,10 +265,13 @@ impl View<'_> {
             Mode::Newest => self.selection.command(self.topic, &format!("-{ROWS}")).flag("--exit-at-end"),
             Mode::Oldest | Mode::Search => self.selection.command(self.topic, "").flag("--exit-at-end"),
         };
+        let is_decoded = self.found.records.iter().any(|record| record.key_schema.or(record.value_schema).is_some());
+        let consume = consume.options("--registry", self.options.registry_urls().filter(|_| is_decoded));
         html! {
             (form(self.topic, self.selection, None, &html! { div #records-error hidden { (notice(Tone::Bad, "")) } }))
             (mask_notice(self.options, self.topic))
             (self.scope_notices())
+            (self.decoding_notice())
             div #records-help { (help(false)) details.hint { summary { "Command line" } (command(self.options, consume)) } }
             (self.status(stream.as_deref()))
             @if self.found.records.is_empty() && stream.is_none() { (self.empty()) }
@@ -300,6 +304,22 @@ impl View<'_> {
         let selection = Selection { all_partitions: true, ..self.selection.clone() };
         let url = selection.url(&urls::topic_page(self.topic, "export"));
         urls::with_query(&url, &[("unread", &unread_parameter(&shown).unwrap_or_default())])
+    }
+
+    fn decoding_notice(&self) -> Markup {
+        let example = self
+            .found
+            .records
+            .iter()
+            .find_map(|record| Some((record.id(), record.value_error.as_ref().or(record.key_error.as_ref())?)));
+        let text = match example {
+            Some((id, reason)) => format!("record {id} is not decoded: {reason}"),
+            None if self.found.progress.undecoded => {
+                "some records are not decoded, so the filter cannot read their fields".to_owned()
+            }
+            None => return Markup::default(),
+        };
+        notice(Tone::Warning, message(&text))
     }
 
     fn scope_notices(&self) -> Markup {

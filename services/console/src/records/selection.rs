@@ -8,7 +8,6 @@ use odradek_model::TopicName;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::options::Options;
 use crate::problem::Problem;
 use crate::session::Caller;
 use crate::urls;
@@ -35,7 +34,7 @@ pub(super) struct Selection {
 
 impl Selection {
     /// Checks the parameters. An error names the parameter.
-    pub(super) fn query(&self, options: &Options, topic: &TopicName, preview_bytes: usize) -> Result<Query, Error> {
+    pub(super) fn query(&self, mask: TopicMask, topic: &TopicName, preview_bytes: usize) -> Result<Query, Error> {
         Ok(Query {
             topic: topic.clone(),
             filter: self.filter.parse().map_err(|error| Error::invalid("filter", error))?,
@@ -43,7 +42,7 @@ impl Selection {
             partition: parse_partition(&self.partition)?,
             unread: optional("unread", &self.unread, str::parse)?,
             all_partitions: self.all_partitions,
-            mask: TopicMask::new(&options.masks, topic),
+            mask,
             preview_bytes,
         })
     }
@@ -64,7 +63,7 @@ impl Selection {
     }
 }
 
-fn given(text: &str) -> Option<&str> {
+pub(super) fn given(text: &str) -> Option<&str> {
     Some(text.trim()).filter(|text| !text.is_empty())
 }
 

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use odradek_service::{Limit, Permit, Size};
 use tokio::runtime::Handle;
 use tokio::task::{block_in_place, spawn_blocking};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::{Limit, Permit, Size};
+use crate::limits::SERVICE;
 use crate::problem::Problem;
 use crate::session::Caller;
 use crate::state::Console;
@@ -34,15 +35,15 @@ pub(super) struct Reads {
 impl Default for Reads {
     fn default() -> Self {
         Self {
-            requests: Arc::new(Limit::new("requests for records", Size::Count(MAX_READS))),
-            parses: Arc::new(Limit::new("new filters", Size::Count(MAX_PARSES))),
+            requests: Arc::new(Limit::new(SERVICE, "requests for records", Size::Count(MAX_READS))),
+            parses: Arc::new(Limit::new(SERVICE, "new filters", Size::Count(MAX_PARSES))),
         }
     }
 }
 
 impl Reads {
     pub(super) async fn permit(&self, caller: &Caller) -> Result<Permit, Problem> {
-        self.requests.acquire(caller.limit_key(), 1, PERMIT_WAIT).await
+        Ok(self.requests.acquire(caller.limit_key(), 1, PERMIT_WAIT).await?)
     }
 
     /// Parses a selection while another thread serves the pages. A regular expression that ignores the case in large

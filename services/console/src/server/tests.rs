@@ -2,9 +2,10 @@
 //! The whole console on a socket, for a cluster that is not reachable.
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use super::*;
-use crate::limits::MAX_RESULT_BYTES;
 
 struct Running {
     server: Server,
@@ -14,7 +15,10 @@ struct Running {
 fn start(address: &str, options: Options) -> Result<Running, StartError> {
     let cluster = watch::channel(ClientConfig::plaintext(vec!["127.0.0.1:1".to_owned()])).1;
     let socket = std::net::TcpListener::bind(address).unwrap();
-    Ok(Running { address: socket.local_addr()?, server: Server::start(vec![socket], options, cluster, None)? })
+    Ok(Running {
+        address: socket.local_addr()?,
+        server: super::start(Endpoints::plain(vec![socket]), options, cluster, None)?,
+    })
 }
 
 fn local() -> Running {
@@ -49,7 +53,6 @@ fn other_machines_need_a_login_or_an_explicit_option() {
 async fn each_response_has_the_policy_and_errors_have_the_format_of_their_path() {
     let server = local();
     for (request, host, headers, status, media_type) in [
-        ("GET /livez", "10.1.2.3:9080", "", 200, "text/plain"),
         ("GET /", "evil.test", "", 403, "text/plain"),
         ("GET /nothing", "evil.test", "", 403, "text/plain"),
         ("GET /nothing", "localhost", "", 404, "text/html"),
@@ -65,21 +68,6 @@ async fn each_response_has_the_policy_and_errors_have_the_format_of_their_path()
         assert!(expected.iter().all(|line| head.contains(line)) && head.contains(media_type), "{request}: {head}");
         assert_eq!(body.contains("secret-name"), media_type == "text/html", "{request}");
     }
-}
-
-#[tokio::test]
-async fn large_responses_count_until_they_are_sent() {
-    let console = Console::new(Options::default());
-    let [slow, other] = ["slow", "other"].map(|name| LimitKey::Account(name.into()));
-    let _earlier = console.reserve_result(&slow, MAX_RESULT_BYTES / 2 - 3 * LARGE_RESPONSE).unwrap();
-    let respond_to = |limit_key, size| count_response(&console, limit_key, vec![0_u8; size].into_response());
-    let respond = |size| respond_to(&slow, size);
-    let waiting = respond(2 * LARGE_RESPONSE).await;
-    assert_eq!(respond(2 * LARGE_RESPONSE).await.status(), StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(respond_to(&other, 2 * LARGE_RESPONSE).await.status(), StatusCode::OK);
-    assert_eq!(respond(LARGE_RESPONSE).await.status(), StatusCode::OK);
-    assert_eq!(to_bytes(waiting.into_body(), usize::MAX).await.unwrap().len(), 2 * LARGE_RESPONSE);
-    assert_eq!(respond(2 * LARGE_RESPONSE).await.status(), StatusCode::OK);
 }
 
 #[tokio::test]
@@ -126,45 +114,7 @@ async fn the_stop_does_not_wait_for_an_incomplete_request() {
         "POST /topics HTTP/1.1\r\nhost: localhost\r\nsec-fetch-site: same-origin\r\ncontent-length: 9\r\n\r\n";
     stream.write_all(request.as_bytes()).await.unwrap();
     send(&server, "GET /livez", "localhost", "").await;
-    assert_eq!(timeout(BODY_TIMEOUT / 2, server.server.stop()).await, Ok(()));
-}
-
-#[tokio::test]
-async fn idle_connections_keep_no_visitor_out() {
-    let (listener, stop) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), CancellationToken::new());
-    let address = listener.local_addr().unwrap();
-    let visit = async {
-        let mut streams = Vec::new();
-        for _ in 0..10 {
-            streams.push(TcpStream::connect(address).await.unwrap());
-        }
-        let (mut last, mut response) = (streams.pop().unwrap(), String::new());
-        last.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
-        last.read_to_string(&mut response).await.unwrap();
-        assert!(response.ends_with("ok"), "{response}");
-        assert_eq!(streams[0].read(&mut [0]).await.unwrap(), 0);
-    };
-    tokio::select! {
-        () = accept(vec![listener], Router::new().route("/", get(async || "ok")), 4, &stop) => unreachable!(),
-        visited = timeout(HEAD_TIMEOUT / 2, visit) => visited.unwrap(),
-    }
-}
-
-#[test]
-fn the_visitor_with_most_connections_loses_one() {
-    let displaced = |connections: &[(u8, Option<&str>)]| {
-        let connect = |(host, account): &(u8, Option<&str>)| {
-            let peer = Peer::new([10, 0, 0, *host].into());
-            peer.note_request(*account);
-            peer
-        };
-        let peers: Vec<_> = connections.iter().map(connect).collect();
-        peers[choose_displaced(peers.iter().enumerate()).unwrap()].limit_key()
-    };
-    let (alice, mallory) = ((1, Some("alice")), (1, Some("mallory")));
-    assert_eq!(displaced(&[alice, (1, None), mallory, mallory]), LimitKey::Account("mallory".into()));
-    let many_addresses = [alice, alice, alice, (2, None), (3, None), (4, None), (4, None)];
-    assert_eq!(displaced(&many_addresses), LimitKey::Address([10, 0, 0, 4].into()));
+    assert_eq!(timeout(15 * STOP_TIMEOUT, server.server.stop()).await, Ok(()));
 }
 
 #[tokio::test]
@@ -172,7 +122,9 @@ async fn a_large_body_without_a_session_is_refused_before_it_is_read() {
     let cluster = watch::channel(ClientConfig::plaintext(vec!["127.0.0.1:1".to_owned()])).1;
     let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = socket.local_addr().unwrap();
-    let server = Server::start(vec![socket], Options::default(), cluster, Some(LoginOptions::default())).unwrap();
+    let server =
+        super::start(Endpoints::plain(vec![socket]), Options::default(), cluster, Some(LoginOptions::default()))
+            .unwrap();
     let server = Running { server, address };
     for (request, status) in [("POST /login", 413), ("POST /create-topic", 303)] {
         let (head, _) =

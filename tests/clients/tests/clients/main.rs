@@ -17,6 +17,7 @@ mod native;
 mod numbered;
 mod private_tls;
 mod queues;
+mod registry;
 mod secured;
 mod streams;
 mod streams_groups;

@@ -25,6 +25,7 @@ mod dashboards;
 mod faults;
 mod files;
 mod operator;
+mod registry;
 mod scrapers;
 mod series;
 mod values;

@@ -45,6 +45,10 @@ pub(crate) fn pod_monitor_job(name: &str, pods: &[Pod]) -> Result<Value> {
         for (label, value) in spec["selector"]["matchLabels"].as_object().context("no selector")? {
             ensure!(pod_labels[label] == *value, "pod {} does not have the label {label}={value}", pod.name);
         }
+        for rule in elements(&spec["selector"]["matchExpressions"]) {
+            let is_listed = elements(&rule["values"]).any(|value| pod_labels[text(&rule["key"])] == *value);
+            ensure!(rule["operator"] == "In" && is_listed, "pod {} does not match {rule}", pod.name);
+        }
         let container = elements(&pod.template["spec"]["containers"])
             .find(|container| elements(&container["ports"]).any(|port| port["name"] == endpoint["port"]))
             .with_context(|| format!("pod {} has no port {}", pod.name, endpoint["port"]))?;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The tables of `docs/reference/metrics.md` list exactly what brokers and operator report. Dashboards, rules and pages name only
-//! series of these tables.
+//! The tables of `docs/reference/metrics.md` list exactly what brokers, operator and registry report. Dashboards, rules and pages
+//! name only series of these tables.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,6 +13,7 @@ use crate::sources;
 
 const PAGE: &str = "docs/reference/metrics.md";
 const OPERATOR_PREFIX: &str = "odradek_operator_";
+pub(crate) const REGISTRY_PREFIX: &str = "odradek_registry_";
 /// Words that look like series.
 const OTHER_WORDS: [&str; 4] = ["kafka_exporter", "kafka_protocol_differential", "odradek_cluster", "odradek_replicas"];
 
@@ -37,7 +38,12 @@ fn compare_with_the_page(addresses: &[SocketAddr], is_of_the_program: fn(&str) -
 
 /// The brokers must have topics and groups.
 pub(crate) fn compare_brokers_with_the_page(addresses: &[SocketAddr]) -> Result<()> {
-    compare_with_the_page(addresses, |name| !name.starts_with(OPERATOR_PREFIX))
+    compare_with_the_page(addresses, |name| !name.starts_with(OPERATOR_PREFIX) && !name.starts_with(REGISTRY_PREFIX))
+}
+
+/// The registry must have a schema, and no TLS.
+pub(crate) fn compare_registry_with_the_page(address: SocketAddr) -> Result<()> {
+    compare_with_the_page(&[address], |name| name.starts_with(REGISTRY_PREFIX) && !name.contains("certificate"))
 }
 
 /// The operator must have reconciled a Cluster.
@@ -52,6 +58,11 @@ fn unknown_series(text: &str) -> Result<BTreeSet<&str>> {
         if is_histogram {
             known.extend(["bucket", "sum", "count"].map(|suffix| format!("{name}_{suffix}")));
         }
+        // The page lists the series of all HTTP services once.
+        let of_service = name
+            .strip_prefix(REGISTRY_PREFIX)
+            .filter(|rest| rest.starts_with("http_") || rest.starts_with("certificate_"));
+        known.extend(of_service.map(|rest| format!("odradek_console_{rest}")));
         known.insert(name);
     }
     let series = Regex::new(r"\b(kafka|odradek|process)_\w*[a-z0-9]\b")?;

@@ -10,3 +10,4 @@ mod histories;
 mod model;
 mod queues;
 mod quorum;
+mod registry;

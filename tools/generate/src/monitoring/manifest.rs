@@ -15,9 +15,9 @@ pub(crate) fn file(objects: &[String]) -> String {
     format!("{LICENCE}{HEADER}{}", objects.concat())
 }
 
-/// The PodMonitor of the brokers of all namespaces.
-pub(crate) fn broker_pod_monitor(spec: &str) -> String {
-    let start = start(PROMETHEUS_API, "PodMonitor", "-brokers");
+/// The PodMonitor for pods of Clusters in all namespaces.
+pub(crate) fn cluster_pod_monitor(name_suffix: &str, spec: &str) -> String {
+    let start = start(PROMETHEUS_API, "PodMonitor", name_suffix);
     format!("{start}spec:\n  namespaceSelector:\n    any: true\n{}", indent(spec, 2))
 }
 

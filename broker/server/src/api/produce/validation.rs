@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Validates the records of a Produce request, before any of them is appended. A few kilobytes can decompress to hundreds
 //! of megabytes, so a thread that serves sockets validates only a first part.
+use std::cell::Cell;
 use std::sync::Arc;
 
-use odradek_model::{SHARE_STATE_TOPIC, StoredCompression, TopicId};
-use odradek_records::{BatchHeader, ProduceError, ProduceRules, ValidatedBatch, validate_produced};
+use odradek_model::{SHARE_STATE_TOPIC, StoredCompression, TopicId, TopicSettings};
+use odradek_records::{
+    BatchHeader, ProduceError, ProduceRules, RecordPart, SchemaRules, ValidatedBatch, validate_with_schemas,
+};
 use odradek_replicas::{AppendFailure, Replica, TopicReplicas};
 use odradek_wire::ErrorCode;
 use odradek_wire::messages::{PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData};
@@ -37,6 +40,8 @@ pub(super) struct Validation {
     pub(super) batches: Vec<Result<ProducedBatch, PartitionProduceResponse>>,
     /// Size of the validated records without compression.
     pub(super) scanned_bytes: u64,
+    /// The result of the read of `_schemas` that this request has waited for. It waits at most once.
+    pub(super) schemas_read: Option<Result<(), String>>,
 }
 
 /// A valid batch.
@@ -47,26 +52,34 @@ pub(super) struct ProducedBatch {
     pub(super) bytes: usize,
 }
 
-/// The request needs more work than allowed.
-struct Exhausted;
+/// Why the validation has stopped before a partition.
+pub(super) enum Interruption {
+    /// The request needs more work than allowed.
+    Exhausted,
+    /// A schema may have been registered since `_schemas` was read.
+    UnknownSchema,
+}
 
 impl Validation {
-    /// Validates what takes some milliseconds. Returns whether that was everything.
-    pub(super) fn validate_first_part(&mut self) -> bool {
+    /// Validates what takes some milliseconds.
+    pub(super) fn validate_first_part(&mut self) -> Result<(), Interruption> {
         self.validate(|rules| {
             let is_compressed_again = rules.compression != StoredCompression::Producer;
             if is_compressed_again { FIRST_PART / COMPRESSION_FACTOR } else { FIRST_PART }
         })
-        .is_ok()
     }
 
     /// Validates the rest, up to the maximum of a request: what exceeds it is refused like a batch that is too large, which
     /// clients split.
-    pub(super) fn validate_rest(&mut self) {
+    pub(super) fn validate_rest(&mut self) -> Result<(), Interruption> {
         let received = self.topics.iter().flat_map(|topic| &topic.partition_data);
         let received: usize = received.filter_map(|data| Some(data.records.as_ref()?.len())).sum();
         let max = |rules: &ProduceRules| BATCHES_OF_MAXIMUM_SIZE * rules.decompressed_bytes_max as u64;
-        while let Err(Exhausted) = self.validate(|rules| max(rules).max(received as u64)) {
+        loop {
+            match self.validate(|rules| max(rules).max(received as u64)) {
+                Err(Interruption::Exhausted) => {}
+                result => return result,
+            }
             let index = self.partition(self.batches.len()).map_or(-1, |data| data.index);
             let message = "the request has too many records for one request without compression";
             self.batches.push(Err(failed(index, ErrorCode::MessageTooLarge, Some(message.to_owned()))));
@@ -78,7 +91,7 @@ impl Validation {
     }
 
     /// Validates partitions while all together have less than `limit` bytes.
-    fn validate(&mut self, limit: impl Fn(&ProduceRules) -> u64) -> Result<(), Exhausted> {
+    fn validate(&mut self, limit: impl Fn(&ProduceRules) -> u64) -> Result<(), Interruption> {
         let mut done = self.batches.len();
         for topic in &self.topics {
             if done >= topic.partition_data.len() {
@@ -106,9 +119,13 @@ impl Validation {
                 let batch = if let Some(code) = refusal {
                     Err(failed(data.index, code, None))
                 } else {
-                    let scanned = &mut self.scanned_bytes;
-                    let request = (self.version, self.has_transactions);
-                    validate_batch(replicas.as_deref(), data, request, self.now_ms, &limit, scanned)?
+                    let mut scanned = self.scanned_bytes;
+                    let batch = validate_batch(self, replicas.as_deref(), data, &limit, &mut scanned);
+                    // A new schema must not make a batch count twice.
+                    if !matches!(batch, Err(Interruption::UnknownSchema)) {
+                        self.scanned_bytes = scanned;
+                    }
+                    batch?
                 };
                 self.batches.push(batch);
             }
@@ -117,14 +134,23 @@ impl Validation {
     }
 }
 
+fn parts_with_schemas(settings: &TopicSettings) -> Option<&'static [RecordPart]> {
+    match (settings.validates_key_schema, settings.validates_value_schema) {
+        (false, false) => None,
+        (true, false) => Some(&[RecordPart::Key]),
+        (false, true) => Some(&[RecordPart::Value]),
+        (true, true) => Some(&RecordPart::ALL),
+    }
+}
+
 fn validate_batch(
+    request: &Validation,
     topic: Option<&TopicReplicas>,
     data: &PartitionProduceData,
-    (version, transactions): (i16, bool),
-    now_ms: i64,
     limit: impl Fn(&ProduceRules) -> u64,
     scanned_bytes: &mut u64,
-) -> Result<Result<ProducedBatch, PartitionProduceResponse>, Exhausted> {
+) -> Result<Result<ProducedBatch, PartitionProduceResponse>, Interruption> {
+    let &Validation { ref broker, version, now_ms, has_transactions: transactions, .. } = request;
     let replica = match replica_of(topic, data.index) {
         Ok(replica) => replica,
         Err(code) => return Ok(Err(failed(data.index, code, None))),
@@ -133,12 +159,21 @@ fn validate_batch(
     let records = data.records.clone().unwrap_or_default();
     let left = limit(&rules).saturating_sub(*scanned_bytes);
     if records.len() as u64 > left {
-        return Err(Exhausted);
+        return Err(Interruption::Exhausted);
     }
     let is_limited = left < rules.decompressed_bytes_max as u64;
     rules.decompressed_bytes_max = rules.decompressed_bytes_max.min(usize::try_from(left).unwrap_or(usize::MAX));
-    let validated = match validate_produced(&records, &rules, now_ms, scanned_bytes) {
-        Err(ProduceError::DecompressedTooLarge { .. }) if is_limited => return Err(Exhausted),
+    let has_unknown_id = Cell::new(false);
+    let is_registered = |part, id| {
+        let is_known = broker.schema_ids.index().contains(replica.topic.as_str(), part, id);
+        has_unknown_id.set(has_unknown_id.get() || !is_known);
+        is_known
+    };
+    let schemas =
+        parts_with_schemas(&replica.settings()).map(|parts| SchemaRules { parts, is_registered: &is_registered });
+    let validated = match validate_with_schemas(&records, &rules, schemas.as_ref(), now_ms, scanned_bytes) {
+        Err(ProduceError::DecompressedTooLarge { .. }) if is_limited => return Err(Interruption::Exhausted),
+        Err(_) if has_unknown_id.get() && request.schemas_read.is_none() => return Err(Interruption::UnknownSchema),
         validated => validated,
     };
     replica.metrics.produce_requests.inc();
@@ -146,6 +181,16 @@ fn validate_batch(
         Ok(batch) => Ok(ProducedBatch { replica: Arc::clone(replica), batch, bytes: records.len() }),
         Err(error) => {
             replica.metrics.failed_produce_requests.inc();
+            if has_unknown_id.get()
+                && let Some(Err(reason)) = &request.schemas_read
+            {
+                // All clients retry after this code, and know that nothing was appended.
+                let message = format!("cannot validate a schema id: {reason}");
+                return Ok(Err(failed(data.index, ErrorCode::NotEnoughReplicas, Some(message))));
+            }
+            if schemas.is_some() && matches!(error, ProduceError::InvalidRecords { timestamps: false, .. }) {
+                broker.metrics.schema_refusals.inc();
+            }
             Err(append_failed(data.index, version, &AppendFailure::Refused(error)))
         }
     })

@@ -3,8 +3,8 @@
 
 mod access;
 mod broker_config;
-mod console;
 mod disruption_budget;
+mod http_service;
 mod listener_security;
 mod network_policy;
 mod scheduling;
@@ -20,20 +20,21 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use odradek_crds::names;
 use odradek_crds::template::TemplateMetadata;
 
 pub use access::secret;
 pub use broker_config::{advertised_of, file_of, serves, settings_of};
-pub use console::{ConsoleObjects, console};
 pub use disruption_budget::disruption_budget;
+pub use http_service::{ServiceObjects, deployment, http_service};
 pub use network_policy::keep_former_ports;
 pub use services::external_services;
 pub(super) use stateful_set::{DATA_VOLUME, RESERVED_PATHS, RESERVED_VARIABLES, RESERVED_VOLUMES, has_config};
 pub use stateful_set::{VERSION_SOURCE, image_of, restart_of, secret_of, spec_hash, version_of};
 pub use volume_reader::volume_reader;
 
+use super::http_service::ServiceKind;
 use super::validate::{Broker, ValidatedCluster};
 use crate::OPERATOR;
 
@@ -129,6 +130,15 @@ pub fn pod_selector(valid: &ValidatedCluster) -> String {
 /// Selects the pod of a broker. Must not change, since the selector of a StatefulSet is immutable.
 fn broker_selector(valid: &ValidatedCluster, id: i32) -> BTreeMap<String, String> {
     [(names::CLUSTER_LABEL.to_owned(), valid.name.clone()), (names::BROKER_ID.to_owned(), id.to_string())].into()
+}
+
+/// Selects the pods of an HTTP service. Must not change, since the selector of a Deployment is immutable.
+fn service_selector(valid: &ValidatedCluster, kind: ServiceKind) -> BTreeMap<String, String> {
+    [(kind.label().to_owned(), valid.name.clone())].into()
+}
+
+fn label_selector(labels: BTreeMap<String, String>) -> LabelSelector {
+    LabelSelector { match_labels: Some(labels), ..LabelSelector::default() }
 }
 
 /// Metadata of an owned object. The operator's labels take precedence over the user's.

@@ -1,50 +1,73 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Builds the NetworkPolicy of a Cluster.
+//! Builds the NetworkPolicies of the brokers and of the HTTP services.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use odradek_crds::{names, network};
 
-use super::{cluster_selector, console, owned_metadata};
+use super::{cluster_selector, label_selector, owned_metadata, service_selector};
 use crate::OPERATOR;
+use crate::cluster::http_service::ServiceKind;
 use crate::cluster::validate::ValidatedCluster;
 
 /// Only the brokers and the operator reach the private port. The other ports are open, unless the spec has peers for them.
-/// The console is a peer of its listener.
+/// Each HTTP service is a peer of its listeners.
 pub(super) fn network_policy(valid: &ValidatedCluster) -> NetworkPolicy {
-    let selector = |labels: BTreeMap<String, String>| {
-        Some(LabelSelector { match_labels: Some(labels), ..LabelSelector::default() })
-    };
     let label = |name: &str, value: &str| [(name.to_owned(), value.to_owned())].into();
-    let brokers = NetworkPolicyPeer { pod_selector: selector(cluster_selector(valid)), ..NetworkPolicyPeer::default() };
+    let brokers = pods(cluster_selector(valid));
     let operator = NetworkPolicyPeer {
-        namespace_selector: selector(label("kubernetes.io/metadata.name", &valid.operator_namespace)),
-        pod_selector: selector(label("app.kubernetes.io/name", OPERATOR)),
-        ..NetworkPolicyPeer::default()
+        namespace_selector: Some(label_selector(label("kubernetes.io/metadata.name", &valid.operator_namespace))),
+        ..pods(label("app.kubernetes.io/name", OPERATOR))
     };
     let mut http = peers(&valid.metrics_peers);
     if !http.is_empty() {
         // It asks starting brokers what they wait for.
         http.push(operator.clone());
     }
-    let of_console = valid.console.as_ref().and_then(|console| Some(&console.as_ref().ok()?.listener));
     let listeners = valid.listeners.iter().map(|listener| {
         let mut from = peers(&listener.network_policy_peers);
-        if !from.is_empty() && of_console == Some(&listener.name) {
-            from.push(NetworkPolicyPeer {
-                pod_selector: selector(console::selector(valid)),
-                ..NetworkPolicyPeer::default()
+        if !from.is_empty() {
+            let clients = valid.http_services.iter().filter(|(_, service)| match service {
+                Ok(service) => service.listener == listener.name || service.own_listener() == listener.name,
+                // Its pods go on with their former listener, and a mistake in the field must not cut them off.
+                Err(_) => true,
             });
+            from.extend(clients.map(|(kind, _)| pods(service_selector(valid, *kind))));
         }
         (listener.port, from)
     });
     let all = listeners.chain([(names::HTTP_PORT, http), (names::PRIVATE_PORT, vec![brokers, operator])]);
-    let (open, restricted): (Vec<_>, Vec<_>) = all.partition(|(_, from)| from.is_empty());
+    policy(owned_metadata(valid, names::network_policy(&valid.name), None), cluster_selector(valid), all.collect())
+}
+
+/// `given` reach the port of a service; so do the services of the Cluster, if it has several pods.
+/// Its metrics have the same peers as those of the brokers.
+pub(super) fn of_service(
+    valid: &ValidatedCluster,
+    kind: ServiceKind,
+    given: &[network::NetworkPolicyPeer],
+    metadata: ObjectMeta,
+) -> NetworkPolicy {
+    let mut from = peers(given);
+    if !from.is_empty() && kind.is_replicated() {
+        from.extend(valid.http_services.keys().map(|kind| pods(service_selector(valid, *kind))));
+    }
+    let ports = vec![(kind.port(), from), (names::HTTP_PORT, peers(&valid.metrics_peers))];
+    policy(metadata, service_selector(valid, kind), ports)
+}
+
+/// A policy for the pods with these labels. A port without peers is open.
+fn policy(
+    metadata: ObjectMeta,
+    labels: BTreeMap<String, String>,
+    ports: Vec<(i32, Vec<NetworkPolicyPeer>)>,
+) -> NetworkPolicy {
+    let (open, restricted): (Vec<_>, Vec<_>) = ports.into_iter().partition(|(_, from)| from.is_empty());
     let open: Vec<NetworkPolicyPort> = open.into_iter().map(|(number, _)| port(number)).collect();
     // A rule without ports would open all of them.
     let open = (!open.is_empty()).then_some(NetworkPolicyIngressRule { ports: Some(open), from: None });
@@ -52,9 +75,9 @@ pub(super) fn network_policy(valid: &ValidatedCluster) -> NetworkPolicy {
         .into_iter()
         .map(|(number, from)| NetworkPolicyIngressRule { ports: Some(vec![port(number)]), from: Some(from) });
     NetworkPolicy {
-        metadata: owned_metadata(valid, names::network_policy(&valid.name), None),
+        metadata,
         spec: Some(NetworkPolicySpec {
-            pod_selector: selector(cluster_selector(valid)),
+            pod_selector: Some(label_selector(labels)),
             policy_types: Some(vec!["Ingress".into()]),
             ingress: Some(open.into_iter().chain(restricted).collect()),
             ..NetworkPolicySpec::default()
@@ -71,6 +94,10 @@ pub fn keep_former_ports(policy: &mut NetworkPolicy, live: &NetworkPolicy, valid
         (!ports.is_empty()).then(|| NetworkPolicyIngressRule { ports: Some(ports), from: rule.from.clone() })
     });
     policy.spec.get_or_insert_default().ingress.get_or_insert_default().extend(kept);
+}
+
+fn pods(labels: BTreeMap<String, String>) -> NetworkPolicyPeer {
+    NetworkPolicyPeer { pod_selector: Some(label_selector(labels)), ..NetworkPolicyPeer::default() }
 }
 
 fn port(number: i32) -> NetworkPolicyPort {

@@ -7,10 +7,9 @@ use k8s_openapi::api::core::v1::{
     Affinity, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm, TopologySpreadConstraint,
     WeightedPodAffinityTerm,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use odradek_crds::template::HostSpread;
 
-use super::cluster_selector;
+use super::{cluster_selector, label_selector};
 use crate::cluster::pod_additions::PodAdditions;
 use crate::cluster::validate::{Broker, ValidatedCluster};
 
@@ -39,33 +38,38 @@ pub(super) fn affinity(valid: &ValidatedCluster, broker: &Broker, additions: &Po
             term.match_expressions.get_or_insert_default().push(in_zone.clone());
         }
     }
-    let on_same_node = |labels| PodAffinityTerm {
-        topology_key: "kubernetes.io/hostname".into(),
-        label_selector: Some(selector(labels)),
-        ..PodAffinityTerm::default()
-    };
-    let avoided = affinity.pod_anti_affinity.get_or_insert_default();
-    let preferred = WeightedPodAffinityTerm { weight: 100, pod_affinity_term: on_same_node(cluster_selector(valid)) };
-    avoided.preferred_during_scheduling_ignored_during_execution.get_or_insert_default().push(preferred);
+    prefer_other_nodes(&mut affinity, cluster_selector(valid));
     if let Some(label) = host_spread_label(valid) {
         let required = on_same_node(cluster_selector(valid).into_iter().chain([label]).collect());
+        let avoided = affinity.pod_anti_affinity.get_or_insert_default();
         avoided.required_during_scheduling_ignored_during_execution.get_or_insert_default().push(required);
     }
     affinity
 }
 
-/// The user's constraints. One without a selector would count no pod, so it gets that of the Cluster's brokers.
+/// Avoids the nodes of the pods with these labels, if there are other nodes.
+pub(super) fn prefer_other_nodes(affinity: &mut Affinity, labels: BTreeMap<String, String>) {
+    let avoided = affinity.pod_anti_affinity.get_or_insert_default();
+    let preferred = WeightedPodAffinityTerm { weight: 100, pod_affinity_term: on_same_node(labels) };
+    avoided.preferred_during_scheduling_ignored_during_execution.get_or_insert_default().push(preferred);
+}
+
+/// The user's constraints. One without a selector would count no pod, so it gets that of these labels.
 pub(super) fn spread_constraints(
-    valid: &ValidatedCluster,
+    labels: &BTreeMap<String, String>,
     additions: &PodAdditions,
 ) -> Option<Vec<TopologySpreadConstraint>> {
     let mut constraints = additions.topology_spread_constraints.clone();
     for constraint in &mut constraints {
-        constraint.label_selector.get_or_insert_with(|| selector(cluster_selector(valid)));
+        constraint.label_selector.get_or_insert_with(|| label_selector(labels.clone()));
     }
     (!constraints.is_empty()).then_some(constraints)
 }
 
-fn selector(labels: BTreeMap<String, String>) -> LabelSelector {
-    LabelSelector { match_labels: Some(labels), ..LabelSelector::default() }
+fn on_same_node(labels: BTreeMap<String, String>) -> PodAffinityTerm {
+    PodAffinityTerm {
+        topology_key: "kubernetes.io/hostname".into(),
+        label_selector: Some(label_selector(labels)),
+        ..PodAffinityTerm::default()
+    }
 }

@@ -22,7 +22,7 @@ use super::broker_config::{
     CERTIFICATES_FOLDER, CONFIG_FOLDER, DATA_FOLDER, FILE, SECRET_FOLDER, client_listeners, file_of,
 };
 use super::listener_security::{AUTHORITY_FILE, CERTIFICATE_FILE, CLIENTS_AUTHORITY_FILE, KEY_FILE};
-use super::{broker_selector, labels, owned_metadata, scheduling};
+use super::{broker_selector, cluster_selector, labels, owned_metadata, scheduling};
 use crate::cluster::certificates::{OPERATOR_KEYS_FILE, listener_files};
 use crate::cluster::external::{NODE_IP_VARIABLE, advertises_node};
 use crate::cluster::pod::CONTAINER;
@@ -221,7 +221,7 @@ fn pod_spec(valid: &ValidatedCluster, broker: &Broker, image: &Image, given: &Po
 /// Adds the rules for scheduling, and what the user has given. The broker's container stays the first one.
 fn add_to_pod(pod: &mut PodSpec, valid: &ValidatedCluster, broker: &Broker, additions: &PodAdditions) {
     pod.affinity = Some(scheduling::affinity(valid, broker, additions));
-    pod.topology_spread_constraints = scheduling::spread_constraints(valid, additions);
+    pod.topology_spread_constraints = scheduling::spread_constraints(&cluster_selector(valid), additions);
     pod.security_context.merge_from(Some(additions.security_context.clone()));
     pod.volumes.get_or_insert_default().extend_from_slice(&additions.volumes);
     let own = &mut pod.containers[0];
@@ -422,7 +422,7 @@ pub(super) fn container_port(name: &str, port: i32) -> ContainerPort {
     }
 }
 
-fn from_field(name: &str, path: &str) -> EnvVar {
+pub(super) fn from_field(name: &str, path: &str) -> EnvVar {
     EnvVar {
         name: name.into(),
         value_from: Some(EnvVarSource { field_ref: Some(field(path)), ..EnvVarSource::default() }),

@@ -6,6 +6,7 @@
 //! those of clients. The keys of a CA belong to the data of the cluster, as its volumes do: without them, clients would
 //! have to trust another CA. The private listener trusts less (`private_trust.rs`).
 
+mod http_services;
 mod listeners;
 mod private_trust;
 mod secrets;
@@ -28,6 +29,7 @@ pub use self::secrets::{VOLUMES_NOT_RESTORED, text_of};
 pub use self::state::{CertificateState, ListenerCertificate};
 use super::ObservedCluster;
 use super::external::is_external_with_tls;
+use super::http_service::ServiceKind;
 use super::status::PhaseFailure;
 use super::validate::ValidatedCluster;
 use crate::certificates::{
@@ -136,7 +138,8 @@ pub fn secret_names(valid: &ValidatedCluster) -> Vec<String> {
     let own = own.chain(valid.listeners.iter().filter_map(|of| Some(of.own_certificate()?.secret_name.clone())));
     let brokers = valid.brokers.iter().map(|broker| names::broker_certificate(&valid.name, broker.id));
     let private = [names::operator_certificate(&valid.name), names::private_trust(&valid.name)];
-    authority_secret_names(&valid.name).into_iter().chain(private).chain(brokers).chain(own).collect()
+    let services = ServiceKind::ALL.map(|kind| kind.certificate(&valid.name));
+    authority_secret_names(&valid.name).into_iter().chain(private).chain(brokers).chain(services).chain(own).collect()
 }
 
 /// What has to be written.
@@ -372,7 +375,7 @@ impl Planner<'_> {
         Ok(Authority { signer: Some(authority.current), issuers: trusted.clone(), trusted })
     }
 
-    /// Signs the certificates of the operator and the brokers that are due.
+    /// Signs the certificates of the operator, the brokers and the HTTP services that are due.
     fn issue_all(&mut self, authority: &PublishedAuthority, issued: &[Vec<Certificate>], brokers: &[(i32, String)]) {
         let trusted = &authority.bundle.certificates;
         self.state.authority = trusted.iter().map(|certificate| certificate.pem.clone()).collect();
@@ -410,6 +413,27 @@ impl Planner<'_> {
                 Err(failure) => self.state.fail(failure),
             }
         }
+        self.issue_services(signer, is_trusted);
+    }
+
+    /// Signs a certificate if it is due, or else returns the current one.
+    fn renew(
+        &mut self,
+        present: Option<Identity>,
+        request: &CertificateRequest,
+        signer: &Identity,
+        is_trusted: bool,
+    ) -> Result<Identity, PhaseFailure> {
+        let is_due = why_due(present.as_ref(), request, signer, self.now).is_some();
+        match present {
+            Some(present) if !is_due => Ok(present),
+            // Other pods would refuse a certificate of a CA that they do not trust yet.
+            Some(present) if !is_trusted && has_other_issuer(&present, signer) => {
+                self.state.is_settled = false;
+                Ok(present)
+            }
+            _ => sign(signer, request, self.now).map_err(|error| cannot_sign(&request.name, &error)),
+        }
     }
 
     /// Signs the certificate of a broker if it is due, and adds those of listeners. Returns the end of its validity.
@@ -425,16 +449,7 @@ impl Planner<'_> {
         let live = self.secrets.get(name);
         self.writer.check_owned(live)?;
         let present = live.and_then(|secret| read_identity(secret, "tls"));
-        let is_due = why_due(present.as_ref(), request, signer, self.now).is_some();
-        let identity = match present {
-            Some(present) if !is_due => present,
-            // Other brokers would refuse a certificate of a CA that they do not trust yet.
-            Some(present) if !is_trusted && has_other_issuer(&present, signer) => {
-                self.state.is_settled = false;
-                present
-            }
-            _ => sign(signer, request, self.now).map_err(|error| cannot_sign(&request.name, &error))?,
-        };
+        let identity = self.renew(present, request, signer, is_trusted)?;
         let expires_at = Certificate::parse_all(&identity.certificate)
             .map_or(self.now, |chain| chain.first().map_or(self.now, |certificate| certificate.not_after));
         let copies = self.copies(broker, live, own, &identity);
@@ -459,16 +474,16 @@ impl Planner<'_> {
     fn hosts(&self, id: i32) -> BTreeSet<String> {
         let (cluster, namespace) = (&self.valid.name, &self.valid.namespace);
         let services = [names::broker(cluster, id), names::bootstrap_service(cluster), names::brokers_service(cluster)];
-        let forms = |service: String| {
-            // The default domain. With another one, clients use the shorter names.
-            let suffixes = [".svc", ".svc.cluster.local", ""];
-            let long = suffixes.map(|suffix| format!("{service}.{namespace}{suffix}"));
-            std::iter::once(service).chain(long)
-        };
         let own = self.valid.brokers.iter().filter(|broker| broker.id == id).flat_map(|broker| &broker.external_hosts);
         let external = own.chain(&self.valid.external_hosts).cloned();
-        services.into_iter().flat_map(forms).chain(external).collect()
+        services.iter().flat_map(|service| service_hosts(service, namespace)).chain(external).collect()
     }
+}
+
+/// The host names of a Service, with the default domain. With another one, clients use the shorter names.
+fn service_hosts(service: &str, namespace: &str) -> [String; 4] {
+    let long = |suffix| format!("{service}.{namespace}{suffix}");
+    [service.to_owned(), long(""), long(".svc"), long(".svc.cluster.local")]
 }
 
 /// The CA that signs certificates of clients: in a Secret of [`names::clients_ca`], or in the user's own.

@@ -10,6 +10,7 @@ use odradek_crds::names;
 
 use super::listeners::{PREFIX, listener_files};
 use crate::certificates::GeneratedAuthority;
+use crate::cluster::http_service::ServiceKind;
 use crate::cluster::status::PhaseFailure;
 use crate::cluster::validate::ValidatedCluster;
 use crate::conditions::{ConditionStatus, NewCondition, new_condition};
@@ -30,6 +31,8 @@ pub struct CertificateState {
     pub copies: BTreeMap<String, BTreeSet<String>>,
     /// The first failure.
     pub failure: Option<PhaseFailure>,
+    /// Why certificates of HTTP services were not written. Only the conditions of these services report it.
+    pub service_failures: BTreeMap<ServiceKind, PhaseFailure>,
     /// The step of a replacement of a key, and what the user does next.
     pub replacement: Option<String>,
     /// Whether nothing is left to do until a certificate is due.
@@ -53,6 +56,12 @@ impl CertificateState {
             Some(first) => first.and(failure),
             None => failure,
         });
+    }
+
+    /// Records a failure that does not concern the brokers.
+    pub fn fail_service(&mut self, kind: ServiceKind, failure: PhaseFailure) {
+        self.is_settled = false;
+        self.service_failures.insert(kind, failure);
     }
 
     /// Records which files for listeners an existing Secret has.

@@ -454,3 +454,30 @@ fn a_request_to_use_a_new_key_has_no_effect_when_it_returns_after_the_end() {
     assert_eq!(key_after(&["use"]), second);
     assert_ne!(key_after(&["publish", "use"]), second);
 }
+
+#[test]
+fn a_service_always_has_a_certificate_that_its_clients_trust() {
+    let mut store = Store::new(&json!({"schemaRegistry": {}, "console": {}}));
+    store.reconcile();
+    assert!(!store.secrets.contains_key("events-console-server-tls"));
+    let own = |store: &Store| store.certificates("events-schema-registry-server-tls", "tls.crt").remove(0);
+    let first = own(&store);
+
+    // Its pods go on during a pause, whatever the spec says.
+    (store.cluster.spec.paused, store.cluster.spec.schema_registry) = (Some(true), None);
+    store.pass(Duration::from_hours(24 * 340));
+    store.reconcile();
+    let renewed = own(&store);
+    assert!(renewed.not_after > first.not_after);
+
+    store.pass(PROPAGATION);
+    store.annotate(names::REPLACE_CLUSTER_CA_ANNOTATION, Some("use"));
+    let former = store.certificates("events-cluster-ca", "ca.crt").remove(0);
+    for _ in 0..3 {
+        let trusted_before = store.certificates("events-cluster-ca-cert", "ca.crt");
+        store.reconcile();
+        assert!(trusted_before.iter().any(|authority| own(&store).is_signed_by(authority)));
+        store.pass(PROPAGATION);
+    }
+    assert!(renewed.is_signed_by(&former) && !own(&store).is_signed_by(&former));
+}

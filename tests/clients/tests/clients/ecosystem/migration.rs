@@ -3,6 +3,7 @@
 //! The commands are those of docs/guides/migrate.md; a command on the page that does not run here is an error.
 
 mod clients;
+mod schemas;
 mod shell;
 
 use anyhow::{Context, Result, ensure};
@@ -129,7 +130,7 @@ impl Migration {
         let has_caught_up = |output: &str| {
             serde_json::from_str::<[i64; 3]>(output).is_ok_and(|remaining| remaining.iter().all(|count| *count < 100))
         };
-        self.shell.repeat(self.page.block("remaining.sh kafka odradek")?, has_caught_up)?;
+        self.shell.repeat(self.page.block("remaining.sh kafka odradek orders")?, has_caught_up)?;
         Ok(mirror_maker)
     }
 
@@ -280,7 +281,7 @@ fn clients_move_from_kafka_and_back_as_documented() -> Result<()> {
     ensure!(shell.read(billing)?.contains("password=\"billing-secret\""), "billing has a new password");
     let (first_consumer, consumer) = migration.move_consumer(consumer, "odradek", billing, 2)?;
     let first_producer = producer.stop()?;
-    shell.repeat(page.block("remaining.sh kafka odradek")?, |output| output == NOTHING_REMAINS)?;
+    shell.repeat(page.block("remaining.sh kafka odradek orders")?, |output| output == NOTHING_REMAINS)?;
     migration.follow("> orders.moved.json")?;
     let producer = Run::producer(shell, "users/shop/client.properties", 2)?;
     migration.check_access()?;
@@ -315,7 +316,8 @@ fn clients_move_from_kafka_and_back_as_documented() -> Result<()> {
     // The page names this topic, which a return leaves.
     let topics = topics.replace("kafka.heartbeats\n", "");
     ensure!(topics == "Audit_Log\nimports\nimports-archive\norders\n", "Odradek has the topics {topics}");
-    ensure!(page.unused().iter().all(|block| block.contains("convert strimzi")), "not run: {:#?}", page.unused());
+    let is_elsewhere = |block: &&str| block.contains("convert strimzi") || schemas::is_about_schemas(block);
+    ensure!(page.unused().iter().all(is_elsewhere), "not run: {:#?}", page.unused());
 
     let (old, new) = (migration.orders("kafka")?, migration.orders("odradek")?);
     ensure!(new == returned, "Odradek has {} records, and Kafka had {} at the return", new.len(), returned.len());

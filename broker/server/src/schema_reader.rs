@@ -1,0 +1,217 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Reads `_schemas` from its leader into [`crate::schema_ids`], while a topic of the cluster is validated. Followers of such
+//! a topic read too, so that they can take over while `_schemas` has no leader.
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use odradek_metadata::Image;
+use odradek_model::{BrokerId, LeaderEpoch, Offset, TopicId, TopicIdPartition, TopicSettings};
+use odradek_net::log_rate_limiter::LogRateLimiter;
+use odradek_partition::{Isolation, OffsetSpec, PartitionView};
+use odradek_peers::PeerLane;
+use odradek_records::{BatchError, Batches};
+use odradek_wire::Records;
+use odradek_wire::messages::{
+    EARLIEST_TIMESTAMP, FetchPartition, FetchRequest, FetchTopic, LATEST_TIMESTAMP, ListOffsetsPartition,
+    ListOffsetsRequest, ListOffsetsTopic,
+};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::broker::Broker;
+use crate::schema_ids::{CompletedRead, SchemaIndex, SchemaRecord};
+
+const TOPIC: &str = "_schemas";
+/// For this long a permanently deleted version stays valid. New versions do not wait for it.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// Producers with unknown ids cause at most 100 reads a second.
+const READ_PAUSE: Duration = Duration::from_millis(10);
+/// Of a request to the leader. Shorter than the wait of a Produce request, which then gets the reason.
+const TIMEOUT: Duration = Duration::from_secs(4);
+/// The first registration creates the topic. Metadata usually reach all brokers within milliseconds.
+const CREATION_WAIT: Duration = Duration::from_millis(500);
+/// An index that was full is rebuilt this often, since deletions and compaction may have made room.
+const FULL_INDEX_AGE: Duration = Duration::from_mins(10);
+/// Some milliseconds of parsing. A larger batch is read as a whole.
+const READ_BYTES: i32 = 1 << 20;
+
+/// Starts the reader, until `stopping`.
+pub fn spawn_task(broker: &Arc<Broker>, runtime: &Handle, tasks: &TaskTracker, stopping: &CancellationToken) {
+    let reader = stopping.clone().run_until_cancelled_owned(run(Arc::clone(broker)));
+    broker.failure.spawn(runtime, "reader of _schemas", tasks.track_future(async { _ = reader.await }));
+}
+
+async fn run(broker: Arc<Broker>) {
+    let (mut position, warnings) = (None, LogRateLimiter::default());
+    loop {
+        let is_requested = timeout(POLL_INTERVAL, broker.schema_ids.read_requested.notified()).await.is_ok();
+        if is_requested && broker.image().topic(TOPIC).is_none() {
+            sleep(CREATION_WAIT).await;
+        }
+        let (started, image) = (Instant::now(), broker.image());
+        let is_validated = || image.topics().any(|topic| TopicSettings::validates_schemas(&topic.overrides));
+        let exists = image.topic(TOPIC).is_some();
+        let result = if exists && (is_requested || is_validated()) {
+            read_to_end(&broker, &image, &mut position).await
+        } else {
+            position = None;
+            replace_index(&broker, SchemaIndex::default());
+            if !is_requested {
+                continue;
+            }
+            Ok(())
+        };
+        if let Err(error) = &result {
+            broker.metrics.schema_read_failures.inc();
+            if is_requested && let Some(suppressed) = warnings.admit() {
+                tracing::warn!(error, suppressed, "cannot read _schemas; producers with unknown schema ids must retry");
+            }
+        }
+        broker.schema_ids.last_read.send_replace(Some(CompletedRead { started, result }));
+        sleep(READ_PAUSE).await;
+    }
+}
+
+/// Frees the old index outside of the lock.
+fn replace_index(broker: &Broker, mut index: SchemaIndex) {
+    std::mem::swap(&mut *broker.schema_ids.index_mut(), &mut index);
+}
+
+/// What the index contains.
+#[derive(Clone, Copy)]
+struct Position {
+    leader: Leader,
+    next_offset: Offset,
+    built_at: Instant,
+}
+
+async fn read_to_end(broker: &Arc<Broker>, image: &Image, position: &mut Option<Position>) -> Result<(), String> {
+    let leader = Leader::of(image)?;
+    // Unlike a fetch, this fails until a new leader knows all that its predecessor has committed.
+    let end = leader.list_offset(broker, OffsetSpec::Latest).await?;
+    let is_complete = broker.schema_ids.index().check_complete().is_ok();
+    // After an unclean election the log may have other records at the same offsets.
+    let kept = position.filter(|old| old.leader == leader && (is_complete || old.built_at.elapsed() < FULL_INDEX_AGE));
+    // The old index answers until the new one is complete.
+    let mut rebuilt = kept.is_none().then(SchemaIndex::default);
+    let mut reached = kept.unwrap_or(Position { leader, next_offset: 0, built_at: Instant::now() });
+    if reached.next_offset < end {
+        reached.next_offset = reached.next_offset.max(leader.list_offset(broker, OffsetSpec::Earliest).await?);
+    }
+    while reached.next_offset < end {
+        let (offset, owned) = (reached.next_offset, Arc::clone(broker));
+        let batches = leader.fetch(broker, offset).await?;
+        let applied = broker.open_batches(move || {
+            let next_offset = replay(&batches, offset, &mut |record| match &mut rebuilt {
+                Some(index) => index.apply(record),
+                None => owned.schema_ids.index_mut().apply(record),
+            });
+            next_offset.map(|next_offset| (next_offset, rebuilt))
+        });
+        (reached.next_offset, rebuilt) = applied.await?;
+        if rebuilt.is_none() {
+            *position = Some(reached);
+        }
+    }
+    if let Some(index) = rebuilt {
+        replace_index(broker, index);
+    }
+    *position = Some(reached);
+    broker.schema_ids.index().check_complete()
+}
+
+/// Passes the records of the batches at `offset` to `apply`. Returns the next offset, which is higher.
+fn replay(batches: &[u8], offset: Offset, apply: &mut dyn FnMut(SchemaRecord)) -> Result<Offset, String> {
+    let mut next = offset;
+    // A response may end with a part of a batch.
+    for batch in Batches::new(batches).map_while(Result::ok) {
+        let corrupt = |error: BatchError| format!("_schemas is corrupt at offset {next}: {error}");
+        let records = batch.verify().and_then(|()| batch.records()).map_err(corrupt)?;
+        for record in records.iter().map_while(Result::ok) {
+            if batch.header.base_offset.saturating_add(record.offset_delta.into()) >= offset
+                && let Some(record) = SchemaRecord::parse(record.key, record.value)
+            {
+                apply(record);
+            }
+        }
+        next = batch.header.next_offset();
+    }
+    if next > offset { Ok(next) } else { Err(format!("the leader of _schemas sent no batch at offset {offset}")) }
+}
+
+/// The leader of `_schemas`, which may be this broker.
+#[derive(Clone, Copy, PartialEq)]
+struct Leader {
+    topic: TopicId,
+    id: BrokerId,
+    epoch: LeaderEpoch,
+}
+
+impl Leader {
+    fn of(image: &Image) -> Result<Self, String> {
+        let topic = image.topic(TOPIC).filter(|topic| topic.partitions.len() == 1);
+        let topic = topic.ok_or("_schemas must have exactly one partition")?;
+        let partition = &topic.partitions[0];
+        Ok(Self {
+            topic: topic.id,
+            id: partition.leader.ok_or("_schemas has no leader")?,
+            epoch: partition.leader_epoch,
+        })
+    }
+
+    fn failure(self, error: impl std::fmt::Display) -> String {
+        format!("broker {} does not serve _schemas: {error}", self.id)
+    }
+
+    fn check_code(self, code: i16) -> Result<(), String> {
+        if code == 0 { Ok(()) } else { Err(self.failure(format_args!("error code {code}"))) }
+    }
+
+    fn local_view(self, broker: &Broker) -> Result<PartitionView, String> {
+        let replica = broker.replicas.replica(TopicIdPartition { topic: self.topic, partition: 0 });
+        let replica = replica.ok_or_else(|| self.failure("its replica is offline"))?;
+        replica.view(Some(self.epoch)).map_err(|error| self.failure(error))
+    }
+
+    /// The earliest or the latest offset.
+    async fn list_offset(self, broker: &Broker, spec: OffsetSpec) -> Result<Offset, String> {
+        if self.id == broker.id {
+            let listed = self.local_view(broker)?.list_offset(spec, Isolation::ReadUncommitted);
+            return listed.map(|listed| listed.offset).map_err(|error| self.failure(error));
+        }
+        let timestamp = if spec == OffsetSpec::Latest { LATEST_TIMESTAMP } else { EARLIEST_TIMESTAMP };
+        let partitions = vec![ListOffsetsPartition { partition_index: 0, current_leader_epoch: self.epoch, timestamp }];
+        let topics = vec![ListOffsetsTopic { name: TOPIC.into(), partitions }];
+        let request = ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() };
+        let response = broker.peers.call(self.id, PeerLane::Schemas, &request, TIMEOUT).await;
+        let topics = response.map_err(|error| self.failure(error))?.topics;
+        let listed = topics.iter().find_map(|topic| topic.partitions.first());
+        let listed = listed.ok_or_else(|| self.failure("empty response"))?;
+        self.check_code(listed.error_code).map(|()| listed.offset)
+    }
+
+    async fn fetch(self, broker: &Broker, offset: Offset) -> Result<Bytes, String> {
+        if self.id == broker.id {
+            let view = self.local_view(broker)?;
+            let read =
+                broker.open_batches(move || view.read(offset, READ_BYTES as usize, Isolation::ReadUncommitted, true));
+            return read.await.map(|fetched| fetched.records).map_err(|error| self.failure(error));
+        }
+        let partition = FetchPartition {
+            current_leader_epoch: self.epoch,
+            fetch_offset: offset,
+            partition_max_bytes: READ_BYTES,
+            ..FetchPartition::default()
+        };
+        let topics = vec![FetchTopic { topic: TOPIC.into(), topic_id: self.topic.0, partitions: vec![partition] }];
+        let request = FetchRequest { max_bytes: READ_BYTES, topics, ..FetchRequest::default() };
+        let response = broker.peers.call(self.id, PeerLane::Schemas, &request, TIMEOUT).await;
+        let topics = response.map_err(|error| self.failure(error))?.responses;
+        let data = topics.into_iter().find_map(|mut topic| topic.partitions.pop());
+        let data = data.ok_or_else(|| self.failure("empty response"))?;
+        self.check_code(data.error_code).map(|()| data.records.and_then(Records::into_bytes).unwrap_or_default())
+    }
+}

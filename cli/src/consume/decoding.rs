@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Decodes records, and says on the standard error why some are printed as bytes.
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use odradek_admin::records::{Lookup, Masked, TopicMask};
+use odradek_client::ConsumedRecord;
+use odradek_model::{TopicName, TopicPartition};
+use odradek_registry_client::{Loader, Registry, TopicDecoder};
+
+use crate::output;
+
+/// Different reasons that are printed: half of a terminal. `--output json` has the reason of each record.
+const MAX_REASONS: usize = 10;
+
+pub(super) struct RecordDecoder {
+    /// Hides nothing.
+    mask: TopicMask,
+    reasons: RefCell<BTreeSet<String>>,
+}
+
+impl RecordDecoder {
+    /// Without a registry, records stay as they are.
+    pub(super) fn new(registry: Option<Registry>, topic: &TopicName) -> Self {
+        let decoder = registry.map(|registry| TopicDecoder::shared(registry, Loader::default(), topic));
+        Self { mask: TopicMask::default().with_decoder(decoder), reasons: RefCell::default() }
+    }
+
+    /// See [`TopicMask::load_schemas`].
+    pub(super) fn load_schemas(&self, record: &ConsumedRecord<'_>) -> Option<Lookup> {
+        self.mask.load_schemas(record)
+    }
+
+    pub(super) fn decode<'a>(&'a self, partition: &TopicPartition, record: ConsumedRecord<'a>) -> Masked<'a> {
+        let (record, mut reasons) = (self.mask.apply(record), self.reasons.borrow_mut());
+        for (part, decoding) in [("key", &record.key_decoding), ("value", &record.value_decoding)] {
+            if let Some(Err(reason)) = decoding
+                && reasons.len() < MAX_REASONS
+                && reasons.insert(reason.clone())
+            {
+                let offset = record.offset;
+                output::note(&format!("odradek: the {part} at offset {offset} of {partition} stays bytes: {reason}"));
+            }
+        }
+        record
+    }
+}

@@ -1,0 +1,311 @@
+// SPDX-License-Identifier: Apache-2.0
+//! `odradek schema`, `odradek registry import`, and records with schemas in the commands and the console.
+use std::net::TcpListener;
+use std::process::{Command, Stdio};
+
+use odradek_harness::{RegistryApi, RegistryProcess};
+use serde_json::{Value, json};
+
+use crate::http::{Console, NOTHING};
+use crate::process::{BINARY, Dev};
+use crate::security::{Secured, run_with_config, succeed};
+use crate::{ONE_OFFSETS_PARTITION, assert_has};
+
+const ORDER: &str = r#"{"type":"record","name":"Order","fields":[{"name":"total","type":"int"},
+    {"name":"payer","type":["null",{"type":"record","name":"Payer","fields":[{"name":"card","type":"string"}]}]}]}"#;
+const SMALL: &str = r#"{"total":1,"payer":null}"#;
+const LARGE: &str = r#"{"total":200,"payer":{"card":"secret-card"}}"#;
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+impl Dev {
+    /// `arguments` are the subject, and further options.
+    fn register(&self, arguments: &str, format: &str, text: &str) {
+        self.ok_with(&words(&format!("schema register {arguments} /dev/stdin --type {format}")), text.as_bytes());
+    }
+
+    fn call_registry(&self, request: &str, body: &Value) -> (u16, Value) {
+        RegistryApi::of_dev(&self.ready).call(request, body).unwrap()
+    }
+
+    /// The topic `t` with [`SMALL`], [`LARGE`], a record of an unknown schema, and a damaged one.
+    fn with_orders() -> Self {
+        let dev = Self::start(&[
+            ONE_OFFSETS_PARTITION,
+            "--set=group.initial.rebalance.delay.ms=0",
+            "--set=share.coordinator.state.topic.num.partitions=1",
+        ]);
+        dev.register("t-value", "avro", ORDER);
+        dev.ok_with(&words("produce t --create --value-schema latest"), format!("{SMALL}\n{LARGE}").as_bytes());
+        dev.ok_with(&words("produce t"), b"\0\0\0\0\x63secret-card\n\0\0\0\0\x01\x02\x02\x7esecret-card");
+        dev
+    }
+}
+
+#[test]
+fn each_format_is_encoded_as_confluent_does_and_decoded() {
+    let dev = Dev::start(&[]);
+    dev.register("a/b", "protobuf", "syntax = 'proto3'; message Money { int32 euro_cents = 1; }");
+    let payment = "syntax = 'proto3'; import 'm.proto'; message First {} message Payment { Money sum = 1; }";
+    let xsd = r#"<xs:schema xmlns:xs="http://www.w3.org/2001/XMLSchema"><xs:element name="a"/></xs:schema>"#;
+    for (format, references, schema, options, value, bytes) in [
+        ("avro", "", ORDER, "1", SMALL, "\x02\x02\0"),
+        (
+            "protobuf",
+            "-r m.proto=a/b",
+            payment,
+            "latest --value-message Payment",
+            r#"{"sum":{"euro_cents":5}}"#,
+            "\x03\x02\x02\x0a\x02\x08\x05",
+        ),
+        ("json", "", r#"{"required":["a"]}"#, "id:4", r#"{"a":1}"#, "\x04{\"a\":1}"),
+        ("xsd", "", xsd, "latest", "<a/>", "\x05<a/>"),
+    ] {
+        dev.register(&format!("{format}-value {references}"), format, schema);
+        let produce = format!("produce {format} --create --value-schema {options} --value");
+        dev.ok(&words(&format!("{produce} {value}")));
+        assert_has(&dev.error(&words(&format!("{produce} {{\"b\":1}}"))), "has a wrong value");
+        assert_eq!(dev.ok(&["consume", format, "-e", "--raw"]), format!("\0\0\0\0{bytes}\n"));
+        assert_eq!(dev.ok(&["consume", format, "-e"]), format!("{value}\n"));
+    }
+
+    dev.register("log-value", "avro", "\"string\"");
+    dev.ok(&words("produce log --create --value-schema 1 --value [INFO]"));
+    assert_eq!(dev.ok(&words("consume log -e")), "[INFO]\n");
+
+    // An id in a header, a tombstone, and a record beyond the small budget.
+    let in_header = json!({"value": "\x02\0", "headers": [{"key": "__value_schema_id", "value": "\0\0\0\0\x02"}]});
+    dev.ok_with(&words("produce avro --input json"), in_header.to_string().as_bytes());
+    let long = LARGE.replace("secret", &"x".repeat(200_000));
+    dev.ok_with(&words("produce avro --value-schema 1 --empty-as-null"), format!("\n{long}").as_bytes());
+    let values: Vec<_> = dev.records("avro", &[]).iter().map(|record| record["value"].clone()).collect();
+    assert!(json!(values) == json!([SMALL, SMALL, null, long]));
+
+    let decoded = dev.ok(&words("consume avro -e -n 1 -o json"));
+    let copy = dev.run_with(&words("produce avro --input json"), decoded.as_bytes());
+    assert_has(&String::from_utf8_lossy(&copy.stderr), "has a decoded value");
+    for subject in ["new", "avro-value"] {
+        let checked = dev.run_with(&["schema", "check", subject, "/dev/stdin", "-t", "avro"], b"\"no type\"");
+        assert_eq!(checked.status.code(), Some(1), "{checked:?}");
+    }
+    dev.ok(&words("schema delete xsd-value --yes"));
+    assert_eq!(dev.json(&words("schema delete xsd-value --permanent --yes"))["versions"], json!([1]));
+}
+
+#[test]
+fn records_that_cannot_be_decoded_stop_no_reader() {
+    let dev = Dev::with_orders();
+    dev.ok(&words("group alter q --set share.auto.offset.reset=earliest"));
+    let read = |options: &str| -> Vec<Value> {
+        let output = dev.run_with(&words(&format!("consume t -n 4 -o json {options}")), b"");
+        assert!(
+            output.status.success() && String::from_utf8_lossy(&output.stderr).contains("stays bytes"),
+            "{output:?}"
+        );
+        String::from_utf8(output.stdout).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    };
+    for options in ["", "--group g", "--queue q"] {
+        let records = read(options);
+        assert_eq!([&records[0]["value"], &records[1]["value"]], [SMALL, LARGE], "{options}");
+        assert_has(records[2]["valueError"].as_str().unwrap(), "40403");
+        assert_has(records[3]["valueError"].as_str().unwrap(), "schema 1: ");
+    }
+    // Binary keys that resemble many unknown ids do not keep a value from being decoded.
+    let lines: Vec<_> = (1000..1120).map(|key| format!("\0{key}:\n")).collect();
+    dev.ok_with(
+        &words("produce keys --create --key-separator : --partition 0"),
+        (lines.concat() + ":\0\0\0\0\x01\x02\0").as_bytes(),
+    );
+    assert_has(&String::from_utf8_lossy(&dev.run_with(&words("consume keys -e"), b"").stdout), SMALL);
+    // This registry hangs for longer than the time between two heartbeats.
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let records = read(&format!("--group h --registry http://{}", silent.local_addr().unwrap()));
+    assert_has(records[3]["valueError"].as_str().unwrap(), "did not respond");
+    assert_eq!(read(&format!("--registry http://127.0.0.1:1,{}", dev.registry_url()))[1]["value"], LARGE);
+}
+
+#[test]
+fn masks_hold_for_decoded_records_also_without_the_registry() {
+    let (dev, folder) = (Dev::with_orders(), tempfile::tempdir().unwrap());
+    dev.ok(&words("topic create copies"));
+    let envelope =
+        "syntax = 'proto3'; import 'google/protobuf/any.proto'; message E { google.protobuf.Any payer = 1; }";
+    dev.register("t2-value", "protobuf", envelope);
+    let packed = json!({"value": "\0\0\0\0\x02\0\n\x0f\n\x03x/P\x12\x08\n\x06secret"});
+    dev.ok_with(&words("produce t2 --create --input json --partition 0"), packed.to_string().as_bytes());
+    for (registry, is_up) in [(dev.registry_url(), true), ("http://127.0.0.1:1", false)] {
+        let config = folder.path().join("client.properties");
+        std::fs::write(&config, format!("bootstrap.servers={}\nschema.registry.url={registry}", dev.bootstrap()))
+            .unwrap();
+        let console = Console::start(&config, &["--mask=t*:value.payer.card", "--allow-changes"], Stdio::null());
+        let records = (1..4).flat_map(|offset| ["", "/value"].map(|part| format!("/records/0/{offset}{part}")));
+        for path in records.chain([String::new(), "/export".to_owned()]) {
+            let body = console.get(&format!("/topics/t{path}"), NOTHING).body;
+            assert!(body.contains("***") && !body.contains("secret"), "{path}: {body}");
+        }
+        let expected = if is_up { LARGE.replace("secret-card", "***") } else { "***".to_owned() };
+        assert_eq!(console.get("/topics/t/records/0/1/value", NOTHING).body, expected);
+        let expected = if is_up { r#"{"payer":{"type_url":"x/P","value":"***"}}"# } else { "***" };
+        assert_eq!(console.get("/topics/t2/records/0/0/value", NOTHING).body, expected);
+        for (filter, matches) in [("secret", 0), ("value.payer.card:s", 0), ("value.total%3E100", u8::from(is_up))] {
+            let stream = console.get(&format!("/api/v1/topics/t/records?filter={filter}"), NOTHING).body;
+            let end: Value = serde_json::from_str(stream.lines().last().unwrap()).unwrap();
+            assert_eq!(json!([end["read"], end["matched"], end["undecoded"]]), json!([4, matches, true]), "{filter}");
+        }
+        assert_eq!(console.post("/topics/t/copy", NOTHING, "records=0:1&target=copies").status, 303);
+    }
+    assert_eq!(dev.ok(&words("consume copies -e --raw")), "***\n***\n");
+}
+
+#[test]
+fn the_console_of_dev_encodes_decodes_and_compares_versions() {
+    let dev = Dev::start(&[]);
+    let console = Console::of(&dev);
+    let page = |path: &str| console.get(path, NOTHING).body;
+    assert_has(&page("/schemas"), "No schemas");
+    dev.ok(&words("topic create t --partitions 7"));
+    dev.register("t-value", "avro", ORDER);
+    dev.register("t-value", "avro", &ORDER.replace(r#""int""#, r#""long","doc":"<b>""#));
+    dev.register("t-key", "avro", "\"string\"");
+
+    assert_has(&page("/topics/t/write"), r#"value="latest""#);
+    let write =
+        |value| console.post("/topics/t/write", NOTHING, &format!("key=ada&keySchema=1&valueSchema=1&value={value}"));
+    assert_eq!(write("{}").status, 400);
+    let written = write(SMALL);
+    let record = written.header("location").unwrap().split('?').next().unwrap();
+    assert_has(&page(record), "/schemas/1?subject=t-value");
+    assert_eq!(page(&format!("{record}/value")), "\0\0\0\0\x01\x02\0");
+    assert!(!record.contains(&format!("/records/{}/", odradek_client::partition_of(b"ada", 7))));
+    assert_has(&page("/api/v1/topics/t/records?filter=key%3Dada"), r#""key":"ada""#);
+
+    let found = console.get("/schemas/1?subject=other", NOTHING);
+    assert_eq!(found.header("location"), Some("/schema?subject=t-value&version=1"));
+    assert_has(&page("/schemas?q=VALUE"), "1 subject");
+    assert_has(&page("/schema?subject=t-value"), "&lt;b&gt;&quot;\n</ins>");
+    let lines: Vec<Value> = serde_json::from_str(&page("/api/v1/subject/difference?subject=t-value")).unwrap();
+    let changes: Vec<_> = lines.iter().map(|line| &line["change"]).filter(|change| *change != "same").collect();
+    assert_eq!(changes, ["removed", "added", "added"]);
+}
+
+#[test]
+fn visitors_use_their_own_account_at_the_registry() {
+    let cluster = Secured::start();
+    let (config, password) = (cluster.path("alice", "client.properties"), cluster.read("alice", "password"));
+    succeed(&config, &words("acl create --principal User:* --operation all --transactional-id *"), "");
+    succeed(&config, &words("user create bob"), "bobs-password");
+    succeed(&config, &words("acl create --principal User:bob --operation read --topic t"), "");
+    let registry = RegistryProcess::start(&["--login", "--command-config", config.to_str().unwrap()]).unwrap();
+    let settings =
+        format!("{}schema.registry.url={}\n", cluster.read("alice", "client.properties"), registry.api.url());
+    let login = "basic.auth.credentials.source=USER_INFO\nbasic.auth.user.info=alice";
+    let refused = run_with_config(&cluster.write(&format!("{settings}{login}:wrong")), &words("schema list"), "");
+    assert_has(&String::from_utf8_lossy(&refused.stderr), "401");
+    let config = cluster.write(&format!("{settings}basic.auth.credentials.source=SASL_INHERIT"));
+    succeed(&config, &words("schema register private /dev/stdin -t avro"), ORDER);
+    succeed(&config, &words("produce t --create --value-schema 1 --value-subject private"), SMALL);
+
+    let console = Console::start(&cluster.write(&format!("{settings}{login}:{password}")), &["--login"], Stdio::null());
+    // The schema is in the console's cache when bob reads.
+    for (user, password, subjects, field) in
+        [("alice", &*password, r#"["private"]"#, "valueSchema"), ("bob", "bobs-password", "[]", "valueError")]
+    {
+        let cookie = console.log_in(user, password, "/").cookie();
+        assert_eq!(console.get("/api/v1/subjects", &cookie).body, subjects);
+        assert_has(&console.get("/api/v1/topics/t/records", &cookie).body, field);
+    }
+
+    // A registry with an instance on another machine gets credentials only by a setting.
+    let other = format!("{},http://elsewhere.invalid", registry.api.url());
+    let options = ["--login", "--registry", &other];
+    let console = Console::start(&cluster.path("alice", "client.properties"), &options, Stdio::null());
+    assert_has(&console.get("/api/v1/subjects", &console.log_in("alice", &password, "/").cookie()).body, "401");
+    let mut command = Command::new(BINARY);
+    command.args(words("schema list --command-config")).arg(cluster.write(&format!("{settings}{login}:{password}")));
+    let refused = command.env("ODRADEK_SCHEMA_REGISTRY_URL", other).output().unwrap();
+    assert_has(&String::from_utf8_lossy(&refused.stderr), "the login of another registry");
+}
+
+#[test]
+fn an_import_keeps_everything_can_be_repeated_and_replaces_nothing() {
+    let (source, target) = (Dev::start(&[]), Dev::start(&[]));
+    let put = |dev: &Dev, path: &str, body: Value| assert_eq!(dev.call_registry(&format!("PUT {path}"), &body).0, 200);
+    let (shared, user) = (r#"{"type":"fixed","name":"Z","size":1}"#, r#"{"type":"array","items":"Z"}"#);
+    for text in ["\"int\"", "\"long\"", "\"double\""] {
+        source.register("numbers", "avro", text);
+    }
+    for context in ["", ":.test:"] {
+        source.register(&format!("{context}z"), "avro", shared);
+        source.register(&format!("{context}a -r Z=z"), "avro", user);
+    }
+    for deleted in ["numbers --version 1 --permanent", "a", "z"] {
+        source.ok(&words(&format!("schema delete --yes {deleted}")));
+    }
+    for (path, level) in [("/config", "FULL"), ("/config/numbers", "NONE"), ("/config/:.test:", "FORWARD")] {
+        put(&source, path, json!({"compatibility": level}));
+    }
+    put(&source, "/mode/:.test:a", json!({"mode": "READONLY"}));
+
+    let command = ["registry", "import", "--from", source.registry_url()];
+    let import = |expected: &str| {
+        let output = target.run_with(&command, b"");
+        assert_eq!(
+            String::from_utf8_lossy(&output.stdout),
+            format!("5 subjects: {expected} soft-deleted\n"),
+            "{output:?}"
+        );
+        let paths = "/schemas /schemas?deleted=true /subjects/:.test:a/versions/1 /contexts /config /config/numbers \
+                     /config/:.test: /mode /mode/numbers /mode/a /mode/:.test:a /mode/:.test:z";
+        for path in words(paths) {
+            let [found, wanted] = [&target, &source].map(|dev| dev.call_registry(&format!("GET {path}"), &Value::Null));
+            assert_eq!(found, wanted, "{path}");
+        }
+    };
+    import("6 versions imported, 0 already present, 2");
+    let stored = target.records("_schemas", &[]).len();
+    import("0 versions imported, 6 already present, 0");
+    assert_eq!(target.records("_schemas", &[]).len(), stored);
+
+    source.register("numbers", "avro", "\"string\"");
+    source.ok(&words("schema delete numbers --version 2 --yes"));
+    // The target must skip the id 7 too.
+    source.register("gone", "avro", "\"float\"");
+    source.ok(&words("schema delete gone --permanent --yes"));
+    // As an interrupted run leaves it.
+    put(&target, "/mode/:.test:z?force=true", json!({"mode": "IMPORT"}));
+    import("1 version imported, 6 already present, 1");
+
+    source.register("numbers", "avro", "\"bytes\"");
+    target.register("numbers", "avro", "\"boolean\"");
+    let conflict = target.run_with(&command, b"");
+    assert_eq!(conflict.status.code(), Some(1));
+    assert_has(
+        &String::from_utf8_lossy(&conflict.stdout),
+        "version 5 of numbers (id 8): the target has another schema",
+    );
+}
+
+#[test]
+fn a_partly_refused_import_gives_no_id_another_meaning() {
+    let (source, target) = (Dev::start(&[]), Dev::start(&[]));
+    source.register("z", "avro", r#"{"type":"enum","name":"Z","symbols":["YES","NO"]}"#);
+    target.register("z", "avro", r#"{"type":"enum","name":"Z","symbols":["NO","YES"]}"#);
+    source.register("a -r Z=z", "avro", r#"{"type":"record","name":"A","fields":[{"name":"z","type":"Z"}]}"#);
+    source.register("b -r A=a", "avro", r#"{"type":"array","items":"A"}"#);
+    let import = || target.run_with(&["registry", "import", "--from", source.registry_url()], b"");
+    let meaning =
+        |dev: &Dev, id: i32| dev.call_registry(&format!("GET /schemas/ids/{id}?format=resolved"), &Value::Null);
+
+    assert_eq!(import().status.code(), Some(1));
+    target.register("new", "avro", "\"int\"");
+    assert_eq!([2, 3].map(|id| meaning(&target, id).0), [404; 2]);
+
+    target.ok(&words("schema delete z --permanent --yes"));
+    let repeated = import();
+    assert!(repeated.status.success(), "{repeated:?}");
+    for id in 1..=3 {
+        assert_eq!(meaning(&target, id), meaning(&source, id));
+    }
+}

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The port to a schema registry. A decoder turns keys and values into text before masks and filters read them.
+
+use std::fmt::Debug;
+use std::pin::Pin;
+use std::sync::MutexGuard;
+
+use odradek_client::ConsumedRecord;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// Requests to a registry, with a deadline.
+pub type Lookup<T = ()> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// Decodes the records of one topic.
+pub trait Decoder: Debug + Send + Sync {
+    /// Loads the schemas of a record. `None` if [`Self::decode`] needs no lookup first.
+    fn load_schemas(&self, record: &ConsumedRecord<'_>) -> Option<Lookup>;
+
+    /// Decodes with the loaded schemas. May block while another thread holds a large result, so a thread must hold
+    /// only one result at a time.
+    fn decode(&self, record: &ConsumedRecord<'_>) -> DecodedRecord<'_>;
+
+    /// Whether keys may have a schema. The text of a key then does not determine its partition.
+    fn may_decode_keys(&self) -> Lookup<bool>;
+}
+
+/// The result of [`Decoder::decode`]. A part that names no schema is `None`, and an error is the reason for users.
+#[derive(Debug, Default)]
+pub struct DecodedRecord<'a> {
+    pub key: Option<Result<Decoded, String>>,
+    pub value: Option<Result<Decoded, String>>,
+    /// Held while a large result is in memory.
+    pub memory: Option<MutexGuard<'a, ()>>,
+}
+
+/// A decoded key or value.
+#[derive(Debug)]
+pub struct Decoded {
+    /// JSON, or the content of a single string.
+    pub text: String,
+    pub schema: WriterSchema,
+}
+
+/// The schema with which a key or a value was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct WriterSchema {
+    /// The id in the registry. Null if the record has a GUID instead.
+    pub id: Option<i32>,
+    /// `AVRO`, `JSON`, `PROTOBUF` or `XSD`.
+    pub format: &'static str,
+}
+
+/// The schema of a decoded key or value, or why it is not decoded. `None` if it names no schema.
+pub type Decoding = Option<Result<WriterSchema, String>>;

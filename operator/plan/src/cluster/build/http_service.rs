@@ -1,0 +1,181 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Builds the objects of an HTTP service. All have the same name.
+
+mod pod;
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment};
+use k8s_openapi::api::core::v1::{ConfigMap, PodTemplateSpec, Secret, Service, ServiceAccount, ServiceSpec};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use odradek_crds::template::TemplateMetadata;
+use odradek_crds::topic::ClusterRef;
+use odradek_crds::user::{Authentication, Authorization, AuthorizationType};
+use odradek_crds::{User, UserSpec, names};
+
+use super::{access, label_selector, network_policy, owned_metadata, service_selector, services};
+use crate::cluster::certificates::text_of;
+use crate::cluster::client_access::ClientListener;
+use crate::cluster::client_properties::{self, PROPERTIES};
+use crate::cluster::http_service::{Account, HttpService, ServiceKind, ServiceListeners};
+use crate::cluster::validate::ValidatedCluster;
+use crate::{OPERATOR, fingerprint};
+
+/// Annotation of the pod template with the addresses and the security of the listeners, so that a change restarts the pods.
+const CONNECTION_ANNOTATION: &str = "odradek.dev/connection";
+/// The same with a hash of the settings for the schema registry, which a service reads only at its start.
+const REGISTRY_ANNOTATION: &str = "odradek.dev/schema-registry-settings";
+/// A new pod becomes an endpoint of the Service on all nodes within this time. Only then does an old one stop.
+const MIN_READY_SECONDS: i32 = 2;
+
+/// The objects of a service that precede its Deployment, in the order of their creation.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ServiceObjects {
+    pub service: Service,
+    /// The identity of the pods.
+    pub service_account: ServiceAccount,
+    /// The permissions of that identity, if it has some.
+    pub role: Option<(Role, RoleBinding)>,
+    pub network_policy: Option<NetworkPolicy>,
+    pub disruption_budget: Option<PodDisruptionBudget>,
+    /// The service's own account.
+    pub user: Option<User>,
+    /// The settings for the listener of the callers, unless the Secret of the User has them.
+    pub config_map: Option<ConfigMap>,
+}
+
+/// Builds the objects that precede the Deployment.
+pub fn http_service(valid: &ValidatedCluster, service: &HttpService, listeners: &ServiceListeners) -> ServiceObjects {
+    let kind = service.kind;
+    let own = || metadata(valid, kind, None);
+    let role = || (Role { metadata: own(), rules: Some(service.rules.clone()) }, access::role_binding(own()));
+    let peers = service.peers.as_ref().filter(|_| !valid.omitted.network_policies);
+    ServiceObjects {
+        service: Service {
+            metadata: metadata(valid, kind, services::common_additions(valid)),
+            spec: Some(ServiceSpec {
+                type_: Some("ClusterIP".into()),
+                ports: Some(vec![services::port(port_name(service), kind.port())]),
+                selector: Some(service_selector(valid, kind)),
+                ..ServiceSpec::default()
+            }),
+            status: None,
+        },
+        service_account: access::service_account(own()),
+        role: kind.reads_resources().then(role),
+        network_policy: peers.map(|peers| network_policy::of_service(valid, kind, peers, own())),
+        disruption_budget: (kind.is_replicated() && !valid.omitted.disruption_budgets).then(|| budget(valid, kind)),
+        user: service.account.as_ref().map(|account| user(valid, account, own())),
+        config_map: has_config_map(service).then(|| ConfigMap {
+            metadata: own(),
+            data: Some([(PROPERTIES.to_owned(), client_properties::without_login(&listeners.callers))].into()),
+            ..ConfigMap::default()
+        }),
+    }
+}
+
+/// Builds the Deployment. `secret` is that of the service's User, if it has one and [`ServiceKind::uses_registry`]. That Secret
+/// follows the Cluster with a delay, and the pods must restart after it has changed.
+pub fn deployment(
+    valid: &ValidatedCluster,
+    service: &HttpService,
+    listeners: &ServiceListeners,
+    secret: Option<&Secret>,
+) -> Deployment {
+    let kind = service.kind;
+    let TemplateMetadata { mut labels, mut annotations } = service.pod.metadata.clone().unwrap_or_default();
+    // Services, the operator and people select the pods of brokers by this label.
+    labels.remove(names::CLUSTER_LABEL);
+    labels.extend(service_selector(valid, kind));
+    labels.extend(own_labels(valid, kind));
+    let mut connections = vec![connection(&listeners.own), connection(&listeners.callers)];
+    connections.dedup();
+    annotations.insert(CONNECTION_ANNOTATION.into(), connections.join(", "));
+    if kind.uses_registry() {
+        let file = secret.and_then(|secret| text_of(secret, PROPERTIES));
+        let file = file.unwrap_or_else(|| client_properties::without_login(&listeners.own));
+        let hash = client_properties::registry_part(&file).map(|part| fingerprint::of(&part.into()));
+        annotations.extend(hash.map(|hash| (REGISTRY_ANNOTATION.to_owned(), hash)));
+    }
+    let rolling_update = kind.is_replicated().then_some(RollingUpdateDeployment {
+        max_surge: Some(IntOrString::Int(1)),
+        max_unavailable: Some(IntOrString::Int(0)),
+    });
+    let strategy = if kind.is_replicated() { "RollingUpdate" } else { "Recreate" };
+    let of_pods = ObjectMeta { labels: Some(labels), annotations: Some(annotations), ..ObjectMeta::default() };
+    Deployment {
+        metadata: metadata(valid, kind, None),
+        spec: Some(DeploymentSpec {
+            replicas: Some(service.replicas),
+            strategy: Some(DeploymentStrategy { type_: Some(strategy.into()), rolling_update }),
+            min_ready_seconds: Some(MIN_READY_SECONDS),
+            revision_history_limit: Some(1),
+            selector: label_selector(service_selector(valid, kind)),
+            template: PodTemplateSpec { metadata: Some(of_pods), spec: Some(pod::pod(valid, service)) },
+            ..DeploymentSpec::default()
+        }),
+        status: None,
+    }
+}
+
+fn has_config_map(service: &HttpService) -> bool {
+    service.account.as_ref().is_none_or(|account| account.listener != service.listener)
+}
+
+/// Service meshes and some Ingress controllers take the protocol from this name.
+fn port_name(service: &HttpService) -> &'static str {
+    if service.has_tls { "https" } else { "http" }
+}
+
+fn connection(listener: &ClientListener) -> String {
+    let (protocol, mechanism) = (listener.security_protocol(), listener.mechanism().unwrap_or_default());
+    format!("{protocol}://{} {mechanism}", listener.bootstrap_servers).trim_end().to_owned()
+}
+
+/// The labels of a service's objects and pods. The PodMonitor depends on them.
+fn own_labels(valid: &ValidatedCluster, kind: ServiceKind) -> BTreeMap<String, String> {
+    let name = format!("odradek-{}", kind.component());
+    [("name", name.as_str()), ("component", kind.component()), ("instance", &valid.name), ("managed-by", OPERATOR)]
+        .map(|(label, value)| (format!("app.kubernetes.io/{label}"), value.to_owned()))
+        .into()
+}
+
+fn metadata(valid: &ValidatedCluster, kind: ServiceKind, additions: Option<&TemplateMetadata>) -> ObjectMeta {
+    let mut metadata = owned_metadata(valid, kind.name(&valid.name), additions);
+    metadata.labels.get_or_insert_default().extend(own_labels(valid, kind));
+    metadata
+}
+
+/// One pod may go at a time, also the only one. Pods that do not serve never block a drain.
+fn budget(valid: &ValidatedCluster, kind: ServiceKind) -> PodDisruptionBudget {
+    PodDisruptionBudget {
+        metadata: metadata(valid, kind, None),
+        spec: Some(PodDisruptionBudgetSpec {
+            max_unavailable: Some(IntOrString::Int(1)),
+            selector: Some(label_selector(service_selector(valid, kind))),
+            unhealthy_pod_eviction_policy: Some("AlwaysAllow".into()),
+            ..PodDisruptionBudgetSpec::default()
+        }),
+        status: None,
+    }
+}
+
+fn user(valid: &ValidatedCluster, account: &Account, mut metadata: ObjectMeta) -> User {
+    let Account { listener, type_, acls } = account.clone();
+    metadata.annotations.get_or_insert_default().insert(names::LISTENER_ANNOTATION.into(), listener);
+    let authorization = Authorization { type_: AuthorizationType::Simple, acls };
+    let spec = UserSpec {
+        cluster_ref: ClusterRef { name: valid.name.clone(), namespace: None },
+        authentication: Authentication { type_, password: None, validity_days: None, renewal_days: None },
+        // A User with access control lists that no broker checks does not become ready.
+        authorization: valid.authorization.is_some().then_some(authorization),
+        quotas: None,
+        paused: None,
+        template: None,
+    };
+    User { metadata, spec, status: None }
+}

@@ -1,0 +1,187 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The HTTP services of a Cluster: clients of its brokers that run as Deployments. Validates their fields, and decides the next
+//! step. Does no I/O.
+//!
+//! The module of a kind turns its field into an [`HttpService`]. Objects, certificate and condition follow from that.
+//! Each service has its own condition. None of its problems is a problem of the brokers, or a part of `Ready`.
+
+pub mod condition;
+mod console;
+mod fields;
+mod kind;
+pub(super) mod schema_registry;
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::ResourceRequirements;
+use k8s_openapi::api::rbac::v1::PolicyRule;
+use odradek_crds::Cluster;
+use odradek_crds::network::NetworkPolicyPeer;
+use odradek_crds::template::PodTemplate;
+use odradek_crds::user::{AclRule, AuthenticationType, SecretKeyRef};
+
+pub use self::kind::ServiceKind;
+use super::ObservedCluster;
+use super::client_access::{self, ClientListener};
+use super::pod_additions::PodAdditions;
+use super::validate::{OperatorSettings, Pause, ValidatedCluster, ValidationError};
+use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
+
+/// The services in the spec of a Cluster, or why each is refused.
+pub type HttpServices = BTreeMap<ServiceKind, Result<HttpService, ValidationError>>;
+
+/// A valid service.
+#[derive(Clone, Debug, PartialEq)]
+pub struct HttpService {
+    pub kind: ServiceKind,
+    pub replicas: i32,
+    /// Name of the listener whose accounts the callers have.
+    pub listener: String,
+    pub access: Access,
+    /// `None` if the service has no credentials of its own.
+    pub account: Option<Account>,
+    /// Whether it serves HTTPS, with a certificate of the cluster CA.
+    pub has_tls: bool,
+    /// The address of the user's Ingress.
+    pub public_url: Option<String>,
+    /// The sources that may connect, or all if there are none; `None` for no NetworkPolicy.
+    pub peers: Option<Vec<NetworkPolicyPeer>>,
+    /// The options that only this kind has. Each value follows a `=`, so that none can be taken for an option.
+    pub arguments: Vec<String>,
+    pub secret_files: Vec<SecretFile>,
+    /// What the pods may do in Kubernetes, if [`ServiceKind::reads_resources`].
+    pub rules: Vec<PolicyRule>,
+    /// Name and tag of the image. It has the version of the operator, so it knows all options.
+    pub image: String,
+    /// `None` for the default of Kubernetes.
+    pub pull_policy: Option<String>,
+    /// Compute resources of the container; `None` for the defaults.
+    pub resources: Option<ResourceRequirements>,
+    /// The user's labels, annotations and scheduling options.
+    pub pod: PodTemplate,
+    /// Those of them that have the types of Kubernetes.
+    pub additions: PodAdditions,
+    /// How to use the service: the message of its condition while it runs.
+    pub usage: String,
+}
+
+impl HttpService {
+    /// Name of the listener for the requests that are not made for a caller.
+    pub fn own_listener(&self) -> &str {
+        self.account.as_ref().map_or(&self.listener, |account| &account.listener)
+    }
+}
+
+/// The callers that a service admits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Those with a password or a token that the brokers accept.
+    Login,
+    /// Those on the pod's loopback address, which `kubectl port-forward` reaches.
+    Loopback,
+    /// All that reach the Service.
+    Anonymous,
+}
+
+/// The User of a service.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Account {
+    /// Name of a listener with passwords. It is not that of the callers if these have tokens, which the operator cannot issue.
+    pub listener: String,
+    pub type_: AuthenticationType,
+    pub acls: Vec<AclRule>,
+}
+
+/// An entry of a user's Secret that the pods get as a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SecretFile {
+    /// Path of the field that names it, within that of the service.
+    pub field: &'static str,
+    /// Name of the volume and of its folder.
+    pub volume: &'static str,
+    /// The option that gets the path of the file.
+    pub option: &'static str,
+    pub source: SecretKeyRef,
+}
+
+/// The listeners of a service with their addresses. Mostly both are the same.
+#[derive(Clone, Debug)]
+pub struct ServiceListeners {
+    pub callers: ClientListener,
+    /// See [`HttpService::own_listener`].
+    pub own: ClientListener,
+}
+
+/// What a reconciliation does about a service.
+#[derive(Debug)]
+pub enum Step<'a> {
+    /// Nothing, without any request: the Cluster has no such service, and no object of a former one.
+    Nothing,
+    /// Changes nothing, and reports this condition.
+    Report(NewCondition),
+    /// Deletes the objects.
+    Remove,
+    /// Writes the objects.
+    Write(&'a HttpService, Box<ServiceListeners>),
+}
+
+/// Validates the fields of all services.
+pub(super) fn validate(cluster: &Cluster, operator: &OperatorSettings) -> HttpServices {
+    let spec = &cluster.spec;
+    let validate = |kind| match kind {
+        ServiceKind::SchemaRegistry => {
+            spec.schema_registry.as_ref().map(|field| schema_registry::validate(field, cluster, operator))
+        }
+        ServiceKind::Console => spec.console.as_ref().map(|field| console::validate(field, cluster, operator)),
+    };
+    ServiceKind::ALL.into_iter().filter_map(|kind| Some((kind, validate(kind)?))).collect()
+}
+
+/// The services for which a missing certificate is created.
+pub fn with_tls(valid: &ValidatedCluster) -> Vec<ServiceKind> {
+    let services = valid.http_services.values().flatten();
+    services.filter(|service| service.has_tls && valid.pause != Pause::Everything).map(|service| service.kind).collect()
+}
+
+/// Decides the next step.
+pub fn step<'a>(
+    kind: ServiceKind,
+    cluster: &Cluster,
+    valid: &'a ValidatedCluster,
+    observed: &ObservedCluster,
+) -> Step<'a> {
+    let (type_, title) = (kind.condition(), kind.title());
+    // The Service is created first and deleted last, and each reconciliation lists it anyway. The condition covers a Service
+    // that a user has deleted.
+    let has_service = observed.services.contains_key(&kind.name(&valid.name));
+    let status = cluster.status.as_ref();
+    let has_condition = status.is_some_and(|status| conditions::find(&status.conditions, type_).is_some());
+    let service = match valid.http_services.get(&kind) {
+        None if !has_service && !has_condition => return Step::Nothing,
+        _ if valid.pause == Pause::Everything => {
+            let message = format!("spec.paused is true, so the operator neither changes nor checks the {title}");
+            return Step::Report(new_condition(type_, ConditionStatus::Unknown, condition::PAUSED, message));
+        }
+        None => return Step::Remove,
+        Some(Err(ValidationError { reason, message })) => {
+            let kept = if has_service { format!("; until then the {title} keeps its settings") } else { String::new() };
+            return Step::Report(condition::not_ready(kind, reason, format!("{message}{kept}")));
+        }
+        Some(Ok(service)) => service,
+    };
+    // As for a Topic: the registry creates its topic with a replica on each of up to three brokers that have registered by then.
+    if kind == ServiceKind::SchemaRegistry && !has_service && status.is_none_or(|status| status.version.is_none()) {
+        let message = "not all brokers have started yet; see the condition Ready";
+        return Step::Report(condition::not_ready(kind, condition::WAITING_FOR_BROKERS, message));
+    }
+    // Without brokers, the cluster id in the annotations of the objects is not known yet.
+    let known = if valid.brokers.is_empty() { Vec::new() } else { client_access::listeners(cluster) };
+    let find = |name: &'a str| known.iter().find(|listener| listener.name == name).cloned().ok_or(name);
+    match (find(&service.listener), find(service.own_listener())) {
+        (Ok(callers), Ok(own)) => Step::Write(service, Box::new(ServiceListeners { callers, own })),
+        (Err(name), _) | (_, Err(name)) => {
+            let message = format!("listener {name} has no address yet; see the condition Ready");
+            Step::Report(condition::not_ready(kind, condition::WAITING_FOR_BROKERS, message))
+        }
+    }
+}

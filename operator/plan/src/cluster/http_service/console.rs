@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Validates `spec.console`: its listener, how visitors log in, and what its pod may read.
+
+use k8s_openapi::api::rbac::v1::PolicyRule;
+use kube_core::ResourceExt;
+use odradek_crds::cluster::Listener;
+use odradek_crds::console::{Console, Oidc};
+use odradek_crds::user::{AclOperation, AclResourceType, AclRule};
+use odradek_crds::{Cluster, GROUP};
+
+use super::fields::{self, Fields, allow, refusal};
+use super::{Access, HttpService, SecretFile, ServiceKind};
+use crate::cluster::validate::{OperatorSettings, ValidationError};
+
+const KIND: ServiceKind = ServiceKind::Console;
+
+/// A console has one pod, since its sessions are in the memory of one process.
+pub(super) fn validate(
+    spec: &Console,
+    cluster: &Cluster,
+    operator: &OperatorSettings,
+) -> Result<HttpService, ValidationError> {
+    let listener = fields::listener(KIND, spec.listener.as_deref(), spec.oidc.is_some(), &cluster.spec.listeners)?;
+    let fields = Fields {
+        kind: KIND,
+        public_url: spec.public_url.as_ref(),
+        peers: &spec.network_policy_peers,
+        resources: spec.resources.as_ref(),
+        pod: spec.pod.as_ref(),
+    };
+    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let mut service = HttpService {
+        account: fields::account(listener, acls()),
+        has_tls: spec.tls == Some(true),
+        arguments: vec![format!("--cluster={name}"), format!("--namespace={namespace}")],
+        rules: rules(&name),
+        ..fields.validate(listener, cluster, operator)?
+    };
+    add_provider(&mut service, spec.oidc.clone(), listener)?;
+    if service.access == Access::Anonymous && spec.allow_anonymous != Some(true) {
+        if spec.public_url.is_some() {
+            let problem = format!(
+                "publicUrl: listener {} has no authentication, so only kubectl port-forward reaches the console; use a \
+                 listener with authentication, or set spec.console.allowAnonymous to admit everyone",
+                listener.name
+            );
+            return Err(refusal(KIND, "AnonymousNotAllowed", &problem));
+        }
+        service.access = Access::Loopback;
+    }
+    service.arguments.extend((spec.allow_changes == Some(true)).then(|| "--allow-changes".to_owned()));
+    service.arguments.extend((spec.show_records == Some(false)).then(|| "--no-records".to_owned()));
+    service.arguments.extend(spec.masks.iter().map(|mask| format!("--mask={mask}")));
+    service.usage = usage(&service, &KIND.name(&name), &namespace);
+    Ok(service)
+}
+
+/// Adds the login through a provider, which a listener with tokens needs and no other one allows.
+fn add_provider(service: &mut HttpService, oidc: Option<Oidc>, listener: &Listener) -> Result<(), ValidationError> {
+    let name = &listener.name;
+    match (oidc, listener.authentication.as_ref().and_then(|authentication| authentication.oauth.as_ref())) {
+        (None, None) => Ok(()),
+        (Some(Oidc { issuer, client_id, client_secret_ref, scope }), Some(provider)) => {
+            let issuer = issuer.unwrap_or_else(|| provider.issuer.clone());
+            service.arguments.extend([format!("--oidc-issuer={issuer}"), format!("--oidc-client-id={client_id}")]);
+            service.arguments.extend(scope.map(|scope| format!("--oidc-scope={scope}")));
+            service.secret_files.extend(client_secret_ref.map(|source| SecretFile {
+                field: "oidc.clientSecretRef",
+                volume: "oidc",
+                option: "--oidc-client-secret-file",
+                source,
+            }));
+            Ok(())
+        }
+        (Some(_), None) => {
+            let problem = format!(
+                "oidc: listener {name} accepts no tokens; use a listener with authentication by oauth, or remove the field"
+            );
+            Err(refusal(KIND, "NoOAuthListener", &problem))
+        }
+        (None, Some(_)) => {
+            let problem = format!(
+                "oidc: required, since listener {name} accepts only tokens; set it, or use a listener with passwords"
+            );
+            Err(refusal(KIND, "OidcRequired", &problem))
+        }
+    }
+}
+
+/// The console's own account reads the lag of groups.
+fn acls() -> Vec<AclRule> {
+    [(AclResourceType::Cluster, None), (AclResourceType::Topic, Some("*")), (AclResourceType::Group, Some("*"))]
+        .map(|(type_, name)| allow(type_, name, &[AclOperation::Describe]))
+        .into()
+}
+
+/// The pod reads its Cluster, and the Topics and Users of its namespace.
+fn rules(cluster: &str) -> Vec<PolicyRule> {
+    let rule = |verb: &str, resources: &[&str], resource_names| PolicyRule {
+        api_groups: Some(vec![GROUP.into()]),
+        resources: Some(resources.iter().map(|resource| (*resource).to_owned()).collect()),
+        resource_names,
+        verbs: vec![verb.into()],
+        ..PolicyRule::default()
+    };
+    vec![rule("get", &["clusters"], Some(vec![cluster.to_owned()])), rule("list", &["topics", "users"], None)]
+}
+
+fn usage(service: &HttpService, name: &str, namespace: &str) -> String {
+    let listener = &service.listener;
+    let visitors = match service.access {
+        Access::Login => format!("visitors log in with their accounts of listener {listener}"),
+        Access::Loopback => format!("listener {listener} has no authentication, so the Service reaches no console"),
+        Access::Anonymous => format!("everyone who reaches Service {name} uses listener {listener} without a login"),
+    };
+    let address = service.public_url.clone().unwrap_or_else(|| {
+        let (url, port) = (KIND.url("localhost", service.has_tls), KIND.port());
+        format!("{url} after kubectl port-forward -n {namespace} service/{name} {port}")
+    });
+    format!("{visitors}; open {address}")
+}

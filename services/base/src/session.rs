@@ -1,0 +1,207 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Sessions: how a request handler reaches the brokers with the account of its caller. Must not depend on how
+//! callers log in.
+
+mod pool;
+mod table;
+
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{Extensions, StatusCode};
+use odradek_client::{Client, ClientConfig, Error, RecordMemory, Sasl, Tls};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
+
+use crate::limits::{LimitKey, Peer};
+use pool::Pool;
+pub use pool::PooledClient;
+pub use table::{SessionKey, Sessions};
+
+/// The account of a login.
+#[derive(Debug)]
+pub struct Account {
+    /// The user name, or the subject of the token.
+    pub name: String,
+    /// The name on pages.
+    pub display_name: String,
+    /// What proves the identity on further connections.
+    pub sasl: Sasl,
+}
+
+/// What all sessions share.
+#[derive(Debug)]
+struct Shared {
+    cluster: watch::Receiver<ClientConfig>,
+    idle_clients: Arc<Semaphore>,
+    memory: RecordMemory,
+}
+
+impl Shared {
+    fn new(cluster: watch::Receiver<ClientConfig>, memory: RecordMemory) -> Self {
+        Self { cluster, idle_clients: permits(pool::MAX_IDLE_CLIENTS), memory }
+    }
+
+    /// The brokers and the authorities of the service, without its own account and its client certificate.
+    fn caller_config(&self, sasl: Option<Sasl>) -> ClientConfig {
+        let own = self.cluster.borrow();
+        ClientConfig { bootstrap: own.bootstrap.clone(), tls: own.tls.clone().map(Tls::without_identity), sasl }
+    }
+}
+
+fn permits(count: usize) -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(count))
+}
+
+#[derive(Debug)]
+struct Session {
+    shared: Arc<Shared>,
+    /// `None` in a service without login, where all callers have one session.
+    account: Option<Account>,
+    pool: Pool,
+    /// The values of [`Caller::state`].
+    state: Mutex<Extensions>,
+    last_use: Mutex<Instant>,
+    /// Each running request of [`Use::Request`] has a reference to it.
+    activity: Arc<()>,
+    has_ended: watch::Sender<bool>,
+}
+
+impl Session {
+    fn new(shared: Arc<Shared>, account: Option<Account>) -> Self {
+        let clients = if account.is_some() { pool::MAX_SESSION_CLIENTS } else { pool::MAX_SHARED_CLIENTS };
+        Self {
+            pool: Pool::new(clients, Arc::clone(&shared.idle_clients)),
+            shared,
+            account,
+            state: Mutex::default(),
+            last_use: Mutex::new(Instant::now()),
+            activity: Arc::default(),
+            has_ended: watch::Sender::new(false),
+        }
+    }
+
+    fn last_use(&self) -> Instant {
+        *self.last_use.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn mark_used(&self) {
+        *self.last_use.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+    }
+
+    fn end(&self) {
+        self.has_ended.send_replace(true);
+    }
+
+    /// Also if the password has changed, the user is deleted, or the token cannot be renewed.
+    fn has_ended(&self) -> bool {
+        if self.account.as_ref().is_some_and(|account| account.sasl.is_refused()) {
+            self.end();
+        }
+        *self.has_ended.borrow()
+    }
+
+    async fn connect(&self) -> Result<Client, Error> {
+        let config = match &self.account {
+            Some(account) => self.shared.caller_config(Some(account.sasl.clone())),
+            None => self.shared.cluster.borrow().clone(),
+        };
+        let mut client = Client::connect(config).await?;
+        client.set_memory(self.shared.memory.clone());
+        Ok(client)
+    }
+}
+
+/// What a session is needed for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Use {
+    /// The caller has caused the request. The session is not idle until the request or its stream ends.
+    Request,
+    /// A page refreshes itself, also while the caller is away.
+    Refresh,
+}
+
+/// The sender of a request. Handlers get it as an argument, and streams keep it.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    session: Arc<Session>,
+    limit_key: LimitKey,
+    /// See [`Session::activity`].
+    _activity: Option<Arc<()>>,
+}
+
+impl Caller {
+    fn new(session: Arc<Session>, purpose: Use) -> Self {
+        let activity = (purpose == Use::Request).then(|| {
+            session.mark_used();
+            Arc::clone(&session.activity)
+        });
+        // Only the request tells the address.
+        let limit_key = match &session.account {
+            Some(account) => LimitKey::Account(account.name.as_str().into()),
+            None => LimitKey::Address(Ipv4Addr::UNSPECIFIED.into()),
+        };
+        Self { session, limit_key, _activity: activity }
+    }
+
+    /// Whose share of the service's limits the request uses.
+    pub fn limit_key(&self) -> &LimitKey {
+        &self.limit_key
+    }
+
+    /// The user name, or the subject of the token. `None` in a service without login.
+    pub fn account(&self) -> Option<&str> {
+        self.session.account.as_ref().map(|account| account.name.as_str())
+    }
+
+    /// The name for the header of a page. `None` in a service without login.
+    pub fn display_name(&self) -> Option<&str> {
+        self.session.account.as_ref().map(|account| account.display_name.as_str())
+    }
+
+    /// A client of the caller's account, for one handler. Waits while all clients of the session are in
+    /// use, so a handler holds only one at a time.
+    pub async fn client(&self) -> Result<PooledClient, Error> {
+        PooledClient::take(Arc::clone(&self.session)).await
+    }
+
+    /// A new client of the caller's account, for records. The service must bound their number.
+    pub async fn dedicated_client(&self) -> Result<Client, Error> {
+        self.session.connect().await
+    }
+
+    /// What proves the caller's identity. `None` in a service without login.
+    pub fn sasl(&self) -> Option<&Sasl> {
+        self.session.account.as_ref().map(|account| &account.sasl)
+    }
+
+    /// The session's value of this type, which the first call creates. It is dropped with the session.
+    pub fn state<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        let mut state = self.session.state.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(state.get_or_insert_default::<Arc<T>>())
+    }
+
+    /// See [`Self::ended`].
+    pub fn has_ended(&self) -> bool {
+        self.session.has_ended()
+    }
+
+    /// Completes when the caller has logged out or the session has expired. Cancel safe.
+    pub async fn ended(&self) {
+        // The session has the sender, so the channel is open.
+        let _ = self.session.has_ended.subscribe().wait_for(|has_ended| *has_ended).await;
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Caller {
+    type Rejection = StatusCode;
+
+    /// Only routes behind the login have a caller.
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {
+        let (caller, peer) =
+            parts.extensions.get::<Self>().zip(parts.extensions.get::<Peer>()).ok_or(StatusCode::UNAUTHORIZED)?;
+        Ok(Self { limit_key: peer.limit_key(), ..caller.clone() })
+    }
+}

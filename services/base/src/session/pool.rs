@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The clients of one session. A request reuses the connections of the previous one.
+
+use std::ops::{Deref, DerefMut};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use odradek_client::{Client, Error, Isolation};
+use odradek_wire::client::ClientError;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout};
+
+use super::{Session, permits};
+
+/// Clients of a session: for a page of the console, its live parts, and a second tab.
+pub(super) const MAX_SESSION_CLIENTS: usize = 4;
+/// Clients of the session that all callers of a service without login share.
+pub(super) const MAX_SHARED_CLIENTS: usize = 16;
+/// Idle clients of all sessions. With three brokers they have 512 sockets, half of the usual limit of a process.
+pub(super) const MAX_IDLE_CLIENTS: usize = 128;
+/// How long a client is reused. Brokers check a password only for new connections, so a session outlives its password
+/// by at most this time.
+const MAX_AGE: Duration = Duration::from_mins(5);
+/// How long a request waits for a client: the timeout of the request that holds one.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Debug)]
+struct IdleClient {
+    client: Client,
+    connected: Instant,
+    /// Counts it in [`MAX_IDLE_CLIENTS`].
+    _permit: OwnedSemaphorePermit,
+}
+
+#[derive(Debug)]
+pub(super) struct Pool {
+    in_use: Arc<Semaphore>,
+    idle: Mutex<Vec<IdleClient>>,
+    idle_permits: Arc<Semaphore>,
+}
+
+impl Pool {
+    pub(super) fn new(size: usize, idle_permits: Arc<Semaphore>) -> Self {
+        Self { in_use: permits(size), idle: Mutex::default(), idle_permits }
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<IdleClient>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn close_old_clients(&self) {
+        self.idle().retain(|idle| idle.connected.elapsed() < MAX_AGE);
+    }
+
+    /// Keeps a client for the next request, unless the service has too many idle ones.
+    pub(super) fn put(&self, mut client: Client, connected: Instant) {
+        if let Ok(permit) = Arc::clone(&self.idle_permits).try_acquire_owned() {
+            client.set_isolation(Isolation::default());
+            self.idle().push(IdleClient { client, connected, _permit: permit });
+        }
+    }
+}
+
+/// A client that returns to its session when it is dropped.
+#[derive(Debug)]
+pub struct PooledClient {
+    /// `None` only during the drop.
+    client: Option<Client>,
+    connected: Instant,
+    session: Arc<Session>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl PooledClient {
+    pub(super) async fn take(session: Arc<Session>) -> Result<Self, Error> {
+        let Ok(Ok(permit)) = timeout(WAIT_TIMEOUT, Arc::clone(&session.pool.in_use).acquire_owned()).await else {
+            let address = session.shared.cluster.borrow().bootstrap.join(",");
+            let cause = ClientError::TimedOut { step: "waiting for earlier requests", limit: WAIT_TIMEOUT };
+            return Err(Error::Unreachable { address, cause });
+        };
+        session.pool.close_old_clients();
+        let idle = session.pool.idle().pop();
+        let (client, connected) = match idle {
+            Some(idle) => (idle.client, idle.connected),
+            None => (session.connect().await?, Instant::now()),
+        };
+        Ok(Self { client: Some(client), connected, session, _permit: permit })
+    }
+}
+
+impl Deref for PooledClient {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        self.client.as_ref().expect("the client is present until the drop")
+    }
+}
+
+impl DerefMut for PooledClient {
+    fn deref_mut(&mut self) -> &mut Client {
+        self.client.as_mut().expect("the client is present until the drop")
+    }
+}
+
+impl Drop for PooledClient {
+    fn drop(&mut self) {
+        // A cancelled request has closed its connection, so the client has no pending response.
+        if let Some(client) = self.client.take() {
+            self.session.pool.put(client, self.connected);
+        }
+    }
+}

@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The schemas that records have named, and the lookups that have failed.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use odradek_records::SchemaId;
+use odradek_registry_formats::Schema;
+use tokio::time::Instant;
+
+/// What an entry takes besides its schema: the key, and the reason of a failure.
+const ENTRY_BYTES: usize = 2048;
+/// The schemas of one record stay, whatever their size.
+const MIN_ENTRIES: usize = 2;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Key {
+    /// Accounts may read different schemas.
+    pub(crate) caller: Option<Arc<str>>,
+    /// Selects the context of the id.
+    pub(crate) subject: Arc<str>,
+    pub(crate) id: SchemaId,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Entry {
+    pub(crate) schema: Result<Arc<Schema>, String>,
+    /// The estimated memory of the schema.
+    pub(crate) bytes: usize,
+    /// When the registry is asked again. The entry stays in use until it is replaced.
+    pub(crate) expires: Instant,
+}
+
+/// Evicts the least recently used entries.
+#[derive(Debug, Default)]
+pub(crate) struct Cache {
+    /// Each with the value of `uses` at its last use.
+    entries: BTreeMap<Key, (u64, Entry)>,
+    uses: u64,
+    bytes: usize,
+}
+
+impl Cache {
+    pub(crate) fn get(&mut self, key: &Key) -> Option<&Entry> {
+        let (used, entry) = self.entries.get_mut(key)?;
+        self.uses += 1;
+        *used = self.uses;
+        Some(entry)
+    }
+
+    pub(crate) fn insert(&mut self, key: Key, entry: Entry, max_bytes: usize) {
+        self.remove(&key);
+        self.uses += 1;
+        self.bytes += entry.bytes + ENTRY_BYTES;
+        self.entries.insert(key, (self.uses, entry));
+        while self.bytes > max_bytes
+            && self.entries.len() > MIN_ENTRIES
+            && let Some(oldest) = self.entries.iter().min_by_key(|(_, (used, _))| *used).map(|(key, _)| key.clone())
+        {
+            self.remove(&oldest);
+        }
+    }
+
+    fn remove(&mut self, key: &Key) {
+        self.bytes -= self.entries.remove(key).map_or(0, |(_, entry)| entry.bytes + ENTRY_BYTES);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_ids_fill_neither_the_memory_nor_the_place_of_a_schema_in_use() {
+        let key = |id| Key { caller: None, subject: "t-value".into(), id: SchemaId::Number(id) };
+        let mut cache = Cache::default();
+        for id in 1..100 {
+            cache.insert(
+                key(id),
+                Entry { schema: Err(String::new()), bytes: 0, expires: Instant::now() },
+                5 * ENTRY_BYTES,
+            );
+            assert!(cache.get(&key(1)).is_some());
+        }
+        assert_eq!(cache.entries.len(), 5);
+    }
+}

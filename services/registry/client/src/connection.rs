@@ -1,0 +1,216 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Requests to the instances of a registry: addresses, login and retries.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use odradek_client::http::{HttpClient, Method, Request, Response, StatusCode, Uri, header};
+use odradek_client::{Sasl, Tls};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::error::Error;
+
+const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+/// Size of a response: a schema of 1 MiB with each byte escaped in six, or the names of 100,000 subjects.
+pub const MAX_RESPONSE_BYTES: usize = 8 << 20;
+/// Timeout of a GET at one instance, which responds from memory.
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a GET is repeated: enough to reach another instance behind the same address.
+const READ_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout of other requests, and how long they are repeated: the elections of a partition's and of the registry's leader.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(45);
+const RETRY_PAUSE: Duration = Duration::from_millis(300);
+
+/// The account at a registry.
+#[derive(Clone, Debug)]
+pub enum Login {
+    /// The registry gets no credentials, also if it asks for them.
+    Anonymous,
+    /// The account at the brokers, or none. A service replaces it with that of its caller.
+    Cluster(Option<Sasl>),
+    /// An account that only the registry has.
+    Separate(Sasl),
+}
+
+/// A client of a registry. Clones share their connections.
+#[derive(Clone)]
+pub struct Registry {
+    /// Not empty. Without credentials, and without a slash at the end.
+    urls: Arc<[String]>,
+    /// The index of the instance that is asked first.
+    preferred: Arc<AtomicUsize>,
+    /// Whether the registry has refused a request without credentials.
+    requires_login: Arc<AtomicBool>,
+    http: HttpClient,
+    login: Login,
+    /// Set by [`Self::for_caller`].
+    pub(crate) caller: Option<String>,
+}
+
+impl std::fmt::Debug for Registry {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Registry").field("urls", &self.urls).field("login", &self.login).finish_non_exhaustive()
+    }
+}
+
+impl Registry {
+    /// `urls` are separated by commas, as in `schema.registry.url`. `USER:PASSWORD@` in a URL replaces `login`.
+    pub fn new(urls: &str, tls: Option<Tls>, mut login: Login) -> Result<Self, Error> {
+        let invalid = || Error::Invalid("the URL of a schema registry is http://HOST:PORT or https://HOST:PORT".into());
+        let mut parsed = Vec::new();
+        for text in urls.split(',') {
+            let url: Uri = text.trim().parse().map_err(|_| invalid())?;
+            let (Some(scheme @ ("http" | "https")), Some(authority), None, false) =
+                (url.scheme_str(), url.authority(), url.query(), url.path().contains('@'))
+            else {
+                return Err(invalid());
+            };
+            let (account, host) = authority.as_str().rsplit_once('@').unwrap_or(("", authority.as_str()));
+            if let Some((user, password)) = account.split_once(':') {
+                login = Login::Separate(Sasl::plain(percent_decode(user), percent_decode(password)));
+            }
+            parsed.push(format!("{scheme}://{host}{}", url.path().trim_end_matches('/')));
+        }
+        let http = HttpClient::new(tls, WRITE_TIMEOUT);
+        Ok(Self {
+            urls: parsed.into(),
+            preferred: Arc::default(),
+            requires_login: Arc::default(),
+            http,
+            login,
+            caller: None,
+        })
+    }
+
+    /// The URLs without credentials, separated by commas.
+    pub fn urls(&self) -> String {
+        self.urls.join(",")
+    }
+
+    /// Whether [`Self::for_caller`] uses the caller's password or token.
+    pub fn uses_cluster_accounts(&self) -> bool {
+        matches!(self.login, Login::Cluster(_))
+    }
+
+    /// The client for a caller of a service. Cached schemas are not shared between callers.
+    #[must_use]
+    pub fn for_caller(self, name: &str, sasl: &Sasl) -> Self {
+        if !self.uses_cluster_accounts() {
+            return self;
+        }
+        Self { login: Login::Cluster(Some(sasl.clone())), caller: Some(format!("{} {name}", sasl.mechanism())), ..self }
+    }
+
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
+        self.call(Method::GET, path, &Value::Null).await
+    }
+
+    /// Sends a request, whose repetition must do no harm. Null stands for no body.
+    pub(crate) async fn call<T: DeserializeOwned>(&self, method: Method, path: &str, body: &Value) -> Result<T, Error> {
+        serde_json::from_slice(&self.send(method, path, body).await?)
+            .map_err(|error| Error::Unavailable(format!("unexpected response of {}{path}: {error}", self.urls())))
+    }
+
+    /// As [`Self::call`], with the bytes of the response. Tries each instance at least once.
+    pub(crate) async fn send(&self, method: Method, path: &str, body: &Value) -> Result<Bytes, Error> {
+        let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
+        let (begun, is_read, count) = (Instant::now(), method == Method::GET, self.urls.len());
+        let (first, mut attempts, mut patience) = (self.preferred.load(Ordering::Relaxed), 0, READ_RETRY_TIMEOUT);
+        loop {
+            let url = format!("{}{path}", self.urls[(first + attempts) % count]);
+            let limit = if is_read { READ_TIMEOUT } else { WRITE_TIMEOUT };
+            let error = match timeout(limit, Box::pin(self.send_once(&method, &url, &body))).await {
+                Ok(Ok(response)) if response.status().is_success() => return Ok(response.into_body()),
+                Ok(Ok(response)) => refusal(&response),
+                Ok(Err(error)) => error,
+                Err(_) => Error::Unavailable(format!("{url} did not respond within {} s", limit.as_secs())),
+            };
+            match error {
+                Error::Refused { status: 408 | 429 | 500.., .. } if !is_read => patience = WRITE_TIMEOUT,
+                Error::Refused { status: 408 | 429 | 500.., .. } | Error::Unavailable(_) => {}
+                _ => return Err(error),
+            }
+            attempts += 1;
+            self.preferred.store((first + attempts) % count, Ordering::Relaxed);
+            if attempts.is_multiple_of(count) {
+                if begun.elapsed() >= patience {
+                    return Err(error);
+                }
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+
+    async fn send_once(&self, method: &Method, url: &str, body: &Bytes) -> Result<Response<Bytes>, Error> {
+        let exchange = |authorization: Option<String>| async move {
+            let mut request = Request::builder().method(method).uri(url);
+            request = request.header(header::ACCEPT, MEDIA_TYPE).header(header::CONTENT_TYPE, MEDIA_TYPE);
+            if let Some(authorization) = authorization {
+                request = request.header(header::AUTHORIZATION, authorization);
+            }
+            let request = request.body(body.clone()).map_err(|error| Error::Invalid(error.to_string()))?;
+            self.http.send(request, MAX_RESPONSE_BYTES).await.map_err(|error| Error::Unavailable(error.to_string()))
+        };
+        let (Login::Cluster(Some(sasl)) | Login::Separate(sasl)) = &self.login else { return exchange(None).await };
+        // A caller's password is sent only to a registry that asks for it.
+        if self.caller.is_some() && !self.requires_login.load(Ordering::Relaxed) {
+            let response = exchange(None).await?;
+            if response.status() != StatusCode::UNAUTHORIZED {
+                return Ok(response);
+            }
+            self.requires_login.store(true, Ordering::Relaxed);
+        }
+        exchange(sasl.http_authorization().await.map_err(|error| Error::Unavailable(format!("no token: {error}")))?)
+            .await
+    }
+
+    /// The id of the cluster that stores the schemas. Makes one attempt.
+    pub async fn cluster_id(&self) -> Option<String> {
+        let url = format!("{}/v1/metadata/id", self.urls[0]);
+        let response =
+            timeout(READ_TIMEOUT, Box::pin(self.send_once(&Method::GET, &url, &Bytes::new()))).await.ok()?.ok()?;
+        let body: Value = serde_json::from_slice(response.body()).ok()?;
+        body["scope"]["clusters"]["kafka-cluster"].as_str().map(str::to_owned)
+    }
+}
+
+fn refusal(response: &Response<Bytes>) -> Error {
+    let (status, body) = (response.status(), serde_json::from_slice::<Value>(response.body()).unwrap_or_default());
+    Error::Refused {
+        status: status.as_u16(),
+        code: body["error_code"].as_i64().unwrap_or(status.as_u16().into()),
+        message: body["message"].as_str().or(status.canonical_reason()).unwrap_or_default().to_owned(),
+    }
+}
+
+/// A name as a segment of a path, or as the value of a parameter.
+pub(crate) fn percent_encode(name: &str) -> String {
+    form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>().replace('+', "%20")
+}
+
+fn percent_decode(text: &str) -> String {
+    let field = format!("={}", text.replace('+', "%2B").replace('&', "%26"));
+    form_urlencoded::parse(field.as_bytes()).map(|(_, value)| value).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_leave_the_url_and_names_stay_in_their_segment() {
+        let parse = |urls| Registry::new(urls, None, Login::Cluster(None));
+        let registry = parse("https://a%40b+c:hunter2@one/api/, http://two:8081").unwrap();
+        assert_eq!(registry.urls(), "https://one/api,http://two:8081");
+        assert!(matches!(&registry.login, Login::Separate(sasl) if sasl.user() == Some("a@b+c")));
+        assert!(!format!("{registry:?}").contains("hunter2"));
+        for wrong in ["", "localhost:8081", "ftp://a", "http://a?b", "http://a:1/hunter2@b"] {
+            assert!(!parse(wrong).unwrap_err().to_string().contains("hunter2"));
+        }
+        assert_eq!(percent_encode("a/b c+?"), "a%2Fb%20c%2B%3F");
+    }
+}

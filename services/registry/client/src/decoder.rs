@@ -1,0 +1,166 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Decodes the records of a topic. A failed lookup leaves bytes with a reason, and never stops the reader.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use odradek_admin::records::{Decoded, DecodedRecord, Decoder, Lookup, WriterSchema};
+use odradek_client::ConsumedRecord;
+use odradek_model::TopicName;
+use odradek_records::{RecordPart, SchemaId};
+use odradek_registry_formats::Budget;
+use tokio::time::Instant;
+
+use crate::cache::{Entry, Key};
+use crate::connection::Registry;
+use crate::error::Error;
+use crate::framing::{Frame, subject_of};
+use crate::loader::{Loader, in_time};
+
+/// The budget of a record that is decoded beside any number of others: 64 KiB, or some hundred fields.
+const SMALL_RECORD_STEPS: usize = 4096;
+/// How long a schema is used without a request. An id keeps its meaning, but permissions change, and a registry for
+/// development starts empty.
+const SCHEMA_LIFETIME: Duration = Duration::from_mins(5);
+/// How long a failure is remembered. A reader then spends at most half of its time on a registry that hangs.
+const FAILURE_LIFETIME: Duration = Duration::from_secs(10);
+/// Failed lookups for the keys, or the values, of a reader in [`FAILURE_LIFETIME`]. Other binary formats, such as a time
+/// in 8 bytes, can have another "id" in each record.
+const MAX_FAILURES: usize = 100;
+
+/// The decoder of one reader.
+#[derive(Clone, Debug)]
+pub struct TopicDecoder {
+    registry: Registry,
+    loader: Loader,
+    caller: Option<Arc<str>>,
+    /// By [`RecordPart`].
+    subjects: [Arc<str>; 2],
+    /// By subject.
+    failures: Arc<Mutex<BTreeMap<Arc<str>, Failures>>>,
+}
+
+#[derive(Debug)]
+struct Failures {
+    count: usize,
+    expires: Instant,
+    /// Why no further schema is looked up.
+    pause: Option<String>,
+}
+
+impl TopicDecoder {
+    /// A decoder for `TopicMask::with_decoder`. Sends no request until a record names a schema.
+    pub fn shared(registry: Registry, loader: Loader, topic: &TopicName) -> Arc<dyn Decoder> {
+        let subjects = RecordPart::ALL.map(|part| subject_of(topic, part).into());
+        let caller = registry.caller.as_deref().map(Arc::from);
+        Arc::new(Self { registry, loader, caller, subjects, failures: Arc::default() })
+    }
+
+    fn frames<'a>(&self, record: &ConsumedRecord<'a>) -> [Option<(Key, Frame<'a>)>; 2] {
+        RecordPart::ALL.map(|part| {
+            let frame = Frame::find(record, part)?;
+            let subject = Arc::clone(&self.subjects[part as usize]);
+            Some((Key { caller: self.caller.clone(), subject, id: frame.id }, frame))
+        })
+    }
+
+    fn failures(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, Failures>> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn needs_lookup(&self, key: &Key) -> bool {
+        let now = Instant::now();
+        let is_fresh = self.loader.cache().get(key).is_some_and(|entry| entry.expires > now);
+        !is_fresh
+            && self
+                .failures()
+                .get(&key.subject)
+                .is_none_or(|failures| failures.pause.is_none() || failures.expires <= now)
+    }
+
+    async fn look_up(&self, key: Key) {
+        let entry = match in_time(self.loader.load(&self.registry, &key.subject, key.id)).await {
+            Ok((schema, bytes)) => {
+                Entry { schema: Ok(Arc::new(schema)), bytes, expires: Instant::now() + SCHEMA_LIFETIME }
+            }
+            Err(error) => {
+                self.count_failure(&key, &error);
+                match self.loader.cache().get(&key) {
+                    // Known schemas stay in use while the registry is down.
+                    Some(old) if old.schema.is_ok() && error.affects_all_requests() => {
+                        Entry { expires: Instant::now() + SCHEMA_LIFETIME, ..old.clone() }
+                    }
+                    _ => Entry { schema: Err(error.brief()), bytes: 0, expires: Instant::now() + FAILURE_LIFETIME },
+                }
+            }
+        };
+        self.loader.cache().insert(key, entry, self.loader.max_bytes);
+    }
+
+    fn count_failure(&self, key: &Key, error: &Error) {
+        let (now, mut failures) = (Instant::now(), self.failures());
+        let begin = |pause| Failures { count: 0, expires: now + FAILURE_LIFETIME, pause };
+        if error.affects_all_requests() {
+            failures.extend(self.subjects.clone().map(|subject| (subject, begin(Some(error.brief())))));
+            return;
+        }
+        failures.retain(|_, failures| failures.expires > now);
+        let failures = failures.entry(Arc::clone(&key.subject)).or_insert_with(|| begin(None));
+        failures.count += 1;
+        if failures.count >= MAX_FAILURES {
+            failures.pause = Some(format!("not looked up, since {MAX_FAILURES} other lookups have just failed"));
+        }
+    }
+
+    fn decode_frame(&self, key: &Key, frame: &Frame<'_>, budget: &mut Budget) -> Result<Decoded, String> {
+        let cached = self.loader.cache().get(key).map(|entry| entry.schema.clone());
+        let schema = cached.ok_or_else(|| {
+            let pause = self.failures().get(&key.subject).and_then(|failures| failures.pause.clone());
+            pause.unwrap_or_else(|| "too many schemas are in use at the same time".to_owned())
+        })??;
+        let value = schema.decode(&frame.payload(), budget).map_err(|error| Error::from(error).brief())?;
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let id = if let SchemaId::Number(id) = frame.id { Some(id) } else { None };
+        Ok(Decoded { text, schema: WriterSchema { id, format: schema.format().name() } })
+    }
+}
+
+impl Decoder for TopicDecoder {
+    fn load_schemas(&self, record: &ConsumedRecord<'_>) -> Option<Lookup> {
+        let keys = self.frames(record).into_iter().flatten().map(|(key, _)| key);
+        let keys: Vec<Key> = keys.filter(|key| self.needs_lookup(key)).collect();
+        let decoder = (!keys.is_empty()).then(|| self.clone())?;
+        Some(Box::pin(async move {
+            for key in keys {
+                // An earlier lookup may have loaded the schema, or found the registry down.
+                if decoder.needs_lookup(&key) {
+                    decoder.look_up(key).await;
+                }
+            }
+        }))
+    }
+
+    fn decode(&self, record: &ConsumedRecord<'_>) -> DecodedRecord<'_> {
+        let frames = self.frames(record);
+        let decode_both = |budget: &mut Budget| {
+            frames.each_ref().map(|frame| {
+                let (key, frame) = frame.as_ref()?;
+                Some(self.decode_frame(key, frame, budget).map_err(|reason| format!("schema {}: {reason}", key.id)))
+            })
+        };
+        let mut budget = Budget::new(SMALL_RECORD_STEPS);
+        let [key, value] = decode_both(&mut budget);
+        if budget.remaining() > 0 {
+            return DecodedRecord { key, value, memory: None };
+        }
+        let (memory, mut budget) = self.loader.reserve();
+        let [key, value] = decode_both(&mut budget);
+        DecodedRecord { key, value, memory: Some(memory) }
+    }
+
+    fn may_decode_keys(&self) -> Lookup<bool> {
+        let (registry, subject) = (self.registry.clone(), Arc::clone(&self.subjects[RecordPart::Key as usize]));
+        Box::pin(async move { !in_time(registry.stored_versions(&subject)).await.is_ok_and(|all| all.is_empty()) })
+    }
+}

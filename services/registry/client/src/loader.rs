@@ -1,0 +1,129 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Loads a schema with its references and parses it, within the memory that all readers and writers of a process share.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use odradek_records::SchemaId;
+use odradek_registry_formats::{Budget, Dependency, Format, MAX_DEPENDENCIES, MAX_TOTAL_BYTES, Schema};
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::cache::Cache;
+use crate::connection::{READ_TIMEOUT, Registry, percent_encode};
+use crate::error::{Error, if_found};
+use crate::subjects::Definition;
+
+/// The memory that a step of a [`Budget`] stands for.
+const STEP_BYTES: usize = 16;
+/// Timeout for a schema with all its references: one instance may hang, and the next one responds.
+const LOAD_TIMEOUT: Duration = READ_TIMEOUT.saturating_add(Duration::from_secs(5));
+
+/// What the decoders and encoders of one registry share. Clones share it too.
+#[derive(Clone, Debug)]
+pub struct Loader {
+    cache: Arc<Mutex<Cache>>,
+    /// Held while a whole budget is in use.
+    large_work: Arc<Mutex<()>>,
+    pub(crate) max_bytes: usize,
+}
+
+/// Has the budget of the registry.
+impl Default for Loader {
+    fn default() -> Self {
+        Self::new(Budget::MAX_STEPS * STEP_BYTES)
+    }
+}
+
+impl Loader {
+    /// `max_bytes` bounds the cache, and also the one schema or large record that is in work at a time.
+    pub fn new(max_bytes: usize) -> Self {
+        Self { cache: Arc::default(), large_work: Arc::default(), max_bytes }
+    }
+
+    pub(crate) fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Blocks until no other thread has a whole budget.
+    pub(crate) fn reserve(&self) -> (MutexGuard<'_, ()>, Budget) {
+        (self.large_work.lock().unwrap_or_else(PoisonError::into_inner), Budget::new(self.max_bytes / STEP_BYTES))
+    }
+
+    /// Fails unless the schema is valid, and its references exist.
+    pub async fn validate(&self, registry: &Registry, subject: &str, definition: Definition) -> Result<(), Error> {
+        in_time(self.parse(registry, subject, definition)).await.map(drop)
+    }
+
+    /// As [`Self::parse`], for the schema of an id. The subject selects the context.
+    pub(crate) async fn load(
+        &self,
+        registry: &Registry,
+        subject: &str,
+        id: SchemaId,
+    ) -> Result<(Schema, usize), Error> {
+        let definition = match id {
+            SchemaId::Guid(_) => registry.get(&format!("/schemas/guids/{id}")).await?,
+            SchemaId::Number(id) => {
+                match if_found(registry.get(&format!("/schemas/ids/{id}?subject={}", percent_encode(subject))).await)? {
+                    Some(definition) => definition,
+                    // With another naming strategy the id belongs to another subject.
+                    None => registry.get(&format!("/schemas/ids/{id}")).await?,
+                }
+            }
+        };
+        self.parse(registry, subject, definition).await
+    }
+
+    /// Parses on a thread that may block. Also returns the estimated memory of the schema, in bytes.
+    pub(crate) async fn parse(
+        &self,
+        registry: &Registry,
+        subject: &str,
+        definition: Definition,
+    ) -> Result<(Schema, usize), Error> {
+        let format = Format::from_name(definition.format())
+            .ok_or_else(|| Error::Invalid(format!("the format {} is not supported", definition.format())))?;
+        let (texts, loader) = (dependencies(registry, subject, &definition).await?, self.clone());
+        let parsed = spawn_blocking(move || {
+            let (_memory, mut budget) = loader.reserve();
+            let dependencies: Vec<_> = texts.iter().map(|(name, text)| Dependency { name, text }).collect();
+            let schema = Schema::parse(format, &definition.schema, &dependencies, &mut budget)?;
+            Ok((schema, loader.max_bytes - budget.remaining() * STEP_BYTES))
+        });
+        parsed.await.map_err(|error| Error::Invalid(error.to_string()))?
+    }
+}
+
+/// Gives requests a common deadline.
+pub(crate) fn in_time<T>(work: impl Future<Output = Result<T, Error>>) -> impl Future<Output = Result<T, Error>> {
+    let late = |_| Err(Error::Unavailable(format!("the schema did not arrive within {} s", LOAD_TIMEOUT.as_secs())));
+    let work = timeout(LOAD_TIMEOUT, Box::pin(work));
+    async move { work.await.unwrap_or_else(late) }
+}
+
+/// The names and texts of all direct and indirect references, each once and after its own references.
+async fn dependencies(registry: &Registry, subject: &str, root: &Definition) -> Result<Vec<(String, String)>, Error> {
+    let (mut ordered, mut names, mut bytes) = (Vec::new(), BTreeSet::new(), root.schema.len());
+    // The path from the root: each subject, its references that are not visited yet, and its own name and text.
+    let mut path = vec![(subject.to_owned(), root.references.clone().unwrap_or_default().into_iter(), None)];
+    while let Some((referrer, references, _)) = path.last_mut() {
+        let Some(reference) = references.find(|reference| names.insert(reference.name.clone())) else {
+            ordered.extend(path.pop().and_then(|(_, _, dependency)| dependency));
+            continue;
+        };
+        let subject = reference.qualified_subject(referrer);
+        let Definition { schema, references, .. } =
+            registry.stored_version(&subject, reference.version).await?.definition;
+        let references = references.unwrap_or_default();
+        bytes += schema.len() + references.iter().map(|one| one.name.len() + one.subject.len()).sum::<usize>();
+        if names.len() > MAX_DEPENDENCIES || bytes > MAX_TOTAL_BYTES {
+            return Err(Error::Invalid(format!(
+                "the references exceed {MAX_DEPENDENCIES} schemas or {MAX_TOTAL_BYTES} bytes"
+            )));
+        }
+        path.push((subject, references.into_iter(), Some((reference.name, schema))));
+    }
+    Ok(ordered)
+}

@@ -1,0 +1,83 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Apache Avro. Where the specification leaves a choice, the results are those of Avro 1.11 for Java, because
+//! Confluent's registry uses that library.
+
+mod compatibility;
+mod decimal;
+mod decoder;
+mod encoder;
+mod parser;
+mod printer;
+mod types;
+
+use self::printer::Style;
+use self::types::{TypeId, Types};
+use crate::budget::{Budget, MAX_SCHEMA_BYTES};
+use crate::error::Error;
+use crate::format::{Dependency, Direction};
+use crate::json::Json;
+
+pub(crate) struct AvroSchema {
+    types: Types,
+    root: TypeId,
+    /// The dependencies define the types before this one.
+    first_own: TypeId,
+    canonical_text: String,
+}
+
+impl AvroSchema {
+    pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>], budget: &mut Budget) -> Result<Self, Error> {
+        let mut parser = parser::Parser::default();
+        for dependency in dependencies {
+            parser.read_text(dependency.text, budget)?;
+        }
+        let root = parser.read_text(text, budget)?;
+        let parser::Parser { types, first_own, redefinitions, .. } = parser;
+        // Two files may both contain a type that they share, as in Avro 1.12.
+        for (earlier, later) in redefinitions {
+            let mut print = |id| printer::print(&types, id, &[], Style::Normalized, budget);
+            if print(earlier)? != print(later)? {
+                return Err(Error::invalid(format!("the type {} has two definitions", types[later].full_name())));
+            }
+        }
+        let canonical_text = printer::print(&types, root, &types[..first_own], Style::Canonical, budget)?;
+        if canonical_text.len() > MAX_SCHEMA_BYTES {
+            return Err(Error::TooLarge(format!("the canonical text has more than {MAX_SCHEMA_BYTES} bytes")));
+        }
+        Ok(Self { types, root, first_own, canonical_text })
+    }
+
+    pub(crate) fn canonical_text(&self) -> &str {
+        &self.canonical_text
+    }
+
+    pub(crate) fn normalized_text(&self, budget: &mut Budget) -> Result<String, Error> {
+        printer::print(&self.types, self.root, &self.types[..self.first_own], Style::Normalized, budget)
+    }
+
+    pub(crate) fn resolved_text(&self, budget: &mut Budget) -> Result<String, Error> {
+        printer::print(&self.types, self.root, &[], Style::Canonical, budget)
+    }
+
+    /// Normalised, because Java's `Schema.equals` ignores the order of properties too.
+    pub(crate) fn identity(&self, budget: &mut Budget) -> Result<String, Error> {
+        printer::print(&self.types, self.root, &[], Style::Normalized, budget)
+    }
+
+    pub(crate) fn check_reads(
+        &self,
+        writer: &Self,
+        direction: Direction,
+        budget: &mut Budget,
+    ) -> Result<Vec<String>, Error> {
+        compatibility::check(&self.types, &writer.types, (self.root, writer.root), direction, budget)
+    }
+
+    pub(crate) fn decode(&self, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
+        decoder::decode(&self.types, self.root, bytes, budget)
+    }
+
+    pub(crate) fn encode(&self, value: &Json, budget: &mut Budget) -> Result<Vec<u8>, Error> {
+        encoder::encode(&self.types, self.root, value, budget)
+    }
+}

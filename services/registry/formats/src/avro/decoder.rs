@@ -1,0 +1,149 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Turns Avro's binary encoding into JSON. Errors quote no part of the value, which a mask may have to hide.
+//!
+//! The result is Avro's JSON encoding, with two changes for people: a union has no wrapper, and a decimal is a number.
+
+use std::collections::BTreeMap;
+
+use super::parser::spell_double;
+use super::types::{Kind, Type, TypeId};
+use crate::budget::{Budget, MAX_DEPTH};
+use crate::error::Error;
+use crate::json::Json;
+use crate::varint::read_varint;
+
+pub(super) fn decode(types: &[Type], root: TypeId, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
+    // A byte becomes at most two bytes of a string.
+    budget.spend_bytes(2 * bytes.len())?;
+    // Confluent's serialisers write no length if the whole schema is `bytes`.
+    if matches!(types[root].kind, Kind::Bytes) {
+        return Ok(show_bytes(&types[root], bytes));
+    }
+    let mut decoder = Decoder { types, rest: bytes, budget };
+    let value = decoder.read_value(root, 0)?;
+    match decoder.rest.len() {
+        0 => Ok(value),
+        extra => Err(Error::invalid(format!("{extra} bytes follow the end of the value"))),
+    }
+}
+
+struct Decoder<'a> {
+    types: &'a [Type],
+    rest: &'a [u8],
+    budget: &'a mut Budget,
+}
+
+impl<'a> Decoder<'a> {
+    fn read_value(&mut self, mut id: TypeId, depth: usize) -> Result<Json, Error> {
+        // Nulls and empty records take no bytes, so the input does not bound their number.
+        self.budget.spend_bytes(2 * size_of::<Json>())?;
+        let types = self.types;
+        if let Kind::Union(branches) = &types[id].kind {
+            id = branches[self.read_index(branches.len(), "branch of a union")?];
+        }
+        match &types[id].kind {
+            Kind::Array(_) | Kind::Map(_) | Kind::Record(_) if depth == MAX_DEPTH => Err(Error::TooDeep),
+            Kind::Array(item_type) => {
+                let (mut items, mut left_in_block) = (Vec::new(), 0);
+                while self.start_item(&mut left_in_block)? {
+                    items.push(self.read_value(*item_type, depth + 1)?);
+                }
+                items.shrink_to_fit();
+                Ok(Json::Array(items))
+            }
+            Kind::Map(value_type) => {
+                let (mut members, mut left_in_block) = (BTreeMap::new(), 0);
+                while self.start_item(&mut left_in_block)? {
+                    self.budget.spend_bytes(2 * size_of::<String>())?;
+                    members.insert(self.read_string()?, self.read_value(*value_type, depth + 1)?);
+                }
+                Ok(Json::Object(members.into_iter().collect()))
+            }
+            Kind::Record(record) => {
+                self.budget.spend_bytes(record.fields.len() * size_of::<(String, Json)>())?;
+                let mut members = Vec::with_capacity(record.fields.len());
+                for field in &record.fields {
+                    self.budget.spend_bytes(field.name.len())?;
+                    members.push((field.name.clone(), self.read_value(field.type_id, depth + 1)?));
+                }
+                Ok(Json::Object(members))
+            }
+            Kind::Union(_) => unreachable!("the parser refuses a union within a union"),
+            Kind::Null => Ok(Json::Null),
+            Kind::Boolean => match self.read_array()? {
+                [byte @ (0 | 1)] => Ok(Json::Bool(byte == 1)),
+                _ => Err(Error::invalid("a boolean is neither 0 nor 1")),
+            },
+            Kind::Int => match self.read_long()? {
+                number if i32::try_from(number).is_ok() => Ok(number.into()),
+                _ => Err(Error::invalid("an int has more than 32 bits")),
+            },
+            Kind::Long => self.read_long().map(Json::from),
+            Kind::Float => self.read_array().map(f32::from_le_bytes).map(|number| show_float(number.into(), &number)),
+            Kind::Double => self.read_array().map(f64::from_le_bytes).map(|number| show_float(number, &number)),
+            Kind::String => self.read_string().map(Json::String),
+            Kind::Bytes => self.read_bytes().map(|bytes| show_bytes(&types[id], bytes)),
+            Kind::Fixed(size) => self.take(*size).map(|bytes| show_bytes(&types[id], bytes)),
+            Kind::Enum(enumeration) => {
+                let symbol = &enumeration.symbols[self.read_index(enumeration.symbols.len(), "symbol of an enum")?];
+                self.budget.spend_bytes(symbol.len())?;
+                Ok(symbol.as_str().into())
+            }
+        }
+    }
+
+    /// Whether the array or map has another item.
+    fn start_item(&mut self, left_in_block: &mut u64) -> Result<bool, Error> {
+        if *left_in_block == 0 {
+            let count = self.read_long()?;
+            if count == 0 {
+                return Ok(false);
+            }
+            if count < 0 {
+                let _bytes_of_block = self.read_long()?;
+            }
+            *left_in_block = count.unsigned_abs();
+        }
+        *left_in_block -= 1;
+        Ok(true)
+    }
+
+    fn take(&mut self, length: usize) -> Result<&'a [u8], Error> {
+        self.rest.split_off(..length).ok_or_else(|| Error::invalid("the bytes end within the value"))
+    }
+
+    fn read_array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
+        let mut array = [0; N];
+        array.copy_from_slice(self.take(N)?);
+        Ok(array)
+    }
+
+    fn read_long(&mut self) -> Result<i64, Error> {
+        let zigzag = read_varint(&mut self.rest)?;
+        Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
+    }
+
+    fn read_index(&mut self, count: usize, what: &str) -> Result<usize, Error> {
+        let index = usize::try_from(self.read_long()?).ok().filter(|index| *index < count);
+        index.ok_or_else(|| Error::invalid(format!("the value has an unknown {what}")))
+    }
+
+    fn read_bytes(&mut self) -> Result<&'a [u8], Error> {
+        let length = usize::try_from(self.read_long()?).map_err(|_| Error::invalid("a length is negative"))?;
+        self.take(length)
+    }
+
+    fn read_string(&mut self) -> Result<String, Error> {
+        str::from_utf8(self.read_bytes()?).map(str::to_owned).map_err(|_| Error::invalid("a string is not UTF-8"))
+    }
+}
+
+/// `original` gives the digits: the float 0.1 would have 17 of them as a double.
+fn show_float(number: f64, original: &dyn std::fmt::Debug) -> Json {
+    if number.is_finite() { Json::Number(format!("{original:?}")) } else { spell_double(number) }
+}
+
+fn show_bytes(bytes_type: &Type, bytes: &[u8]) -> Json {
+    let digits = bytes_type.decimal.and_then(|decimal| decimal.decode(bytes));
+    digits.map_or_else(|| Json::String(bytes.iter().copied().map(char::from).collect()), Json::Number)
+}

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+//! JSON Schema, drafts 4 to 2020-12. A schema without a known `$schema` is of draft 7, as in Confluent's registry.
+//!
+//! `compiler` turns the documents into a `graph`, on which `validation` checks values and `compatibility` compares versions.
+
+mod compatibility;
+mod compiler;
+mod decimal;
+mod difference;
+mod graph;
+mod matching;
+mod pattern;
+mod resources;
+mod validation;
+
+use self::graph::Node;
+use crate::budget::Budget;
+use crate::error::Error;
+use crate::format::{Dependency, Direction};
+use crate::json::Json;
+
+pub(crate) struct JsonSchema {
+    text: String,
+    nodes: Vec<Node>,
+}
+
+impl JsonSchema {
+    pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>], budget: &mut Budget) -> Result<Self, Error> {
+        let mut root = Json::parse(text, budget)?;
+        decimal::respell_numbers(&mut root)?;
+        let mut documents = Vec::new();
+        for dependency in dependencies {
+            documents.push((dependency.name, Json::parse(dependency.text, budget)?));
+        }
+        budget.spend_bytes(text.len())?;
+        Ok(Self { nodes: compiler::compile(&root, &documents, budget)?, text: root.to_string() })
+    }
+
+    pub(crate) fn canonical_text(&self) -> &str {
+        &self.text
+    }
+
+    pub(crate) fn normalized_text(&self, budget: &mut Budget) -> Result<String, Error> {
+        let mut root = Json::parse(&self.text, budget)?;
+        root.sort_keys();
+        Ok(root.to_string())
+    }
+
+    pub(crate) fn check_reads(
+        &self,
+        writer: &Self,
+        direction: Direction,
+        budget: &mut Budget,
+    ) -> Result<Vec<String>, Error> {
+        compatibility::compare(&writer.nodes, &self.nodes, direction, budget)
+    }
+
+    pub(crate) fn validate(&self, value: &Json, budget: &mut Budget) -> Result<(), Error> {
+        validation::validate(&self.nodes, value, budget)
+    }
+}

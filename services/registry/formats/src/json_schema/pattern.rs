@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Regular expressions of ECMA-262, matched in linear time.
+//!
+//! A pattern is compiled when a text has to be matched. So a schema with look-around or back-references, which have no such
+//! algorithm, can be registered, and only that match fails.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+
+use regex_automata::nfa::thompson::pikevm::{Cache, PikeVM};
+use regex_automata::nfa::thompson::{Config, WhichCaptures};
+
+use crate::budget::Budget;
+use crate::error::Error;
+
+/// Enough for `.{0,4000}`, and built in some 20 ms.
+const MAX_AUTOMATON_BYTES: usize = 4 << 20;
+/// The syntax trees take up to 400 bytes for a byte of a pattern.
+const STEPS_PER_BYTE: usize = 25;
+/// The tables of the compiler, or those of a class such as `\p{L}`.
+const STEPS_PER_TABLE: usize = 1000;
+/// With the flag `i`, a class may need a lookup for each of a million characters.
+const STEPS_PER_FOLDED_CLASS: usize = 50_000;
+
+/// The patterns that one call has compiled.
+#[derive(Default)]
+pub(super) struct Patterns<'a>(HashMap<&'a str, (PikeVM, Cache)>);
+
+impl<'a> Patterns<'a> {
+    pub(super) fn is_match(&mut self, pattern: &'a str, text: &str, budget: &mut Budget) -> Result<bool, Error> {
+        budget.spend_bytes(pattern.len())?;
+        let (matcher, cache) = match self.0.entry(pattern) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(compile(pattern, budget)?),
+        };
+        budget.spend_bytes(matcher.get_nfa().states().len().saturating_mul(text.len() + 1))?;
+        Ok(matcher.is_match(cache, text))
+    }
+}
+
+fn compile(pattern: &str, budget: &mut Budget) -> Result<(PikeVM, Cache), Error> {
+    let source = translate(pattern)?;
+    let tables = source.matches("\\p").count() + source.matches("\\P").count();
+    let has_flags = source.split("(?").skip(1).any(|rest| !rest.starts_with([':', '<']) && !rest.starts_with("-u:"));
+    let folded = if has_flags { tables + source.matches('[').count() } else { 0 };
+    budget.spend(source.len() * STEPS_PER_BYTE + (1 + tables) * STEPS_PER_TABLE + folded * STEPS_PER_FOLDED_CLASS)?;
+    let limits = Config::new().nfa_size_limit(Some(MAX_AUTOMATON_BYTES)).which_captures(WhichCaptures::Implicit);
+    // The compiler is recursive, and may be called at the deepest level of a validation.
+    let syntax = regex_automata::util::syntax::Config::new().nest_limit(40);
+    let matcher = PikeVM::builder().syntax(syntax).thompson(limits).build(&source).map_err(|_| {
+        Error::invalid(format!(
+            "cannot match the pattern {pattern}: it is invalid or too large, or has look-around or back-references"
+        ))
+    })?;
+    let cache = matcher.create_cache();
+    budget.spend_bytes(matcher.get_nfa().memory_usage() + cache.memory_usage())?;
+    Ok((matcher, cache))
+}
+
+/// The pattern in the syntax of the library. Fails if its brackets are not balanced.
+pub(super) fn translate(pattern: &str) -> Result<String, Error> {
+    let invalid = || Error::invalid(format!("the pattern {pattern} is not a regular expression"));
+    let (mut out, mut rest) = (String::new(), pattern.chars());
+    let (mut groups, mut is_in_class) = (0_usize, false);
+    while let Some(next) = rest.next() {
+        let is_literal = match next {
+            '\\' => {
+                match rest.next().ok_or_else(invalid)? {
+                    'd' => out.push_str("[0-9]"),
+                    'D' => out.push_str("[^0-9]"),
+                    'w' => out.push_str("[0-9A-Za-z_]"),
+                    'W' => out.push_str("[^0-9A-Za-z_]"),
+                    'b' if is_in_class => out.push('\x08'),
+                    'b' => out.push_str("(?-u:\\b)"),
+                    '0' => out.push('\0'),
+                    literal @ ('<' | '>' | '\u{80}'..) => out.push(literal),
+                    other => out.extend(['\\', other]),
+                }
+                continue;
+            }
+            ']' => !std::mem::take(&mut is_in_class),
+            '[' => std::mem::replace(&mut is_in_class, true),
+            '-' => is_in_class && (out.ends_with('-') || out.ends_with("\\s")),
+            '&' | '~' => true,
+            _ if is_in_class => false,
+            '{' => {
+                !rest.as_str().starts_with(|c: char| c.is_ascii_digit())
+                    && !["\\p", "\\P", "\\u"].iter().any(|end| out.ends_with(end))
+            }
+            '(' | ')' => {
+                groups = groups.checked_add_signed(if next == '(' { 1 } else { -1 }).ok_or_else(invalid)?;
+                false
+            }
+            _ => false,
+        };
+        out.extend(is_literal.then_some('\\').into_iter().chain([next]));
+    }
+    if groups > 0 || is_in_class { Err(invalid()) } else { Ok(out) }
+}

@@ -1,0 +1,244 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Finds the target of a `$ref` in a schema and its dependencies. Nothing is fetched.
+
+use std::collections::HashMap;
+use std::ptr;
+
+use crate::budget::Budget;
+use crate::error::Error;
+use crate::json::Json;
+
+/// An entry of a hash table that has just grown.
+const ENTRY_BYTES: usize = 96;
+
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+pub(super) enum Draft {
+    V4,
+    V6,
+    V7,
+    V2019,
+    V2020,
+}
+
+impl Draft {
+    fn from_uri(uri: &str) -> Option<Self> {
+        let location = uri.strip_prefix("http://").or(uri.strip_prefix("https://"))?;
+        match location.strip_suffix('#').unwrap_or(location).strip_prefix("json-schema.org/")? {
+            "draft-04/schema" => Some(Self::V4),
+            "draft-06/schema" => Some(Self::V6),
+            "draft-07/schema" => Some(Self::V7),
+            "draft/2019-09/schema" => Some(Self::V2019),
+            "draft/2020-12/schema" => Some(Self::V2020),
+            _ => None,
+        }
+    }
+}
+
+/// A value in a document.
+#[derive(Clone, Copy)]
+pub(super) struct Place<'a> {
+    pub(super) json: &'a Json,
+    pub(super) draft: Draft,
+    /// Indexes of the innermost resource around it, and of the outermost one.
+    resource: usize,
+    document: usize,
+}
+
+/// The documents, and the schemas in them that have an `$id`.
+#[derive(Default)]
+pub(super) struct Resources<'a> {
+    /// With their base URIs. The first one is the registered schema.
+    all: Vec<(String, Place<'a>)>,
+    by_uri: HashMap<String, usize>,
+    by_name: HashMap<&'a str, usize>,
+    by_address: HashMap<*const Json, usize>,
+    anchors: HashMap<(usize, String), Place<'a>>,
+    /// Of the first resource. `$recursiveAnchor` has an empty name.
+    dynamic_anchors: HashMap<&'a str, Place<'a>>,
+    /// The members of the objects that pointers have passed.
+    members: HashMap<*const Json, HashMap<&'a str, &'a Json>>,
+}
+
+impl<'a> Resources<'a> {
+    /// Adds the registered schema, without a name, and then each dependency.
+    pub(super) fn add(&mut self, name: &'a str, json: &'a Json, budget: &mut Budget) -> Result<Place<'a>, Error> {
+        let (base, draft) = self.all.first().map_or(("", Draft::V7), |(uri, root)| (uri, root.draft));
+        let draft = json.get("$schema").and_then(Json::as_str).and_then(Draft::from_uri).unwrap_or(draft);
+        let (uri, index) = (join(base, name, budget)?, self.all.len());
+        let place = Place { json, draft, resource: index, document: index };
+        self.by_name.entry(name).or_insert(index);
+        self.by_uri.entry(uri.clone()).or_insert(index);
+        self.all.push((uri, place));
+        self.find_ids(place, budget)?;
+        Ok(place)
+    }
+
+    /// Recurses as deeply as the text is nested.
+    fn find_ids(&mut self, mut place: Place<'a>, budget: &mut Budget) -> Result<(), Error> {
+        let schema = place.json;
+        let text = |keyword| schema.get(keyword).and_then(Json::as_str);
+        let is_document = ptr::eq(schema, self.all[place.document].1.json);
+        let id = text(if place.draft == Draft::V4 { "id" } else { "$id" });
+        let id = id.filter(|_| is_document || place.draft >= Draft::V2019 || text("$ref").is_none());
+        let (location, fragment) = split_fragment(id.unwrap_or_default());
+        if !location.is_empty() {
+            let uri = join(&self.all[place.resource].0, location, budget)?;
+            if !is_document {
+                place.resource = self.all.len();
+                self.by_address.insert(schema, place.resource);
+                self.all.push((String::new(), place));
+            }
+            self.by_uri.entry(uri.clone()).or_insert(place.resource);
+            self.all[place.resource].0 = uri;
+        }
+        let anchors = [Some(fragment), text("$anchor"), text("$dynamicAnchor")];
+        for anchor in anchors.into_iter().flatten().filter(|anchor| !anchor.is_empty()) {
+            budget.spend_bytes(ENTRY_BYTES + anchor.len())?;
+            self.anchors.insert((place.resource, anchor.to_owned()), place);
+        }
+        if let Some(anchor) = dynamic_anchor(schema).filter(|_| place.resource == 0) {
+            self.dynamic_anchors.entry(anchor).or_insert(place);
+        }
+        let mut visit = |json| self.find_ids(Place { json, ..place }, budget);
+        for (keyword, value) in schema.as_object().unwrap_or_default() {
+            match (keyword.as_str(), value) {
+                ("const" | "default" | "enum" | "examples", _) => {}
+                (
+                    "$defs" | "definitions" | "dependencies" | "dependentSchemas" | "patternProperties" | "properties",
+                    Json::Object(members),
+                ) => members.iter().try_for_each(|(_, member)| visit(member))?,
+                (_, Json::Array(items)) => items.iter().try_for_each(&mut visit)?,
+                (_, Json::Object(_)) => visit(value)?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The place of a value directly below `parent`, or below one of its keywords.
+    pub(super) fn child(&self, parent: Place<'a>, json: &'a Json) -> Place<'a> {
+        Place {
+            json,
+            resource: self.by_address.get(&ptr::from_ref(json)).copied().unwrap_or(parent.resource),
+            ..parent
+        }
+    }
+
+    /// The target of a `$ref`. A meta-schema stands for any value.
+    pub(super) fn resolve(
+        &mut self,
+        from: Place<'a>,
+        reference: &str,
+        budget: &mut Budget,
+    ) -> Result<Place<'a>, Error> {
+        let missing = || Error::invalid(format!("$ref {reference} is neither in the schema nor in its references"));
+        budget.spend_bytes(4 * reference.len())?;
+        let (location, fragment) = split_fragment(reference);
+        let candidates = if location.is_empty() {
+            // Generators give each property an `$id`, and still mean the definitions of the document.
+            [from.resource, from.document]
+        } else {
+            let uri = join(&self.all[from.resource].0, location, budget)?;
+            match self.by_name.get(location).or(self.by_uri.get(&uri)) {
+                Some(resource) => [*resource; 2],
+                None if Draft::from_uri(&uri).is_some() => return Ok(Place { json: &Json::Bool(true), ..from }),
+                None => return Err(missing()),
+            }
+        };
+        let fragment = decode_percents(fragment);
+        // Confluent's registry also looks for `$defs` in `definitions`.
+        let older = fragment.strip_prefix("/$defs/").map(|rest| format!("/definitions/{rest}"));
+        for resource in candidates {
+            for fragment in [&fragment].into_iter().chain(&older) {
+                if let Some(found) = self.find(resource, fragment, budget)? {
+                    return Ok(found);
+                }
+            }
+        }
+        Err(missing())
+    }
+
+    /// The target of a `$dynamicRef` or `$recursiveRef`. Only the registered schema can override an anchor, not a resource
+    /// between it and the reference: so the target does not depend on the value.
+    pub(super) fn resolve_dynamic(
+        &mut self,
+        from: Place<'a>,
+        reference: &str,
+        budget: &mut Budget,
+    ) -> Result<Place<'a>, Error> {
+        let target = self.resolve(from, reference, budget)?;
+        budget.spend(target.json.as_object().unwrap_or_default().len())?;
+        let anchor = dynamic_anchor(target.json).filter(|anchor| *anchor == split_fragment(reference).1);
+        Ok(anchor.and_then(|anchor| self.dynamic_anchors.get(anchor).copied()).unwrap_or(target))
+    }
+
+    /// Follows a JSON pointer (RFC 6901), or finds an anchor.
+    fn find(&mut self, resource: usize, fragment: &str, budget: &mut Budget) -> Result<Option<Place<'a>>, Error> {
+        if !fragment.is_empty() && !fragment.starts_with('/') {
+            return Ok(self.anchors.get(&(resource, fragment.to_owned())).copied());
+        }
+        let mut place = self.all[resource].1;
+        for token in fragment.split('/').skip(1) {
+            let next = match place.json {
+                Json::Array(items) => token.parse().ok().and_then(|index: usize| items.get(index)),
+                Json::Object(members) => {
+                    let index = self.members.entry(place.json).or_default();
+                    if index.is_empty() {
+                        budget.spend_bytes((2 + members.len()) * ENTRY_BYTES)?;
+                        index.extend(members.iter().map(|(name, member)| (name.as_str(), member)));
+                    }
+                    index.get(token.replace("~1", "/").replace("~0", "~").as_str()).copied()
+                }
+                _ => None,
+            };
+            let Some(next) = next else { return Ok(None) };
+            place = self.child(place, next);
+        }
+        Ok(Some(place))
+    }
+}
+
+fn dynamic_anchor(schema: &Json) -> Option<&str> {
+    let is_recursive = schema.get("$recursiveAnchor") == Some(&Json::Bool(true));
+    schema.get("$dynamicAnchor").and_then(Json::as_str).or(is_recursive.then_some(""))
+}
+
+fn split_fragment(uri: &str) -> (&str, &str) {
+    uri.split_once('#').unwrap_or((uri, ""))
+}
+
+fn decode_percents(text: &str) -> String {
+    let mut pieces = text.split('%');
+    let mut bytes = Vec::from(pieces.next().unwrap_or_default());
+    for piece in pieces {
+        let byte = piece.get(..2).and_then(|hex| u8::from_str_radix(hex, 16).ok());
+        bytes.push(byte.unwrap_or(b'%'));
+        bytes.extend(piece.bytes().skip(if byte.is_some() { 2 } else { 0 }));
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// Resolves a URI against a base (RFC 3986, section 5.2), and drops its fragment.
+fn join(base: &str, uri: &str, budget: &mut Budget) -> Result<String, Error> {
+    budget.spend_bytes(2 * ENTRY_BYTES + 4 * (base.len() + uri.len()))?;
+    let (uri, _) = split_fragment(uri);
+    if uri.split('/').next().is_some_and(|first| first.contains(':')) {
+        return Ok(uri.to_owned());
+    }
+    let path_at = match base.split_once("://") {
+        Some((scheme, _)) if uri.starts_with("//") => return Ok(format!("{scheme}:{uri}")),
+        Some((scheme, rest)) => scheme.len() + 3 + rest.find('/').unwrap_or(rest.len()),
+        None => 0,
+    };
+    let (origin, path) = base.split_at(path_at);
+    let folder = path.rsplit_once('/').filter(|_| !uri.starts_with('/')).map_or("", |(folder, _)| folder);
+    let mut path = folder.to_owned();
+    for segment in uri.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." => path.truncate(path.rfind('/').unwrap_or(0)),
+            _ => path.extend(["/", segment]),
+        }
+    }
+    Ok(format!("{origin}{path}{}", if uri.ends_with('/') { "/" } else { "" }))
+}

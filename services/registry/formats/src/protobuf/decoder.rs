@@ -1,0 +1,137 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Decodes a message as ProtoJSON, with the field names of the `.proto` file.
+//!
+//! A field whose absence means zero or empty is shown with that value, so that filters find it.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use super::json_forms::{Form, NULL_VALUE};
+use super::scalar::Scalar;
+use super::types::{FieldType, Kind, MessageType, Types};
+use super::wire::Raw;
+use crate::budget::{Budget, MAX_DEPTH};
+use crate::error::Error;
+use crate::json::Json;
+
+pub(super) fn decode(types: &Types, message: &MessageType, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
+    Decoder { types, budget }.message(message, &[Raw { bytes, ..Raw::default() }], 1)
+}
+
+struct Decoder<'a> {
+    types: &'a Types,
+    budget: &'a mut Budget,
+}
+
+impl Decoder<'_> {
+    /// `depth` is the level of the resulting object.
+    fn message(&mut self, message: &MessageType, occurrences: &[Raw<'_>], depth: usize) -> Result<Json, Error> {
+        if depth >= MAX_DEPTH {
+            return Err(Error::TooDeep);
+        }
+        self.budget.spend(message.fields.len() / 8)?;
+        let mut values = message.split(occurrences, self.budget)?;
+        let form = Form::of(message);
+        if form == Some(Form::Any) {
+            let [url, content] = [0, 1].map(|position| values.get(&position).and_then(|all| all.last()).copied());
+            if let Some(unpacked) = self.any(url.unwrap_or_default(), content.unwrap_or_default(), depth)? {
+                return Ok(unpacked);
+            }
+        }
+        let mut members = Vec::new();
+        for (position, field) in message.fields.iter().enumerate() {
+            let values = values.remove(&position).unwrap_or_default();
+            if !values.is_empty() || field.has_implicit_presence() || (field.is_repeated() && !field.is_extension()) {
+                self.budget.spend_bytes(size_of::<String>() + field.name.len())?;
+                members.push((field.name.clone(), self.field(field, &values, depth + 1)?));
+            }
+        }
+        members.shrink_to_fit();
+        Ok(match form {
+            Some(form) => form.print(members),
+            None => Json::Object(members),
+        })
+    }
+
+    /// `None` if the schema does not declare the packed message.
+    fn any(&mut self, url: Raw<'_>, content: Raw<'_>, depth: usize) -> Result<Option<Json>, Error> {
+        if url.bytes.is_empty() && content.bytes.is_empty() {
+            return Ok(Some(Json::Object(Vec::new())));
+        }
+        self.budget.spend_bytes(2 * size_of::<(String, Json)>() + url.bytes.len())?;
+        let url = str::from_utf8(url.bytes).unwrap_or_default();
+        let Some(packed) = url.rsplit('/').next().and_then(|name| self.types.message(name)) else { return Ok(None) };
+        let mut members = vec![("@type".to_owned(), Json::from(url))];
+        match self.message(packed, &[content], depth + 1)? {
+            Json::Object(fields) if Form::of(packed).is_none() => members.extend(fields),
+            value => members.push(("value".to_owned(), value)),
+        }
+        Ok(Some(Json::Object(members)))
+    }
+
+    fn field(&mut self, field: &FieldType, values: &[Raw<'_>], depth: usize) -> Result<Json, Error> {
+        if !field.is_repeated() {
+            return self.value(field, values, depth);
+        }
+        self.budget.spend_bytes(size_of::<Json>())?;
+        if let Some(entry) = self.types.map_entry(field) {
+            return self.map(entry, values, depth);
+        }
+        let mut items = Vec::with_capacity(values.len());
+        for value in values.chunks(1) {
+            items.push(self.value(field, value, depth + 1)?);
+        }
+        Ok(Json::Array(items))
+    }
+
+    fn map(&mut self, entry: &MessageType, entries: &[Raw<'_>], depth: usize) -> Result<Json, Error> {
+        let mut members = BTreeMap::new();
+        for occurrence in entries.chunks(1) {
+            let mut values = entry.split(occurrence, self.budget)?;
+            let [key, value] = [0, 1].map(|position| values.remove(&position).unwrap_or_default());
+            let key = match self.value(&entry.fields[0], &key, depth)? {
+                Json::String(text) => text,
+                other => other.to_string(),
+            };
+            members.insert(key, self.value(&entry.fields[1], &value, depth + 1)?);
+        }
+        Ok(Json::Object(members.into_iter().collect()))
+    }
+
+    /// The occurrences of a message are merged. Of other types the last one counts, and none means zero.
+    fn value(&mut self, field: &FieldType, occurrences: &[Raw<'_>], depth: usize) -> Result<Json, Error> {
+        self.budget.spend_bytes(size_of::<Json>())?;
+        let raw = occurrences.last().copied().unwrap_or_default();
+        match field.kind {
+            Kind::Message(index) | Kind::Group(index) => self.message(&self.types.messages[index], occurrences, depth),
+            Kind::Enum(index) => match self.types.enums[index].names.get(&(raw.bits as i32)) {
+                _ if self.types.name_of(field.kind) == NULL_VALUE => Ok(Json::Null),
+                Some(name) => self.budget.spend_bytes(name.len()).map(|()| Json::from(name.as_str())),
+                None => Ok(Json::Number(Scalar::Int32.print(raw.bits))),
+            },
+            Kind::Scalar(scalar) => {
+                self.budget.spend_bytes(raw.bytes.len() / 3 * 4)?;
+                scalar_json(scalar, raw)
+                    .ok_or_else(|| Error::invalid(format!("the field '{}' is not UTF-8", field.name)))
+            }
+        }
+    }
+}
+
+fn scalar_json(scalar: Scalar, raw: Raw<'_>) -> Option<Json> {
+    Some(match scalar {
+        Scalar::String => Json::from(str::from_utf8(raw.bytes).ok()?),
+        Scalar::Bytes => Json::String(STANDARD.encode(raw.bytes)),
+        Scalar::Bool => Json::Bool(raw.bits != 0),
+        Scalar::Int64 | Scalar::Uint64 | Scalar::Sint64 | Scalar::Fixed64 | Scalar::Sfixed64 => {
+            Json::String(scalar.print(raw.bits))
+        }
+        _ => match scalar.print(raw.bits) {
+            text if text == "nan" => Json::from("NaN"),
+            text if text.ends_with("inf") => Json::String(text.replace("inf", "Infinity")),
+            text => Json::Number(text),
+        },
+    })
+}

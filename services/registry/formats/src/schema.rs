@@ -1,0 +1,154 @@
+// SPDX-License-Identifier: Apache-2.0
+//! A parsed schema of any format.
+
+use std::fmt;
+
+use crate::avro::AvroSchema;
+use crate::budget::{Budget, MAX_DEPENDENCIES, MAX_MESSAGES, MAX_SCHEMA_BYTES, MAX_TOTAL_BYTES};
+use crate::error::{Error, shorten};
+use crate::format::{Dependency, Direction, Format};
+use crate::json::Json;
+use crate::json_schema::JsonSchema;
+use crate::protobuf::ProtobufSchema;
+use crate::xsd::XsdSchema;
+
+/// A valid schema with its dependencies. Threads can share it.
+pub struct Schema(Parsed);
+
+enum Parsed {
+    Avro(Box<AvroSchema>),
+    Json(Box<JsonSchema>),
+    Protobuf(Box<ProtobufSchema>),
+    Xsd(Box<XsdSchema>),
+}
+
+impl fmt::Debug for Schema {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} {}", self.format(), self.canonical_text())
+    }
+}
+
+impl Schema {
+    /// Parses a schema. The text of Protobuf may also be a `FileDescriptorProto` in base64.
+    ///
+    /// `dependencies` has the direct and the indirect references: each name once, and after its own dependencies.
+    pub fn parse(
+        format: Format,
+        text: &str,
+        dependencies: &[Dependency<'_>],
+        budget: &mut Budget,
+    ) -> Result<Self, Error> {
+        if text.len() > MAX_SCHEMA_BYTES {
+            return Err(Error::TooLarge(format!("the schema has more than {MAX_SCHEMA_BYTES} bytes")));
+        }
+        if dependencies.len() > MAX_DEPENDENCIES {
+            return Err(Error::TooLarge(format!("the schema has more than {MAX_DEPENDENCIES} references")));
+        }
+        if text.len() + dependencies.iter().map(|dependency| dependency.text.len()).sum::<usize>() > MAX_TOTAL_BYTES {
+            return Err(Error::TooLarge(format!("the schema and its references exceed {MAX_TOTAL_BYTES} bytes")));
+        }
+        Ok(Self(match format {
+            Format::Avro => Parsed::Avro(Box::new(AvroSchema::parse(text, dependencies, budget)?)),
+            Format::Json => Parsed::Json(Box::new(JsonSchema::parse(text, dependencies, budget)?)),
+            Format::Protobuf => Parsed::Protobuf(Box::new(ProtobufSchema::parse(text, dependencies, budget)?)),
+            Format::Xsd => Parsed::Xsd(Box::new(XsdSchema::parse(text, dependencies, budget)?)),
+        }))
+    }
+
+    /// The language of the schema.
+    pub fn format(&self) -> Format {
+        match self.0 {
+            Parsed::Avro(_) => Format::Avro,
+            Parsed::Json(_) => Format::Json,
+            Parsed::Protobuf(_) => Format::Protobuf,
+            Parsed::Xsd(_) => Format::Xsd,
+        }
+    }
+
+    /// The text that the registry stores and returns.
+    pub fn canonical_text(&self) -> &str {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.canonical_text(),
+            Parsed::Json(schema) => schema.canonical_text(),
+            Parsed::Protobuf(schema) => schema.canonical_text(),
+            Parsed::Xsd(schema) => schema.canonical_text(),
+        }
+    }
+
+    /// The text that the registry stores with `normalize=true`: all is sorted whose order has no meaning.
+    pub fn normalized_text(&self, budget: &mut Budget) -> Result<String, Error> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.normalized_text(budget),
+            Parsed::Json(schema) => schema.normalized_text(budget),
+            Parsed::Protobuf(schema) => schema.normalized_text(budget),
+            Parsed::Xsd(schema) => Ok(schema.canonical_text().to_owned()),
+        }
+    }
+
+    /// A text that is equal for two spellings of the same schema. It is for comparing, and must not be stored.
+    ///
+    /// Avro's includes the types of the dependencies. For the other formats the caller also compares the references.
+    pub fn identity(&self, budget: &mut Budget) -> Result<String, Error> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.identity(budget),
+            Parsed::Json(schema) => Ok(schema.canonical_text().to_owned()),
+            Parsed::Protobuf(schema) => schema.identity(budget),
+            Parsed::Xsd(schema) => schema.identity(budget),
+        }
+    }
+
+    /// The text for the API's parameter `format`: Protobuf knows `serialized` (the descriptor in base64), and Avro
+    /// `resolved` (with the types of the dependencies). Any other value gives the canonical text.
+    pub fn formatted_text(&self, format: &str, budget: &mut Budget) -> Result<String, Error> {
+        match &self.0 {
+            Parsed::Avro(schema) if format.eq_ignore_ascii_case("resolved") => schema.resolved_text(budget),
+            Parsed::Protobuf(schema) if format.eq_ignore_ascii_case("serialized") => schema.serialized_text(budget),
+            _ => Ok(self.canonical_text().to_owned()),
+        }
+    }
+
+    /// Compares this new version with an old one. Returns up to [`MAX_MESSAGES`] incompatibilities in the words of
+    /// Confluent's registry, and none if the versions are compatible.
+    pub fn compare(&self, old: &Self, direction: Direction, budget: &mut Budget) -> Result<Vec<String>, Error> {
+        let reader_and_writer = match direction {
+            Direction::Backward => (&self.0, &old.0),
+            Direction::Forward => (&old.0, &self.0),
+        };
+        let messages = match reader_and_writer {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.check_reads(writer, direction, budget)?,
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.check_reads(writer, direction, budget)?,
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.check_reads(writer, direction, budget)?,
+            (Parsed::Xsd(reader), Parsed::Xsd(writer)) => reader.check_reads(writer, direction, budget)?,
+            _ => vec!["Incompatible because of different schema type".to_owned()],
+        };
+        Ok(messages.into_iter().take(MAX_MESSAGES).map(shorten).collect())
+    }
+
+    /// Decodes the bytes that follow the schema id in a record. Those of Protobuf begin with the message indexes.
+    ///
+    /// An Avro union gives its value without the name of the branch. An XML document gives a string.
+    pub fn decode(&self, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
+        let text = || str::from_utf8(bytes).map_err(|error| Error::invalid(error.to_string()));
+        match &self.0 {
+            Parsed::Avro(schema) => schema.decode(bytes, budget),
+            Parsed::Json(_) => Json::parse(text()?, budget),
+            Parsed::Protobuf(schema) => schema.decode(bytes, budget),
+            Parsed::Xsd(_) => {
+                budget.spend_bytes(bytes.len())?;
+                Ok(Json::from(text()?))
+            }
+        }
+    }
+
+    /// The reverse of [`Schema::decode`]. Refuses a value that does not match the schema, except with XSD.
+    ///
+    /// `message` names a message of Protobuf; the default is the first one of the file.
+    pub fn encode(&self, value: &Json, message: Option<&str>, budget: &mut Budget) -> Result<Vec<u8>, Error> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.encode(value, budget),
+            Parsed::Json(schema) => schema.validate(value, budget).map(|()| value.to_string().into_bytes()),
+            Parsed::Protobuf(schema) => schema.encode(value, message, budget),
+            Parsed::Xsd(_) => value.as_str().map(Vec::from).ok_or_else(|| Error::invalid("expected XML in a string")),
+        }
+    }
+}

@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The operations below `/schemas`: schemas by id and by GUID.
+
+use std::collections::BTreeSet;
+
+use odradek_registry::{Deleted, Error, ErrorCode, Guid, Store, Version};
+use serde_json::{Value, json};
+
+use crate::call::{Call, Outcome, respond, text_response, version_fields};
+use crate::error::ApiError;
+use crate::forwarding::NEW_FIELDS_HEADER;
+
+/// The largest list of schemas: 10,000 of 2 KB, with their quotes escaped.
+pub(crate) const MAX_LIST_BYTES: usize = 28 << 20;
+
+/// The versions with the id or GUID of the path.
+fn candidates<'a>(call: &Call, store: &'a Store) -> Result<Vec<&'a Version>, Error> {
+    let malformed = || Error::new(ErrorCode::SchemaNotFound, "Schema not found");
+    match call.segment("id") {
+        Some(id) => store.by_id(id.parse().map_err(|_| malformed())?, &call.qualify(call.parameter("subject"))?),
+        None => store.by_guid(call.segment("guid").and_then(Guid::parse).ok_or_else(malformed)?),
+    }
+}
+
+/// A version with the first schema, if the caller is known to be allowed to read it. Thousands of subjects can share a
+/// schema, and one permission is enough.
+fn known_readable<'a>(call: &Call, versions: &[&'a Version]) -> Option<&'a Version> {
+    versions
+        .iter()
+        .copied()
+        .take_while(|version| version.schema == versions[0].schema)
+        .find(|version| call.permissions.is_known_readable(&version.subject))
+}
+
+async fn first_readable(call: &Call, versions: Vec<&Version>) -> Result<Version, ApiError> {
+    match known_readable(call, &versions) {
+        Some(version) => Ok(version.clone()),
+        None => Ok(all_readable(call, versions).await?[0].clone()),
+    }
+}
+
+/// The versions that the caller may read; at least one.
+async fn all_readable<'a>(call: &Call, versions: Vec<&'a Version>) -> Result<Vec<&'a Version>, ApiError> {
+    let versions = call.readable(versions).await?;
+    if versions.is_empty() {
+        let message = "User is denied this operation: it needs an ACL for Read or Write on a topic with this schema.";
+        return Err(ApiError::forbidden(message.to_owned()));
+    }
+    Ok(versions)
+}
+
+/// The meaning of an id never changes, so a known one needs no request to the brokers.
+async fn find(call: &Call) -> Result<(Store, Version), ApiError> {
+    let (store, hint) = (call.instance.log.snapshot(), call.qualify(call.parameter("subject"))?);
+    // The store falls back to other subjects and contexts. A better match may not have been read yet.
+    let is_exact = |version: &&Version| {
+        version.subject == hint || (hint.is_context() && version.subject.context() == hint.context())
+    };
+    if !call.flag("fetchMaxId")
+        && let Ok(versions) = candidates(call, &store)
+        && let Ok(version) = first_readable(call, versions.into_iter().filter(is_exact).collect()).await
+    {
+        return Ok((store.clone(), version));
+    }
+    let store = call.store().await?;
+    let version = first_readable(call, candidates(call, &store)?).await?;
+    Ok((store, version))
+}
+
+pub(super) async fn get(call: &Call) -> Outcome {
+    let (store, version) = find(call).await?;
+    let mut fields = call.describe(&store, &version).await?;
+    fields.remove("id");
+    if !call.has_header(NEW_FIELDS_HEADER) {
+        fields.remove("subject");
+        fields.remove("version");
+    }
+    if call.flag("fetchMaxId") {
+        fields.insert("maxId".to_owned(), store.max_id(&version.subject).into());
+    }
+    respond(fields)
+}
+
+pub(super) async fn text(call: &Call) -> Outcome {
+    let (store, version) = find(call).await?;
+    Ok(text_response(call.schema_text(&store, &version).await?))
+}
+
+/// Subjects and version numbers with the id of the path.
+async fn uses(call: &Call) -> Result<Vec<(String, i32)>, ApiError> {
+    let store = call.store().await?;
+    let selected =
+        all_readable(call, candidates(call, &store)?).await?.into_iter().filter(|version| match call.deleted() {
+            Deleted::Exclude => !version.deleted,
+            Deleted::Include => true,
+            Deleted::Only => version.deleted,
+        });
+    Ok(selected.map(|version| (version.subject.to_string(), version.version)).collect())
+}
+
+pub(super) async fn subjects(call: &Call) -> Outcome {
+    let subjects: BTreeSet<String> = uses(call).await?.into_iter().map(|(subject, _)| subject).collect();
+    respond(call.page(subjects).collect::<Value>())
+}
+
+pub(super) async fn versions(call: &Call) -> Outcome {
+    let uses = call.page(uses(call).await?);
+    respond(uses.map(|(subject, version)| json!({"subject": subject, "version": version})).collect::<Value>())
+}
+
+pub(super) async fn list(call: &Call) -> Outcome {
+    let (store, _turn) = (call.store().await?, call.list_turn().await?);
+    let versions = store.schemas(&call.subject_prefix()?, call.deleted(), call.flag("latestOnly"));
+    let versions = call.permissions.readable(versions, |version| &version.subject).await?;
+    let versions: Vec<Version> = call.page(versions).cloned().collect();
+    let bytes = versions.iter().map(|version| version.schema.text.len()).sum();
+    let has_new_fields = call.has_header(NEW_FIELDS_HEADER);
+    let text = call.instance.workers.run(&call.limit_key, bytes, move |_| print_list(&versions, has_new_fields));
+    Ok(text_response(text.await?))
+}
+
+fn print_list(versions: &[Version], has_new_fields: bool) -> Result<String, Error> {
+    let mut text = "[".to_owned();
+    for (index, version) in versions.iter().enumerate() {
+        text.extend((index > 0).then_some(','));
+        text.push_str(&Value::from(version_fields(version, has_new_fields)).to_string());
+        if text.len() >= MAX_LIST_BYTES {
+            let message = format!("The list exceeds {} MiB; use offset and limit.", MAX_LIST_BYTES >> 20);
+            return Err(Error::new(ErrorCode::TooLarge, message));
+        }
+    }
+    Ok(text + "]")
+}

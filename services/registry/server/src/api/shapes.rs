@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The parameters and bodies of the API, for the OpenAPI document. Requests may have further fields.
+
+use std::borrow::Cow;
+
+use schemars::{JsonSchema, SchemaGenerator, json_schema};
+use serde_json::{Map, Value, json};
+
+/// Name, JSON type and description.
+type Field = (&'static str, &'static str, &'static str);
+
+fn object(groups: &[&[Field]]) -> schemars::Schema {
+    let property = |(name, kind, text): Field| (name.to_owned(), json!({"type": kind, "description": text}));
+    let properties: Map<String, Value> = groups.concat().into_iter().map(property).collect();
+    json_schema!({"type": "object", "properties": properties})
+}
+
+/// Declares types that only have a JSON Schema.
+macro_rules! shapes {
+    ($($name:ident = $schema:expr;)*) => {$(
+        pub(super) enum $name {}
+
+        impl JsonSchema for $name {
+            fn schema_name() -> Cow<'static, str> {
+                stringify!($name).into()
+            }
+
+            fn json_schema(_: &mut SchemaGenerator) -> schemars::Schema {
+                $schema
+            }
+        }
+    )*};
+}
+
+const SCHEMA: &[Field] = &[
+    ("schema", "string", "The text. Protobuf may also be a descriptor in base64."),
+    ("schemaType", "string", "AVRO (the default), JSON, PROTOBUF or XSD."),
+    ("references", "array", "The schemas that it uses, as objects with name, subject and version."),
+    ("metadata", "object", "Tags and properties."),
+    ("ruleSet", "object", "Rules that clients run."),
+];
+const SETTINGS: &[Field] =
+    &[("normalize", "boolean", "Normalise all schemas."), ("alias", "string", "The subject that this one stands for.")];
+const ID: Field = ("id", "integer", "The id in records. A request has it only in mode IMPORT.");
+const SUBJECT: Field = ("subject", "string", "The subject, with `:.CONTEXT:` outside of the default context.");
+const VERSION: Field = ("version", "integer", "Counts from 1 in each subject.");
+const LEVELS: &str = "NONE; or BACKWARD, FORWARD or FULL, each also with _TRANSITIVE.";
+
+shapes! {
+    Deleted = object(&[&[
+        ("deleted", "boolean", "Include soft-deleted versions."),
+        ("deletedOnly", "boolean", "Only soft-deleted versions."),
+    ]]);
+    Force = object(&[&[("force", "boolean", "Allow IMPORT although schemas exist.")]]);
+    Inherit = object(&[&[("defaultToGlobal", "boolean", "Return the inherited value instead of 404.")]]);
+    LatestOnly = object(&[&[("latestOnly", "boolean", "Only the latest version of each subject.")]]);
+    MaxId = object(&[&[("fetchMaxId", "boolean", "Add `maxId`, the highest id of the context.")]]);
+    Normalize = object(&[&[("normalize", "boolean", "Sort all whose order has no meaning.")]]);
+    Page = object(&[&[("offset", "integer", "Items to skip."), ("limit", "integer", "Items to return.")]]);
+    Permanent = object(&[&[("permanent", "boolean", "Remove versions that are soft-deleted.")]]);
+    Prefix = object(&[&[("subjectPrefix", "string", "What the subjects begin with; `:*:` is any context.")]]);
+    Properties = object(&[&[("key", "string", "May be repeated."), ("value", "string", "One for each key.")]]);
+    SubjectHint = object(&[&[("subject", "string", "A subject with this id; it selects the context.")]]);
+    TextFormat = object(&[&[("format", "string", "`serialized` for Protobuf, `resolved` for Avro.")]]);
+    Verbose = object(&[&[("verbose", "boolean", "Return the incompatibilities.")]]);
+
+    Config = object(&[&[("compatibilityLevel", "string", LEVELS)], SETTINGS]);
+    Error = object(&[&[("error_code", "integer", "Such as 40401."), ("message", "string", "The cause.")]]);
+    Mode = object(&[&[("mode", "string", "READWRITE, READONLY, READONLY_OVERRIDE or IMPORT.")]]);
+    NewConfig = object(&[&[("compatibility", "string", LEVELS)], SETTINGS]);
+    NewSchema = object(&[SCHEMA, &[ID, VERSION]]);
+    Object = object(&[]);
+    Registered = object(&[&[ID]]);
+    Schema = object(&[SCHEMA]);
+    SubjectVersion = object(&[&[SUBJECT, VERSION]]);
+    Text = json_schema!({"description": "The text of the schema, without quotes."});
+    Verdict = object(&[&[("is_compatible", "boolean", "The result."), ("messages", "array", "With `verbose`.")]]);
+    Version = object(&[SCHEMA, &[SUBJECT, VERSION, ID]]);
+}

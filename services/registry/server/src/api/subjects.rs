@@ -1,0 +1,139 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The operations below `/subjects` and `/compatibility`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use odradek_registry::{Command, Prepared, SchemaRequest, Store, Subject, VersionSelector};
+use odradek_service::Permit;
+use serde_json::{Value, json};
+
+use super::write::{self, Attempts};
+use crate::call::{Call, Outcome, respond, text_response};
+use crate::error::ApiError;
+use crate::permissions::Access;
+
+pub(super) async fn list(call: &Call) -> Outcome {
+    let (store, _turn) = (call.store().await?, call.list_turn().await?);
+    let subjects = store.subjects(&call.subject_prefix()?, call.deleted());
+    let subjects = call.permissions.readable(subjects, |subject| subject).await?;
+    respond(call.page(&subjects).map(Subject::to_string).collect::<Value>())
+}
+
+pub(super) async fn versions(call: &Call) -> Outcome {
+    let (store, subject) = call.open_subject(Access::Read).await?;
+    respond(call.page(store.versions(&subject, call.deleted())?).map(|version| version.version).collect::<Value>())
+}
+
+pub(super) async fn version(call: &Call) -> Outcome {
+    let (store, subject) = call.open_subject(Access::Read).await?;
+    respond(call.describe(&store, store.version(&subject, call.version()?, call.deleted())?).await?)
+}
+
+pub(super) async fn text(call: &Call) -> Outcome {
+    let (store, subject) = call.open_subject(Access::Read).await?;
+    Ok(text_response(call.schema_text(&store, store.version(&subject, call.version()?, call.deleted())?).await?))
+}
+
+pub(super) async fn find_by_metadata(call: &Call) -> Outcome {
+    let (store, subject) = call.open_subject(Access::Read).await?;
+    let owned = |name| call.parameters(name).map(str::to_owned).collect::<Vec<_>>();
+    let properties: Vec<_> = owned("key").into_iter().zip(owned("value")).collect();
+    respond(call.describe(&store, store.latest_with_metadata(&subject, &properties, call.deleted())?).await?)
+}
+
+pub(super) async fn referenced_by(call: &Call) -> Outcome {
+    let (store, subject) = call.open_subject(Access::Read).await?;
+    let referrers = store.referenced_by(&subject, call.version()?)?;
+    let referrers = call.readable(referrers).await?;
+    let ids: BTreeSet<i32> = referrers.iter().map(|version| version.id).collect();
+    respond(call.page(ids).collect::<Value>())
+}
+
+/// The schema of the body, if the caller may read its references, also the indirect ones: messages show their content.
+/// The permit counts its memory.
+async fn read_schema(
+    call: &Call,
+    store: &Store,
+    subject: &Subject,
+) -> Result<(SchemaRequest, Option<Permit>), ApiError> {
+    let (normalize, store, subject) = (call.flag("normalize"), store.clone(), subject.clone());
+    let parsed = call.compute(move |body, _| {
+        let request = SchemaRequest::parse(body, normalize)?;
+        Ok((store.referenced_subjects(&subject, &request.schema), request))
+    });
+    let (targets, request) = parsed.await?;
+    let held = call.hold(request.memory_bytes())?;
+    call.require_readable(&targets).await?;
+    Ok((request, held))
+}
+
+pub(super) async fn look_up(call: &Call) -> Outcome {
+    let (store, subject) = call.open_subject(Access::Read).await?;
+    let (request, _held) = read_schema(call, &store, &subject).await?;
+    let (deleted, searched) = (call.deleted(), store.clone());
+    let version = call.compute(move |_, formats| searched.look_up(&subject, &request, deleted, formats)).await?;
+    respond(call.describe(&store, &version).await?)
+}
+
+pub(super) async fn check(call: &Call) -> Outcome {
+    let (store, subject) = call.open_subject(Access::Read).await?;
+    let version = call.segment("version").map(VersionSelector::parse).transpose()?;
+    let (request, _held) = read_schema(call, &store, &subject).await?;
+    let messages =
+        call.compute(move |_, formats| store.check_compatibility(&subject, version, &request, formats)).await?;
+    let mut verdict = json!({"is_compatible": messages.is_empty()});
+    if call.flag("verbose") {
+        verdict["messages"] = messages.into();
+    }
+    respond(verdict)
+}
+
+pub(super) async fn register(call: &Call) -> Outcome {
+    let (mut store, subject) = call.open_subject(Access::Write).await?;
+    let (request, _held) = read_schema(call, &store, &subject).await?;
+    let request = Arc::new(request);
+    if request.id.is_some() || store.needs_reserved_context(&subject) {
+        // An import can use up the ids of all subjects, and a context is never removed.
+        call.permissions.require(Access::Write, &Subject::default()).await?;
+    }
+    if call.is_stale() {
+        // A producer can start with a known schema while the topic is unavailable.
+        if let Ok(Prepared::Existing(version)) = prepare(call, store, &subject, &request).await {
+            return write::registered(call, &version).await;
+        }
+        store = call.instance.log.catch_up().await?;
+    }
+    let attempts = Attempts::begin(call);
+    loop {
+        let command = match prepare(call, store, &subject, &request).await? {
+            Prepared::Existing(version) => return write::registered(call, &version).await,
+            Prepared::Write(command) => command,
+        };
+        if let Some(response) = attempts.execute(command).await? {
+            return Ok(response);
+        }
+        store = call.instance.log.catch_up().await?;
+    }
+}
+
+async fn prepare(
+    call: &Call,
+    store: Store,
+    subject: &Subject,
+    request: &Arc<SchemaRequest>,
+) -> Result<Prepared, ApiError> {
+    let (subject, request) = (subject.clone(), Arc::clone(request));
+    call.compute(move |_, formats| store.prepare(&subject, &request, formats)).await
+}
+
+/// Deletes a version, or without one the subject.
+pub(super) async fn delete(call: &Call) -> Outcome {
+    let (_, subject) = call.open_subject(Access::Write).await?;
+    let permanent = call.flag("permanent");
+    let command = match call.segment("version") {
+        Some(_) => Command::DeleteVersion { subject, version: call.version()?, permanent },
+        None => Command::DeleteSubject { subject, permanent },
+    };
+    write::execute(call, command).await
+}

@@ -1,0 +1,132 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Sends a write to the leader, with the caller's credentials.
+//!
+//! Each account that may read the group can join it, and claim any address. So a request goes only to an address that
+//! the log names too.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use axum::http::header::AUTHORIZATION;
+use axum::http::{HeaderMap, Method, Request, Response, StatusCode};
+use bytes::Bytes;
+use odradek_client::http::HttpClient;
+use odradek_registry::{Error, ErrorCode, MAX_BATCH_BYTES};
+use prometheus_client::metrics::counter::Counter;
+use serde_json::Value;
+use tokio::sync::watch;
+
+use crate::election::Elected;
+use crate::log::Log;
+use crate::options::PeerTls;
+
+/// Marks a forwarded request, which is not forwarded again.
+pub(crate) const FORWARD_HEADER: &str = "x-forward";
+/// Clients with this header accept the fields that Confluent's version 8 has added.
+pub(crate) const NEW_FIELDS_HEADER: &str = "confluent-accept-unknown-properties";
+/// Longer than the leader waits for the brokers, so that its error reaches the caller.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A request as the caller has sent it.
+pub(crate) struct Original {
+    pub(crate) method: Method,
+    pub(crate) path_and_query: String,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+}
+
+pub(crate) struct Forwarder {
+    log: Arc<Log>,
+    /// `None` for the only instance.
+    own_url: Option<Arc<str>>,
+    elected: watch::Receiver<Elected>,
+    client: Mutex<(Option<PeerTls>, HttpClient)>,
+    /// Requests that the leader has answered.
+    pub(crate) forwarded: Counter,
+}
+
+impl Forwarder {
+    pub(crate) fn new(
+        log: Arc<Log>,
+        own_url: Option<Arc<str>>,
+        elected: watch::Receiver<Elected>,
+        mut tls: Option<PeerTls>,
+    ) -> Self {
+        let client = new_client(tls.as_mut());
+        Self { log, own_url, elected, client: Mutex::new((tls, client)), forwarded: Counter::default() }
+    }
+
+    /// Whether this instance is elected, or needs no election.
+    pub(crate) fn is_elected(&self) -> bool {
+        *self.elected.borrow() == self.own_url
+    }
+
+    /// The URL of the elected instance, once it has written to the log.
+    pub(crate) fn leader(&self) -> Result<Arc<str>, Error> {
+        let elected = self.elected.borrow().clone();
+        let message = match elected {
+            Some(url) if self.log.announced_leader.borrow().as_ref() == Some(&url) => return Ok(url),
+            Some(url) => format!("The elected leader {url} has not written to topic {}.", self.log.partition.topic),
+            None => "The instances of the registry have not elected a leader.".to_owned(),
+        };
+        Err(Error::new(ErrorCode::NoLeader, message))
+    }
+
+    /// Returns the response of the leader. After [`ErrorCode::NoLeader`] the request may be repeated.
+    pub(crate) async fn forward(&self, original: &Original) -> Result<Response<Bytes>, Error> {
+        let leader = self.leader()?;
+        // A second DELETE would fail, or delete the next `latest`.
+        let is_repeatable = original.method != Method::DELETE;
+        let failed = |may_repeat: bool, reason: &str| {
+            let code = if may_repeat { ErrorCode::NoLeader } else { ErrorCode::Forwarding };
+            Error::new(code, format!("Error while forwarding the request to the leader: {reason}"))
+        };
+        if self.own_url.as_ref().is_some_and(|own| own.starts_with("https:")) && !leader.starts_with("https:") {
+            return Err(failed(true, &format!("{leader} has no TLS")));
+        }
+        let url = format!("{leader}{}", original.path_and_query);
+        let mut request = Request::builder().method(&original.method).uri(url).header(FORWARD_HEADER, "true");
+        for name in [AUTHORIZATION.as_str(), NEW_FIELDS_HEADER] {
+            if let Some(value) = original.headers.get(name) {
+                request = request.header(name, value);
+            }
+        }
+        let request = request.body(original.body.clone()).map_err(|error| failed(false, &error.to_string()))?;
+        let client = self.client(is_repeatable);
+        let mut announced = self.log.announced_leader.subscribe();
+        let response = tokio::select! {
+            biased;
+            response = client.send(request, MAX_BATCH_BYTES) => response,
+            _ = announced.wait_for(|url| url.as_ref() != Some(&leader)) => {
+                return Err(failed(is_repeatable, &format!("{leader} was replaced before it responded")));
+            }
+        };
+        let response = response.map_err(|error| failed(is_repeatable || !error.was_sent(), &error.to_string()))?;
+        if response.status() == StatusCode::INTERNAL_SERVER_ERROR
+            && serde_json::from_slice(response.body())
+                .is_ok_and(|body: Value| body["error_code"] == ErrorCode::NoLeader.number())
+        {
+            return Err(failed(true, &format!("{leader} has stepped down")));
+        }
+        self.forwarded.inc();
+        Ok(response)
+    }
+
+    /// A request that cannot be repeated gets a new connection, since a stopping leader closes the idle ones.
+    fn client(&self, is_repeatable: bool) -> HttpClient {
+        let (tls, client) = &mut *self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        if !is_repeatable || tls.as_ref().is_some_and(|tls| tls.trust.has_changed().unwrap_or(false)) {
+            *client = new_client(tls.as_mut());
+        }
+        client.clone()
+    }
+}
+
+fn new_client(tls: Option<&mut PeerTls>) -> HttpClient {
+    let Some(tls) = tls else { return HttpClient::new(None, FORWARD_TIMEOUT) };
+    let client = HttpClient::new(Some(tls.trust.borrow_and_update().clone()), FORWARD_TIMEOUT);
+    match &tls.name {
+        Some(name) => client.with_server_name(name.clone()),
+        None => client,
+    }
+}

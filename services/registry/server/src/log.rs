@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The topic of the schemas, as this instance knows it. One task replays it, and another one finds its end.
+
+mod monitor;
+mod reader;
+mod state;
+
+use std::sync::Arc;
+
+use odradek_client::ClientConfig;
+use odradek_model::TopicName;
+use tokio::sync::watch;
+
+use crate::brokers::Brokers;
+pub(crate) use state::{LEADER_HEADER, Log};
+
+/// Starts the tasks. They connect to the brokers with the first [`Log::catch_up`].
+pub(crate) fn start(topic: TopicName, cluster: &watch::Receiver<ClientConfig>) -> Arc<Log> {
+    let log = Arc::new(Log::new(topic));
+    tokio::spawn(monitor::run(Arc::clone(&log), Brokers::new(cluster.clone())));
+    tokio::spawn(reader::run(Arc::clone(&log), Brokers::new(cluster.clone())));
+    log
+}

@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What the user of a registry decides.
+
+use odradek_client::{ClientConfig, Tls};
+use odradek_model::TopicName;
+use odradek_service::PublicUrl;
+use tokio::sync::watch;
+
+/// The group of the election, as in Confluent's registry and in Karapace.
+pub const DEFAULT_GROUP: &str = "schema-registry";
+
+/// The options of one instance.
+#[derive(Debug)]
+pub struct Options {
+    /// The brokers, and the registry's own account.
+    pub cluster: watch::Receiver<ClientConfig>,
+    /// The listener at which callers log in. Without one, each caller may do everything.
+    pub login: Option<watch::Receiver<ClientConfig>>,
+    /// Whether other machines are served without a login.
+    pub allow_anonymous: bool,
+    /// The addresses that clients use besides localhost.
+    pub public_urls: Vec<PublicUrl>,
+    /// The topic with the schemas.
+    pub topic: TopicName,
+    /// The group of the election, which is also the transactional id of the leader.
+    pub group: String,
+    /// `None` for the only instance. That one has no group, connects to the brokers with its first request, and creates
+    /// the topic with its first write.
+    pub peers: Option<Peers>,
+}
+
+/// How the instances reach each other.
+#[derive(Clone, Debug)]
+pub struct Peers {
+    /// The name or IP address of this instance, without brackets.
+    pub host: String,
+    /// The port of this instance.
+    pub port: u16,
+    /// `None` if the instances serve plain HTTP.
+    pub tls: Option<PeerTls>,
+}
+
+/// How an instance verifies the certificate of the leader.
+#[derive(Clone, Debug)]
+pub struct PeerTls {
+    /// The trusted authorities.
+    pub trust: watch::Receiver<Tls>,
+    /// The name in the certificates, if it is not the advertised host.
+    pub name: Option<String>,
+}

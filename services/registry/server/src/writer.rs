@@ -1,0 +1,245 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Runs the state machine of the leader: sends its requests to the brokers, and its replies to the callers.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use bytes::Bytes;
+use odradek_client::{Error as ClientError, NewRecord, NewTopic, PartitionClient, Subject};
+use odradek_registry::{
+    Action, Command, Error, ErrorCode, Leader, MAX_BATCH_BYTES, Producer, Record, Reply, WriteFailure,
+};
+use odradek_wire::ErrorCode as KafkaCode;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::brokers::{Brokers, REQUEST_TIMEOUT, RETRY_BACKOFF, within};
+use crate::election::Elected;
+use crate::log::{LEADER_HEADER, Log};
+
+/// Time for a request that waits for the election of a partition leader, or for the creation of a topic.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+/// InitProducerId needs a valid value, although the leader has no transactions. This is Kafka's default.
+const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
+/// Replicas of a new topic, if the cluster has enough brokers.
+const REPLICAS: i16 = 3;
+
+type ReplySender = oneshot::Sender<Result<Reply, Error>>;
+
+/// The handle of the task.
+pub(crate) struct Writer(mpsc::Sender<(Command, ReplySender)>);
+
+impl Writer {
+    /// `own_url` is `None` for the only instance, which needs no election.
+    pub(crate) fn start(
+        log: Arc<Log>,
+        brokers: Brokers,
+        transactional_id: String,
+        own_url: Option<Arc<str>>,
+        elected: watch::Receiver<Elected>,
+    ) -> Self {
+        // The state machine has the queue.
+        let (sender, commands) = mpsc::channel(1);
+        let task = Task {
+            partition: PartitionClient::new(log.partition.clone(), REQUEST_TIMEOUT),
+            log,
+            brokers,
+            transactional_id,
+            own_url,
+            leader: Leader::default(),
+            waiting: HashMap::new(),
+            started: Instant::now(),
+            last_failure: None,
+        };
+        tokio::spawn(task.run(commands, elected));
+        Self(sender)
+    }
+
+    /// Returns when the published store has the write. After [`ErrorCode::NoLeader`] nothing was written.
+    pub(crate) async fn submit(&self, command: Command) -> Result<Reply, Error> {
+        let stopped = || Error::new(ErrorCode::Store, "The writer of the registry has stopped.");
+        let (sender, reply) = oneshot::channel();
+        self.0.send((command, sender)).await.map_err(|_| stopped())?;
+        reply.await.map_err(|_| stopped())?
+    }
+}
+
+struct Task {
+    log: Arc<Log>,
+    brokers: Brokers,
+    partition: PartitionClient,
+    transactional_id: String,
+    own_url: Option<Arc<str>>,
+    leader: Leader,
+    /// By ticket. The queue of the state machine bounds it.
+    waiting: HashMap<u64, ReplySender>,
+    started: Instant,
+    /// A failure that repeats is logged once.
+    last_failure: Option<String>,
+}
+
+impl Task {
+    fn now_ms(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
+    }
+
+    async fn run(
+        mut self,
+        mut commands: mpsc::Receiver<(Command, ReplySender)>,
+        mut elected: watch::Receiver<Elected>,
+    ) {
+        let (mut stores, mut announced) = (self.log.store.subscribe(), self.log.announced_leader.subscribe());
+        for ticket in 0..u64::MAX {
+            let wake_at = self.leader.wake_at_ms().map(|time| self.started + Duration::from_millis(time));
+            tokio::select! {
+                biased;
+                Ok(()) = announced.changed() => {
+                    // Another instance has fenced this one. The next heartbeat says which of them goes on.
+                    if *announced.borrow_and_update() != self.own_url {
+                        self.leader.resign();
+                    }
+                }
+                Ok(()) = elected.changed() => {
+                    if *elected.borrow_and_update() != self.own_url {
+                        self.leader.resign();
+                    } else if !self.leader.is_elected() {
+                        self.leader.elect();
+                        self.leader.start();
+                    }
+                }
+                submitted = commands.recv() => {
+                    let Some((command, reply)) = submitted else { return };
+                    if self.own_url.is_none() {
+                        self.leader.elect();
+                    }
+                    if !reply.is_closed() {
+                        self.waiting.insert(ticket, reply);
+                        self.leader.submit(ticket, command, self.now_ms());
+                    }
+                }
+                _ = stores.changed() => {}
+                () = sleep_until(wake_at.unwrap_or(self.started)), if wake_at.is_some() => {}
+            }
+            while let Some(action) = self.leader.poll(&self.log.snapshot(), self.now_ms()) {
+                Box::pin(self.execute(action)).await;
+            }
+        }
+    }
+
+    async fn execute(&mut self, action: Action) {
+        match action {
+            Action::InitProducerId { current } => {
+                let outcome = match Box::pin(self.init_producer(current)).await {
+                    Ok(producer) => Ok(producer),
+                    Err(error) => Err(self.classify(error).await),
+                };
+                self.leader.on_producer(outcome, self.now_ms());
+            }
+            Action::Append { producer, sequence, records } => {
+                let outcome = Box::pin(self.append(producer, sequence, records)).await;
+                self.leader.on_append(outcome, self.now_ms());
+            }
+            Action::Reply { ticket, result } => drop(self.waiting.remove(&ticket).map(|caller| caller.send(result))),
+            Action::StepDown => tracing::info!("another instance of the registry has fenced this one; stepping down"),
+        }
+    }
+
+    async fn classify(&mut self, error: ClientError) -> WriteFailure {
+        match error.code() {
+            Some(KafkaCode::InvalidProducerEpoch | KafkaCode::ProducerFenced | KafkaCode::InvalidProducerIdMapping) => {
+                return WriteFailure::Fenced;
+            }
+            Some(KafkaCode::MessageTooLarge | KafkaCode::RecordListTooLarge) => return WriteFailure::TooLarge,
+            _ => {}
+        }
+        let reason = error.to_string();
+        if self.last_failure.replace(reason.clone()).as_ref() != Some(&reason) {
+            tracing::warn!(%error, "leader of the registry cannot write; retrying");
+        }
+        self.brokers.recover(&error).await;
+        WriteFailure::Unknown(reason)
+    }
+
+    async fn init_producer(&mut self, current: Option<Producer>) -> Result<Producer, ClientError> {
+        if self.log.topic_id.get().is_none() {
+            match within(ATTEMPT_TIMEOUT, "CreateTopics", Box::pin(self.create_topic())).await {
+                Err(error) if error.code() != Some(KafkaCode::TopicAlreadyExists) => return Err(error),
+                _ => {}
+            }
+        }
+        self.log.catch_up().await.map_err(|error| unusable(error.message))?;
+        let current = current.map(|producer| (producer.id, producer.epoch));
+        let request =
+            self.brokers.client().await?.init_producer(&self.transactional_id, TRANSACTION_TIMEOUT_MS, current);
+        let (id, epoch) = within(ATTEMPT_TIMEOUT, "InitProducerId", Box::pin(request)).await?;
+        Ok(Producer { id, epoch })
+    }
+
+    async fn create_topic(&mut self) -> Result<(), ClientError> {
+        let client = self.brokers.client().await?;
+        let settings = [
+            ("cleanup.policy", "compact"),
+            ("unclean.leader.election.enable", "false"),
+            ("max.message.bytes", &MAX_BATCH_BYTES.to_string()),
+        ];
+        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let mut topic =
+            NewTopic { name: self.log.partition.topic.clone(), partitions: Some(1), replicas: None, settings };
+        // This fails while fewer brokers run than the default needs, as during the first start of a cluster.
+        let default = client.create_topic(&topic, true).await?.replication_factor;
+        let running = i16::try_from(client.metadata(Some(&[])).await?.brokers.len()).unwrap_or(REPLICAS);
+        let replicas = running.min(REPLICAS).max(default);
+        topic.replicas = Some(replicas);
+        if replicas >= REPLICAS {
+            topic.settings.push(("min.insync.replicas".to_owned(), "2".to_owned()));
+        }
+        client.create_topic(&topic, false).await?;
+        tracing::info!(topic = %topic.name, replicas, "created the topic of the schemas");
+        Ok(())
+    }
+
+    async fn append(&mut self, producer: Producer, sequence: i32, records: Vec<Record>) -> Result<i64, WriteFailure> {
+        let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
+        let convert = |Record { key, value }| {
+            let mut record =
+                NewRecord { key: Some(key.into()), value: value.map(Bytes::from), headers: Vec::new(), timestamp };
+            // Each epoch begins with a NOOP. Without a value, compaction would remove it with the address.
+            if let (Some(url), 0) = (&self.own_url, sequence) {
+                record.headers.push((Bytes::from_static(LEADER_HEADER), Some(url.to_string().into())));
+                record.value.get_or_insert(Bytes::from_static(b"{}"));
+            }
+            record
+        };
+        let records: Vec<NewRecord> = records.into_iter().map(convert).collect();
+        let deadline = Instant::now() + ATTEMPT_TIMEOUT;
+        loop {
+            match self.append_once(producer, sequence, &records).await {
+                Ok(offset) => {
+                    self.last_failure = None;
+                    return Ok(offset);
+                }
+                Err(error) if error.is_retriable() && Instant::now() < deadline => sleep(RETRY_BACKOFF).await,
+                Err(error) => return Err(self.classify(error).await),
+            }
+        }
+    }
+
+    async fn append_once(
+        &mut self,
+        producer: Producer,
+        sequence: i32,
+        records: &[NewRecord],
+    ) -> Result<i64, ClientError> {
+        let client = self.brokers.client().await?;
+        let id = self.partition.locate(client).await?.topic_id.as_u128();
+        if self.log.topic_id.get() != Some(&id) {
+            return Err(unusable("the topic of the schemas is not the one that the registry has read".to_owned()));
+        }
+        self.partition.append(client, (producer.id, producer.epoch), sequence, records).await
+    }
+}
+
+fn unusable(reason: String) -> ClientError {
+    ClientError::Unreadable { subject: Subject::Cluster, reason }
+}

@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The port to the parsers. The caller owns their threads, their cache and their budget.
+
+use std::sync::Arc;
+
+use crate::error::Error;
+use crate::schema::Schema;
+
+/// A schema with all that is needed to parse it. Equal values parse equally, so this can be the key of a cache.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Resolved {
+    /// The schema itself.
+    pub schema: Arc<Schema>,
+    /// The direct and indirect references by their names, each after those that it uses.
+    pub dependencies: Vec<(String, Arc<Schema>)>,
+}
+
+impl Resolved {
+    /// The memory that was visited to find the dependencies.
+    pub(crate) fn reference_bytes(&self) -> usize {
+        self.schema.reference_bytes()
+            + self.dependencies.iter().map(|(_, schema)| schema.reference_bytes()).sum::<usize>()
+    }
+
+    /// The length of all texts.
+    pub fn text_bytes(&self) -> usize {
+        self.schema.text.len() + self.dependencies.iter().map(|(_, schema)| schema.text.len()).sum::<usize>()
+    }
+}
+
+/// Which of two schemas reads the data of the other.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Direction {
+    /// The new schema reads.
+    Backward,
+    /// The stored schema reads.
+    Forward,
+}
+
+/// Parses and compares for one request. There may be calls for each version of a subject, so they have to share a budget.
+/// The two schemas of a call have the same type.
+pub trait Formats {
+    /// Counts the store's own work on this many bytes of memory in the budget, if there is one.
+    fn count_work(&mut self, _bytes: usize) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// The text to store. Fails if the schema is invalid or its type unknown.
+    fn canonical_text(&mut self, new: &Resolved, normalize: bool) -> Result<String, Error>;
+
+    /// Whether both are spellings of one schema. False if `stored` cannot be parsed.
+    fn is_same(&mut self, new: &Resolved, stored: &Resolved, normalize: bool) -> Result<bool, Error>;
+
+    /// The messages for the client; none if the schemas are compatible.
+    fn incompatibilities(
+        &mut self,
+        new: &Resolved,
+        stored: &Resolved,
+        direction: Direction,
+    ) -> Result<Vec<String>, Error>;
+}

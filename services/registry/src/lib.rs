@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The state machines of the schema registry, which the server and the simulation run. The rules are in
+//! `docs/protocol/schema-registry.md`.
+//!
+//! - [`Store`] replays the topic `_schemas`, answers reads, and checks new schemas through the port [`Formats`].
+//! - [`Leader`] turns each [`Command`] into one batch of records, and fences all earlier writers.
+//!
+//! No I/O, tasks or clocks. Must not depend on HTTP, the wire protocol, or the parsers of schemas.
+
+mod attributes;
+mod bounds;
+mod config;
+mod error;
+mod formats;
+mod json;
+mod leader;
+mod planted;
+mod record;
+mod schema;
+mod store;
+mod subject;
+mod usage;
+mod versions;
+
+pub use bounds::{MAX_BATCH_BYTES, MAX_SCHEMA_BYTES};
+pub use config::{Config, Level, Mode};
+pub use error::{Error, ErrorCode};
+pub use formats::{Direction, Formats, Resolved};
+pub use leader::{Action, Leader, Producer, WRITE_TIMEOUT_MS, WriteFailure};
+#[cfg(feature = "planted-bugs")]
+pub use planted::PlantedBug;
+pub use record::{Record, RecordError, TOPIC};
+pub use schema::{Guid, Reference, Schema, SchemaRequest, Version};
+pub use store::{Command, Prepared, Registration, Reply, Store};
+pub use subject::{Deleted, Subject, VersionSelector};

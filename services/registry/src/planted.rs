@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Bugs that tests switch on to show that their checks find them. Product builds cannot switch them on.
+
+/// A bug in the registry's leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[cfg_attr(not(feature = "planted-bugs"), expect(unreachable_pub, reason = "exported for tests only"))]
+pub enum PlantedBug {
+    /// The leader trusts the election, and writes without a producer epoch.
+    NoFencing,
+    /// A new leader gets an epoch, but writes no NOOP before it decides.
+    NoNoop,
+    /// A new leader decides before it has read up to its NOOP.
+    NoopNotAwaited,
+    /// The leader replies, and decides the next command, before it has read its own records.
+    WriteNotAwaited,
+    /// A write with an unknown outcome counts as not written.
+    UnknownOutcomeIgnored,
+    /// The leader lets its transactional id expire.
+    NoRenewal,
+    /// The leader writes with the last epochs of a producer id.
+    LastEpochsUsed,
+    /// A registration is written although its subject has changed since the checks.
+    StaleCheckAccepted,
+    /// A permanent delete leaves no record of the highest id.
+    HighestIdForgotten,
+}

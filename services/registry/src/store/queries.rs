@@ -1,0 +1,184 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The reads that parse no schema.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Store;
+use crate::config::{Config, Level, Mode};
+use crate::error::{Error, ErrorCode};
+use crate::schema::{Guid, Version};
+use crate::subject::{DEFAULT_CONTEXT, Deleted, GLOBAL_CONTEXT, Subject, VersionSelector};
+
+impl Store {
+    /// The sorted subjects that begin with `PREFIX`, `:.CONTEXT:PREFIX`, or in any context `:*:PREFIX`. A subject is
+    /// soft-deleted if all its versions are.
+    pub fn subjects(&self, prefix: &str, deleted: Deleted) -> Vec<Subject> {
+        self.schemas(prefix, Deleted::Include, false)
+            .chunk_by(|left, right| left.subject == right.subject)
+            .filter(|versions| deleted.admits(versions.iter().all(|version| version.deleted)))
+            .map(|versions| versions[0].subject.clone())
+            .collect()
+    }
+
+    /// The number of subjects that are not deleted. Visits all versions.
+    pub fn subject_count(&self) -> usize {
+        self.subjects(":*:", Deleted::Exclude).len()
+    }
+
+    /// The sorted versions of the subjects with a prefix as for [`Self::subjects`].
+    pub fn schemas(&self, prefix: &str, deleted: Deleted, latest_only: bool) -> Vec<&Version> {
+        let (in_any_context, start) = (prefix.strip_prefix(":*:"), Subject::from_stored(prefix));
+        let mut found: Vec<&Version> = Vec::new();
+        for version in self.versions.all().filter(|version| deleted.admits(version.deleted)) {
+            let subject = &version.subject;
+            let is_in_context = in_any_context.is_some() || subject.context() == start.context();
+            if is_in_context && subject.name().starts_with(in_any_context.unwrap_or(start.name())) {
+                found.pop_if(|earlier| latest_only && earlier.subject == *subject);
+                found.push(version);
+            }
+        }
+        found
+    }
+
+    /// The versions of a subject, oldest first.
+    pub fn versions(&self, subject: &Subject, deleted: Deleted) -> Result<Vec<&Version>, Error> {
+        self.check_exists(subject, deleted)?;
+        Ok(self.versions.of_subject(subject).filter(|version| deleted.admits(version.deleted)).collect())
+    }
+
+    /// One version of a subject.
+    pub fn version(&self, subject: &Subject, selector: VersionSelector, deleted: Deleted) -> Result<&Version, Error> {
+        let is_admitted = |version: &&Version| deleted.admits(version.deleted);
+        let (found, number) = match selector {
+            VersionSelector::Latest => (self.versions.of_subject(subject).rfind(is_admitted), -1),
+            VersionSelector::Number(number) => (self.versions.get(subject, number).filter(is_admitted), number),
+        };
+        if found.is_none() {
+            self.check_exists(subject, deleted)?;
+        }
+        found.ok_or_else(|| Error::new(ErrorCode::VersionNotFound, format!("Version {number} not found.")))
+    }
+
+    pub(super) fn check_exists(&self, subject: &Subject, deleted: Deleted) -> Result<(), Error> {
+        let exists = self.versions.of_subject(subject).any(|version| !version.deleted || deleted != Deleted::Exclude);
+        if exists { Ok(()) } else { Err(subject.not_found()) }
+    }
+
+    /// The newest version whose metadata has all these properties.
+    pub fn latest_with_metadata(
+        &self,
+        subject: &Subject,
+        properties: &[(String, String)],
+        deleted: Deleted,
+    ) -> Result<&Version, Error> {
+        let has_all =
+            |version: &&Version| properties.iter().all(|(name, value)| version.schema.property(name) == Some(value));
+        let found = self.versions(subject, deleted)?.into_iter().rfind(has_all);
+        found.ok_or_else(|| Error::new(ErrorCode::SchemaNotFound, "Schema not found"))
+    }
+
+    /// The versions with this id, also soft-deleted ones: at least one, all with the same schema.
+    ///
+    /// The id is that of the hint's context. A hint without a context also finds a subject of its name in another one, as
+    /// deserialisers know only the topic.
+    pub fn by_id(&self, id: i32, hint: &Subject) -> Result<Vec<&Version>, Error> {
+        let mut found: Vec<&Version> = self.versions.with_id(id).collect();
+        let rank = |subject: &Subject| match (subject.context() == hint.context(), subject.name() == hint.name()) {
+            (true, true) => Some(0),
+            (false, true) if hint.is_in_default_context() => Some(1),
+            (true, false) => Some(2),
+            _ => None,
+        };
+        let best =
+            found.iter().filter_map(|version| Some((rank(&version.subject)?, *version))).min_by_key(|(rank, _)| *rank);
+        let (_, best) = best.ok_or_else(|| Error::new(ErrorCode::SchemaNotFound, format!("Schema {id} not found")))?;
+        found.retain(|version| version.subject.context() == best.subject.context() && version.schema == best.schema);
+        Ok(found)
+    }
+
+    /// The versions with this GUID in all contexts, also soft-deleted ones: at least one. Any writer can give another schema
+    /// the same GUID, so they are sorted by context and id: in a context the original stays first.
+    pub fn by_guid(&self, guid: Guid) -> Result<Vec<&Version>, Error> {
+        let mut found: Vec<&Version> = self.versions.with_guid(guid).collect();
+        if found.is_empty() {
+            return Err(Error::new(ErrorCode::SchemaNotFound, format!("Schema {guid} not found")));
+        }
+        found.sort_by_key(|version| (version.subject.context(), version.id));
+        Ok(found)
+    }
+
+    /// The highest id that the subject's context has ever had, or 0.
+    pub fn max_id(&self, subject: &Subject) -> i32 {
+        self.context(subject.context()).max_id
+    }
+
+    /// The versions that refer to this one directly and are not deleted, sorted by id.
+    pub fn referenced_by(&self, subject: &Subject, selector: VersionSelector) -> Result<Vec<&Version>, Error> {
+        let deleted = if selector == VersionSelector::Latest { Deleted::Exclude } else { Deleted::Include };
+        let target = self.version(subject, selector, deleted)?;
+        let mut found: Vec<&Version> = self.versions.referring_to(target).filter(|version| !version.deleted).collect();
+        found.sort_by_key(|version| version.id);
+        Ok(found)
+    }
+
+    /// The number of ids of each schema type. Visits all versions.
+    pub fn schema_counts(&self) -> BTreeMap<String, usize> {
+        let (mut seen, mut counts) = (BTreeSet::new(), BTreeMap::new());
+        for version in self.versions.all().filter(|version| seen.insert((version.id, version.subject.context()))) {
+            *counts.entry(version.schema.schema_type.clone()).or_default() += 1;
+        }
+        counts
+    }
+
+    /// The scope's own configuration, or with `default_to_global` the one that applies to it.
+    pub fn config(&self, scope: &Subject, default_to_global: bool) -> Result<Config, Error> {
+        let effective = self.effective_config(scope);
+        if default_to_global || has_defaults(scope) {
+            return Ok(effective);
+        }
+        self.configs.get(scope).map(|own| Config::of_level(effective.level()).overridden_by(own)).ok_or_else(|| {
+            let message = format!("Subject '{scope}' does not have subject-level compatibility configured");
+            Error::new(ErrorCode::ConfigNotFound, message)
+        })
+    }
+
+    /// The scope's own mode, or with `default_to_global` the one that applies to it.
+    pub fn mode(&self, scope: &Subject, default_to_global: bool) -> Result<Mode, Error> {
+        let effective = self.effective_mode(scope);
+        if default_to_global || has_defaults(scope) || self.modes.contains_key(scope) {
+            return Ok(effective);
+        }
+        Err(Error::new(
+            ErrorCode::ModeNotFound,
+            format!("Subject '{scope}' does not have subject-level mode configured"),
+        ))
+    }
+
+    /// The subject that this one is an alias of, or this one. The alias of an alias is not followed.
+    pub fn resolve_alias(&self, subject: &Subject) -> Subject {
+        let alias = self.configs.get(subject).and_then(|config| config.text("alias"));
+        alias.map_or_else(|| subject.clone(), |alias| subject.qualify(alias))
+    }
+
+    pub(super) fn effective_config(&self, scope: &Subject) -> Config {
+        let configs = enclosing_scopes(scope).map(|scope| self.configs.get(&scope));
+        configs.into_iter().flatten().fold(Config::of_level(Level::default()), Config::overridden_by)
+    }
+
+    pub(super) fn effective_mode(&self, scope: &Subject) -> Mode {
+        let modes = enclosing_scopes(scope).map(|scope| self.modes.get(&scope));
+        modes
+            .into_iter()
+            .flatten()
+            .fold(Mode::default(), |outer, inner| if outer == Mode::ReadOnlyOverride { outer } else { *inner })
+    }
+}
+
+/// From the widest to the scope itself. As in Confluent's server, other contexts do not inherit from the default one.
+fn enclosing_scopes(scope: &Subject) -> [Subject; 3] {
+    [Subject::of_context(GLOBAL_CONTEXT), Subject::of_context(scope.context()), scope.clone()]
+}
+
+fn has_defaults(scope: &Subject) -> bool {
+    scope.is_context() && matches!(scope.context(), DEFAULT_CONTEXT | GLOBAL_CONTEXT)
+}

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Requests that are too large, and a registry that is full.
+
+use odradek_registry::{MAX_SCHEMA_BYTES, Mode, Subject};
+use serde_json::{Value, json};
+
+use crate::instance::{Instance, code, referring};
+
+/// Takes 38 KB for each item: small objects take the most memory for their text.
+fn nested_metadata(items: usize) -> Value {
+    json!({"unknown": vec![(0..50).fold(Value::Null, |inner, _| json!({"": inner})); items]})
+}
+
+#[test]
+fn large_requests_are_refused() {
+    let mut instance = Instance::default();
+    for body in [
+        json!("a".repeat(MAX_SCHEMA_BYTES + 1)),
+        json!({"schema": "a", "unknown": vec![json!({"a": 0}); 6_000]}),
+        json!({"schema": "a", "metadata": {"properties": {"a": "a".repeat(70_000)}}}),
+        json!({"schema": "a", "references": vec![json!({"name": "n", "subject": "s", "version": 1}); 1_001]}),
+        json!({"schema": "a", "metadata": nested_metadata(30)}),
+        // Each character takes six bytes in the record.
+        json!("\u{1}".repeat(700_000)),
+    ] {
+        assert_eq!(instance.register("s", body), Err(42209));
+    }
+    assert_eq!(instance.register("s", "\",".repeat(MAX_SCHEMA_BYTES / 2)), Ok((1, 1)));
+}
+
+#[test]
+fn names_that_the_log_would_read_differently_are_refused() {
+    for (context, name) in [("", ":.::.other:s"), ("a:b", "s"), ("", "a\n"), ("", &"s".repeat(2_000))] {
+        assert_eq!(code(Subject::parse_in(context, name)), Err(42208), "{name}");
+    }
+    assert_eq!(Subject::parse_in("c", "s"), Subject::parse(":.c:s"));
+    for name in ["", ":.c:", "__GLOBAL", ":.__GLOBAL:s"] {
+        assert_eq!(Instance::default().register(name, "a"), Err(42208));
+    }
+}
+
+#[test]
+fn a_chain_of_references_ends_at_100_and_shared_targets_count_once() {
+    let mut instance = Instance::default();
+    instance.register("0", "a").unwrap();
+    for link in 1..=100 {
+        let earlier = [link - 1, link.max(2) - 2].map(|name: i32| name.to_string());
+        let references = earlier.map(|name| json!({"name": name, "subject": name, "version": 1}));
+        instance.register(&link.to_string(), json!({"schema": "a", "references": references})).unwrap();
+    }
+    assert_eq!(instance.register("s", referring("a", "100", 1)), Err(42201));
+}
+
+#[test]
+fn a_full_registry_accepts_deletes() {
+    let mut instance = Instance::default();
+    let metadata = nested_metadata(25);
+    let mut results = (0..200)
+        .map(|name| name.to_string())
+        .map(|name| instance.register(&name, json!({"schema": name, "metadata": metadata})));
+    assert_eq!(results.find(Result::is_err), Some(Err(42205)));
+    assert_eq!(instance.set_mode("new", Mode::ReadOnly, false), Err(42205));
+    assert_eq!(instance.configure("new", &json!({})), Err(42205));
+    instance.delete("0", false).unwrap();
+    instance.delete("0", true).unwrap();
+    instance.register("new", "a").unwrap();
+}
+
+#[test]
+fn the_versions_and_settings_of_one_topic_get_half_of_the_registry() {
+    let (mut instance, metadata) = (Instance::default(), nested_metadata(25));
+    let mut results = (0..50).map(|context| {
+        instance.configure(&format!(":.{context}:a/b-key"), &json!({"defaultMetadata": metadata}))?;
+        instance.register(&format!(":.{context}:a_b-value"), json!({"schema": "a", "metadata": metadata}))
+    });
+    assert_eq!(results.find(Result::is_err), Some(Err(42205)));
+    assert_eq!(instance.set_mode("a_b", Mode::ReadOnly, false), Err(42205));
+    instance.register("other", "a").unwrap();
+    instance.configure(":.0:a/b-key", &json!({"defaultMetadata": {}})).unwrap();
+    instance.register("a_b", "a").unwrap();
+}
+
+#[test]
+fn accepted_metadata_is_replayed_unchanged() {
+    let mut instance = Instance::default();
+    for number in 1..100 {
+        let body = json!({"schema": "a", "metadata": {"unknown": 1e200 / f64::from(number)}});
+        assert_eq!(instance.register("s", body.clone()), instance.register("s", body));
+    }
+}
+
+#[test]
+fn a_later_schema_with_the_same_guid_does_not_hide_the_first_one() {
+    let mut instance = Instance::default();
+    for (name, properties) in [("first", json!({"ab": "c"})), ("later", json!({"a": "bc"}))] {
+        instance.register(name, json!({"schema": "a", "metadata": {"properties": properties}})).unwrap();
+    }
+    instance.delete_version("first", "1", false).unwrap();
+    let guid = instance.store.by_id(1, &Subject::default()).unwrap()[0].guid;
+    assert_eq!(instance.store.by_guid(guid).unwrap().iter().map(|version| version.id).collect::<Vec<_>>(), [1, 2]);
+}

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The records of `_schemas`, and the bodies of requests. After any records, the subject, id and GUID of each listed
+//! version are found, an id gives one schema, and no id is above the one that new ids continue from.
+
+use arbitrary::{Result, Unstructured};
+use odradek_registry::{Config, Deleted, Mode, SchemaRequest, Store, VersionSelector};
+
+use crate::edits::edit_text;
+
+/// Keys and values in the spellings of Confluent, Karapace, Redpanda and Odradek. `SUBJECT` and `NUMBER` are replaced.
+const RECORDS: [(&str, &str); 9] = [
+    (
+        r#"{"keytype":"SCHEMA","subject":"SUBJECT","version":NUMBER,"magic":1}"#,
+        r#"{"subject":"SUBJECT","version":NUMBER,"id":NUMBER,"schema":"\"int\"","deleted":false}"#,
+    ),
+    (
+        r#"{"subject":"SUBJECT","version":NUMBER,"magic":1,"keytype":"SCHEMA"}"#,
+        r#"{"subject":"SUBJECT","version":NUMBER,"id":1NUMBER,"md5":"AAAAAAAAAAAAAAAAAAAAAA==","schemaType":"JSON",
+            "references":[{"name":"r","subject":"a","version":1}],"metadata":{"properties":{"k":"v"},"tags":{"f":["t"]}},
+            "ruleSet":{"domainRules":[{"name":"n","kind":"CONDITION"}]},"schema":"{}","deleted":false}"#,
+    ),
+    (
+        r#"{"keytype":"SCHEMA","subject":"SUBJECT","version":NUMBER,"magic":1,"seq":NUMBER,"node":0}"#,
+        r#"{"subject":"SUBJECT","version":NUMBER,"id":2,"schema":"\"long\"","deleted":true}"#,
+    ),
+    (
+        r#"{"keytype":"CONFIG","subject":"SUBJECT","magic":0}"#,
+        r#"{"compatibilityLevel":"FULL","compatibility":"NONE","alias":"b","normalize":true}"#,
+    ),
+    (r#"{"keytype":"MODE","subject":null,"magic":0}"#, r#"{"mode":"IMPORT"}"#),
+    (r#"{"keytype":"DELETE_SUBJECT","subject":"SUBJECT","magic":0}"#, r#"{"subject":"SUBJECT","version":NUMBER}"#),
+    (r#"{"keytype":"CLEAR_SUBJECT","subject":"SUBJECT","magic":0}"#, r#"{"subject":"SUBJECT"}"#),
+    (r#"{"keytype":"CONTEXT","tenant":"default","context":".c","magic":0}"#, r#"{"context":".c"}"#),
+    (r#"{"keytype":"NOOP","magic":0,"subject":":.c:"}"#, r#"{"maxId":NUMBER}"#),
+];
+
+/// The target.
+pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
+    let mut store = Store::default();
+    for offset in 0..input.int_in_range(1..=16)? {
+        let (key, value) = input.choose(&RECORDS)?;
+        let (subject, number) = (input.choose(&["a", "b", ":.c:a", ":.c:"])?, input.choose(&["1", "2", "3"])?);
+        let [mut key, mut value] = [key, value].map(|text| text.replace("SUBJECT", subject).replace("NUMBER", number));
+        let choice = input.int_in_range(0..=5)?;
+        match choice {
+            1 => key = edit_text(input, &key)?,
+            2 => value = edit_text(input, &value)?,
+            _ => {}
+        }
+        let body = value.as_bytes();
+        drop((SchemaRequest::parse(body, false), Config::parse(body), Mode::parse(body)));
+        drop(store.apply(offset, 0, key.as_bytes(), (choice != 3).then_some(body)));
+        assert_eq!(store.next_offset(), offset + 1, "a record stops the replay");
+        check_indexes(&store);
+    }
+    Ok(())
+}
+
+fn check_indexes(store: &Store) {
+    for version in store.schemas(":*:", Deleted::Include, false) {
+        let (subject, number) = (&version.subject, VersionSelector::Number(version.version));
+        assert_eq!(store.version(subject, number, Deleted::Include).expect("a listed version").id, version.id);
+        let with_id = store.by_id(version.id, subject).expect("a listed id");
+        assert!(with_id.iter().all(|other| other.id == version.id && other.schema == with_id[0].schema), "{with_id:?}");
+        assert!(store.by_guid(version.guid).is_ok(), "{version:?}");
+        assert!(version.id <= store.max_id(subject), "{version:?}");
+        drop((store.resolve(subject, &version.schema), store.referenced_by(subject, number), version.to_json()));
+        drop((store.config(&store.resolve_alias(subject), true), store.mode(subject, true)));
+    }
+}
