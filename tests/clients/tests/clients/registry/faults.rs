@@ -169,7 +169,9 @@ fn versions_in_log(bootstrap: &str) -> Result<Vec<Version>> {
     let mut versions = Vec::new();
     loop {
         let record = consumer.poll(TIMEOUT).context("the log ends early")??;
-        if let Some(value) = record.payload() {
+        let key: Value = serde_json::from_slice(record.key().unwrap_or_default())?;
+        if key["keytype"] != "NOOP" {
+            let value = record.payload().with_context(|| format!("a tombstone: {key}"))?;
             versions.push(version_in(&serde_json::from_slice(value)?)?);
         }
         if record.offset() + 1 >= end {
