@@ -50,11 +50,11 @@ fuzz: setup-base ## Runs each fuzz target for FUZZ_SECONDS (default 60); ARGS=na
 
 ##@ Scenarios with the operator
 
-# The images that `make images` builds. Only consoles and schema registries need the image `odradek`.
+# The images that `make images` builds. Only consoles, schema registries and REST proxies need the image `odradek`.
 SERVER_IMAGES = odradek-broker odradek-operator
 IMAGES = $(SERVER_IMAGES) odradek odradek-dev
 E2E_REGISTRY = $(filter --include-ignored --ignored,$(ARGS))$(findstring registry,$(ARGS))
-E2E_IMAGES = $(SERVER_IMAGES) $(if $(E2E_REGISTRY)$(findstring console,$(ARGS)),odradek)
+E2E_IMAGES = $(SERVER_IMAGES) $(if $(E2E_REGISTRY)$(findstring console,$(ARGS))$(findstring proxy,$(ARGS)),odradek)
 
 # The scenarios also need the next minor version of the brokers and the operator: the same sources with another name. The long
 # scenario `updates_…` needs the next two.
@@ -149,6 +149,10 @@ check-tools: setup-streams ## Kafka's administration tools against three brokers
 .PHONY: check-registry
 check-registry: setup-registry ## The schema registry: six clients, 20,000 pairs of schemas against Confluent's classes, killed instances; ARGS=name.
 	tools/checks/run registry $(ARGS)
+
+.PHONY: check-rest-proxy
+check-rest-proxy: setup-rest-proxy ## The REST proxy: real clients, schemathesis, a flood, five minutes of kills behind HAProxy; ARGS=name.
+	tools/checks/run rest-proxy $(ARGS)
 
 .PHONY: check-ecosystem
 check-ecosystem: setup-ecosystem ## Kafka Connect between two databases, and MirrorMaker 2, while brokers are killed.
@@ -293,17 +297,19 @@ help: ## Lists these targets.
 		END { print "Every day"; for (i = 1; i <= count; i++) printf "%s", first[names[i]]; printf "%s", rest } \
 	' $(MAKEFILE_LIST)
 
-.PHONY: setup-base setup-test setup-clients setup-ecosystem setup-registry setup-streams setup-frameworks setup-console setup-bench setup-images setup-release setup-e2e setup-lint
+.PHONY: setup-base setup-test setup-clients setup-ecosystem setup-registry setup-rest-proxy setup-streams setup-frameworks setup-console setup-bench setup-images setup-release setup-e2e setup-lint
 setup-base:
 	@tools/setup/install base
 setup-test:
-	@tools/setup/install base clients registry control-plane monitoring browser
+	@tools/setup/install base clients registry rest-proxy control-plane monitoring browser
 setup-clients:
 	@tools/setup/install base clients
 setup-ecosystem:
 	@tools/setup/install base clients databases
 setup-registry:
 	@tools/setup/install base clients registry registry-node
+setup-rest-proxy:
+	@tools/setup/install base clients registry registry-node rest-proxy browser
 setup-streams:
 	@tools/setup/install base clients streams
 setup-frameworks:

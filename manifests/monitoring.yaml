@@ -54,7 +54,7 @@ spec:
     matchLabels:
       app.kubernetes.io/managed-by: odradek-operator
     matchExpressions:
-    - {key: app.kubernetes.io/component, operator: In, values: [console, schema-registry]}
+    - {key: app.kubernetes.io/component, operator: In, values: [console, schema-registry, rest-proxy]}
   podMetricsEndpoints:
   - port: metrics
     path: /metrics
@@ -335,6 +335,26 @@ spec:
       annotations:
         summary: "Not all instances of the schema registry of Cluster {{ $labels.name }} run with its spec."
         runbook_url: docs/guides/alerts.md#odradekschemaregistrynotready
+  - name: odradek-rest-proxy
+    rules:
+    - alert: OdradekRestProxyErrors
+      expr: |
+        sum by (namespace, odradek_cluster) (rate(odradek_rest_proxy_http_requests_total{code=~"5.."}[5m]))
+        / sum by (namespace, odradek_cluster) (rate(odradek_rest_proxy_http_requests_total[5m])) > 0.05
+      for: 10m
+      labels:
+        severity: warning
+      annotations:
+        summary: "The REST proxy of cluster {{ $labels.odradek_cluster }} fails more than 5 % of its requests."
+        runbook_url: docs/guides/alerts.md#odradekrestproxyerrors
+    - alert: OdradekRestProxyNotReady
+      expr: max by (namespace, name) (odradek_operator_condition{type="RestProxyReady",status="False"}) == 1
+      for: 15m
+      labels:
+        severity: warning
+      annotations:
+        summary: "Not all instances of the REST proxy of Cluster {{ $labels.name }} run with its spec."
+        runbook_url: docs/guides/alerts.md#odradekrestproxynotready
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -403,7 +423,12 @@ data:
         {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Responses of all instances by status. Serialisers ask for things that may not exist, so 404 is normal.","fieldConfig":{"defaults":{"min":0,"unit":"reqps"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":0,"y":75},"id":40,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum by (code) (rate(odradek_registry_http_requests_total{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"{{code}}","range":true,"refId":"A"}],"title":"Registry requests","type":"timeseries"},
         {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"99th percentile of the time until a response.","fieldConfig":{"defaults":{"min":0,"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":75},"id":41,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"histogram_quantile(0.99, sum by (method, le) (rate(odradek_registry_http_request_duration_seconds_bucket{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}[$__rate_interval])))","format":"time_series","instant":false,"legendFormat":"{{method}}","range":true,"refId":"A"}],"title":"Registry latency","type":"timeseries"},
         {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"One instance is the leader, and all have read the topic _schemas to its end.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":75},"id":42,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(odradek_registry_leader{namespace=\"$namespace\",odradek_cluster=\"$cluster\"})","format":"time_series","instant":false,"legendFormat":"leaders","range":true,"refId":"A"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"odradek_registry_lag_records{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}","format":"time_series","instant":false,"legendFormat":"{{instance}} records behind","range":true,"refId":"B"}],"title":"Registry instances","type":"timeseries"},
-        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Registered schemas by format.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":24,"x":0,"y":83},"id":43,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"max by (format) (odradek_registry_schemas{namespace=\"$namespace\",odradek_cluster=\"$cluster\"})","format":"time_series","instant":false,"legendFormat":"{{format}}","range":true,"refId":"A"}],"title":"Schemas","type":"timeseries"}
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Registered schemas by format.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":24,"x":0,"y":83},"id":43,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"max by (format) (odradek_registry_schemas{namespace=\"$namespace\",odradek_cluster=\"$cluster\"})","format":"time_series","instant":false,"legendFormat":"{{format}}","range":true,"refId":"A"}],"title":"Schemas","type":"timeseries"},
+        {"collapsed":false,"gridPos":{"h":1,"w":24,"x":0,"y":91},"id":44,"panels":[],"title":"REST proxy","type":"row"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Responses of all instances by status. 429 means that an account or an instance has reached a limit.","fieldConfig":{"defaults":{"min":0,"unit":"reqps"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":0,"y":92},"id":45,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum by (code) (rate(odradek_rest_proxy_http_requests_total{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"{{code}}","range":true,"refId":"A"}],"title":"Proxy requests","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"99th percentile of the time until the response to a write.","fieldConfig":{"defaults":{"min":0,"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":92},"id":46,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"histogram_quantile(0.99, sum by (route, le) (rate(odradek_rest_proxy_http_request_duration_seconds_bucket{namespace=\"$namespace\",odradek_cluster=\"$cluster\",method=\"POST\",route=~\".*/topics/.*\"}[$__rate_interval])))","format":"time_series","instant":false,"legendFormat":"{{route}}","range":true,"refId":"A"}],"title":"Proxy write latency","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Records a second. The caller of a failed record has got an error.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":92},"id":47,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(rate(odradek_rest_proxy_records_written_total{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"written","range":true,"refId":"A"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(rate(odradek_rest_proxy_records_failed_total{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"failed","range":true,"refId":"B"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum(rate(odradek_rest_proxy_records_read_total{namespace=\"$namespace\",odradek_cluster=\"$cluster\"}[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"read","range":true,"refId":"C"}],"title":"Proxy records","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"The used share of each limit on the busiest instance. With a login, one account may use half.","fieldConfig":{"defaults":{"min":0,"unit":"percentunit"},"overrides":[]},"gridPos":{"h":8,"w":24,"x":0,"y":100},"id":48,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"max by (limit) (odradek_rest_proxy_limit_used{namespace=\"$namespace\",odradek_cluster=\"$cluster\"} / odradek_rest_proxy_limit_size{namespace=\"$namespace\",odradek_cluster=\"$cluster\"})","format":"time_series","instant":false,"legendFormat":"{{limit}}","range":true,"refId":"A"}],"title":"Proxy limits","type":"timeseries"}
       ]
     }
 ---

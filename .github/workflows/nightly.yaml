@@ -27,6 +27,7 @@ jobs:
           - check-console
           - check-ecosystem
           - check-registry
+          - check-rest-proxy
           - check-exactly-once
           - check-exactly-once-frameworks
           - check-failover

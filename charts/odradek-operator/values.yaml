@@ -14,7 +14,7 @@ brokerImage:
   repository: odradek-broker
 
 consoleImage:
-  # Repository of the image with the command odradek in the same registry, for consoles and schema registries. Its tag is the version
+  # Repository of the image with the command odradek in the same registry, for consoles, registries and proxies. Its tag is the version
   # of the operator.
   repository: odradek
 

@@ -18,8 +18,11 @@ use odradek_crds::{Cluster, User};
 use odradek_plan::certificates::Identity;
 use odradek_plan::cluster::certificates::text_of;
 use odradek_plan::cluster::client_access::{self, ClientListener};
+use odradek_plan::cluster::http_service::ServiceKind;
 use odradek_plan::conditions;
-use odradek_plan::user::client_files::{self, CERTIFICATE, KEY, Login, PASSWORD, Proof, REGISTRY_URL, USERNAME};
+use odradek_plan::user::client_files::{
+    self, CERTIFICATE, KEY, Login, PASSWORD, PROXY_URL, Proof, REGISTRY_URL, USERNAME,
+};
 use odradek_plan::user::secret;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -109,13 +112,18 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
              clients need a listener of Cluster {} with the type nodeport or loadbalancer",
             reference.name
         ));
-    } else if let Some(url) = text_of(&secret, REGISTRY_URL).filter(|url| is_internal(url)) {
-        warnings.push(format!(
-            "only clients inside Kubernetes reach the schema registry at {}; other clients need an Ingress, and its \
-             address in spec.schemaRegistry.publicUrl of Cluster {}",
-            escaped(&url),
-            reference.name
-        ));
+    } else {
+        for (kind, file) in [(ServiceKind::SchemaRegistry, REGISTRY_URL), (ServiceKind::RestProxy, PROXY_URL)] {
+            let Some(url) = text_of(&secret, file).filter(|url| is_internal(url)) else { continue };
+            warnings.push(format!(
+                "only clients inside Kubernetes reach the {} at {}; other clients need an Ingress, and its address in \
+                 {}.publicUrl of Cluster {}",
+                kind.title(),
+                escaped(&url),
+                kind.field(),
+                reference.name
+            ));
+        }
     }
 
     let folder = std::path::absolute(arguments.dir.unwrap_or_else(|| arguments.user.into()))?;

@@ -88,6 +88,11 @@ impl ClusterOptions {
         Ok(receiver)
     }
 
+    /// As if only `--command-config` was given.
+    pub(crate) fn of_file(path: &Path) -> Self {
+        Self { bootstrap_server: Vec::new(), command_config: Some(path.into()), profile: None, file: OnceLock::new() }
+    }
+
     /// These options as the arguments of another command.
     pub(crate) fn arguments(&self) -> Vec<String> {
         let mut arguments = Vec::new();
@@ -143,8 +148,7 @@ pub(crate) fn read_config(path: &Path) -> Result<ClientConfig> {
 
 /// As [`read_config`], with a new value whenever the files change. Needs a runtime.
 pub(crate) fn watch_config(path: &Path) -> Result<watch::Receiver<ClientConfig>> {
-    let command_config = Some(path.into());
-    ClusterOptions { bootstrap_server: Vec::new(), command_config, profile: None, file: OnceLock::new() }.watch_config()
+    ClusterOptions::of_file(path).watch_config()
 }
 
 /// The configuration of the file. `addresses` take precedence over its own.

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
@@ -126,5 +127,5 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let endpoints = service.bind(arguments.listen)?;
     let url = service.url(&endpoints)?;
     let started = odradek_console::start(endpoints, options, cluster, has_login.then_some(LoginOptions { oidc }));
-    service::serve("console", started, &url, stop).await
+    service::serve("console", started, &url, stop, Duration::ZERO).await
 }

@@ -16,7 +16,9 @@ mod ports;
 mod ready;
 mod reconciler;
 mod registry;
+mod rest_proxy;
 mod security;
+mod service_port;
 
 use std::ffi::OsString;
 use std::fs::Permissions;
@@ -44,6 +46,7 @@ use ports::{ExtraListener, ListenAddress};
 use ready::Ready;
 use reconciler::Reconciler;
 use registry::{Registry, RegistryOptions};
+use rest_proxy::RestProxyOptions;
 use security::SecurityOptions;
 
 use crate::connection::read_config;
@@ -63,7 +66,7 @@ const PRIVATE_MODE: u32 = 0o700;
 
 const EXAMPLES: &str = "\
 Examples:
-  Run a broker on localhost:9092 with temporary data, a console on port 9080, a registry on 8081:
+  Run a broker on localhost:9092 with temporary data; console on 9080, registry 8081, REST 8082:
     odradek dev
 
   Explore a small shop with live orders, a compacted topic and lagging groups:
@@ -149,6 +152,8 @@ struct Options {
     console: ConsoleOptions,
     #[command(flatten)]
     registry: RegistryOptions,
+    #[command(flatten)]
+    rest_proxy: RestProxyOptions,
     /// Directory for data. Several brokers use the subdirectories broker-0, broker-1, ... By default data is
     /// temporary and removed at exit.
     #[arg(long, value_name = "DIR")]
@@ -259,6 +264,8 @@ async fn serve(
     let console = if options.exec { None } else { options.console.bind(&options.listen()).await? };
     let registry =
         options.registry.bind(&options.listen(), &plan, files.as_mut().map(|files| &mut files.cluster)).await?;
+    let proxy =
+        options.rest_proxy.bind(&options.listen(), &plan, files.as_mut().map(|files| &mut files.cluster)).await?;
     let cluster = Arc::new(Cluster::new(&plan));
     let reconciler = files.map(|files| Reconciler::new(files, &plan, Arc::clone(&cluster)));
     let mut reconciler = reconciler.transpose()?;
@@ -281,15 +288,12 @@ async fn serve(
         }
     };
     let control = ControlSocket::open(options.control.as_deref(), &plan, Arc::clone(&cluster))?;
-    // The brokers are of use without these two.
-    let registry = registry.and_then(|bound| {
-        let started = Registry::start(bound, &plan, client_files.as_ref(), reconciler.as_ref());
-        started.inspect_err(|error| files::print(&format!("no schema registry: {error:#}"))).ok()
-    });
-    let console = console.and_then(|bound| {
-        let started = Console::start(bound, &plan, client_files.as_ref(), reconciler.as_ref(), registry.as_ref());
-        started.inspect_err(|error| files::print(&format!("no console: {error:#}"))).ok()
-    });
+    let (clients, resources) = (client_files.as_ref(), reconciler.as_ref());
+    let registry =
+        start_service("schema registry", registry, |bound| Registry::start(bound, &plan, clients, resources));
+    let schemas = registry.as_ref();
+    let console = start_service("console", console, |bound| Console::start(bound, &plan, clients, resources, schemas));
+    let proxy = start_service("REST proxy", proxy, |bound| bound.start(&plan, clients, resources, schemas));
     let ready = Ready {
         plan: &plan,
         cluster: &cluster,
@@ -298,7 +302,8 @@ async fn serve(
         control: control.as_ref(),
         reconciler: reconciler.as_ref(),
         console: console.as_ref(),
-        registry: registry.as_ref(),
+        registry: schemas,
+        proxy: proxy.as_ref(),
     };
     ready::announce(options.output, ready)?;
     if options.node.is_some() {
@@ -307,9 +312,12 @@ async fn serve(
     let outcome = {
         let end = async {
             if options.exec {
-                let (url, properties) =
-                    (registry.as_ref().map(|registry| registry.url.as_str()), properties.as_deref());
-                command::run(&options.command, &bootstrap, url, properties, folder, control.as_ref(), &mut stop).await
+                let urls = command::ServiceUrls {
+                    registry: schemas.map(|registry| registry.url.as_str()),
+                    proxy: proxy.as_ref().map(|proxy| proxy.url.as_str()),
+                };
+                let properties = properties.as_deref();
+                command::run(&options.command, &bootstrap, urls, properties, folder, control.as_ref(), &mut stop).await
             } else {
                 stop.requested().await;
                 Ok(ExitCode::SUCCESS)
@@ -331,11 +339,19 @@ async fn serve(
     if let Some(demo) = demo {
         demo.abort();
     }
+    if let Some(proxy) = proxy {
+        proxy.stop().await;
+    }
     for server in console.map(|console| console.server).into_iter().chain(registry.map(|registry| registry.server)) {
         server.stop().await;
     }
     cluster.stop().await;
     outcome
+}
+
+/// Only reports a failure, since the brokers are of use without the service.
+fn start_service<B, S>(name: &str, bound: Option<B>, start: impl FnOnce(B) -> anyhow::Result<S>) -> Option<S> {
+    start(bound?).inspect_err(|error| files::print(&format!("no {name}: {error:#}"))).ok()
 }
 
 /// Creates the user, the resources of the files, and the demo. `properties` is the file with the clients' settings.

@@ -8,8 +8,8 @@ const WIDTH: usize = 100;
 const START: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n";
 /// The last group has all commands that no other one names.
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Run", &["dev", "console", "registry"]),
-    ("Records", &["produce", "consume", "copy", "schema"]),
+    ("Run", &["dev", "console", "registry", "rest-proxy"]),
+    ("Records", &["produce", "consume", "copy", "queue", "schema"]),
     ("Administration", &["health", "broker", "topic", "group", "transaction", "user", "acl"]),
     ("Kubernetes", &["status", "restart", "rebalance", "pause", "resume", "client-files", "convert"]),
     ("Other", &[]),

@@ -23,8 +23,10 @@ mod output;
 mod partition;
 mod plugin;
 mod produce;
+mod queue;
 mod registry;
 mod request;
+mod rest_proxy;
 mod schema;
 mod service;
 mod settings;
@@ -79,6 +81,8 @@ enum Command {
     Consume(consume::Arguments),
     /// Copy selected records to another topic.
     Copy(copy::Arguments),
+    /// Post the jobs of a queue to a URL.
+    Queue(queue::Arguments),
     /// List, describe, register, check and delete schemas.
     #[command(alias = "schemas")]
     Schema(schema::Arguments),
@@ -86,6 +90,8 @@ enum Command {
     Console(Box<console::Arguments>),
     /// Serve a schema registry with Confluent's API.
     Registry(Box<registry::Arguments>),
+    /// Serve a REST proxy, which writes and reads records over HTTP.
+    RestProxy(Box<rest_proxy::Arguments>),
     /// Write Cluster, Topic and User resources for a cluster of Strimzi or Apache Kafka.
     Convert(Box<convert::Arguments>),
     /// Show the state of a Cluster on Kubernetes. Needs kubectl.
@@ -116,9 +122,11 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Produce(arguments) => runtime()?.block_on(produce::run(arguments)),
         Command::Consume(arguments) => runtime()?.block_on(consume::run(arguments)),
         Command::Copy(arguments) => runtime()?.block_on(copy::run(arguments)),
+        Command::Queue(arguments) => runtime()?.block_on(queue::run(arguments)),
         Command::Schema(arguments) => runtime()?.block_on(schema::run(arguments)),
         Command::Console(arguments) => runtime()?.block_on(console::run(*arguments)),
         Command::Registry(arguments) => runtime()?.block_on(registry::run(*arguments)),
+        Command::RestProxy(arguments) => runtime()?.block_on(rest_proxy::run(*arguments)),
         Command::Convert(arguments) => runtime()?.block_on(convert::run(&arguments)),
         Command::Status(arguments) => runtime()?.block_on(status::run(arguments)),
         Command::Request(command) => runtime()?.block_on(request::run(command)),

@@ -10,7 +10,7 @@ use anyhow::{Context as _, anyhow, bail};
 use bytes::{Bytes, BytesMut};
 use clap::{Args, ValueEnum};
 use odradek_admin::topic::{self, NewTopic};
-use odradek_client::{Acks, Client, NewRecord, Producer, ProducerOptions};
+use odradek_client::{Acks, Client, NewRecord, TopicWriter, WrittenRange};
 use odradek_model::TopicName;
 use odradek_records::Compression;
 use odradek_runtime::signals::StopSignals;
@@ -171,22 +171,18 @@ impl LineFormat {
 
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let mut client = arguments.cluster.connect().await?;
-    let options = ProducerOptions {
-        topic: arguments.topic.clone(),
-        partition: arguments.partition,
-        acks: match arguments.acks {
-            AcksOption::All => Acks::All,
-            AcksOption::Leader => Acks::Leader,
-            AcksOption::None => Acks::None,
-        },
-        compression: arguments.compression.codec(),
+    let acks = match arguments.acks {
+        AcksOption::All => Acks::All,
+        AcksOption::Leader => Acks::Leader,
+        AcksOption::None => Acks::None,
     };
     let encoders = arguments.schemas.load(&arguments.cluster, &arguments.topic).await?;
     if arguments.create {
         create_if_missing(&mut client, &arguments.topic).await?;
     }
-    let started = Producer::new(&mut client, options).await;
+    let started = TopicWriter::new(&client, arguments.topic.clone(), arguments.partition, acks).await;
     let mut producer = suggest_name(&mut client, started.map_err(Into::into)).await?;
+    producer.set_compression(arguments.compression.codec());
     let format = LineFormat {
         input: arguments.input,
         key: arguments.key.map(Bytes::from),
@@ -196,9 +192,9 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         encoders,
     };
     let write = async {
-        let Some(value) = arguments.value else { return write_lines(&mut client, &mut producer, &format).await };
+        let Some(value) = arguments.value else { return write_lines(&mut producer, &format).await };
         let record = format.record(value.into(), now_ms()).map_err(|reason| anyhow!("the record {reason}"))?;
-        Ok(producer.write(&mut client, vec![record]).await?)
+        Ok(producer.write(vec![record]).await?)
     };
     let mut stop = StopSignals::listen()?;
     let outcome = tokio::select! {
@@ -212,7 +208,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     match arguments.output {
         Output::Text => output::print(&format!("wrote {number} to {topic}\n"))?,
         Output::Json => {
-            let row = |(partition, written): (&i32, &odradek_client::Written)| {
+            let row = |(partition, written): (&i32, &WrittenRange)| {
                 json!({
                     "partition": partition,
                     "records": written.records,
@@ -242,7 +238,7 @@ async fn create_if_missing(client: &mut Client, name: &TopicName) -> anyhow::Res
 
 /// Writes all lines until the end of the input. Lines that are available together are written together, and a single
 /// one at once.
-async fn write_lines(client: &mut Client, producer: &mut Producer, format: &LineFormat) -> anyhow::Result<()> {
+async fn write_lines(producer: &mut TopicWriter, format: &LineFormat) -> anyhow::Result<()> {
     let (sender, mut chunks) = mpsc::channel(WAITING_CHUNKS);
     // Reads of a terminal cannot be cancelled, so the thread is left behind when the command ends.
     std::thread::spawn(move || read_lines(&sender));
@@ -267,7 +263,7 @@ async fn write_lines(client: &mut Client, producer: &mut Producer, format: &Line
                 chunk = chunks.try_recv().ok();
             }
         }
-        producer.write(client, records).await?;
+        producer.write(records).await?;
         if let Some(reason) = wrong_line {
             bail!("line {line_number} {reason}");
         }

@@ -3,19 +3,17 @@
 mod import;
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use odradek_client::Tls;
 use odradek_model::TopicName;
-use odradek_registry_server::{DEFAULT_GROUP, DEFAULT_TOPIC, Options, PeerTls, Peers};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
-use tokio::sync::watch;
+use odradek_registry_server::{DEFAULT_GROUP, DEFAULT_TOPIC, Options, Peers};
 
-use crate::connection::{self, ClusterOptions, Files, RELOAD_INTERVAL};
+use crate::connection::{self, ClusterOptions};
+use crate::service::peers::{PeerOptions, parse_host};
 use crate::service::{self, ServiceOptions};
 
 /// The port that Confluent's clients and tutorials expect.
@@ -56,24 +54,13 @@ pub(crate) struct Arguments {
     /// The name or IP address by which other instances reach this one. By default that of --listen, or the machine's name.
     #[arg(long, value_name = "HOST", value_parser = parse_host)]
     advertise: Option<String>,
-    /// The authorities of the other instances' certificates, in PEM. By default those of the system and of --tls-cert-file.
-    #[arg(long, value_name = "FILE", requires = "tls_cert_file")]
-    peer_ca_file: Option<PathBuf>,
-    /// The name in the other instances' certificates, if it is not the one that they advertise.
-    #[arg(long, value_name = "NAME", requires = "tls_cert_file", value_parser = parse_host)]
-    peer_name: Option<String>,
+    #[command(flatten)]
+    peer_tls: PeerOptions,
 }
 
 #[derive(Debug, Subcommand)]
 enum RegistryCommand {
     Import(import::Arguments),
-}
-
-fn parse_host(text: &str) -> Result<String, &'static str> {
-    let host = text.trim_matches(['[', ']']);
-    ServerName::try_from(host)
-        .map(|_| host.to_owned())
-        .map_err(|_| "expected a host name or an IP address, without a port")
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
@@ -89,16 +76,14 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
     };
     let endpoints = service.bind(listen)?;
     let url = service.url(&endpoints)?;
-    let includes_system = arguments.peer_ca_file.is_none();
-    let trust = arguments.peer_ca_file.or(service.tls_cert_file).map(|path| watch_trust(path, includes_system));
     let peers = Peers {
         host: arguments.advertise.unwrap_or_else(|| default_host(listen)),
         port: endpoints.sockets.first().context("no socket is bound")?.local_addr()?.port(),
-        tls: trust.transpose()?.map(|trust| PeerTls { trust, name: arguments.peer_name }),
+        tls: arguments.peer_tls.watch(service.tls_cert_file)?,
     };
     let (allow_anonymous, public_urls) = (service.allow_anonymous, service.public_url);
     let options = Options { cluster, login, allow_anonymous, public_urls, topic, group, peers: Some(peers) };
-    service::serve("registry", odradek_registry_server::start(endpoints, options), &url, stop).await
+    service::serve("registry", odradek_registry_server::start(endpoints, options), &url, stop, Duration::ZERO).await
 }
 
 fn default_host(listen: SocketAddr) -> String {
@@ -107,33 +92,4 @@ fn default_host(listen: SocketAddr) -> String {
     } else {
         listen.ip().to_string()
     }
-}
-
-fn read_trust(files: &mut Files, path: &Path, includes_system: bool) -> Result<Tls> {
-    *files = Files::default();
-    let mut authorities: Vec<_> = CertificateDer::pem_slice_iter(&files.read(path)?).flatten().collect();
-    if includes_system {
-        authorities.extend(rustls_native_certs::load_native_certs().certs);
-    }
-    Tls::new(authorities).with_context(|| path.display().to_string())
-}
-
-/// Follows the file while the channel has receivers.
-fn watch_trust(path: PathBuf, includes_system: bool) -> Result<watch::Receiver<Tls>> {
-    let mut files = Files::default();
-    let (sender, receiver) = watch::channel(read_trust(&mut files, &path, includes_system)?);
-    tokio::spawn(async move {
-        while tokio::time::timeout(RELOAD_INTERVAL, sender.closed()).await.is_err() {
-            if files.are_regular() && files.have_changed() {
-                match read_trust(&mut files, &path, includes_system) {
-                    Ok(trust) => drop(sender.send_replace(trust)),
-                    Err(error) => tracing::warn!(
-                        error = format!("{error:#}"),
-                        "cannot use the changed authorities; keeping the old ones"
-                    ),
-                }
-            }
-        }
-    });
-    Ok(receiver)
 }

@@ -128,7 +128,7 @@ pub(crate) struct Options {
     output: Output,
 }
 
-fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
+pub(crate) fn parse_timeout(text: &str) -> Result<Duration, &'static str> {
     let duration = text.parse::<SignedDuration>().ok().filter(SignedDuration::is_positive);
     duration.map(SignedDuration::unsigned_abs).ok_or("expected a duration above 0, such as 90s, 10m or 1h30m")
 }

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What the commands that serve HTTP share: options, sockets, certificate files, logs and signals.
+pub(crate) mod peers;
+
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::Args;
@@ -88,12 +91,13 @@ pub(crate) fn start_process() -> Result<StopSignals> {
     Ok(StopSignals::listen()?)
 }
 
-/// Announces the service of the command `name`, and stops it at a signal.
+/// Announces the service of the command `name`, and stops it `stop_delay` after a signal. A second signal ends the delay.
 pub(crate) async fn serve(
     name: &str,
     started: Result<Server, StartError>,
     url: &str,
     mut stop: StopSignals,
+    stop_delay: Duration,
 ) -> Result<ExitCode> {
     let server = match started {
         Err(error @ StartError::Anonymous(_)) => return Err(UsageError(error.to_string()).into()),
@@ -104,6 +108,8 @@ pub(crate) async fn serve(
         _ = stop.requested() => {}
         () = server.failed() => bail!("the {name} has stopped, for the reason above"),
     }
+    server.drain();
+    let _ = tokio::time::timeout(stop_delay, stop.requested()).await;
     server.stop().await;
     Ok(ExitCode::SUCCESS)
 }

@@ -15,11 +15,12 @@ use serde_json::Value;
 use crate::DeletionPolicy;
 use crate::access::AccessRule;
 use crate::console::Console;
+use crate::http_service::{ReplicatedService, ServiceStatus};
 use crate::listener::{CertificateSource, ListenerConfiguration};
 use crate::logging::Logging;
 use crate::network::NetworkPolicyPeer;
+use crate::rest_proxy::RestProxy;
 use crate::schema;
-use crate::schema_registry::{SchemaRegistry, SchemaRegistryStatus};
 use crate::security::{Authorization, CertificateAuthority, ListenerAuthentication};
 use crate::template::{HostSpread, Resources, Template};
 
@@ -153,7 +154,12 @@ pub struct ClusterSpec {
     /// A schema registry with Confluent's API, as the Deployment and the Service <cluster>-schema-registry. {} gives two
     /// instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub schema_registry: Option<SchemaRegistry>,
+    pub schema_registry: Option<ReplicatedService>,
+
+    /// A proxy that writes and reads records over HTTP, as the Deployment and the Service <cluster>-rest-proxy. {} gives two
+    /// instances.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rest_proxy: Option<RestProxy>,
 
     /// If true, the operator applies no changes of the spec, and neither restarts brokers nor moves replicas. It still renews
     /// certificates. Topics, Groups and Users of the Cluster are paused too.
@@ -375,7 +381,11 @@ pub struct ClusterStatus {
 
     /// How clients reach the schema registry. The condition SchemaRegistryReady says whether it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub schema_registry: Option<SchemaRegistryStatus>,
+    pub schema_registry: Option<ServiceStatus>,
+
+    /// How clients reach the REST proxy. The condition RestProxyReady says whether it runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rest_proxy: Option<ServiceStatus>,
 
     /// State of each broker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -5,8 +5,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::network::NetworkPolicyPeer;
-use crate::template::{Resources, ServicePod};
+use crate::http_service::ServiceWorkload;
 use crate::user::SecretKeyRef;
 
 /// The web console of a Cluster.
@@ -50,18 +49,9 @@ pub struct Console {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<bool>,
 
-    /// The sources that may connect to the console. Without them, the operator writes no NetworkPolicy for its pod.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
-    pub network_policy_peers: Vec<NetworkPolicyPeer>,
-
-    /// Compute resources of the container. Defaults to requests of 50m CPU and 64Mi memory, and a limit of 512Mi.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub resources: Option<Resources>,
-
-    /// Labels, annotations and scheduling options of the pod.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pod: Option<ServicePod>,
+    /// The fields that all HTTP services have.
+    #[serde(flatten)]
+    pub workload: ServiceWorkload,
 }
 
 /// The console as a client of an OpenID Connect provider.

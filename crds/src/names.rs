@@ -10,6 +10,8 @@ pub const HTTP_PORT: i32 = 9404;
 pub const CONSOLE_PORT: i32 = 9080;
 /// Port of the schema registry and its Service.
 pub const SCHEMA_REGISTRY_PORT: i32 = 8081;
+/// Port of the REST proxy and its Service.
+pub const REST_PROXY_PORT: i32 = 8082;
 
 /// Label with the name of the Cluster.
 pub const CLUSTER_LABEL: &str = "odradek.dev/cluster";
@@ -17,6 +19,8 @@ pub const CLUSTER_LABEL: &str = "odradek.dev/cluster";
 pub const CONSOLE_LABEL: &str = "odradek.dev/console";
 /// As [`CONSOLE_LABEL`], for the pods of the schema registry.
 pub const SCHEMA_REGISTRY_LABEL: &str = "odradek.dev/schema-registry";
+/// As [`CONSOLE_LABEL`], for the pods of the REST proxy.
+pub const REST_PROXY_LABEL: &str = "odradek.dev/rest-proxy";
 /// Label with the broker id; on a PersistentVolumeClaim also an annotation.
 pub const BROKER_ID: &str = "odradek.dev/broker-id";
 /// Annotation with the Kafka cluster id: of a PersistentVolumeClaim that of its data, and of all objects of a Cluster. By
@@ -177,7 +181,7 @@ pub fn disruption_budget(cluster: &str) -> String {
     format!("{cluster}-brokers")
 }
 
-/// Name of the objects of an HTTP service. `component` is `console` or `schema-registry`.
+/// Name of the objects of an HTTP service. `component` is `console`, `schema-registry` or `rest-proxy`.
 pub fn http_service(cluster: &str, component: &str) -> String {
     format!("{cluster}-{component}")
 }
@@ -188,7 +192,8 @@ pub fn http_service_certificate(cluster: &str, component: &str) -> String {
 }
 
 // Services of listeners for clients outside of Kubernetes. All other Services end with a broker id, `bootstrap`, `brokers`,
-// `console` or `registry`, and neither the name of a listener nor an id has a `-`. So no other Cluster has a Service of this name.
+// `console`, `registry`, `proxy` or `peers`, and neither the name of a listener nor an id has a `-`. So no other Cluster has a
+// Service of this name.
 
 /// Last part of these names. With it, the longest one has 63 characters.
 const EXTERNAL: &str = "-external";
@@ -263,8 +268,10 @@ mod tests {
         let mut all = std::collections::BTreeSet::new();
         let mut count = 0;
         for cluster in ["c", "c-web", "c-0", "c-web-0", "c-bootstrap", "c-web-0-external", "c-web-bootstrap"] {
-            let [console, registry] = ["console", "schema-registry"].map(|component| http_service(cluster, component));
-            let own = [bootstrap_service(cluster), brokers_service(cluster), broker(cluster, 0), console, registry];
+            let [console, registry, proxy] =
+                ["console", "schema-registry", "rest-proxy"].map(|component| http_service(cluster, component));
+            let own =
+                [bootstrap_service(cluster), brokers_service(cluster), broker(cluster, 0), console, registry, proxy];
             assert!(own.iter().all(|name| !is_external_service(name)));
             let listeners = ["web", "bootstrap", "brokers", "external"];
             let external = listeners.iter().flat_map(|listener| {

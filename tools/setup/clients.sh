@@ -6,7 +6,7 @@
 #
 # usage: tools/setup/clients.sh [--jars | --clients-jar | --connect-jars | --connect-plugins | --streams-jars |
 #                         --flink-jars | --spring-jars | --postgres | --python | --registry-jars | --registry-python |
-#                         --registry-node]
+#                         --registry-node | --rest-proxy-python]
 #   (nothing)           install what is missing; says nothing when all is there
 #   --jars              print the folder of Apache Kafka's jars, whether they are there or not
 #   --clients-jar       print the path of the kafka-clients jar (ODRADEK_KAFKA_CLIENTS_JAR)
@@ -20,6 +20,7 @@
 #   --registry-jars     print the folder of the jars with Confluent's client of the schema registry
 #   --registry-python   print the path of the Python that has Confluent's serialisers and the formats' reference libraries
 #   --registry-node     print the folder node_modules with the clients of the schema registry
+#   --rest-proxy-python print the path of the Python that has the clients of the REST proxy
 if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   set -euo pipefail
   . "$(dirname "${BASH_SOURCE[0]}")/cache.sh"
@@ -45,6 +46,7 @@ python_folder() { echo "$cache/python-$(key "" "$setup/clients-requirements.txt"
 registry_jars_folder() { jars_folder registry; }
 registry_python_folder() { echo "$cache/python-$(key "" "$setup/registry-requirements.txt")"; }
 registry_node_folder() { echo "$cache/registry-packages-$(key "" "$root/tests/clients/node/package-lock.json")"; }
+rest_proxy_python_folder() { echo "$cache/python-$(key "" "$setup/rest-proxy-requirements.txt")"; }
 
 clients_jar() {
   local version
@@ -126,6 +128,16 @@ install_registry_node() {
     locked registry-packages fetch_npm_packages "$packages" "the registry's clients for Node.js" "$root/tests/clients/node"
 }
 
+# The clients of the REST proxy, and a load balancer.
+install_rest_proxy() {
+  need curl curl
+  need haproxy haproxy
+  need_python
+  packages_present
+  locked python fetch_python_packages "$(rest_proxy_python_folder)" "the REST proxy's clients for Python (about 20 MB)" \
+    "$setup/rest-proxy-requirements.txt"
+}
+
 # The databases, and Kafka Connect's plugins for them.
 install_databases() {
   local plugins
@@ -159,6 +171,7 @@ if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   --registry-jars) echo "$(registry_jars_folder)/registry" ;;
   --registry-python) echo "$(registry_python_folder)/bin/python3" ;;
   --registry-node) echo "$(registry_node_folder)/node_modules" ;;
+  --rest-proxy-python) echo "$(rest_proxy_python_folder)/bin/python3" ;;
   *)
     sed -n '3,/^if/s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" | grep -v '^if' >&2
     exit 2

@@ -24,7 +24,7 @@ mod refused_batches;
 pub mod request;
 mod request_memory;
 mod request_threads;
-mod schema_ids;
+pub mod schema_ids;
 pub mod schema_reader;
 mod share;
 pub mod share_calls;

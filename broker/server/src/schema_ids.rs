@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
-pub(crate) use self::index::{SchemaIndex, SchemaRecord};
+pub use self::index::{SchemaIndex, SchemaRecord};
 
 /// The longest wait of a Produce request, which holds up its connection: a sixth of the clients' request timeout.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);

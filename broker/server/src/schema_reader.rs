@@ -131,8 +131,9 @@ fn replay(batches: &[u8], offset: Offset, apply: &mut dyn FnMut(SchemaRecord)) -
         let corrupt = |error: BatchError| format!("_schemas is corrupt at offset {next}: {error}");
         let records = batch.verify().and_then(|()| batch.records()).map_err(corrupt)?;
         for record in records.iter().map_while(Result::ok) {
-            if batch.header.base_offset.saturating_add(record.offset_delta.into()) >= offset
-                && let Some(record) = SchemaRecord::parse(record.key, record.value)
+            let record_offset = batch.header.base_offset.saturating_add(record.offset_delta.into());
+            if record_offset >= offset
+                && let Some(record) = SchemaRecord::parse(record_offset, record.key, record.value)
             {
                 apply(record);
             }

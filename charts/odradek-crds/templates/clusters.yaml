@@ -308,9 +308,9 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   networkPolicyPeers:
-                    description: >-
-                      The sources that may connect to the console. Without them, the operator writes
-                      no NetworkPolicy for its pod.
+                    description: |-
+                      The sources that may connect to the pods. Schema registry and REST proxy default to those of their listener, and
+                      the console to no NetworkPolicy.
                     items:
                       description: A source of connections, with the fields of a peer in a NetworkPolicy.
                       properties:
@@ -469,7 +469,7 @@ spec:
                     - clientId
                     type: object
                   pod:
-                    description: Labels, annotations and scheduling options of the pod.
+                    description: Labels, annotations and scheduling options of the pods.
                     properties:
                       affinity:
                         description: Affinity, as in a pod. In addition, several pods prefer different nodes.
@@ -552,9 +552,9 @@ spec:
                     pattern: ^https?://[^/?#@ ]+/?$
                     type: string
                   resources:
-                    description: >-
-                      Compute resources of the container. Defaults to requests of 50m CPU and 64Mi
-                      memory, and a limit of 512Mi.
+                    description: |-
+                      Compute resources of each container. Defaults to requests of 50m CPU and 64Mi memory, and a limit of 512Mi; for
+                      the REST proxy of 1Gi.
                     properties:
                       limits:
                         additionalProperties:
@@ -1206,20 +1206,28 @@ spec:
                     maxProperties: 16
                     type: object
                 type: object
-              rollout:
-                description: How changes reach the brokers.
-                properties:
-                  paused:
-                    description: >-
-                      If true, changes of the spec reach no existing broker, and the operator
-                      restarts none.
-                    type: boolean
-                type: object
-              schemaRegistry:
+              restProxy:
                 description: |-
-                  A schema registry with Confluent's API, as the Deployment and the Service <cluster>-schema-registry. {} gives two
+                  A proxy that writes and reads records over HTTP, as the Deployment and the Service <cluster>-rest-proxy. {} gives two
                   instances.
                 properties:
+                  corsOrigins:
+                    description: >-
+                      The origins whose web pages may call the proxy (CORS), such as
+                      `https://shop.example.com`. Defaults to none.
+                    items:
+                      maxLength: 512
+                      pattern: ^https?://[A-Za-z0-9.-]+(:[0-9]{1,5})?$
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: set
+                  dialect:
+                    description: The variant of API v2.
+                    enum:
+                    - confluent
+                    - strimzi
+                    type: string
                   listener:
                     description: |-
                       Name of the listener whose accounts log in. Defaults to one with passwords, or else one without authentication.
@@ -1228,7 +1236,9 @@ spec:
                     minLength: 1
                     type: string
                   networkPolicyPeers:
-                    description: The sources that may connect to the registry. Defaults to those of the listener.
+                    description: |-
+                      The sources that may connect to the pods. Schema registry and REST proxy default to those of their listener, and
+                      the console to no NetworkPolicy.
                     items:
                       description: A source of connections, with the fields of a peer in a NetworkPolicy.
                       properties:
@@ -1420,21 +1430,21 @@ spec:
                     type: object
                   publicUrl:
                     description: |-
-                      The address of your Ingress, such as `https://schemas.example.com`. Clients of listeners of the types nodeport and
+                      The address of your Ingress, such as `https://service.example.com`. Clients of listeners of the types nodeport and
                       loadbalancer get this address.
                     maxLength: 512
                     pattern: ^https?://[^/?#@\s]+/?$
                     type: string
                   replicas:
-                    description: Number of instances. All of them serve reads, and one writes. Defaults to 2.
+                    description: Number of instances. Defaults to 2.
                     format: int32
                     maximum: 16
                     minimum: 1
                     type: integer
                   resources:
-                    description: >-
-                      Compute resources of each container. Defaults to requests of 50m CPU and 64Mi
-                      memory, and a limit of 512Mi.
+                    description: |-
+                      Compute resources of each container. Defaults to requests of 50m CPU and 64Mi memory, and a limit of 512Mi; for
+                      the REST proxy of 1Gi.
                     properties:
                       limits:
                         additionalProperties:
@@ -1455,7 +1465,273 @@ spec:
                     type: object
                   tls:
                     description: |-
-                      Whether the registry serves HTTPS, with a certificate of the cluster CA. Defaults to true if the listener has TLS or
+                      Whether the service uses HTTPS, with a certificate of the cluster CA. Defaults to true if the listener has TLS or
+                      authentication.
+                    type: boolean
+                  trustedProxies:
+                    description: |-
+                      Addresses or networks of your Ingress, such as 10.1.0.0/24. For their requests, X-Forwarded-For has the address by which
+                      failed logins are limited. Defaults to none.
+                    items:
+                      maxLength: 49
+                      pattern: ^[0-9A-Fa-f:.]+(/[0-9]{1,3})?$
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: set
+                type: object
+              rollout:
+                description: How changes reach the brokers.
+                properties:
+                  paused:
+                    description: >-
+                      If true, changes of the spec reach no existing broker, and the operator
+                      restarts none.
+                    type: boolean
+                type: object
+              schemaRegistry:
+                description: |-
+                  A schema registry with Confluent's API, as the Deployment and the Service <cluster>-schema-registry. {} gives two
+                  instances.
+                properties:
+                  listener:
+                    description: |-
+                      Name of the listener whose accounts log in. Defaults to one with passwords, or else one without authentication.
+                      Internal listeners come first.
+                    maxLength: 11
+                    minLength: 1
+                    type: string
+                  networkPolicyPeers:
+                    description: |-
+                      The sources that may connect to the pods. Schema registry and REST proxy default to those of their listener, and
+                      the console to no NetworkPolicy.
+                    items:
+                      description: A source of connections, with the fields of a peer in a NetworkPolicy.
+                      properties:
+                        ipBlock:
+                          description: Selects IP addresses.
+                          properties:
+                            cidr:
+                              description: The range, such as 203.0.113.0/24.
+                              maxLength: 64
+                              pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                              type: string
+                            except:
+                              description: Ranges within it that are excluded.
+                              items:
+                                maxLength: 64
+                                type: string
+                              maxItems: 64
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: Selects namespaces.
+                          properties:
+                            matchExpressions:
+                              description: Requirements that an object must meet.
+                              items:
+                                description: A requirement for one label.
+                                properties:
+                                  key:
+                                    description: Name of the label.
+                                    maxLength: 317
+                                    minLength: 1
+                                    type: string
+                                  operator:
+                                    description: In, NotIn, Exists or DoesNotExist.
+                                    maxLength: 16
+                                    pattern: ^(In|NotIn|Exists|DoesNotExist)$
+                                    type: string
+                                  values:
+                                    description: The values for In and NotIn.
+                                    items:
+                                      maxLength: 63
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              maxItems: 16
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 1024
+                                type: string
+                              description: Labels that an object must have.
+                              maxProperties: 64
+                              type: object
+                          type: object
+                        podSelector:
+                          description: >-
+                            Selects pods. Without namespaceSelector, these are in the namespace of the
+                            Cluster.
+                          properties:
+                            matchExpressions:
+                              description: Requirements that an object must meet.
+                              items:
+                                description: A requirement for one label.
+                                properties:
+                                  key:
+                                    description: Name of the label.
+                                    maxLength: 317
+                                    minLength: 1
+                                    type: string
+                                  operator:
+                                    description: In, NotIn, Exists or DoesNotExist.
+                                    maxLength: 16
+                                    pattern: ^(In|NotIn|Exists|DoesNotExist)$
+                                    type: string
+                                  values:
+                                    description: The values for In and NotIn.
+                                    items:
+                                      maxLength: 63
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              maxItems: 16
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 1024
+                                type: string
+                              description: Labels that an object must have.
+                              maxProperties: 64
+                              type: object
+                          type: object
+                      type: object
+                      x-kubernetes-validations:
+                      - message: a peer needs either ipBlock, or podSelector and/or namespaceSelector
+                        rule: has(self.ipBlock) != (has(self.podSelector) || has(self.namespaceSelector))
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  pod:
+                    description: Labels, annotations and scheduling options of the pods.
+                    properties:
+                      affinity:
+                        description: Affinity, as in a pod. In addition, several pods prefer different nodes.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      metadata:
+                        description: Labels and annotations.
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              maxLength: 1024
+                              type: string
+                            description: Annotations.
+                            maxProperties: 64
+                            type: object
+                          labels:
+                            additionalProperties:
+                              maxLength: 1024
+                              type: string
+                            description: Labels.
+                            maxProperties: 64
+                            type: object
+                        type: object
+                      nodeSelector:
+                        additionalProperties:
+                          maxLength: 1024
+                          type: string
+                        description: Labels that a node must have to run the pods.
+                        maxProperties: 64
+                        type: object
+                      priorityClassName:
+                        description: PriorityClass of the pods.
+                        maxLength: 253
+                        type: string
+                      tolerations:
+                        description: Taints that the pods tolerate.
+                        items:
+                          description: A toleration, with the fields of a pod's toleration.
+                          properties:
+                            effect:
+                              description: NoSchedule, PreferNoSchedule or NoExecute. Defaults to all effects.
+                              maxLength: 32
+                              type: string
+                            key:
+                              description: Key of the taint. An empty key with operator Exists matches all taints.
+                              maxLength: 317
+                              type: string
+                            operator:
+                              description: Exists or Equal.
+                              maxLength: 16
+                              type: string
+                            tolerationSeconds:
+                              description: How long a NoExecute taint is tolerated.
+                              format: int64
+                              type: integer
+                            value:
+                              description: Value of the taint, for operator Equal.
+                              maxLength: 63
+                              type: string
+                          type: object
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      topologySpreadConstraints:
+                        description: >-
+                          Topology spread constraints, as in a pod. labelSelector defaults to the pods of
+                          the same Deployment.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
+                  publicUrl:
+                    description: |-
+                      The address of your Ingress, such as `https://service.example.com`. Clients of listeners of the types nodeport and
+                      loadbalancer get this address.
+                    maxLength: 512
+                    pattern: ^https?://[^/?#@\s]+/?$
+                    type: string
+                  replicas:
+                    description: Number of instances. Defaults to 2.
+                    format: int32
+                    maximum: 16
+                    minimum: 1
+                    type: integer
+                  resources:
+                    description: |-
+                      Compute resources of each container. Defaults to requests of 50m CPU and 64Mi memory, and a limit of 512Mi; for
+                      the REST proxy of 1Gi.
+                    properties:
+                      limits:
+                        additionalProperties:
+                          pattern: >-
+                            ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-int-or-string: true
+                        description: Resource limits, by resource name.
+                        maxProperties: 16
+                        type: object
+                      requests:
+                        additionalProperties:
+                          pattern: >-
+                            ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-int-or-string: true
+                        description: Requested resources, by resource name.
+                        maxProperties: 16
+                        type: object
+                    type: object
+                  tls:
+                    description: |-
+                      Whether the service uses HTTPS, with a certificate of the cluster CA. Defaults to true if the listener has TLS or
                       authentication.
                     type: boolean
                 type: object
@@ -2030,6 +2306,37 @@ spec:
                 description: Number of brokers.
                 format: int32
                 type: integer
+              restProxy:
+                description: >-
+                  How clients reach the REST proxy. The condition RestProxyReady says whether it
+                  runs.
+                properties:
+                  certificates:
+                    description: >-
+                      The certificates that clients of url have to trust, in PEM, if the service has
+                      TLS.
+                    items:
+                      maxLength: 16384
+                      type: string
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  listener:
+                    description: Name of the listener whose accounts log in.
+                    maxLength: 11
+                    type: string
+                  publicUrl:
+                    description: The same for clients outside of Kubernetes.
+                    maxLength: 512
+                    type: string
+                  url:
+                    description: The address for clients inside Kubernetes.
+                    maxLength: 512
+                    type: string
+                required:
+                - listener
+                - url
+                type: object
               rollout:
                 description: Progress of the rollout of the current spec.
                 properties:
@@ -2079,7 +2386,7 @@ spec:
                 properties:
                   certificates:
                     description: >-
-                      The certificates that clients of url have to trust, in PEM, if the registry has
+                      The certificates that clients of url have to trust, in PEM, if the service has
                       TLS.
                     items:
                       maxLength: 16384
@@ -2096,7 +2403,7 @@ spec:
                     maxLength: 512
                     type: string
                   url:
-                    description: Value for the client setting `schema.registry.url` inside Kubernetes.
+                    description: The address for clients inside Kubernetes.
                     maxLength: 512
                     type: string
                 required:

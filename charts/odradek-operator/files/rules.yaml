@@ -243,3 +243,23 @@ groups:
     annotations:
       summary: "Not all instances of the schema registry of Cluster {{ $labels.name }} run with its spec."
       runbook_url: docs/guides/alerts.md#odradekschemaregistrynotready
+- name: odradek-rest-proxy
+  rules:
+  - alert: OdradekRestProxyErrors
+    expr: |
+      sum by (namespace, odradek_cluster) (rate(odradek_rest_proxy_http_requests_total{code=~"5.."}[5m]))
+      / sum by (namespace, odradek_cluster) (rate(odradek_rest_proxy_http_requests_total[5m])) > 0.05
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: "The REST proxy of cluster {{ $labels.odradek_cluster }} fails more than 5 % of its requests."
+      runbook_url: docs/guides/alerts.md#odradekrestproxyerrors
+  - alert: OdradekRestProxyNotReady
+    expr: max by (namespace, name) (odradek_operator_condition{type="RestProxyReady",status="False"}) == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Not all instances of the REST proxy of Cluster {{ $labels.name }} run with its spec."
+      runbook_url: docs/guides/alerts.md#odradekrestproxynotready

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-# The spec of the PodMonitor of consoles and schema registries, without its namespaces.
+# The spec of the PodMonitor of consoles, schema registries and REST proxies, without its namespaces.
 selector:
   matchLabels:
     app.kubernetes.io/managed-by: odradek-operator
   matchExpressions:
-  - {key: app.kubernetes.io/component, operator: In, values: [console, schema-registry]}
+  - {key: app.kubernetes.io/component, operator: In, values: [console, schema-registry, rest-proxy]}
 podMetricsEndpoints:
 - port: metrics
   path: /metrics

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts Strimzi's `Kafka`, `KafkaNodePool`, `KafkaTopic` and `KafkaUser`. docs/guides/convert.md has the mapping.
+//! Converts Strimzi's `Kafka`, `KafkaNodePool`, `KafkaTopic`, `KafkaUser` and `KafkaBridge`.
+//! docs/guides/convert.md has the mapping.
 //!
 //! The mapping reads the input only through `field::Field`, which reports each field that the mapping has not used. Where
 //! a restriction of access cannot be converted, the mapping leaves out the listener or the permission that it restricts.
 
 mod authentication;
+mod bridge;
 mod brokers;
 mod cluster;
 mod context;
@@ -38,7 +40,7 @@ use secrets::{SecretCopy, SecretEntry, SecretSource};
 /// Converts the resources in the files.
 ///
 /// # Errors
-/// If a file is not valid, the files have none of the four kinds, a `Kafka` lacks its node pools, or two resources would
+/// If a file is not valid, the files have none of the five kinds, a `Kafka` lacks its node pools, or two resources would
 /// get the same name.
 pub fn convert(files: &[File], options: &Options) -> Result<Conversion, InputError> {
     let mut output = Output::default();
@@ -54,6 +56,8 @@ pub fn convert(files: &[File], options: &Options) -> Result<Conversion, InputErr
 
     // The Cluster depends on the Users: those that were super users leave its list.
     let converted_users: Vec<Option<Value>> = users.iter().map(user::convert).collect();
+    let bridges: Vec<(&Document, &Document)> =
+        of_kind("KafkaBridge").filter_map(|given| Some((given, bridge::find_kafka(given, &kafkas)?))).collect();
     let mut specs = BTreeMap::new();
     for context in &clusters {
         let own_pools: Vec<&Context<'_>> = pools.iter().filter(|pool| pool.has_kafka_of(context)).collect();
@@ -61,7 +65,10 @@ pub fn convert(files: &[File], options: &Options) -> Result<Conversion, InputErr
         let accepted =
             own_users.filter_map(|(_, user)| user.as_ref()).filter(|user| validate::refusals(user).is_empty());
         let brokers = brokers::Brokers::new(context, &own_pools)?;
-        let cluster = cluster::convert(context, &brokers, &accepted.map(user::principal).collect());
+        let mut cluster = cluster::convert(context, &brokers, &accepted.map(user::principal).collect());
+        for (given, _) in bridges.iter().filter(|(_, kafka)| std::ptr::eq(*kafka, context.document)) {
+            bridge::convert(context, given, cluster.as_mut());
+        }
         specs.extend(cluster.as_ref().map(|cluster| (context.kafka_key(), cluster["spec"].clone())));
         output.add(context, cluster)?;
     }
@@ -83,7 +90,7 @@ pub fn convert(files: &[File], options: &Options) -> Result<Conversion, InputErr
         }
         output.add(context, user)?;
     }
-    // Those without a cluster remain.
+    // Bridges remain, and documents without a cluster.
     output.conversion.findings.extend(documents.iter().flat_map(Document::take_findings));
     output.conversion.commands = secrets::commands(&output.copies);
     Ok(output.conversion)

@@ -103,6 +103,13 @@ fn cluster_with(fields: &[(&str, Value)]) -> Value {
     resource::new(Kind::Cluster, "cluster", None, spec)
 }
 
+/// Whether a REST proxy can serve the callers of the listener with this name.
+pub(crate) fn proxy_listener(listeners: &Value, name: &Value) -> Result<(), String> {
+    let resource = cluster_with(&[("listeners", listeners.clone()), ("restProxy", json!({"listener": name}))]);
+    let services = cluster(resource).map_err(|error| error.to_string())?.http_services;
+    services.into_values().try_for_each(|service| service.map(drop).map_err(|error| error.message))
+}
+
 /// The first refusal, without `path`.
 fn first_refusal(resource: &Value, path: &str) -> Result<(), String> {
     let Some(refusal) = refusals(resource).into_iter().next() else { return Ok(()) };

@@ -46,12 +46,21 @@ impl RegistryAddress {
 
     /// As [`Self::find`], with a new value whenever the files change. The first URLs stay.
     pub(crate) async fn watch(&self, cluster: &ClusterOptions) -> Result<Option<watch::Receiver<Registry>>> {
-        let Some(url) = self.url(cluster).await? else { return Ok(None) };
-        let (sender, receiver) = watch::channel(build(&url, cluster.file()?)?);
-        if let Some(file) = cluster.file()?.filter(|file| file.can_reload()) {
-            tokio::spawn(follow(file.clone(), sender, move |file| build(&url, Some(file))));
-        }
-        Ok(Some(receiver))
+        self.url(cluster).await?.map(|url| watch_client(url, cluster, build)).transpose()
+    }
+
+    /// As [`Self::watch`], for a service that passes the credentials of its callers on, unless the settings have a separate
+    /// account. The file of their listener `login` takes precedence if it names a registry.
+    pub(crate) async fn watch_for_callers(
+        &self,
+        cluster: &ClusterOptions,
+        login: &ClusterOptions,
+    ) -> Result<Option<watch::Receiver<Registry>>> {
+        let chosen = if settings(login.file()?)?.url.is_some() { login } else { cluster };
+        self.url(chosen)
+            .await?
+            .map(|url| watch_client(url, chosen, |url, file| build_client(url, file, true)))
+            .transpose()
     }
 
     async fn url(&self, cluster: &ClusterOptions) -> Result<Option<String>> {
@@ -74,6 +83,18 @@ impl RegistryAddress {
         }
         Ok(timeout(DISCOVERY_TIMEOUT, Box::pin(discover(cluster))).await.ok().flatten())
     }
+}
+
+fn watch_client(
+    url: String,
+    cluster: &ClusterOptions,
+    build: fn(&str, Option<&CommandConfig>) -> Result<Registry>,
+) -> Result<watch::Receiver<Registry>> {
+    let (sender, receiver) = watch::channel(build(&url, cluster.file()?)?);
+    if let Some(file) = cluster.file()?.filter(|file| file.can_reload()) {
+        tokio::spawn(follow(file.clone(), sender, move |file| build(&url, Some(file))));
+    }
+    Ok(receiver)
 }
 
 /// The ids of another cluster's registry would name other schemas. Sends no credentials to the port.

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use clap::ValueEnum;
-use odradek_client::{Acquired, Client, ShareConsumer, ShareOptions};
+use odradek_client::{AcknowledgeError, Client, Demand, Jobs, Receipt, ShareConsumer, ShareOptions};
 use odradek_model::TopicName;
 use odradek_runtime::signals::StopSignals;
+use odradek_wire::ErrorCode;
 use odradek_wire::messages::AcknowledgeType;
 use tokio::time::{Instant, timeout};
 
@@ -21,9 +22,13 @@ use crate::output::{self, ClosedOutput, check_output, count};
 const MAX_JOBS: u8 = 100;
 /// Printing the jobs of a fetch should take less. Half of the shortest lock that brokers can be configured for.
 const PRINT_TIME: Duration = Duration::from_millis(500);
-/// How long the command waits for its last jobs when it ends, and then for leaving the group. A broker has 5 s to store an
+/// How long the command waits for its last jobs when it ends. A broker has 5 s to store an
 /// acknowledgement (`share.coordinator.write.timeout.ms`).
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The wait of one fetch, Kafka's `fetch.max.wait.ms`.
+const FETCH_WAIT: Duration = Duration::from_millis(500);
+/// How long all fetches may fail before the command ends, as without `--queue`.
+const FAILURE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// What becomes of a printed job.
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -46,11 +51,8 @@ pub(super) struct Worker {
 
 impl Worker {
     pub(super) async fn run(mut self, client: &mut Client, stop: &mut StopSignals) -> anyhow::Result<()> {
-        let topics = vec![self.topic.clone()];
-        // Finds a wrong name before a group is created.
-        client.topics(Some(&topics)).await?;
-        let mut consumer =
-            ShareConsumer::new(ShareOptions { group: self.group.clone(), topics, max_records: MAX_JOBS.into() });
+        let consumer =
+            ShareConsumer::new(client.config().clone(), ShareOptions::new(self.group.clone(), self.topic.clone()));
         let mut ended = pin!(async {
             tokio::select! {
                 _ = stop.requested() => {}
@@ -60,21 +62,21 @@ impl Worker {
         // Released jobs come back first, so small fetches would repeat them.
         let mut fetch_size = if matches!(self.acknowledgement, Acknowledgement::Release) { MAX_JOBS } else { 1 };
         let outcome = loop {
-            let mut step = pin!(self.take_jobs(client, &mut consumer, &mut fetch_size));
+            let mut step = pin!(self.take_jobs(client, &consumer, &mut fetch_size));
             tokio::select! {
                 outcome = &mut step => if !matches!(outcome, Ok(ControlFlow::Continue(()))) { break outcome },
                 // The jobs of a cancelled fetch would lose an attempt.
                 () = &mut ended => {
+                    consumer.stop_fetching();
                     let late = |_| Err(anyhow!("the brokers do not respond; the last jobs may be delivered again"));
                     break timeout(CLOSE_TIMEOUT, step).await.unwrap_or_else(late);
                 }
             }
         };
-        // After a timeout the coordinator removes the member by itself.
-        let closed = timeout(CLOSE_TIMEOUT, consumer.close(client)).await.unwrap_or(Ok(()));
+        consumer.close().await;
         match outcome {
             Err(error) if !error.is::<ClosedOutput>() => Err(error),
-            _ => Ok(closed?),
+            _ => Ok(()),
         }
     }
 
@@ -82,47 +84,51 @@ impl Worker {
     async fn take_jobs(
         &mut self,
         client: &mut Client,
-        consumer: &mut ShareConsumer,
+        consumer: &ShareConsumer,
         fetch_size: &mut u8,
     ) -> anyhow::Result<ControlFlow<()>> {
         let wanted = self.left.and_then(|left| u8::try_from(left).ok()).unwrap_or(MAX_JOBS);
-        consumer.limit_records(wanted.min(*fetch_size).into());
-        let before = consumer.unconfirmed();
-        let fetched = consumer.poll(client).await?;
-        self.load_schemas(&fetched).await?;
-        let begun = Instant::now();
-        let printed = fetched.iter().try_for_each(|acquired| self.print(consumer, acquired));
-        if !fetched.is_empty() {
+        let jobs = receive(consumer, wanted.min(*fetch_size).into()).await?;
+        let is_empty = jobs.as_slice().is_empty();
+        self.load_schemas(&jobs).await?;
+        let (begun, mut outcomes) = (Instant::now(), Vec::new());
+        let printed = self.print(&jobs, &mut outcomes).await;
+        jobs.claim(outcomes.len());
+        if !is_empty {
             *fetch_size = next_fetch_size(*fetch_size, begun.elapsed());
         }
-        consumer.commit(client).await?;
-        if consumer.unconfirmed() > before {
-            let jobs = count((consumer.unconfirmed() - before).try_into()?, "printed job");
+        let mut unconfirmed = 0;
+        for result in consumer.acknowledge(&outcomes).await {
+            match result {
+                Err(AcknowledgeError::Failed(error)) if !error.is_retriable() => return Err(error.into()),
+                result => unconfirmed += usize::from(result.is_err()),
+            }
+        }
+        if unconfirmed > 0 {
+            let jobs = count(unconfirmed, "printed job");
             output::note(&format!(
                 "odradek: {jobs} may be delivered again: a lock has expired, or a broker has failed"
             ));
         }
         printed?;
-        let is_done =
-            self.left == Some(0) || (self.exit_at_end && consumer.is_idle() && !self.has_jobs(client).await?);
+        let is_done = self.left == Some(0) || (self.exit_at_end && is_empty && !self.has_jobs(client).await?);
         Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     }
 
-    async fn load_schemas(&self, fetched: &[Acquired]) -> anyhow::Result<()> {
+    async fn load_schemas(&self, jobs: &Jobs) -> anyhow::Result<()> {
         let mut lookups = Vec::new();
-        for acquired in fetched {
-            acquired.for_each(|record, _| {
-                lookups.extend(self.decoder.load_schemas(&record));
-                anyhow::Ok(ControlFlow::Continue(()))
-            })?;
-        }
+        let read = jobs.for_each(|_, record| {
+            lookups.extend(self.decoder.load_schemas(&record));
+            anyhow::Ok(())
+        });
+        read.await?;
         for lookup in lookups {
             lookup.await;
         }
         Ok(())
     }
 
-    fn print(&mut self, consumer: &mut ShareConsumer, acquired: &Acquired) -> anyhow::Result<()> {
+    async fn print(&mut self, jobs: &Jobs, outcomes: &mut Vec<(Receipt, AcknowledgeType)>) -> anyhow::Result<()> {
         let is_terminal = io::stdout().is_terminal();
         let mut out = BufWriter::new(io::stdout().lock());
         let outcome = match self.acknowledgement {
@@ -130,17 +136,15 @@ impl Worker {
             Acknowledgement::Release => AcknowledgeType::Release,
             Acknowledgement::Reject => AcknowledgeType::Reject,
         };
-        acquired.for_each(|record, delivery_count| {
-            if self.left == Some(0) {
-                return Ok(ControlFlow::Break(()));
-            }
-            let job = self.decoder.decode(acquired.partition(), record);
-            check_output(self.format.write(&mut out, is_terminal, acquired.partition(), &job, Some(delivery_count)))?;
+        let printed = jobs.for_each(|job, record| {
+            let record = self.decoder.decode(job.partition(), record);
+            check_output(self.format.write(&mut out, is_terminal, job.partition(), &record, Some(job.delivery_count)))?;
             check_output(out.flush())?;
-            consumer.acknowledge(acquired, record.offset, outcome);
+            outcomes.push((job.receipt, outcome));
             self.left = self.left.map(|left| left - 1);
-            Ok(ControlFlow::Continue(()))
-        })
+            Ok(())
+        });
+        printed.await
     }
 
     /// Whether jobs wait. An empty fetch does not tell: its partition may be loading. Kafka also counts locked jobs.
@@ -149,6 +153,17 @@ impl Worker {
         let own = topics.iter().filter(|topic| topic.topic_name == self.topic.as_str());
         let mut partitions = own.flat_map(|topic| &topic.partitions);
         Ok(partitions.any(|one| one.error_code != 0 || one.queue.as_ref().map_or(one.lag, |jobs| jobs.waiting) > 0))
+    }
+}
+
+async fn receive(consumer: &ShareConsumer, max_jobs: usize) -> anyhow::Result<Jobs> {
+    let begun = Instant::now();
+    loop {
+        match consumer.receive(Demand { max_jobs, max_bytes: usize::MAX, wait: FETCH_WAIT }).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => return Err(error.into()),
+            Err(error) if error.is_retriable() && begun.elapsed() < FAILURE_TIMEOUT => {}
+            outcome => return Ok(outcome?),
+        }
     }
 }
 

@@ -25,11 +25,17 @@ const TERMINAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Shells add the number of the signal that has ended a command.
 const SIGNAL_CODE: i32 = 128;
 
+/// The addresses of the services that run.
+pub(super) struct ServiceUrls<'a> {
+    pub(super) registry: Option<&'a str>,
+    pub(super) proxy: Option<&'a str>,
+}
+
 /// Runs the command until it exits, and returns its exit code. It is killed if the brokers stop first.
 pub(super) async fn run(
     command: &[OsString],
     bootstrap: &str,
-    registry_url: Option<&str>,
+    urls: ServiceUrls<'_>,
     client_properties: Option<&Path>,
     folder: &Path,
     control: Option<&ControlSocket>,
@@ -47,7 +53,8 @@ pub(super) async fn run(
         Some(path) => command.env(CONFIG_VARIABLE, path),
         None => command.env_remove(CONFIG_VARIABLE),
     };
-    if let Some(url) = registry_url {
+    command.envs(urls.proxy.map(|url| ("REST_PROXY_URL", url)));
+    if let Some(url) = urls.registry {
         command.env("SCHEMA_REGISTRY_URL", url).env(REGISTRY_VARIABLE, url);
     }
     if let Some(control) = control {

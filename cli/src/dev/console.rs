@@ -62,14 +62,7 @@ impl Console {
         reconciler: Option<&Reconciler>,
         registry: Option<&Registry>,
     ) -> Result<Self> {
-        let (config, file, has_login) = match (reconciler, files) {
-            (Some(reconciler), _) => listener_of_files(plan, reconciler)?,
-            // Other users of this machine reach the console too. A password that they cannot see must protect it.
-            (None, Some(files)) => {
-                (read_config(&files.properties)?, Some(files.properties.clone()), plan.security.has_secret_password())
-            }
-            (None, None) => (ClientConfig::plaintext(addresses(&plan.bootstrap())), None, false),
-        };
+        let (config, file, has_login) = client_listener(plan, files, reconciler)?;
         let registry = registry.map(|registry| own_registry(&registry.url, file.as_deref())).transpose()?;
         let command_arguments = match file {
             Some(file) => vec!["--command-config".to_owned(), file.display().to_string()],
@@ -89,6 +82,22 @@ impl Console {
         let server = odradek_console::start(Endpoints::plain(sockets), options, watch::channel(config).1, login)?;
         Ok(Self { server, url, has_login })
     }
+}
+
+/// How a service reaches the brokers with no more rights than a client: the settings, their file, and whether callers log in.
+pub(super) fn client_listener(
+    plan: &Plan,
+    files: Option<&ClientFiles>,
+    reconciler: Option<&Reconciler>,
+) -> Result<(ClientConfig, Option<PathBuf>, bool)> {
+    Ok(match (reconciler, files) {
+        (Some(reconciler), _) => listener_of_files(plan, reconciler)?,
+        // Other users of this machine reach the service too. A password that they cannot see must protect it.
+        (None, Some(files)) => {
+            (read_config(&files.properties)?, Some(files.properties.clone()), plan.security.has_secret_password())
+        }
+        (None, None) => (ClientConfig::plaintext(addresses(&plan.bootstrap())), None, false),
+    })
 }
 
 fn addresses(bootstrap: &str) -> Vec<String> {

@@ -10,9 +10,8 @@ use anyhow::Result;
 use futures::future::join_all;
 use odradek_admin::position::now_ms;
 use odradek_admin::topic::{self, NewTopic};
-use odradek_client::{Acks, Client, ClientConfig, Membership, NewRecord, Position, Producer, ProducerOptions};
+use odradek_client::{Acks, Client, ClientConfig, Membership, NewRecord, Position, TopicWriter};
 use odradek_model::{TopicName, TopicPartition};
-use odradek_records::Compression;
 use tokio::time::sleep;
 
 const PARTITIONS: i32 = 3;
@@ -39,8 +38,8 @@ impl Demo {
         let customers = create_topic(&mut client, "customers", ("cleanup.policy", "compact")).await?;
         let now = now_ms();
         let past = (0..PAST_ORDERS).map(|number| shop::order(number, now - HOUR_MS + number * HOUR_MS / PAST_ORDERS));
-        write(&mut client, &orders, past.collect()).await?;
-        write(&mut client, &customers, shop::customers(now - HOUR_MS)).await?;
+        write(&client, &orders, past.collect()).await?;
+        write(&client, &customers, shop::customers(now - HOUR_MS)).await?;
 
         let partitions = (0..PARTITIONS).map(|partition| TopicPartition { topic: orders.clone(), partition }).collect();
         for (group, lag_ms) in [("analytics", HOUR_MS / 6), ("billing", HOUR_MS / 3)] {
@@ -74,19 +73,13 @@ async fn create_topic(client: &mut Client, name: &str, setting: (&str, &str)) ->
     Ok(TopicName::new(name)?)
 }
 
-async fn new_producer(client: &mut Client, topic: &TopicName) -> Result<Producer> {
-    let options =
-        ProducerOptions { topic: topic.clone(), partition: None, acks: Acks::All, compression: Compression::None };
-    Ok(Producer::new(client, options).await?)
-}
-
 /// Writes small batches: the lag in time is only as exact as the largest timestamp of a batch.
-async fn write(client: &mut Client, topic: &TopicName, records: Vec<NewRecord>) -> Result<()> {
+async fn write(client: &Client, topic: &TopicName, records: Vec<NewRecord>) -> Result<()> {
     /// A minute of past orders.
     const REQUEST_RECORDS: usize = 30;
-    let mut producer = new_producer(client, topic).await?;
+    let mut producer = TopicWriter::new(client, topic.clone(), None, Acks::All).await?;
     for part in records.chunks(REQUEST_RECORDS) {
-        producer.write(client, part.to_vec()).await?;
+        producer.write(part.to_vec()).await?;
     }
     Ok(())
 }
@@ -106,11 +99,11 @@ impl Writer {
     }
 
     async fn write_orders(&mut self) -> Result<()> {
-        let mut producer = new_producer(&mut self.client, &self.topic).await?;
+        let mut producer = TopicWriter::new(&self.client, self.topic.clone(), None, Acks::All).await?;
         loop {
             let order = shop::order(self.next_order, now_ms());
             self.next_order += 1;
-            producer.write(&mut self.client, vec![order]).await?;
+            producer.write(vec![order]).await?;
             sleep(ORDER_INTERVAL).await;
         }
     }

@@ -9,6 +9,7 @@ use super::control::ControlSocket;
 use super::plan::{EXTRA_LISTENER, Plan};
 use super::reconciler::Reconciler;
 use super::registry::Registry;
+use super::rest_proxy::RestProxy;
 use super::security::ClientFiles;
 use crate::output::Output;
 
@@ -23,10 +24,11 @@ pub(super) struct Ready<'a> {
     pub(super) reconciler: Option<&'a Reconciler>,
     pub(super) console: Option<&'a Console>,
     pub(super) registry: Option<&'a Registry>,
+    pub(super) proxy: Option<&'a RestProxy>,
 }
 
 pub(super) fn announce(output: Output, ready: Ready<'_>) -> anyhow::Result<()> {
-    let Ready { plan, cluster, temporary, files, control, reconciler, console, registry } = ready;
+    let Ready { plan, cluster, temporary, files, control, reconciler, console, registry, proxy } = ready;
     let mut out = std::io::stdout().lock();
     let bootstrap = plan.bootstrap();
     let users = reconciler.map(Reconciler::users).unwrap_or_default();
@@ -38,6 +40,7 @@ pub(super) fn announce(output: Output, ready: Ready<'_>) -> anyhow::Result<()> {
                 "http": plan.brokers[0].config.http.map(|address| address.to_string()),
                 "console": console.map(|console| &console.url),
                 "schemaRegistry": registry.map(|registry| &registry.url),
+                "restProxy": proxy.map(|proxy| &proxy.url),
                 "dataDir": plan.folder.to_string_lossy(),
                 "temporary": temporary,
                 "pid": std::process::id(),
@@ -61,6 +64,10 @@ pub(super) fn announce(output: Output, ready: Ready<'_>) -> anyhow::Result<()> {
             if let Some(Registry { url, has_login, .. }) = registry {
                 let login = if *has_login { "  (with the login of a user)" } else { "" };
                 writeln!(out, "\nThe schema registry: SCHEMA_REGISTRY_URL={url}{login}")?;
+            }
+            if let Some(RestProxy { url, has_login, .. }) = proxy {
+                let login = if *has_login { "  (with the login of a user)" } else { "" };
+                writeln!(out, "\nThe REST proxy: REST_PROXY_URL={url}{login}")?;
             }
             if let Some(files) = &files {
                 writeln!(out, "\nClients need the settings in {}:", files.properties.display())?;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The schema registry of `odradek dev`. It does not connect to the brokers before its first request.
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use clap::Args;
 use odradek_client::ClientConfig;
 use odradek_model::TopicName;
@@ -10,9 +10,10 @@ use tokio::sync::watch;
 
 use super::files::LocalCluster;
 use super::plan::Plan;
-use super::ports::{self, Bound, ListenAddress};
+use super::ports::{Bound, ListenAddress};
 use super::reconciler::Reconciler;
 use super::security::ClientFiles;
+use super::service_port::{self, url_of};
 use crate::connection::read_config;
 use crate::registry::DEFAULT_PORT;
 
@@ -28,8 +29,7 @@ pub(super) struct RegistryOptions {
 }
 
 impl RegistryOptions {
-    /// Binds the port, after those of the brokers. It has their address `listen` if the registry asks for the same login as
-    /// they do, and otherwise localhost. `cluster` is that of `--file`, whose Users get the URL.
+    /// Binds the port, after those of the brokers. `cluster` is that of `--file`, whose Users get the URL.
     pub(super) async fn bind(
         &self,
         listen: &ListenAddress,
@@ -39,31 +39,12 @@ impl RegistryOptions {
         if self.no_registry {
             return Ok(None);
         }
-        let has_same_login = match &cluster {
-            Some(cluster) => cluster.registry_listener().is_some(),
-            None => plan.security.printable().next().is_none() || plan.security.has_secret_password(),
-        };
-        let address = if has_same_login { listen.clone() } else { ListenAddress::localhost(listen.port()) };
-        let bound = match self.registry_port {
-            Some(port) => {
-                let bound = ports::bind(&address.with_port(port), 1).await;
-                bound.map_err(|error| anyhow!("{error:#}; choose another --registry-port"))?.remove(0)
-            }
-            None => ports::bind_preferably(&address, DEFAULT_PORT).await?,
-        };
+        let address = service_port::address(listen, plan, cluster.as_deref());
+        let bound = service_port::bind(&address, self.registry_port, "--registry-port", DEFAULT_PORT).await?;
         if let Some(cluster) = cluster {
             cluster.set_registry_url(url_of(&bound));
         }
         Ok(Some(bound))
-    }
-}
-
-fn url_of(bound: &Bound) -> String {
-    let address = bound.address();
-    if bound.0.len() > 1 || address.ip().is_unspecified() {
-        format!("http://localhost:{}", address.port())
-    } else {
-        format!("http://{address}")
     }
 }
 

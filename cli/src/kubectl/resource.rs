@@ -86,13 +86,14 @@ pub(crate) struct Status {
     pub(crate) brokers: Vec<Broker>,
     pub(crate) rollout: Option<Rollout>,
     pub(crate) rebalance: Option<Rebalance>,
-    pub(crate) schema_registry: Option<SchemaRegistry>,
+    pub(crate) schema_registry: Option<HttpService>,
+    pub(crate) rest_proxy: Option<HttpService>,
     pub(crate) conditions: Vec<Condition>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct SchemaRegistry {
+pub(crate) struct HttpService {
     pub(crate) url: String,
 }
 

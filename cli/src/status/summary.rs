@@ -44,6 +44,9 @@ pub(super) struct Summary {
     /// Address of the schema registry inside Kubernetes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) schema_registry: Option<String>,
+    /// The same for the REST proxy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) rest_proxy: Option<String>,
     pub(super) conditions: Vec<Condition>,
 }
 
@@ -106,6 +109,7 @@ impl Summary {
             rollout: status.rollout,
             rebalance: status.rebalance,
             schema_registry: status.schema_registry.map(|registry| registry.url),
+            rest_proxy: status.rest_proxy.map(|proxy| proxy.url),
             conditions,
         }
     }
@@ -146,6 +150,7 @@ fn is_ok(type_: &str, status: &str) -> Option<bool> {
         | "ListenersReady"
         | "ConsoleReady"
         | "SchemaRegistryReady"
+        | "RestProxyReady"
         | "RolloutComplete"
         | "Balanced" => "True",
         "Stalled" | "ScaleDownBlocked" | "NodeLost" | "NodeShared" | "DiskNearlyFull" => "False",

@@ -140,13 +140,16 @@ fn the_fields_have_the_names_of_the_crd() {
 }
 
 #[test]
-fn the_schema_registry_is_shown_with_its_problem() {
-    let mut resource = fixture("healthy");
-    resource["status"]["schemaRegistry"] = json!({"url": "https://c-schema-registry.shop.svc:8081"});
-    let failed =
-        json!({"type": "SchemaRegistryReady", "status": "False", "reason": "PodNotReady", "message": "no node"});
-    resource["status"]["conditions"].as_array_mut().unwrap().push(failed);
-    let text = render(&summary(resource), false, None);
-    assert!(text.contains("Schema registry: https://c-schema-registry.shop.svc:8081\n"), "{text}");
-    assert!(text.contains("no node"), "{text}");
+fn a_service_is_shown_with_its_problem() {
+    for (field, condition, title) in
+        [("schemaRegistry", "SchemaRegistryReady", "Schema registry"), ("restProxy", "RestProxyReady", "REST proxy")]
+    {
+        let mut resource = fixture("healthy");
+        resource["status"][field] = json!({"url": "https://c.shop.svc"});
+        let failed = json!({"type": condition, "status": "False", "reason": "PodNotReady", "message": "no node"});
+        resource["status"]["conditions"].as_array_mut().unwrap().push(failed);
+        let text = render(&summary(resource), false, None);
+        assert!(text.contains(&format!("{title}: https://c.shop.svc\n")), "{text}");
+        assert!(text.contains("no node"), "{text}");
+    }
 }

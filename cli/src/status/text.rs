@@ -26,9 +26,10 @@ pub(super) fn render(summary: &Summary, now: Timestamp, format: Format) -> Strin
         page.end_line();
         brokers::write(&mut page, summary);
     }
-    if let Some(url) = &summary.schema_registry {
+    for (title, url) in [("Schema registry", &summary.schema_registry), ("REST proxy", &summary.rest_proxy)] {
+        let Some(url) = url else { continue };
         page.end_line();
-        page.wrapped(PLAIN, 0, &format!("Schema registry: {url}"));
+        page.wrapped(PLAIN, 0, &format!("{title}: {url}"));
     }
     let (rollout, rebalance) = (summary.running_rollout(), summary.running_rebalance());
     if rollout.is_some() || rebalance.is_some() {

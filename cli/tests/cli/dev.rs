@@ -7,6 +7,7 @@ mod environment;
 mod faults;
 mod files;
 mod groups;
+mod rest_proxy;
 mod several;
 
 use std::io::{BufRead as _, BufReader, Read as _};

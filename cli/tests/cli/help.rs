@@ -9,12 +9,13 @@ use crate::terminal::{PROGRAMS, Terminal};
 use crate::{ONE_OFFSETS_PARTITION, assert_has};
 
 /// In an order in which no example deletes what a later one needs.
-const CLIENT_COMMANDS: [&str; 15] = [
+const CLIENT_COMMANDS: [&str; 17] = [
     "health",
     "broker",
     "produce",
     "consume",
     "copy",
+    "queue",
     "group",
     "transaction",
     "topic",
@@ -24,6 +25,7 @@ const CLIENT_COMMANDS: [&str; 15] = [
     "console",
     "schema",
     "registry",
+    "rest-proxy",
     "completion",
 ];
 
@@ -118,7 +120,8 @@ fn the_examples_for_clients_run() -> Result<()> {
                 "registry" if example.contains(" import ") => {
                     terminal.run(&example.replace("http://registry.example.com:8081", dev.registry_url())).map(drop)
                 }
-                "console" | "registry" => terminal.serve(&example),
+                "console" | "registry" | "rest-proxy" => terminal.serve(&example),
+                "queue" => terminal.serve(&example).and_then(|()| terminal.stop_server()),
                 "user" => terminal.run(&format!("exec < password.txt; {example}")).map(drop),
                 _ => terminal.run(&example.replace("kafka:9093", dev.bootstrap())).map(drop),
             };

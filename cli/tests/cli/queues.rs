@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader};
 
 use anyhow::ensure;
 use odradek_admin::position::now_ms;
-use odradek_client::{Client, ClientConfig, ShareConsumer, ShareOptions};
+use odradek_client::{ClientConfig, Demand, ShareConsumer, ShareOptions};
 use odradek_harness::{TIMEOUT, eventually};
 use odradek_model::TopicName;
 use rustix::process::Signal;
@@ -96,11 +96,9 @@ async fn all_views_show_the_jobs_by_state() {
     work(&dev, &["-n2", "--acknowledge=release"]);
     assert_eq!(await_jobs(&dev, [7, 0, 2, 1])["verdicts"][0]["summary"], "No workers");
 
-    let mut client = Client::connect(ClientConfig::plaintext(vec![dev.bootstrap().to_owned()])).await.unwrap();
-    let topics = vec![TopicName::new("t").unwrap()];
-    let mut worker = ShareConsumer::new(ShareOptions { group: "q".to_owned(), topics, max_records: 3 });
-    let acquire = async { while worker.poll(&mut client).await.unwrap().is_empty() {} };
-    tokio::time::timeout(TIMEOUT, acquire).await.unwrap();
+    let config = ClientConfig::plaintext(vec![dev.bootstrap().to_owned()]);
+    let worker = ShareConsumer::new(config, ShareOptions::new("q".to_owned(), TopicName::new("t").unwrap()));
+    worker.receive(Demand { max_jobs: 3, max_bytes: usize::MAX, wait: TIMEOUT }).await.unwrap().claim(3);
     let group = await_jobs(&dev, [4, 3, 2, 1]);
     let text = dev.ok(&["group", "describe", "q"]);
     for part in
@@ -126,7 +124,7 @@ async fn all_views_show_the_jobs_by_state() {
     for change in [&["reset", "--to=end"][..], &["delete"], &["delete-offsets", "--topic=t"]] {
         assert_has(&dev.error(&[&["group"], change, &["q", "--yes"]].concat()), "group q is in use");
     }
-    worker.close(&mut client).await.unwrap();
+    worker.close().await;
     await_jobs(&dev, [7, 0, 2, 1]);
 }
 

@@ -58,7 +58,9 @@ impl Terminal {
     pub(crate) fn serve(&mut self, command: &str) -> Result<()> {
         self.stop_server()?;
         let mut command = command.to_owned();
-        for (usual, free) in [":9080", ":9092", ":19092", ":8081"].into_iter().zip(ports::free::<4>()?) {
+        // The target of `odradek queue push` must not be a program of the developer.
+        command = command.replace("localhost:3000", "127.0.0.1:1");
+        for (usual, free) in [":9080", ":9092", ":19092", ":8081", ":8082"].into_iter().zip(ports::free::<5>()?) {
             command = command.replace(usual, &format!(":{free}"));
         }
         let log = tempfile::tempdir_in(&self.home)?.keep().join("server.log");
@@ -74,7 +76,7 @@ impl Terminal {
         Ok(())
     }
 
-    fn stop_server(&mut self) -> Result<()> {
+    pub(crate) fn stop_server(&mut self) -> Result<()> {
         self.server.take().map_or(Ok(()), |mut server| server.terminate(TIMEOUT).map(drop))
     }
 

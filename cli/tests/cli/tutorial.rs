@@ -1,15 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The commands of the README, the tutorial for a laptop and the guides to queues and schemas. `e2e` runs the
-//! tutorial for Kubernetes.
+//! The commands of the README, the tutorial for a laptop and the guides to HTTP, queues and schemas. `e2e` runs
+//! the tutorial for Kubernetes.
 use anyhow::{Context as _, Result};
 use odradek_harness::documented::read_steps;
-use odradek_harness::{TIMEOUT, checkout, eventually, jars};
+use odradek_harness::{DevBuilder, TIMEOUT, checkout, eventually, jars};
 
-use crate::process::Dev;
+use crate::process::{BINARY, Dev};
 use crate::terminal::{PROGRAMS, Terminal};
 
 /// Other targets than `run` only have to exist.
 const MAKE: &str = r#"make() { grep -q "^$1:" "$CHECKOUT/Makefile"; }"#;
+
+/// Fails for the status of an error, and leaves an event stream after its first record.
+const CURL: &str = r#"curl() {
+  if [ "$1" != -sN ]; then command curl -S --fail-with-body -w '\n' "$@"; return; fi
+  exec 3< <(exec curl --max-time 60 "$@")
+  sed '/^data: {"topic"/q' <&3
+  kill $!
+}"#;
 
 fn follow(page: &str) -> Result<()> {
     let mut terminal = Terminal::open()?;
@@ -48,6 +56,16 @@ fn the_guide_to_schemas_runs() -> Result<()> {
 }
 
 #[test]
+fn the_guide_to_the_rest_proxy_runs() -> Result<()> {
+    let (dev, mut terminal) = (DevBuilder::default().program(BINARY).start()?, Terminal::open()?);
+    let address = format!("localhost:{}", dev.rest_proxy().address.port());
+    for step in read_steps("docs/http.md")? {
+        step.check_output(&terminal.run(&format!("{CURL}\n{}", step.commands.replace("localhost:8082", &address)))?)?;
+    }
+    Ok(())
+}
+
+#[test]
 fn the_guide_to_queues_runs() -> Result<()> {
     const PAGE: &str = "docs/guides/queues.md";
     let page = std::fs::read_to_string(checkout().join(PAGE))?;
@@ -58,7 +76,9 @@ fn the_guide_to_queues_runs() -> Result<()> {
     terminal.run(&format!("export PATH=~/{PROGRAMS}:$PATH"))?;
     terminal.serve("odradek dev")?;
     terminal.run(&format!("cat > worker.py <<'END'\n{program}END"))?;
-    for step in read_steps(PAGE)?.iter().filter(|step| step.heading != "On Kubernetes") {
+    // `e2e` and the tests of the REST proxy run these sections.
+    let others = ["On Kubernetes", "Work over HTTP", "Push jobs to a URL"];
+    for step in read_steps(PAGE)?.iter().filter(|step| !others.contains(&step.heading.as_str())) {
         let mut run = || step.check_output(&terminal.run(&step.commands)?);
         // Single commands only read. A reader is slower than this test, so the dead letters are written.
         if step.commands.lines().count() == 1 { eventually(TIMEOUT, run)? } else { run()? }

@@ -9,6 +9,7 @@ mod console;
 mod default_clients;
 mod first_start;
 mod full_volume;
+mod http_services;
 mod interrupted_scale_in;
 mod killed_broker;
 mod listener_options;
@@ -24,6 +25,7 @@ mod private_listener;
 mod records;
 mod recovery;
 mod release;
+mod rest_proxy;
 mod scaling;
 mod schema_registry;
 mod secured;
@@ -103,9 +105,10 @@ const SCENARIOS: &[Scenario] = scenarios![
     LocalNodes Long placement::brokers_run_where_and_how_the_spec_says,
     IgnoredPolicies Long listener_options::listeners_have_their_certificates_ports_and_peers,
     LocalNodes Long settings::settings_change_while_the_brokers_run,
-    // These two need the image `odradek`, which `make e2e` builds if its arguments have the word "console" or "registry".
+    // These three need the image `odradek`, which `make e2e` builds if its arguments have "console", "registry" or "proxy".
     LocalNodes Long console::a_console_comes_and_goes_with_its_field,
     LocalNodes Long schema_registry::clients_use_the_schema_registry_through_a_restart,
+    LocalNodes Long rest_proxy::curl_uses_the_rest_proxy_through_a_restart,
     ApiServer Long mistakes::every_mistake_can_be_corrected,
     LocalNodes Long outage_status::the_status_says_what_is_lost,
     LocalNodes Long many::failing_clusters_delay_no_other,
@@ -143,7 +146,7 @@ const RIGHTS_WITHOUT_REQUESTS: &[&str] = &[
     "patch coordination.k8s.io/leases",
     "patch networking.k8s.io/networkpolicies",
     "patch rbac.authorization.k8s.io/rolebindings",
-    // For `spec.console` and `spec.schemaRegistry`, which long scenarios and the operator's own tests cover.
+    // For console, schema registry and REST proxy, which long scenarios and the operator's own tests cover.
     "get apps/deployments",
     "create apps/deployments",
     "patch apps/deployments",

@@ -2,14 +2,9 @@
 //! `spec.schemaRegistry`, with `manifests/schema-registry.yaml`: a client works with the Secret of its User alone, also through a
 //! rolling restart of the registry, and the console shows its records decoded.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::api::core::v1::Pod;
-use kube::ResourceExt;
-use kube::api::{Api, ListParams};
-use odradek_crds::names;
 use odradek_e2e::clients::Clients;
 use odradek_e2e::cluster::Cluster;
 use odradek_e2e::command::output;
@@ -18,6 +13,8 @@ use odradek_e2e::tools;
 use odradek_e2e::wait::until;
 use odradek_harness::{checkout, jars, program};
 use serde_json::json;
+
+use crate::http_services;
 
 const NAMESPACE: &str = "schemas";
 const NAME: &str = "billing";
@@ -30,10 +27,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 const CLIENT_TIMEOUT: Duration = Duration::from_mins(8);
 
 pub(crate) async fn clients_use_the_schema_registry_through_a_restart(cluster: &Cluster) -> Result<()> {
-    cluster.import(&product::image_archive("odradek", product::VERSION)?).await?;
-    cluster.apply(&product::namespace_manifest(NAMESPACE)).await?;
-    let sample = std::fs::read_to_string(checkout().join("manifests/schema-registry.yaml"))?;
-    let sample = sample.replace("\nmetadata:\n", &format!("\nmetadata:\n  namespace: {NAMESPACE}\n"));
+    let sample = http_services::prepare_sample(cluster, NAMESPACE, "schema-registry").await?;
     cluster.apply(&sample.replace("console: {}", "console: {tls: true}")).await?;
     // The first Secret is complete, although no registry may run yet.
     wait_for(cluster, "users", USER, "Ready").await?;
@@ -70,32 +64,13 @@ async fn write_during_a_restart(cluster: &Cluster, clients: &Clients<'_>) -> Res
             Ok(std::fs::metadata(signals.path().join("started"))?)
         })
         .await?;
-        let old = instances(cluster).await?;
-        cluster.kubectl(["rollout", "restart", "deployment/billing-schema-registry", "--namespace", NAMESPACE]).await?;
-        until("both instances are replaced", READY_TIMEOUT, async || {
-            let new = instances(cluster).await?;
-            ensure!(new.is_disjoint(&old), "the pods are {new:?}, and were {old:?}");
-            Ok(())
-        })
-        .await?;
+        http_services::restart(cluster, NAMESPACE, NAME, "schema-registry").await?;
         std::fs::write(signals.path().join("stop"), "").context("stopping the client")
     };
     let (printed, ()) = tokio::try_join!(output(client, CLIENT_TIMEOUT), restart)?;
     let rounds: u32 = printed.trim().parse().with_context(|| format!("the client printed {printed:?}"))?;
     ensure!(rounds > 2, "the client has worked only before and after the restart");
     Ok(rounds)
-}
-
-/// The names of the registry's pods. Fails unless there are two, and both are ready.
-async fn instances(cluster: &Cluster) -> Result<BTreeSet<String>> {
-    let selected = ListParams::default().labels(&format!("{}={NAME}", names::SCHEMA_REGISTRY_LABEL));
-    let pods = Api::<Pod>::namespaced(cluster.client(), NAMESPACE).list(&selected).await?.items;
-    for pod in &pods {
-        let container = &json!(pod.status)["containerStatuses"][0];
-        ensure!(container["ready"] == true, "pod {} is not ready: {container}", pod.name_any());
-    }
-    ensure!(pods.len() == 2, "the registry has {} pods", pods.len());
-    Ok(pods.iter().map(ResourceExt::name_any).collect())
 }
 
 /// No version is lost, and no retry has added one.

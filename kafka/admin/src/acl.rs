@@ -34,7 +34,8 @@ macro_rules! named_enum {
                 }
             }
 
-            pub(crate) fn rule(self) -> rules::$name {
+            /// The value for authorizers and filters.
+            pub fn rule(self) -> rules::$name {
                 match self {
                     $(Self::$variant => rules::$name::$variant,)*
                 }
@@ -168,7 +169,8 @@ impl Acl {
         Ok(())
     }
 
-    pub(crate) fn rule(&self) -> rules::Acl {
+    /// The ACL for authorizers and filters.
+    pub fn rule(&self) -> rules::Acl {
         rules::Acl {
             resource: self.resource_type.rule(),
             pattern: self.pattern_type.rule(),

@@ -5,14 +5,15 @@
 //! partitions of the group are written. The position is kept as the start offsets of a share group without members: unlike
 //! committed offsets they do not expire, and they do not apply to a recreated topic.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU32;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odradek_client::{Acks, Client, ConsumedRecord, Consumer, Fetched, NewRecord, Position, Producer, ProducerOptions};
+use odradek_client::{
+    Acks, Client, ConsumedRecord, Consumer, Fetched, NewRecord, Position, Producer, ProducerOptions, Write,
+};
 use odradek_model::{Offset, TopicName, TopicPartition};
 use odradek_records::{BatchBuilder, BatchOptions, Compression, RecordHeader};
 use odradek_wire::ErrorCode;
@@ -88,8 +89,7 @@ pub struct Redrive {
     limit: Option<u64>,
     pace: Interval,
     targets: BTreeSet<TopicPartition>,
-    /// At most one for each target.
-    producers: BTreeMap<TopicPartition, Producer>,
+    producer: Producer,
     consumer: Consumer,
     /// The unread part of the last response.
     fetched: Vec<Fetched>,
@@ -145,7 +145,7 @@ impl Redrive {
             limit,
             pace,
             targets,
-            producers: BTreeMap::new(),
+            producer: Producer::new(client.config().clone(), ProducerOptions::for_command(Acks::All)),
             consumer: Consumer::new(unread.collect()),
             fetched: Vec::new(),
             letters: VecDeque::new(),
@@ -176,7 +176,7 @@ impl Redrive {
             Letter::Job(target, job) => {
                 if self.progress.changed {
                     self.pace.tick().await;
-                    self.write(client, target, job).await.map_err(|error| {
+                    self.write(target, job).await.map_err(|error| {
                         let error = Error::from(error);
                         Error::Conflict(format!("cannot redrive offset {} of {partition}: {error}", next - 1))
                     })?;
@@ -271,33 +271,25 @@ impl Redrive {
         Letter::Job(target, NewRecord { key, value, headers, timestamp: record.timestamp })
     }
 
-    async fn write(
-        &mut self,
-        client: &mut Client,
-        target: TopicPartition,
-        mut job: NewRecord,
-    ) -> Result<(), odradek_client::Error> {
+    async fn write(&mut self, target: TopicPartition, mut job: NewRecord) -> Result<(), odradek_client::Error> {
         // With the original time, retention could delete the copy at once.
         job.timestamp = now_ms();
-        let producer = match self.producers.entry(target.clone()) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => {
-                let (topic, partition) = (target.topic, Some(target.partition));
-                let options = ProducerOptions { topic, partition, acks: Acks::All, compression: Compression::None };
-                new.insert(Producer::new(client, options).await?)
+        let send = |compression, job| {
+            let write = Write::new(target.topic.clone(), vec![(Some(target.partition), job)]);
+            let delivery = self.producer.send(Write { compression, ..write });
+            async {
+                delivery.await?.into_iter().try_for_each(|result| result.map(drop).map_err(odradek_client::Error::from))
             }
         };
         if size_in_memory(&job) <= MAX_UNCOMPRESSED_BYTES {
-            producer.set_compression(Compression::None);
-            match producer.write(client, vec![job.clone()]).await {
+            match send(Compression::None, job.clone()).await {
                 // The job's producer may have compressed it.
                 Err(error)
                     if matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)) => {}
                 outcome => return outcome,
             }
         }
-        producer.set_compression(best_compression(&job));
-        producer.write(client, vec![job]).await
+        send(best_compression(&job), job).await
     }
 }
 

@@ -129,24 +129,21 @@ impl Route {
             .map_err(|cause| Error::Unreachable { address: self.address, cause })?;
         Ok((response, connection))
     }
-
-    /// Sends a request without a response.
-    async fn send<R: Request>(mut self, request: R) -> Result<Connection, Error> {
-        let mut connection = self.connect().await?;
-        version(&connection, R::KEY)?;
-        connection.send(request).await.map_err(|cause| Error::Unreachable { address: self.address, cause })?;
-        Ok(connection)
-    }
 }
 
 impl Client {
-    /// Connects to the first bootstrap address that responds, and requests the addresses of all brokers.
-    pub async fn connect(config: ClientConfig) -> Result<Self, Error> {
+    /// A client that connects for its first request. It knows no broker ids before [`Self::metadata`].
+    pub fn unconnected(config: ClientConfig) -> Self {
         let (brokers, connections) = (BTreeMap::new(), BTreeMap::new());
         // Each call has its own timeout, see `Route::call`.
         let options = ClientOptions { request_timeout: JOIN_TIMEOUT, ..ClientOptions::default() };
         let (config, isolation, memory) = (Arc::new(config), Isolation::default(), RecordMemory::default());
-        let mut client = Self { config, options, brokers, connections, coordinator: None, isolation, memory };
+        Self { config, options, brokers, connections, coordinator: None, isolation, memory }
+    }
+
+    /// Connects to the first bootstrap address that responds, and requests the addresses of all brokers.
+    pub async fn connect(config: ClientConfig) -> Result<Self, Error> {
+        let mut client = Self::unconnected(config);
         match client.metadata(Some(&[])).await {
             Ok(_) => Ok(client),
             Err(error) => Err(client.config.detect_missing_login(error).await),
@@ -280,15 +277,6 @@ impl Client {
         responses
     }
 
-    /// Sends a request that has no response (Produce with `acks` 0).
-    pub(crate) async fn send_to_broker<R: Request>(&mut self, broker: i32, request: R) -> Result<(), Error> {
-        let route = self.route(broker)?;
-        let address = route.address.clone();
-        let connection = route.send(request).await?;
-        self.connections.insert(address, connection);
-        Ok(())
-    }
-
     /// As [`Self::call_coordinator_of`], for a group.
     pub(crate) async fn call_coordinator<R: Request>(
         &mut self,
@@ -384,12 +372,18 @@ impl Client {
         self.connections.insert(address, connection);
     }
 
+    /// Closes the idle connections, and keeps the addresses of the brokers.
+    pub(crate) fn close_connections(&mut self) {
+        self.connections.clear();
+    }
+
     fn route_to(&mut self, address: String) -> Route {
         let connection = self.connections.remove(&address).and_then(|mut open| open.is_open().then_some(open));
         Route { address, connection, config: Arc::clone(&self.config), options: self.options.clone() }
     }
 
-    fn address(&self, broker: i32) -> Result<String, Error> {
+    /// The address of a broker according to the last metadata.
+    pub fn address(&self, broker: i32) -> Result<String, Error> {
         let unknown = || Error::refused(Subject::Cluster, ErrorCode::ReplicaNotAvailable);
         self.brokers.get(&broker).cloned().ok_or_else(unknown)
     }

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use odradek_model::{Offset, TopicName, TopicPartition};
+use odradek_wire::ErrorCode;
 use odradek_wire::messages::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, MetadataRequest, MetadataRequestTopic, MetadataResponse,
 };
-use odradek_wire::{ErrorCode, Records};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -21,10 +21,10 @@ use crate::cluster::Client;
 use crate::error::{Error, Subject, check};
 use crate::offsets::Position;
 pub use fetched::{ConsumedRecord, Fetched, LargeBatch};
-use leader_connection::LeaderConnection;
+pub use leader_connection::LeaderConnection;
 
 /// How long a partition may fail before reading ends.
-pub(crate) const FAILURE_TIMEOUT: Duration = Duration::from_mins(1);
+const FAILURE_TIMEOUT: Duration = Duration::from_mins(1);
 /// Time between two requests for metadata while a partition has no working leader. Also the longest wait for a response
 /// in one call.
 pub(crate) const LOOKUP_INTERVAL: Duration = Duration::from_millis(500);
@@ -33,12 +33,12 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A leader that takes longer may have been replaced. It responds within [`MAX_WAIT_MS`] also without records.
 const LATE_AFTER: Duration = Duration::from_secs(2);
 /// How long a leader waits for new records.
-pub(crate) const MAX_WAIT_MS: i32 = 500;
+const MAX_WAIT_MS: i32 = 500;
 /// Maximum size of the batches of a partition in a response (Kafka's `max.partition.fetch.bytes`). A larger first batch
 /// is returned whole.
 const PARTITION_BYTES: i32 = 1 << 20;
 /// Default maximum size of all batches in a response.
-pub(crate) const RESPONSE_BYTES: i32 = 8 << 20;
+const RESPONSE_BYTES: i32 = 8 << 20;
 
 /// The outcome of a request to a leader.
 type FetchOutcome = (i32, Result<(FetchResponse, LeaderConnection), Error>);
@@ -314,12 +314,7 @@ impl Consumer {
                     continue;
                 }
                 self.failing.remove(&partition);
-                let batches = data.records.and_then(Records::into_bytes).unwrap_or_default();
-                if !batches.is_empty() {
-                    let mut aborted = data.aborted_transactions.unwrap_or_default();
-                    aborted.sort_unstable_by_key(|transaction| transaction.first_offset);
-                    fetched.push(Fetched { partition, offset, batches, aborted });
-                }
+                fetched.extend(Fetched::new(partition, offset, data));
             }
         }
         Ok(fetched)

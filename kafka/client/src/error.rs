@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Errors of the client. Each names the object that the request was about.
 
-use std::fmt;
+use std::{fmt, io};
 
 use odradek_model::{TopicName, TopicPartition};
 use odradek_wire::client::ClientError;
@@ -81,6 +81,32 @@ pub enum Error {
     },
 }
 
+impl Clone for Error {
+    /// One failure can end the requests of many callers. The copy of an I/O error has its kind and its text.
+    fn clone(&self) -> Self {
+        match self {
+            Self::Unreachable { address, cause } => {
+                let cause = match cause {
+                    ClientError::TimedOut { step, limit } => ClientError::TimedOut { step, limit: *limit },
+                    ClientError::Io(cause) => io::Error::new(cause.kind(), cause.to_string()).into(),
+                    other => io::Error::other(other.to_string()).into(),
+                };
+                Self::Unreachable { address: address.clone(), cause }
+            }
+            Self::Security { address, failure } => {
+                Self::Security { address: address.clone(), failure: failure.clone() }
+            }
+            Self::Unsupported { api } => Self::Unsupported { api: *api },
+            Self::Refused { subject, code, message } => {
+                Self::Refused { subject: subject.clone(), code: *code, message: message.clone() }
+            }
+            Self::Unreadable { subject, reason } => {
+                Self::Unreadable { subject: subject.clone(), reason: reason.clone() }
+            }
+        }
+    }
+}
+
 /// Kafka's name of an error code.
 fn name_of(code: i16) -> String {
     ErrorCode::from_code(code).map_or_else(|| format!("(error {code})"), |known| format!("({})", known.name()))
@@ -88,7 +114,7 @@ fn name_of(code: i16) -> String {
 
 impl Error {
     /// An error that a broker returned, without a message.
-    pub(crate) fn refused(subject: Subject, code: ErrorCode) -> Self {
+    pub fn refused(subject: Subject, code: ErrorCode) -> Self {
         Self::Refused { subject, code: code.code(), message: None }
     }
 

@@ -44,22 +44,22 @@ pub fn must_rejoin(error: &Error) -> bool {
 impl GroupMember {
     /// A member that has not joined yet.
     pub fn new(group: String, protocol: GroupProtocol) -> Self {
-        Self { group, protocol, committer: Committer { generation: -1, member_id: String::new() } }
+        Self { group, protocol, committer: Committer::NO_MEMBER }
     }
 
     /// Waits for the next generation. The response of the group's leader has the metadata of all members.
     pub async fn join(&mut self, client: &mut Client, metadata: Bytes) -> Result<JoinGroupResponse, Error> {
-        let request = JoinGroupRequest {
+        let request = |version| JoinGroupRequest {
+            group_instance_id: self.committer.instance_id_if(version >= 5),
             group_id: self.group.as_str().into(),
             session_timeout_ms: self.protocol.session_timeout_ms,
             rebalance_timeout_ms: self.protocol.rebalance_timeout_ms,
             member_id: self.committer.member_id.as_str().into(),
             protocol_type: self.protocol.protocol_type.into(),
-            protocols: vec![JoinGroupRequestProtocol { name: self.protocol.name.into(), metadata }],
+            protocols: vec![JoinGroupRequestProtocol { name: self.protocol.name.into(), metadata: metadata.clone() }],
             ..JoinGroupRequest::default()
         };
-        let joined =
-            client.call_coordinator(&self.group, JOIN_TIMEOUT, |_| request.clone(), |joined| joined.error_code).await?;
+        let joined = client.call_coordinator(&self.group, JOIN_TIMEOUT, request, |joined| joined.error_code).await?;
         if !joined.member_id.is_empty() {
             joined.member_id.as_str().clone_into(&mut self.committer.member_id);
         }
@@ -75,17 +75,16 @@ impl GroupMember {
         joined: &JoinGroupResponse,
         assignments: Vec<SyncGroupRequestAssignment>,
     ) -> Result<Bytes, Error> {
-        let request = SyncGroupRequest {
+        let request = |version| SyncGroupRequest {
+            group_instance_id: self.committer.instance_id_if(version >= 3),
             group_id: self.group.as_str().into(),
             generation_id: joined.generation_id,
             member_id: joined.member_id.clone(),
             protocol_type: Some(self.protocol.protocol_type.into()),
             protocol_name: joined.protocol_name.clone(),
-            assignments,
-            ..SyncGroupRequest::default()
+            assignments: assignments.clone(),
         };
-        let synced =
-            client.call_coordinator(&self.group, JOIN_TIMEOUT, |_| request.clone(), |synced| synced.error_code).await?;
+        let synced = client.call_coordinator(&self.group, JOIN_TIMEOUT, request, |synced| synced.error_code).await?;
         check(|| self.subject(), synced.error_code, None)?;
         Ok(synced.assignment)
     }
@@ -103,20 +102,19 @@ impl GroupMember {
 
     /// Tells the coordinator that this member is alive. See [`must_rejoin`] for its errors.
     pub async fn heartbeat(&mut self, client: &mut Client) -> Result<(), Error> {
-        let request = HeartbeatRequest {
+        let request = |version| HeartbeatRequest {
+            group_instance_id: self.committer.instance_id_if(version >= 3),
             group_id: self.group.as_str().into(),
             generation_id: self.committer.generation,
             member_id: self.committer.member_id.as_str().into(),
-            ..HeartbeatRequest::default()
         };
-        let response =
-            client.call_coordinator(&self.group, REQUEST_TIMEOUT, |_| request.clone(), |response| response.error_code);
+        let response = client.call_coordinator(&self.group, REQUEST_TIMEOUT, request, |response| response.error_code);
         check(|| self.subject(), response.await?.error_code, None)
     }
 
-    /// Leaves the group, so that it rebalances at once.
+    /// Leaves the group, so that it rebalances at once. A static member that has not joined removes its predecessor.
     pub async fn leave(&mut self, client: &mut Client) -> Result<(), Error> {
-        if self.committer.member_id.is_empty() {
+        if self.committer.member_id.is_empty() && self.committer.instance_id.is_none() {
             return Ok(());
         }
         let member_id = || self.committer.member_id.as_str().into();
@@ -125,7 +123,11 @@ impl GroupMember {
             if version < 3 {
                 return LeaveGroupRequest { group_id, member_id: member_id(), members: vec![] };
             }
-            let member = MemberIdentity { member_id: member_id(), ..MemberIdentity::default() };
+            let member = MemberIdentity {
+                member_id: member_id(),
+                group_instance_id: self.committer.instance_id.clone(),
+                reason: None,
+            };
             LeaveGroupRequest { group_id, members: vec![member], ..LeaveGroupRequest::default() }
         };
         let response =

@@ -11,18 +11,47 @@ use odradek_wire::messages::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetFetchRequest,
     OffsetFetchRequestGroup, ShareGroupDescribeRequest, StreamsGroupDescribeRequest,
 };
-use odradek_wire::{ErrorCode, Request};
+use odradek_wire::{ErrorCode, Request, Text};
 
 use crate::cluster::{Client, REQUEST_TIMEOUT};
 use crate::error::{Error, Subject, check};
 
 /// The group generation and member that commit offsets.
 #[derive(Clone, Debug)]
-pub(crate) struct Committer {
+pub struct Committer {
     /// Generation of the group; -1 for a group without members.
     pub(crate) generation: i32,
     /// Id of the member; empty for a group without members.
     pub(crate) member_id: String,
+    /// `group.instance.id` of a static member (KIP-345).
+    pub(crate) instance_id: Option<Text>,
+}
+
+impl Committer {
+    /// Can commit only while the group has no members.
+    pub const NO_MEMBER: Self = Self { generation: -1, member_id: String::new(), instance_id: None };
+
+    /// The instance id, if the version of a request has the field. With brokers before Kafka 2.3 the member is dynamic.
+    pub(crate) fn instance_id_if(&self, has_field: bool) -> Option<Text> {
+        self.instance_id.clone().filter(|_| has_field)
+    }
+}
+
+/// What a group stores for a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Commit {
+    /// Offset of the next record to read.
+    pub offset: Offset,
+    /// Any text of the consumer. Brokers accept 4 KiB by default (`offset.metadata.max.bytes`).
+    pub metadata: String,
+}
+
+impl Commit {
+    /// These offsets without metadata.
+    pub fn of_offsets(offsets: &BTreeMap<TopicPartition, Offset>) -> BTreeMap<TopicPartition, Self> {
+        let plain = |offset| Self { offset, metadata: String::new() };
+        offsets.iter().map(|(partition, offset)| (partition.clone(), plain(*offset))).collect()
+    }
 }
 
 /// What a coordinator reports about a group.
@@ -151,6 +180,11 @@ impl Client {
 
     /// All committed offsets of a group.
     pub async fn committed_offsets(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
+        Ok(self.commits(group).await?.into_iter().map(|(partition, commit)| (partition, commit.offset)).collect())
+    }
+
+    /// All committed offsets of a group, with their metadata.
+    pub async fn commits(&mut self, group: &str) -> Result<BTreeMap<TopicPartition, Commit>, Error> {
         let response = self
             .call_coordinator(
                 group,
@@ -174,24 +208,23 @@ impl Client {
         }
         check(|| Subject::Group(group.to_owned()), code, None)?;
         let old = response.topics.iter().flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|found| (&topic.name, found.partition_index, found.committed_offset, found.error_code))
+            topic.partitions.iter().map(|found| {
+                (&topic.name, found.partition_index, found.committed_offset, &found.metadata, found.error_code)
+            })
         });
         let new = response.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|found| (&topic.name, found.partition_index, found.committed_offset, found.error_code))
+            topic.partitions.iter().map(|found| {
+                (&topic.name, found.partition_index, found.committed_offset, &found.metadata, found.error_code)
+            })
         });
         let mut offsets = BTreeMap::new();
-        for (topic, partition, offset, code) in old.chain(new) {
+        for (topic, partition, offset, metadata, code) in old.chain(new) {
             let Ok(topic) = TopicName::new(topic) else { continue };
             let partition = TopicPartition { topic, partition };
             check(|| Subject::Partition(partition.clone()), code, None)?;
             if offset >= 0 {
-                offsets.insert(partition, offset);
+                offsets
+                    .insert(partition, Commit { offset, metadata: metadata.as_deref().unwrap_or_default().to_owned() });
             }
         }
         Ok(offsets)
@@ -203,7 +236,7 @@ impl Client {
         group: &str,
         offsets: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<(), Error> {
-        self.commit(group, &Committer { generation: -1, member_id: String::new() }, offsets).await
+        self.commit(group, &Committer::NO_MEMBER, &Commit::of_offsets(offsets)).await
     }
 
     /// Deletes a group without members, and its committed offsets.
@@ -223,15 +256,15 @@ impl Client {
         Ok(())
     }
 
-    /// Commits offsets.
-    pub(crate) async fn commit(
+    /// Commits offsets. See [`must_rejoin`](crate::must_rejoin) for the errors of a member.
+    pub async fn commit(
         &mut self,
         group: &str,
         committer: &Committer,
-        offsets: &BTreeMap<TopicPartition, Offset>,
+        commits: &BTreeMap<TopicPartition, Commit>,
     ) -> Result<(), Error> {
         let mut topics: Vec<OffsetCommitRequestTopic> = Vec::new();
-        for (partition, offset) in offsets {
+        for (partition, commit) in commits {
             if topics.last().is_none_or(|topic| topic.name != partition.topic.as_str()) {
                 let name = partition.topic.as_str().into();
                 topics.push(OffsetCommitRequestTopic {
@@ -243,7 +276,8 @@ impl Client {
             if let Some(topic) = topics.last_mut() {
                 topic.partitions.push(OffsetCommitRequestPartition {
                     partition_index: partition.partition,
-                    committed_offset: *offset,
+                    committed_offset: commit.offset,
+                    committed_metadata: Some(commit.metadata.as_str().into()),
                     ..OffsetCommitRequestPartition::default()
                 });
             }
@@ -259,7 +293,10 @@ impl Client {
             .call_coordinator(
                 group,
                 REQUEST_TIMEOUT,
-                |_| request.clone(),
+                |version| OffsetCommitRequest {
+                    group_instance_id: committer.instance_id_if(version >= 7),
+                    ..request.clone()
+                },
                 |response| {
                     let mut codes =
                         response.topics.iter().flat_map(|topic| &topic.partitions).map(|done| done.error_code);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::http1;
 use hyper::header::{HOST, HeaderValue};
 pub use hyper::{Method, Request, Response, StatusCode, Uri, header};
@@ -13,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 
 use crate::tls::Tls;
 
@@ -79,6 +80,36 @@ struct IdleConnection {
     sender: Sender,
 }
 
+/// A response whose body is not read yet.
+#[derive(Debug)]
+pub struct PendingResponse<'a> {
+    client: &'a HttpClient,
+    url: Uri,
+    deadline: Instant,
+    sender: Sender,
+    response: Response<Incoming>,
+}
+
+impl PendingResponse<'_> {
+    /// The size of the body in bytes, if the server has announced it.
+    pub fn length(&self) -> Option<u64> {
+        self.response.body().size_hint().exact()
+    }
+
+    /// Reads a body of at most `max_bytes`.
+    pub async fn read(self, max_bytes: usize) -> Result<Response<Bytes>, HttpError> {
+        let Self { client, url, deadline, sender, response } = self;
+        let (head, body) = response.into_parts();
+        let body = timeout_at(deadline, Limited::new(body, max_bytes).collect()).await;
+        let body = client.explain(body.ok(), &url, true)?.to_bytes();
+        let mut connections = client.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        if connections.len() < MAX_IDLE_CONNECTIONS {
+            connections.push(IdleConnection { origin: origin(&url), since: Instant::now(), sender });
+        }
+        Ok(Response::from_parts(head, body))
+    }
+}
+
 impl HttpClient {
     /// The scheme `https` needs `tls`. `timeout` is for one request, including the connection and the whole response.
     pub fn new(tls: Option<Tls>, timeout: Duration) -> Self {
@@ -93,19 +124,37 @@ impl HttpClient {
 
     /// Sends a request with an absolute URL, and reads a response of any status with a body of at most `max_bytes`.
     pub async fn send(&self, request: Request<Bytes>, max_bytes: usize) -> Result<Response<Bytes>, HttpError> {
-        let (url, limit) = (request.uri().clone(), self.timeout);
+        let is_repeatable = request.method().is_safe();
+        self.start(request, is_repeatable).await?.read(max_bytes).await
+    }
+
+    /// As [`Self::send`], up to the head of the response. Only a request that `is_repeatable` can arrive twice.
+    pub async fn start(&self, request: Request<Bytes>, is_repeatable: bool) -> Result<PendingResponse<'_>, HttpError> {
+        let (url, deadline) = (request.uri().clone(), Instant::now() + self.timeout);
         let mut was_sent = false;
-        let exchanged = timeout(limit, Box::pin(self.exchange(request, max_bytes, &mut was_sent))).await;
-        let response = exchanged.unwrap_or_else(|_| Err(format!("no complete response within {limit:?}").into()));
-        response.map_err(|cause| HttpError { url: printable(&url), reason: cause.to_string(), was_sent })
+        let exchanged = timeout_at(deadline, Box::pin(self.exchange(request, is_repeatable, &mut was_sent))).await;
+        let (sender, response) = self.explain(exchanged.ok(), &url, was_sent)?;
+        Ok(PendingResponse { client: self, url, deadline, sender, response })
+    }
+
+    /// Opens a connection to the server of an absolute URL, and closes it without a request.
+    pub async fn probe(&self, url: &Uri) -> Result<(), HttpError> {
+        let connected = timeout_at(Instant::now() + self.timeout, Box::pin(self.connect(url))).await;
+        self.explain(connected.ok(), url, false).map(drop)
+    }
+
+    /// `None` stands for the timeout.
+    fn explain<T>(&self, outcome: Option<Result<T, Cause>>, url: &Uri, was_sent: bool) -> Result<T, HttpError> {
+        let outcome = outcome.unwrap_or_else(|| Err(format!("no complete response within {:?}", self.timeout).into()));
+        outcome.map_err(|cause| HttpError { url: printable(url), reason: cause.to_string(), was_sent })
     }
 
     async fn exchange(
         &self,
         mut request: Request<Bytes>,
-        max_bytes: usize,
+        is_repeatable: bool,
         was_sent: &mut bool,
-    ) -> Result<Response<Bytes>, Cause> {
+    ) -> Result<(Sender, Response<Incoming>), Cause> {
         let url = request.uri().clone();
         let origin = origin(&url);
         request.headers_mut().insert(HOST, HeaderValue::from_str(host_and_port(&url))?);
@@ -122,22 +171,15 @@ impl HttpClient {
                 continue;
             }
             *was_sent = true;
-            let (head, body) = match sender.try_send_request(request.clone().map(Full::new)).await {
-                Ok(response) => response.into_parts(),
+            match sender.try_send_request(request.clone().map(Full::new)).await {
+                Ok(response) => return Ok((sender, response)),
                 Err(mut error) => {
                     *was_sent = error.take_message().is_none();
-                    if is_reused && (!*was_sent || request.method().is_safe()) {
-                        continue;
+                    if !is_reused || (*was_sent && !is_repeatable) {
+                        return Err(error.into_error().into());
                     }
-                    return Err(error.into_error().into());
                 }
-            };
-            let body = Limited::new(body, max_bytes).collect().await?.to_bytes();
-            let mut connections = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-            if connections.len() < MAX_IDLE_CONNECTIONS {
-                connections.push(IdleConnection { origin, since: Instant::now(), sender });
             }
-            return Ok(Response::from_parts(head, body));
         }
     }
 

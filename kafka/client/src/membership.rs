@@ -13,7 +13,7 @@ use odradek_wire::messages::{JoinGroupResponse, JoinGroupResponseMember, SyncGro
 use crate::cluster::{Client, JOIN_TIMEOUT};
 use crate::error::{Error, Subject};
 use crate::group_member::{GroupMember, GroupProtocol};
-use crate::groups::partitions_of;
+use crate::groups::{Commit, Committer, partitions_of};
 use crate::retry::Retry;
 
 /// Interval of the heartbeats, Kafka's `heartbeat.interval.ms`.
@@ -31,12 +31,40 @@ const RANGE: GroupProtocol = GroupProtocol {
 pub struct Membership {
     member: GroupMember,
     topics: Vec<TopicName>,
+    /// If this member leads the group: the number of partitions of each topic of any member, at the last join.
+    assigned_topics: BTreeMap<TopicName, usize>,
 }
 
 impl Membership {
     /// A member that has not joined yet.
     pub fn new(group: String, topics: Vec<TopicName>) -> Self {
-        Self { member: GroupMember::new(group, RANGE), topics }
+        Self { member: GroupMember::new(group, RANGE), topics, assigned_topics: BTreeMap::new() }
+    }
+
+    /// A static member without topics (KIP-345). Its first join replaces the member with the same `group.instance.id`,
+    /// which then gets `FENCED_INSTANCE_ID`. That join causes no rebalance, even if the topics differ.
+    pub fn new_static(group: String, instance_id: &str) -> Self {
+        let mut membership = Self::new(group, Vec::new());
+        membership.member.committer.instance_id = Some(instance_id.into());
+        membership
+    }
+
+    /// Sets the topics for the next join. The classic protocol has no patterns: a member passes the topics that match,
+    /// and joins again when they change.
+    pub fn subscribe(&mut self, topics: Vec<TopicName>) {
+        self.topics = topics;
+    }
+
+    /// For [`Client::commit`] on another client, until the next join.
+    pub fn committer(&self) -> Committer {
+        self.member.committer.clone()
+    }
+
+    /// Whether this member leads the group and must join again, because a topic of any member was created, was deleted,
+    /// or has more partitions. The coordinator does not watch topics.
+    pub async fn is_assignment_outdated(&self, client: &mut Client) -> Result<bool, Error> {
+        let topics: Vec<TopicName> = self.assigned_topics.keys().cloned().collect();
+        Ok(count_partitions(client, topics).await? != self.assigned_topics)
     }
 
     /// Name of the group.
@@ -65,8 +93,11 @@ impl Membership {
         let subscription = Subscription { topics, user_data: None };
         let metadata = consumer_protocol::encode(&subscription).map_err(|error| unreadable(error.to_string()))?;
         let joined = self.member.join(client, metadata).await?;
+        // Only the leader's response has members.
+        let subscribers = subscribers(&joined);
+        self.assigned_topics = count_partitions(client, subscribers.keys().cloned().collect()).await?;
         let assignments = if joined.leader == joined.member_id && !joined.skip_assignment {
-            assign(client, &joined).await?
+            assign(&joined, subscribers, &self.assigned_topics)?
         } else {
             Vec::new()
         };
@@ -89,7 +120,7 @@ impl Membership {
         client: &mut Client,
         offsets: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<(), Error> {
-        client.commit(&self.member.group, &self.member.committer, offsets).await
+        client.commit(&self.member.group, &self.member.committer, &Commit::of_offsets(offsets)).await
     }
 
     /// Leaves the group, so that its other members get the partitions at once.
@@ -98,8 +129,8 @@ impl Membership {
     }
 }
 
-/// Assigns the partitions of all subscribed topics, as the leader of the group.
-async fn assign(client: &mut Client, joined: &JoinGroupResponse) -> Result<Vec<SyncGroupRequestAssignment>, Error> {
+/// The members that subscribe to each topic.
+fn subscribers(joined: &JoinGroupResponse) -> BTreeMap<TopicName, Vec<&JoinGroupResponseMember>> {
     let mut subscribers: BTreeMap<TopicName, Vec<&JoinGroupResponseMember>> = BTreeMap::new();
     for member in &joined.members {
         // A member with an unreadable subscription gets no partitions.
@@ -109,14 +140,30 @@ async fn assign(client: &mut Client, joined: &JoinGroupResponse) -> Result<Vec<S
             subscribers.entry(topic).or_default().push(member);
         }
     }
-    let topics: Vec<TopicName> = subscribers.keys().cloned().collect();
+    subscribers
+}
+
+/// Topics that do not exist have no partitions.
+async fn count_partitions(client: &mut Client, topics: Vec<TopicName>) -> Result<BTreeMap<TopicName, usize>, Error> {
+    if topics.is_empty() {
+        return Ok(BTreeMap::new());
+    }
     let metadata = client.metadata(Some(&topics)).await?;
+    let counts: BTreeMap<&str, usize> =
+        metadata.topics.iter().filter_map(|found| Some((found.name.as_deref()?, found.partitions.len()))).collect();
+    Ok(topics.iter().map(|topic| (topic.clone(), counts.get(topic.as_str()).copied().unwrap_or(0))).collect())
+}
+
+/// Assigns the partitions of all subscribed topics, as the leader of the group.
+fn assign(
+    joined: &JoinGroupResponse,
+    mut subscribers: BTreeMap<TopicName, Vec<&JoinGroupResponseMember>>,
+    counts: &BTreeMap<TopicName, usize>,
+) -> Result<Vec<SyncGroupRequestAssignment>, Error> {
     let mut assignments: BTreeMap<&str, Assignment> =
         joined.members.iter().map(|member| (&*member.member_id, Assignment::default())).collect();
     for (topic, members) in &mut subscribers {
-        // Topics that do not exist have no partitions.
-        let found = metadata.topics.iter().find(|found| found.name.as_deref() == Some(topic.as_str()));
-        let partitions = found.map_or(0, |found| found.partitions.len());
+        let partitions = counts.get(topic).copied().unwrap_or(0);
         // Static members come first, ordered by instance id (`AbstractPartitionAssignor.MemberInfo`).
         members.sort_by_key(|member| {
             (member.group_instance_id.is_none(), member.group_instance_id.clone(), member.member_id.clone())

@@ -8,14 +8,22 @@ use std::time::Duration;
 use odradek_model::{Offset, TopicPartition};
 use odradek_records::BatchOptions;
 use odradek_wire::messages::{
-    LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, MetadataResponseTopic,
-    PartitionProduceData, ProduceRequest, TopicProduceData,
+    EARLIEST_TIMESTAMP, FetchPartition, FetchRequest, FetchTopic, LATEST_TIMESTAMP, ListOffsetsPartition,
+    ListOffsetsRequest, ListOffsetsTopic, MetadataResponseTopic, PartitionProduceData, ProduceRequest,
+    TopicProduceData,
 };
-use odradek_wire::{ErrorCode, Request, requests};
+use odradek_wire::{ErrorCode, Records, Request, requests};
 
 use crate::cluster::Client;
+use crate::consumer::Fetched;
 use crate::error::{Error, Subject, check};
 use crate::producer::{NewRecord, encode_batch};
+use crate::topics::NewTopic;
+
+/// Replicas of a new topic, if the cluster has enough brokers.
+const REPLICAS: i16 = 3;
+/// Size of the batches of one read, Kafka's `max.partition.fetch.bytes`. A larger first batch is returned whole.
+const READ_BYTES: i32 = 1 << 20;
 
 /// A client of one partition. It uses the leader that [`Self::locate`] has found last.
 #[derive(Debug)]
@@ -34,6 +42,24 @@ impl PartitionClient {
         Self { partition, timeout, leader: None, topic_id: uuid::Uuid::nil(), silent: BTreeSet::new() }
     }
 
+    /// Creates the topic: compacted, with one partition and these further settings. Returns its number of replicas. Has
+    /// the timeouts of [`Client::create_topic`].
+    pub async fn create_topic(&self, client: &mut Client, settings: &[(&str, &str)]) -> Result<i16, Error> {
+        let fixed = [("cleanup.policy", "compact"), ("unclean.leader.election.enable", "false")];
+        let settings = fixed.iter().chain(settings).map(|&(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let mut topic = NewTopic { name: self.partition.topic.clone(), partitions: Some(1), replicas: None, settings };
+        // This fails while fewer brokers run than the default needs, as during the first start of a cluster.
+        let default = client.create_topic(&topic, true).await?.replication_factor;
+        let running = i16::try_from(client.metadata(Some(&[])).await?.brokers.len()).unwrap_or(REPLICAS);
+        let replicas = running.min(REPLICAS).max(default);
+        topic.replicas = Some(replicas);
+        if replicas >= REPLICAS {
+            topic.settings.push(("min.insync.replicas".to_owned(), "2".to_owned()));
+        }
+        client.create_topic(&topic, false).await?;
+        Ok(replicas)
+    }
+
     /// Looks up the leader, and returns the metadata of the topic. Does not wait for an election.
     pub async fn locate(&mut self, client: &mut Client) -> Result<MetadataResponseTopic, Error> {
         let topic = &self.partition.topic;
@@ -50,7 +76,35 @@ impl PartitionClient {
 
     /// The high watermark.
     pub async fn end_offset(&mut self, client: &mut Client) -> Result<Offset, Error> {
-        let (partition_index, timestamp) = (self.partition.partition, LATEST_TIMESTAMP);
+        self.list_offset(client, LATEST_TIMESTAMP).await
+    }
+
+    /// The log start offset.
+    pub async fn start_offset(&mut self, client: &mut Client) -> Result<Offset, Error> {
+        self.list_offset(client, EARLIEST_TIMESTAMP).await
+    }
+
+    /// The next batches from an offset on, with `read_uncommitted`. Does not wait for records.
+    pub async fn read(&mut self, client: &mut Client, offset: Offset) -> Result<Fetched, Error> {
+        let partitions = vec![FetchPartition {
+            partition: self.partition.partition,
+            fetch_offset: offset,
+            partition_max_bytes: READ_BYTES,
+            ..FetchPartition::default()
+        }];
+        let topics =
+            vec![FetchTopic { topic: self.partition.topic.as_str().into(), partitions, ..FetchTopic::default() }];
+        let request = FetchRequest { max_bytes: READ_BYTES, topics, ..FetchRequest::default() };
+        let response = self.call_leader(client, request).await?;
+        let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let found = found.ok_or_else(|| self.no_leader())?;
+        check(|| self.subject(), found.error_code, None)?;
+        let batches = found.records.and_then(Records::into_bytes).unwrap_or_default();
+        Ok(Fetched { partition: self.partition.clone(), offset, batches, aborted: Vec::new() })
+    }
+
+    async fn list_offset(&mut self, client: &mut Client, timestamp: i64) -> Result<Offset, Error> {
+        let partition_index = self.partition.partition;
         let partitions = vec![ListOffsetsPartition { partition_index, timestamp, ..ListOffsetsPartition::default() }];
         let topics = vec![ListOffsetsTopic { name: self.partition.topic.as_str().into(), partitions }];
         let request = ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() };

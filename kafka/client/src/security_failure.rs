@@ -7,7 +7,7 @@ use thiserror::Error;
 use crate::oauth::TokenError;
 
 /// Contains no secret.
-#[derive(Debug, Error)]
+#[derive(Clone, Debug, Error)]
 pub enum SecurityFailure {
     /// None of the trusted authorities has signed the broker's certificate.
     #[error("its certificate is not signed by a trusted certificate authority")]

@@ -110,10 +110,12 @@ impl Writer<'_> {
         objects: &ServiceObjects,
         report: &ReconcileReport,
     ) -> Result<bool, ApplyError> {
-        match report.observed.services.get(&objects.service.name_any()) {
-            Some(live) => self.write(&objects.service, Some(live)).await?,
-            None => self.write_unlisted(&objects.service).await?,
-        };
+        for service in std::iter::once(&objects.service).chain(&objects.peers_service) {
+            match report.observed.services.get(&service.name_any()) {
+                Some(live) => self.write(service, Some(live)).await?,
+                None => self.write_unlisted(service).await?,
+            };
+        }
         self.write_unlisted(&objects.service_account).await?;
         if let Some((role, binding)) = &objects.role {
             self.write_unlisted(role).await?;
@@ -159,6 +161,9 @@ impl Writer<'_> {
             self.delete_owned::<Role>(name).await?;
         }
         self.delete_owned::<ServiceAccount>(name).await?;
+        if let Some(peers) = kind.peers_service(&self.valid.name) {
+            self.delete_owned::<Service>(&peers).await?;
+        }
         self.delete_owned::<Service>(name).await
     }
 

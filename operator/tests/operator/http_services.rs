@@ -1,21 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The steps that the tests of the console and of the schema registry share, for the Cluster `c`.
+//! The steps that the tests of console, schema registry and REST proxy share, for the Cluster `c`.
 
 use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
+use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use kube::Client;
-use kube::api::{Api, ListParams, Patch, PatchParams};
+use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 use odradek_crds::{Cluster, Topic, User};
 use odradek_e2e::control_plane::ControlPlane;
 use odradek_e2e::kubeconfig;
 use odradek_operator::context::Context;
 use odradek_operator::metrics::Metrics;
 use odradek_operator::user;
+use odradek_plan::cluster::certificates::text_of;
 use odradek_plan::cluster::http_service::ServiceKind;
 use odradek_plan::cluster::reference::ClusterState;
 use serde_json::{Value, json};
@@ -119,4 +120,21 @@ pub(crate) async fn make_available(test: &TestEnvironment, name: &str) {
     let available = json!({"status": {"observedGeneration": live.metadata.generation,
         "replicas": all, "updatedReplicas": all, "readyReplicas": all, "availableReplicas": all}});
     test.api::<Deployment>().patch_status(name, &PatchParams::default(), &Patch::Merge(available)).await.unwrap();
+}
+
+pub(crate) async fn file(test: &TestEnvironment, secret: &str, key: &str) -> Option<String> {
+    text_of(&test.api::<Secret>().get_opt(secret).await.unwrap()?, key)
+}
+
+/// The namespace admits only restricted pods, and a kubelet would find each file.
+pub(crate) async fn assert_pod_can_start(test: &TestEnvironment, name: &str) {
+    let template = test.api::<Deployment>().get(name).await.unwrap().spec.unwrap().template;
+    let mut pod = Pod { metadata: template.metadata.unwrap(), spec: template.spec, status: None };
+    pod.metadata.name = Some(format!("{name}-a"));
+    test.api::<Pod>().create(&PostParams { dry_run: true, field_manager: None }, &pod).await.unwrap();
+    for source in pod.spec.unwrap().volumes.unwrap().into_iter().map(|volume| volume.secret.unwrap()) {
+        for item in source.items.unwrap() {
+            assert!(file(test, source.secret_name.as_ref().unwrap(), &item.key).await.is_some(), "{}", item.key);
+        }
+    }
 }

@@ -18,6 +18,7 @@ mod http_services;
 mod listeners;
 mod placement;
 mod process;
+mod rest_proxy;
 mod restores;
 mod rollouts;
 mod scenario;

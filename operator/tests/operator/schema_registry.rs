@@ -2,16 +2,16 @@
 //! Tests of `spec.schemaRegistry` with a real API server and fake brokers. The operator has the permissions of the plain install.
 
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{Pod, ResourceQuota, Secret, Service};
+use k8s_openapi::api::core::v1::{ResourceQuota, Secret, Service};
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use odradek_crds::Cluster;
 use odradek_e2e::control_plane::ControlPlane;
 use odradek_plan::certificates::Certificate;
-use odradek_plan::cluster::certificates::text_of;
 use odradek_plan::cluster::http_service::ServiceKind::SchemaRegistry;
 use serde_json::{Value, json};
 
-use crate::http_services::{self, assert_converged, kinds, make_available, reconcile_user};
+use crate::http_services::{self, assert_converged, assert_pod_can_start, file, kinds, make_available, reconcile_user};
+use crate::rest_proxy::a_proxy_comes_and_goes_with_its_field;
 use crate::scenario::scenario;
 use crate::support::{TestEnvironment, until};
 
@@ -35,15 +35,12 @@ async fn schema_registry() {
     scenario!(old_pods_keep_their_objects_during_a_rolling_update(&test));
     scenario!(nothing_is_left_after_the_removal(&test));
     scenario!(objects_of_others_are_neither_used_nor_published(&test));
+    scenario!(a_proxy_comes_and_goes_with_its_field(&test));
     scenario!(a_refused_certificate_is_no_problem_of_the_brokers(&test));
 }
 
 async fn edit(test: &TestEnvironment, spec: Value) -> Option<String> {
     http_services::edit(test, SchemaRegistry, spec).await
-}
-
-async fn file(test: &TestEnvironment, secret: &str, key: &str) -> Option<String> {
-    text_of(&test.api::<Secret>().get_opt(secret).await.unwrap()?, key)
 }
 
 async fn the_field_creates_a_registry(test: &TestEnvironment) {
@@ -53,16 +50,7 @@ async fn the_field_creates_a_registry(test: &TestEnvironment) {
     assert_eq!(edit(test, json!({})).await.unwrap(), "False/Starting");
     assert_eq!(kinds(test, NAME).await, "Service ServiceAccount NetworkPolicy PodDisruptionBudget User Deployment");
 
-    // The namespace admits only restricted pods, and a kubelet would find each file.
-    let template = test.api::<Deployment>().get(NAME).await.unwrap().spec.unwrap().template;
-    let mut pod = Pod { metadata: template.metadata.unwrap(), spec: template.spec, status: None };
-    pod.metadata.name = Some(format!("{NAME}-a"));
-    test.api::<Pod>().create(&PostParams { dry_run: true, field_manager: None }, &pod).await.unwrap();
-    for source in pod.spec.unwrap().volumes.unwrap().into_iter().map(|volume| volume.secret.unwrap()) {
-        for item in source.items.unwrap() {
-            assert!(file(test, source.secret_name.as_ref().unwrap(), &item.key).await.is_some(), "{}", item.key);
-        }
-    }
+    assert_pod_can_start(test, NAME).await;
     make_available(test, NAME).await;
     assert_eq!(edit(test, json!({})).await.unwrap(), "True/Available");
     assert_converged(test).await;

@@ -4,15 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::body::{Body, HttpBody as _, to_bytes};
+use axum::body::{Body, BodyDataStream, HttpBody as _, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
-use tokio::time::timeout;
+use futures::StreamExt as _;
+use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::limits::{Limit, LimitKey, Peer, Permit};
+use crate::limits::{Limit, LimitKey, Peer};
 use crate::refusal::Refusal;
 
 /// Size of the head of a request, and of the buffers of a connection: a URL of 8 KiB, a token, and the cookies of all
@@ -22,6 +23,8 @@ pub const MAX_HEAD: usize = 64 << 10;
 pub const LARGE_RESPONSE: usize = 128 << 10;
 /// Time for the body of a request: 4 MiB at about 1 Mbit/s.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a streamed body may pause. A peer that has disappeared holds its connection for this time.
+const SILENCE_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The state of [`read_body`].
 #[derive(Clone, Debug)]
@@ -43,33 +46,88 @@ pub async fn read_body(
         return Ok(next.run(request).await);
     }
     let (head, body) = request.into_parts();
-    let too_large = || {
-        let detail = format!("the request is incomplete, or larger than {} KiB", max_bytes >> 10);
-        Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, detail)
-    };
     let size = body.size_hint().upper().unwrap_or(max_bytes as u64);
     if size > max_bytes as u64 {
-        return Err(too_large());
+        return Err(too_large(max_bytes));
     }
     let is_large = size > MAX_HEAD as u64;
     let _permit =
         if is_large { Some(limit.acquire(&peer.limit_key(), size as usize, BODY_TIMEOUT).await?) } else { None };
-    let body = timeout(BODY_TIMEOUT, to_bytes(body, max_bytes)).await.map_err(|_| {
-        let detail = format!("the request did not arrive within {} s; send it again", BODY_TIMEOUT.as_secs());
-        Refusal::new(StatusCode::REQUEST_TIMEOUT, detail)
-    })?;
-    Ok(next.run(Request::from_parts(head, Body::from(body.map_err(|_| too_large())?))).await)
+    let body = timeout(BODY_TIMEOUT, to_bytes(body, max_bytes)).await.map_err(|_| too_slow(BODY_TIMEOUT))?;
+    Ok(next.run(Request::from_parts(head, Body::from(body.map_err(|_| too_large(max_bytes))?))).await)
 }
 
-/// Bytes that count in a budget until they are sent.
-struct Counted {
-    bytes: Bytes,
-    _permit: Permit,
+fn too_large(max_bytes: usize) -> Refusal {
+    let detail = format!("the request is incomplete, or larger than {} KiB", max_bytes >> 10);
+    Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, detail)
 }
 
-impl AsRef<[u8]> for Counted {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
+fn too_slow(limit: Duration) -> Refusal {
+    let detail = format!("the request did not arrive within {} s; send it again", limit.as_secs());
+    Refusal::new(StatusCode::REQUEST_TIMEOUT, detail)
+}
+
+/// The body of a request while it arrives.
+#[derive(Debug)]
+pub struct BodyStream {
+    length: Option<u64>,
+    chunks: BodyDataStream,
+    /// For the next chunk, from the first attempt to read it.
+    deadline: Option<Instant>,
+}
+
+impl BodyStream {
+    /// Reads nothing yet.
+    pub fn new(body: Body) -> Self {
+        Self { length: body.size_hint().exact(), chunks: body.into_data_stream(), deadline: None }
+    }
+
+    /// The next part, or `None` at the regular end. It is a slice of the connection's buffer of [`MAX_HEAD`], and counts in
+    /// no limit. Cancel safe.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
+        let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + SILENCE_TIMEOUT);
+        let chunk = self.next_until(deadline, SILENCE_TIMEOUT).await;
+        self.deadline = None;
+        chunk
+    }
+
+    async fn next_until(&mut self, deadline: Instant, allowed: Duration) -> Result<Option<Bytes>, Refusal> {
+        let chunk = timeout_at(deadline, self.chunks.next()).await.map_err(|_| too_slow(allowed))?;
+        chunk.transpose().map_err(|_| Refusal::new(StatusCode::BAD_REQUEST, "the body is incomplete or malformed"))
+    }
+
+    /// The whole body, which counts in `limit` until its last slice is dropped. Waits at most `wait` for the memory.
+    pub async fn read_all(
+        mut self,
+        max_bytes: usize,
+        limit: &Limit,
+        limit_key: &LimitKey,
+        wait: Duration,
+    ) -> Result<Bytes, Refusal> {
+        let size = match self.length {
+            Some(0) => return Ok(Bytes::new()),
+            Some(length) if length > max_bytes as u64 => return Err(too_large(max_bytes)),
+            Some(length) => length as usize,
+            // Most bodies without a length are small too.
+            None => MAX_HEAD.min(max_bytes),
+        };
+        let mut permit = limit.acquire(limit_key, size, wait).await?;
+        let (mut body, deadline) = (Vec::with_capacity(size), Instant::now() + BODY_TIMEOUT);
+        while let Some(chunk) = self.next_until(deadline, BODY_TIMEOUT).await? {
+            let needed = body.len() + chunk.len();
+            if needed > max_bytes {
+                return Err(too_large(max_bytes));
+            }
+            // In one step: bodies that grow in turns would wait for each other.
+            if needed > permit.amount() {
+                permit.merge(limit.acquire(limit_key, max_bytes - size, wait).await?);
+                body.reserve_exact(max_bytes - body.len());
+            }
+            body.extend_from_slice(&chunk);
+        }
+        body.shrink_to_fit();
+        permit.shrink_to(body.len());
+        Ok(permit.attach(body.into()))
     }
 }
 
@@ -85,7 +143,7 @@ pub async fn count_response(limit: &Limit, limit_key: &LimitKey, response: Respo
     // A body with an exact size is in memory.
     let bytes = to_bytes(body, usize::MAX).await;
     let bytes = bytes.map_err(|error| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
-    Ok(Response::from_parts(head, Body::from(Bytes::from_owner(Counted { bytes, _permit: permit }))))
+    Ok(Response::from_parts(head, Body::from(permit.attach(bytes))))
 }
 
 #[cfg(test)]

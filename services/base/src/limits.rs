@@ -6,13 +6,16 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use axum::http::HeaderMap;
+use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use crate::refusal::Refusal;
+use crate::trusted_proxies::{Network, caller_address};
 
 /// What counts as one caller: an account with all its sessions, or without one an address. A header such as
-/// `X-Forwarded-For` does not count, since each peer can forge it.
+/// `X-Forwarded-For` counts only by [`Peer::behind`], since each peer can forge it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LimitKey {
     /// The user name, or the subject of a token.
@@ -34,7 +37,7 @@ impl LimitKey {
 /// The other side of a connection. It is in the extensions of each request. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Peer {
-    /// Behind a proxy, that of the proxy.
+    /// Behind a proxy that is not trusted, that of the proxy.
     pub address: IpAddr,
     /// The sender of the last request, and its time. A proxy sends the requests of many accounts on one connection.
     last: Arc<Mutex<(LimitKey, Instant)>>,
@@ -44,6 +47,16 @@ impl Peer {
     pub(crate) fn new(address: IpAddr) -> Self {
         let last = Arc::new(Mutex::new((LimitKey::of_address(address), Instant::now())));
         Self { address: address.to_canonical(), last }
+    }
+
+    /// The sender of a request that may have passed `trusted` proxies. Precedes the login.
+    #[must_use]
+    pub fn behind(mut self, trusted: &[Network], headers: &HeaderMap) -> Self {
+        if !trusted.is_empty() {
+            self.address = caller_address(trusted, self.address, headers);
+            self.note_request(None);
+        }
+        self
     }
 
     fn last(&self) -> MutexGuard<'_, (LimitKey, Instant)> {
@@ -78,7 +91,8 @@ pub enum Size {
 }
 
 impl Size {
-    fn permits(self) -> usize {
+    /// The number of things or bytes.
+    pub const fn permits(self) -> usize {
         let (Self::Count(permits) | Self::Bytes(permits)) = self;
         permits
     }
@@ -106,6 +120,8 @@ pub struct Limit {
     service: &'static str,
     what: &'static str,
     size: Size,
+    /// What one key can have.
+    share: Size,
     all: Arc<Semaphore>,
     /// Of those that have a permit or wait for one, which needs a connection or a thread.
     shares: Mutex<HashMap<LimitKey, Weak<Semaphore>>>,
@@ -114,20 +130,77 @@ pub struct Limit {
 /// Counts in a [`Limit`] until it is dropped.
 #[derive(Debug)]
 pub struct Permit {
-    _permits: [OwnedSemaphorePermit; 2],
+    /// Of the key's share, and of the whole limit.
+    permits: [OwnedSemaphorePermit; 2],
+}
+
+impl Permit {
+    /// The number of things or bytes.
+    pub fn amount(&self) -> usize {
+        self.permits[0].num_permits()
+    }
+
+    /// Releases what exceeds `amount`.
+    pub fn shrink_to(&mut self, amount: usize) {
+        let excess = self.amount().saturating_sub(amount);
+        for permit in &mut self.permits {
+            drop(permit.split(excess));
+        }
+    }
+
+    /// Adds a permit, which must be of the same limit and key.
+    pub fn merge(&mut self, other: Self) {
+        for (own, other) in self.permits.iter_mut().zip(other.permits) {
+            own.merge(other);
+        }
+    }
+
+    /// The same bytes, which keep the permit until their last slice is dropped.
+    pub fn attach(self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(Counted { bytes, _permit: self })
+    }
+}
+
+struct Counted {
+    bytes: Bytes,
+    _permit: Permit,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl Limit {
     /// Messages name the `service`, and `what` is limited: a noun in the plural.
     pub fn new(service: &'static str, what: &'static str, size: Size) -> Self {
-        Self { service, what, size, all: Arc::new(Semaphore::new(size.permits())), shares: Mutex::default() }
+        Self {
+            service,
+            what,
+            size,
+            share: size.half(),
+            all: Arc::new(Semaphore::new(size.permits())),
+            shares: Mutex::default(),
+        }
+    }
+
+    /// Lets one key have all, for a service whose callers are one account.
+    #[must_use]
+    pub fn undivided(self) -> Self {
+        Self { share: self.size, ..self }
+    }
+
+    /// The sum of all permits.
+    pub fn used(&self) -> usize {
+        self.size.permits() - self.all.available_permits()
     }
 
     fn share(&self, limit_key: &LimitKey) -> Arc<Semaphore> {
         let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
         shares.get(limit_key).and_then(Weak::upgrade).unwrap_or_else(|| {
             shares.retain(|_, share| share.strong_count() > 0);
-            let share = Arc::new(Semaphore::new(self.size.half().permits()));
+            let share = Arc::new(Semaphore::new(self.share.permits()));
             shares.insert(limit_key.clone(), Arc::downgrade(&share));
             share
         })
@@ -138,22 +211,29 @@ impl Limit {
         let amount = u32::try_from(amount).unwrap_or(u32::MAX);
         let own = self.share(limit_key).try_acquire_many_owned(amount).map_err(|_| self.share_is_used(limit_key))?;
         let all = Arc::clone(&self.all).try_acquire_many_owned(amount).map_err(|_| self.all_is_used())?;
-        Ok(Permit { _permits: [own, all] })
+        Ok(Permit { permits: [own, all] })
     }
 
     /// Waits for at most `wait`. The requests that exceed a key's share wait behind none but its own.
     pub async fn acquire(&self, limit_key: &LimitKey, amount: usize, wait: Duration) -> Result<Permit, Refusal> {
+        // An amount that never fits must not hold up the queue.
+        if amount > self.share.permits() {
+            return Err(self.share_is_used(limit_key));
+        }
         let (amount, deadline) = (u32::try_from(amount).unwrap_or(u32::MAX), Instant::now() + wait);
         let own = timeout_at(deadline, self.share(limit_key).acquire_many_owned(amount)).await;
         let Ok(Ok(own)) = own else { return Err(self.share_is_used(limit_key)) };
         let all = timeout_at(deadline, Arc::clone(&self.all).acquire_many_owned(amount)).await;
         let Ok(Ok(all)) = all else { return Err(self.all_is_used()) };
-        Ok(Permit { _permits: [own, all] })
+        Ok(Permit { permits: [own, all] })
     }
 
     fn share_is_used(&self, limit_key: &LimitKey) -> Refusal {
+        if self.share.permits() == self.size.permits() {
+            return self.all_is_used();
+        }
         let kind = if matches!(limit_key, LimitKey::Account(_)) { "account" } else { "address" };
-        let (what, share) = (self.what, self.size.half());
+        let (what, share) = (self.what, self.share);
         Refusal::too_many(format!("your {kind} has reached its limit for {what} ({share}); try again when one ends"))
     }
 
@@ -182,6 +262,19 @@ mod tests {
         drop((first, second));
         assert!(limit.try_acquire(&carol, 2 << 20).is_ok());
         assert_eq!(limit.shares.lock().unwrap().len(), 1);
+    }
+
+    #[test]
+    fn a_permit_grows_and_shrinks_and_lasts_as_long_as_a_slice_of_its_bytes() {
+        let (limit, key) = (Limit::new("test", "bodies", Size::Bytes(10)).undivided(), LimitKey::Account("a".into()));
+        let mut permit = limit.try_acquire(&key, 6).unwrap();
+        permit.merge(limit.try_acquire(&key, 4).unwrap());
+        assert!(limit.try_acquire(&key, 1).is_err());
+        permit.shrink_to(3);
+        let slice = permit.attach(Bytes::from_static(b"abc")).slice(1..);
+        assert!(limit.used() == 3 && limit.try_acquire(&key, 7).is_ok());
+        drop(slice);
+        assert_eq!(limit.used(), 0);
     }
 
     #[test]

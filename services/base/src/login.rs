@@ -3,7 +3,8 @@
 
 mod attempts;
 
-use std::sync::{Arc, Weak};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
@@ -13,7 +14,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use odradek_client::oauth::{remaining_lifetime, unverified_claims};
 use odradek_client::{Client, Error, Sasl, ScramMechanism, SecurityFailure};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::cached::Cached;
 use crate::limits::{Limit, LimitKey, Peer, Permit, Size};
@@ -33,7 +34,7 @@ pub const MAX_PASSWORD_BYTES: usize = 4096;
 /// Characters of a user name in the log of a failure.
 const MAX_LOGGED_NAME: usize = 255;
 /// The account of a token whose subject only the brokers can read.
-const UNKNOWN_SUBJECT: &str = "token";
+pub const UNKNOWN_SUBJECT: &str = "token";
 
 /// A mechanism for passwords.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +60,8 @@ pub struct Accounts {
     /// For [`SessionKey`]s and the keys of attempts. Each process has its own.
     key: hmac::Key,
     logins: Limit,
+    /// A lock for each header that is being checked; at most one for each connection.
+    header_locks: Mutex<HashMap<SessionKey, Weak<tokio::sync::Mutex<()>>>>,
     attempts: Attempts,
     mechanisms: Cached<Vec<String>, Refusal>,
 }
@@ -72,6 +75,7 @@ impl Accounts {
             sessions,
             expected_mechanism,
             key: key.expect("the system provides random numbers"),
+            header_locks: Mutex::default(),
             attempts: Attempts::default(),
             mechanisms: Cached::default(),
         });
@@ -201,7 +205,7 @@ impl Accounts {
         }
     }
 
-    /// Fails with 429 if the table of sessions is full.
+    /// Fails with 429 if the table is full of sessions that are in use.
     pub fn start_session(&self, key: SessionKey, accepted: Accepted) -> Result<Caller, Refusal> {
         let Accepted { account, client, lifetime } = accepted;
         let mechanism = account.sasl.mechanism();
@@ -216,10 +220,28 @@ impl Accounts {
         let key = self.hash(b"header ", header);
         let caller = match self.sessions.find(&key, Use::Request) {
             Some(caller) => caller,
-            None => self.start_session(key, Box::pin(self.check_header(peer, header)).await?)?,
+            None => Box::pin(self.log_in(key, peer, header)).await?,
         };
         peer.note_request(caller.account());
         Ok(caller)
+    }
+
+    /// Requests with the same header take turns. So a program with many connections logs in once, and its wrong password
+    /// occupies one login at a time.
+    async fn log_in(&self, key: SessionKey, peer: &Peer, header: &[u8]) -> Result<Caller, Refusal> {
+        let lock = {
+            let mut locks = self.header_locks.lock().unwrap_or_else(PoisonError::into_inner);
+            locks.retain(|_, lock| lock.strong_count() > 0);
+            let lock = locks.get(&key).and_then(Weak::upgrade).unwrap_or_default();
+            locks.insert(key, Arc::downgrade(&lock));
+            lock
+        };
+        let late = |_| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the login takes too long; try again");
+        let _turn = timeout(LOGIN_WAIT, lock.lock()).await.map_err(late)?;
+        match self.sessions.find(&key, Use::Request) {
+            Some(caller) => Ok(caller),
+            None => self.start_session(key, self.check_header(peer, header).await?),
+        }
     }
 
     async fn check_header(&self, peer: &Peer, header: &[u8]) -> Result<Accepted, Refusal> {

@@ -73,7 +73,8 @@ impl Metrics {
     }
 
     pub(crate) fn record(&self, method: &Method, response: &Response, took: Duration) {
-        let known = ["GET", "HEAD", "POST", "PUT", "DELETE"].into_iter().find(|known| *known == method.as_str());
+        let known =
+            ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"].into_iter().find(|known| *known == method.as_str());
         let method = known.unwrap_or(OTHER);
         let route = response.extensions().get::<RouteName>().map_or(OTHER, |name| &name.0).to_owned();
         let labels = RouteLabels { method, route };

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::StatusCode;
+use axum::http::header::CONNECTION;
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures::future::BoxFuture;
 use prometheus_client::metrics::gauge::Gauge;
@@ -22,10 +23,12 @@ use tower::ServiceExt as _;
 
 use crate::endpoints::{Endpoints, StartError};
 use crate::metrics::Metrics;
-use connections::{Port, accept};
+use connections::{HEAD_TIMEOUT, Port, accept};
 
 /// Connections of the port for metrics. The kubelet's probes and a few scrapers need ten.
 const MAX_METRICS_CONNECTIONS: usize = 32;
+/// Connections that wait to be accepted, as in Tokio.
+const MIN_BACKLOG: usize = 1024;
 
 /// The error says why the service should get no requests.
 type Readiness = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
@@ -33,7 +36,7 @@ type Readiness = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
 /// The constants of a service.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// One word in lower case. Names the threads, and the metrics `odradek_NAME_*`.
+    /// In lower case, with `_` between words. Names the threads, and the metrics `odradek_NAME_*`.
     pub name: &'static str,
     /// Threads for requests, at least 1.
     pub threads: usize,
@@ -51,6 +54,8 @@ pub struct Service {
     pub readiness: Readiness,
     /// The service's own metrics, with their full names.
     pub metrics: Registry,
+    /// Time for the head of a request, and so how long an idle connection stays open.
+    pub head_timeout: Duration,
     /// Runs during the stop, after the last request. The service's tasks run until it has ended.
     pub shutdown: BoxFuture<'static, ()>,
 }
@@ -58,7 +63,13 @@ pub struct Service {
 impl Service {
     /// A service that is ready at once, has no metrics of its own, and has nothing to finish.
     pub fn new(router: Router) -> Self {
-        Self { router, readiness: Box::new(|| Ok(())), metrics: Registry::default(), shutdown: Box::pin(async {}) }
+        Self {
+            router,
+            readiness: Box::new(|| Ok(())),
+            metrics: Registry::default(),
+            head_timeout: HEAD_TIMEOUT,
+            shutdown: Box::pin(async {}),
+        }
     }
 }
 
@@ -66,6 +77,8 @@ impl Service {
 #[derive(Debug)]
 pub struct Server {
     stop: DropGuard,
+    /// Is cancelled by [`Self::drain`], and by the stop.
+    draining: CancellationToken,
     /// Is cancelled when the thread ends.
     ended: CancellationToken,
 }
@@ -79,10 +92,12 @@ impl Server {
         build: impl FnOnce(CancellationToken) -> Service + Send + 'static,
     ) -> Result<Self, StartError> {
         let stop = CancellationToken::new();
-        let server = Self { stop: stop.clone().drop_guard(), ended: CancellationToken::new() };
+        let draining = stop.child_token();
+        let server =
+            Self { stop: stop.clone().drop_guard(), draining: draining.clone(), ended: CancellationToken::new() };
         let running = server.ended.clone().drop_guard();
         std::thread::Builder::new().name(settings.name.to_owned()).spawn(move || {
-            if let Err(error) = run(settings, endpoints, Box::new(build), stop) {
+            if let Err(error) = run(settings, endpoints, Box::new(build), stop, draining) {
                 tracing::error!(service = settings.name, %error, "HTTP server failed to start; no requests are served");
             }
             drop(running);
@@ -93,6 +108,11 @@ impl Server {
     /// Waits until the service has ended by itself. Its log has the reason.
     pub async fn failed(&self) {
         self.ended.cancelled().await;
+    }
+
+    /// Goes on serving, but sends callers elsewhere: `/readyz` fails, and each response closes its connection.
+    pub fn drain(&self) {
+        self.draining.cancel();
     }
 
     /// Closes the port for callers, and waits for running requests and then for [`Service::shutdown`].
@@ -107,25 +127,35 @@ fn run(
     endpoints: Endpoints,
     build: Box<dyn FnOnce(CancellationToken) -> Service>,
     stop: CancellationToken,
+    draining: CancellationToken,
 ) -> io::Result<()> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.worker_threads(settings.threads).thread_name(settings.name).enable_all().build()?;
-    let served = runtime.block_on(async { serve(settings, endpoints, build(stop.clone()), stop).await });
+    let served = runtime.block_on(async { serve(settings, endpoints, build(stop.clone()), stop, draining).await });
     // Work on a blocking thread must not delay the end of the process.
     runtime.shutdown_background();
     served
 }
 
-async fn serve(settings: Settings, endpoints: Endpoints, service: Service, stop: CancellationToken) -> io::Result<()> {
-    let listen =
-        |socket: std::net::TcpListener| socket.set_nonblocking(true).and_then(|()| TcpListener::from_std(socket));
+async fn serve(
+    settings: Settings,
+    endpoints: Endpoints,
+    service: Service,
+    stop: CancellationToken,
+    draining: CancellationToken,
+) -> io::Result<()> {
+    let listen = |socket: std::net::TcpListener| {
+        // All callers of a stopped replica connect at once, and the standard library queues only 128.
+        rustix::net::listen(&socket, settings.max_connections.max(MIN_BACKLOG) as i32)?;
+        socket.set_nonblocking(true).and_then(|()| TcpListener::from_std(socket))
+    };
     let listeners = endpoints.sockets.into_iter().map(listen).collect::<io::Result<_>>()?;
     let responder = Arc::new(Responder {
         // Otherwise axum builds the layers of a handler again for each request.
         router: service.router.with_state(()),
         readiness: service.readiness,
         metrics: Metrics::new(settings.name, service.metrics, endpoints.tls.clone()),
-        stop: stop.clone(),
+        draining,
     });
     if let Some(socket) = endpoints.metrics {
         let responder = Arc::clone(&responder);
@@ -133,6 +163,7 @@ async fn serve(settings: Settings, endpoints: Endpoints, service: Service, stop:
             respond: Box::new(move |request| Box::pin(std::future::ready(responder.monitor(request.uri().path())))),
             tls: None,
             max_connections: MAX_METRICS_CONNECTIONS,
+            head_timeout: HEAD_TIMEOUT,
             open_connections: Gauge::default(),
             // Probes are answered during the stop.
             stop: CancellationToken::new(),
@@ -144,6 +175,7 @@ async fn serve(settings: Settings, endpoints: Endpoints, service: Service, stop:
         respond: Box::new(move |request| Box::pin(Arc::clone(&responder).respond(request))),
         tls: endpoints.tls,
         max_connections: settings.max_connections,
+        head_timeout: service.head_timeout,
         stop,
     };
     let mut connections = accept(listeners, Arc::new(port)).await;
@@ -157,7 +189,7 @@ struct Responder {
     router: Router,
     readiness: Readiness,
     metrics: Metrics,
-    stop: CancellationToken,
+    draining: CancellationToken,
 }
 
 impl Responder {
@@ -165,7 +197,7 @@ impl Responder {
     fn probe(&self, path: &str) -> Option<Response> {
         let state = match path {
             "/livez" => Ok(()),
-            "/readyz" if self.stop.is_cancelled() => Err("stopping".to_owned()),
+            "/readyz" if self.draining.is_cancelled() => Err("stopping".to_owned()),
             "/readyz" => (self.readiness)(),
             _ => return None,
         };
@@ -186,7 +218,10 @@ impl Responder {
             return response;
         }
         let (method, started) = (request.method().clone(), Instant::now());
-        let Ok(response) = self.router.clone().oneshot(request).await;
+        let Ok(mut response) = self.router.clone().oneshot(request).await;
+        if self.draining.is_cancelled() {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
         self.metrics.record(&method, &response, started.elapsed());
         response
     }

@@ -103,12 +103,19 @@ impl Session {
         *self.has_ended.borrow()
     }
 
-    async fn connect(&self) -> Result<Client, Error> {
-        let config = match &self.account {
+    fn config(&self) -> ClientConfig {
+        match &self.account {
             Some(account) => self.shared.caller_config(Some(account.sasl.clone())),
             None => self.shared.cluster.borrow().clone(),
-        };
-        let mut client = Client::connect(config).await?;
+        }
+    }
+
+    fn is_idle(&self) -> bool {
+        Arc::strong_count(&self.activity) == 1
+    }
+
+    async fn connect(&self) -> Result<Client, Error> {
+        let mut client = Client::connect(self.config()).await?;
         client.set_memory(self.shared.memory.clone());
         Ok(client)
     }
@@ -170,6 +177,11 @@ impl Caller {
     /// A new client of the caller's account, for records. The service must bound their number.
     pub async fn dedicated_client(&self) -> Result<Client, Error> {
         self.session.connect().await
+    }
+
+    /// The current settings for new connections of the caller.
+    pub fn config(&self) -> ClientConfig {
+        self.session.config()
     }
 
     /// What proves the caller's identity. `None` in a service without login.

@@ -36,9 +36,6 @@ pub(crate) const MAX_UNRESERVED_CONTEXTS: usize = MAX_CONTEXTS / 10;
 /// all that was accepted.
 pub(crate) const MAX_STORED_BYTES: usize = 128 << 20;
 
-/// The part of that for the subjects of one topic, in all contexts.
-pub(crate) const MAX_TOPIC_BYTES: usize = MAX_STORED_BYTES / 2;
-
 /// The stored text, newest versions first, that one request parses to find a schema in another spelling: 1,000 versions of
 /// 2 KB. Older versions are found by their text alone, so a long history does not use up the request's budget.
 pub(crate) const MAX_SEARCHED_BYTES: usize = 2 << 20;

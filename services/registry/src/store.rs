@@ -11,7 +11,7 @@ use serde_json::Value;
 
 pub use self::commands::{Command, Registration, Reply};
 pub use self::registration::Prepared;
-use crate::bounds::{MAX_NAME_BYTES, MAX_STORED_BYTES, MAX_TOPIC_BYTES, MAX_UNRESERVED_CONTEXTS};
+use crate::bounds::{MAX_NAME_BYTES, MAX_STORED_BYTES, MAX_UNRESERVED_CONTEXTS};
 use crate::config::{Config, Mode};
 use crate::error::{Error, ErrorCode};
 use crate::json::{self, Object};
@@ -209,19 +209,20 @@ impl Store {
         foreign.chain([key.encode()]).map(|key| Record { key, value: None }).collect()
     }
 
+    /// A topic grows only while it has less than is free. So one topic gets half of the store, the next one half of the
+    /// rest, and small ones find room until the end.
     fn check_capacity(&self, scope: &Subject) -> Result<(), Error> {
         let topic = scope.topic();
-        if self.versions.usage.get(&topic) + self.settings_usage.get(&topic) >= MAX_TOPIC_BYTES {
-            let limit = MAX_TOPIC_BYTES >> 20;
-            return Err(not_permitted(format!(
-                "The subjects of topic '{topic}' have {limit} MiB. Delete schemas permanently, or settings"
-            )));
+        let used = self.versions.usage.get(&topic) + self.settings_usage.get(&topic);
+        let free = MAX_STORED_BYTES.saturating_sub(self.stored_bytes());
+        if used < free {
+            return Ok(());
         }
-        if self.stored_bytes() >= MAX_STORED_BYTES {
-            let limit = MAX_STORED_BYTES >> 20;
-            return Err(not_permitted(format!("The registry is full ({limit} MiB). Delete schemas permanently")));
-        }
-        Ok(())
+        let [used, free] = [used, free].map(|bytes| bytes >> 10);
+        Err(not_permitted(format!(
+            "The registry is full for topic '{topic}': its subjects have {used} KiB, and {free} KiB are free. \
+             Delete schemas permanently, or settings"
+        )))
     }
 
     fn check_writable(&self, scope: &Subject) -> Result<(), Error> {

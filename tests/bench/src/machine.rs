@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::thread::{CpuSet, sched_setaffinity};
 use serde::Serialize;
@@ -82,6 +82,12 @@ pub(crate) fn pin_this_thread(processors: &Range<usize>) -> Result<()> {
     }
     sched_setaffinity(None, &set)?;
     Ok(())
+}
+
+/// Runs `work` on a thread of its own, so that later measurements have all processors.
+pub(crate) fn on_processors<T: Send>(processors: &Range<usize>, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    let joined = std::thread::scope(|scope| scope.spawn(|| pin_this_thread(processors).and_then(|()| work())).join());
+    joined.map_err(|_| anyhow!("the measurement panicked"))?
 }
 
 /// The content of a file in /proc; empty if it is missing.

@@ -12,6 +12,7 @@ mod machine;
 mod queues;
 mod registry;
 mod report;
+mod rest_proxy;
 mod secured;
 mod simulation;
 mod single;
@@ -65,6 +66,8 @@ enum Part {
     Queues,
     /// The schema registry, hostile schemas, and validation by the broker; only Odradek; about 4 minutes.
     Registry,
+    /// The REST proxy: writes, latency and memory; only Odradek; about 3 minutes.
+    RestProxy,
 }
 
 const EXAMPLES: &str = "\
@@ -92,8 +95,8 @@ struct Arguments {
     /// Parts to measure, separated by commas [default: all].
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
-    /// Runs of the parts `single`, `replication`, `stall`, `transactions`, `cleaner`, `secured`, `groups`, `queues` and
-    /// `registry` [default: 5, 3, 3, 3, 3, 1, 1, 1 and 3; 1 with --quick].
+    /// Runs of the parts `single`, `replication`, `stall`, `transactions`, `cleaner`, `secured`, `groups`, `queues`,
+    /// `registry` and `rest-proxy` [default: 5, 3, 3, 3, 3, 1, 1, 1, 3 and 3; 1 with --quick].
     #[arg(long)]
     runs: Option<u32>,
     /// Megabytes (10^6 bytes) that the part `single` writes and reads in each run [default: 2000; 200 with --quick].
@@ -195,6 +198,11 @@ impl Arguments {
                 let mut plan = registry::RegistryPlan::new(quick);
                 plan.runs = self.runs.unwrap_or(plan.runs).max(1);
                 (registry::settings(&plan), registry::measure(&plan)?)
+            }
+            Part::RestProxy => {
+                let mut plan = rest_proxy::ProxyPlan::new(quick);
+                plan.runs = self.runs.unwrap_or(plan.runs).max(1);
+                (rest_proxy::settings(&plan), rest_proxy::measure(&plan)?)
             }
         })
     }

@@ -6,12 +6,11 @@ mod lookups;
 mod validation;
 
 use crate::figures::{Goal, Measure};
-use crate::machine::pin_this_thread;
-use anyhow::{Result, anyhow, ensure};
+use crate::machine::{on_processors, pin_this_thread};
+use anyhow::{Result, ensure};
 use odradek_client_tests::hostile_schemas;
 use odradek_harness::{DevCluster, RegistryProcess};
 use serde_json::json;
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// Fields of a schema, which then has a little more than 2,000 bytes.
@@ -139,12 +138,6 @@ fn serve(plan: &RegistryPlan) -> Result<Serving> {
         let reader_bytes = reader.process.usage()?.peak_resident_bytes;
         Ok(Serving { registrations_per_second, writer_bytes, ready, reader_bytes, lookups_per_second })
     })
-}
-
-/// Runs `work` on a thread of its own, so that later measurements have all processors.
-fn on_processors<T: Send>(processors: &Range<usize>, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
-    let joined = std::thread::scope(|scope| scope.spawn(|| pin_this_thread(processors).and_then(|()| work())).join());
-    joined.map_err(|_| anyhow!("the measurement panicked"))?
 }
 
 fn attack(plan: &RegistryPlan) -> Result<hostile_schemas::Outcome> {

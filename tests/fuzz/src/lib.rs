@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Fuzz targets for everything that a broker or the schema registry reads from the network or from a disk. `make fuzz`
+//! Fuzz targets for everything that a broker or a service reads from the network or from a disk. `make fuzz`
 //! runs them under libFuzzer; `make test` replays the inputs in `tests/fuzz/corpus`.
 //!
 //! A target panics if the product does, or if one of the properties in the target's module does not hold. Most targets
@@ -11,6 +11,8 @@ pub mod frames;
 pub mod group_journal;
 pub mod log_files;
 pub mod metadata_log;
+pub mod proxy_state;
+pub mod proxy_writes;
 pub mod requests;
 pub mod sasl;
 pub mod schema_records;
@@ -24,12 +26,14 @@ use arbitrary::Unstructured;
 pub type Target = fn(&mut Unstructured<'_>) -> arbitrary::Result<()>;
 
 /// The targets, by the names of their programs and of their folders in `tests/fuzz/corpus`.
-pub const TARGETS: [(&str, Target); 11] = [
+pub const TARGETS: [(&str, Target); 13] = [
     ("batches", batches::check),
     ("frames", frames::check),
     ("group_journal", group_journal::check),
     ("log_files", log_files::check),
     ("metadata_log", metadata_log::check),
+    ("proxy_state", proxy_state::check),
+    ("proxy_writes", proxy_writes::check),
     ("requests", requests::check),
     ("sasl", sasl::check),
     ("schema_records", schema_records::check),

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The records of `_schemas`, and the bodies of requests. After any records, the subject, id and GUID of each listed
-//! version are found, an id gives one schema, and no id is above the one that new ids continue from.
+//! version are found, an id gives one schema, and no id is above the one that new ids continue from. After
+//! well-formed records, a broker accepts exactly the ids that the registry has.
 
 use arbitrary::{Result, Unstructured};
+use odradek_records::{RecordPart, SchemaId};
 use odradek_registry::{Config, Deleted, Mode, SchemaRequest, Store, VersionSelector};
+use odradek_server::schema_ids::{SchemaIndex, SchemaRecord};
 
 use crate::edits::edit_text;
 
@@ -16,7 +19,7 @@ const RECORDS: [(&str, &str); 9] = [
     (
         r#"{"subject":"SUBJECT","version":NUMBER,"magic":1,"keytype":"SCHEMA"}"#,
         r#"{"subject":"SUBJECT","version":NUMBER,"id":1NUMBER,"md5":"AAAAAAAAAAAAAAAAAAAAAA==","schemaType":"JSON",
-            "references":[{"name":"r","subject":"a","version":1}],"metadata":{"properties":{"k":"v"},"tags":{"f":["t"]}},
+            "references":[{"name":"r","subject":"a-value","version":1}],"metadata":{"properties":{"k":"v"},"tags":{"f":["t"]}},
             "ruleSet":{"domainRules":[{"name":"n","kind":"CONDITION"}]},"schema":"{}","deleted":false}"#,
     ),
     (
@@ -36,10 +39,11 @@ const RECORDS: [(&str, &str); 9] = [
 
 /// The target.
 pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
-    let mut store = Store::default();
+    let (mut store, mut index, mut is_edited) = (Store::default(), SchemaIndex::default(), false);
     for offset in 0..input.int_in_range(1..=16)? {
         let (key, value) = input.choose(&RECORDS)?;
-        let (subject, number) = (input.choose(&["a", "b", ":.c:a", ":.c:"])?, input.choose(&["1", "2", "3"])?);
+        let (subject, number) =
+            (input.choose(&["a-value", "b", ":.c:a-value", ":.c:"])?, input.choose(&["1", "2", "3"])?);
         let [mut key, mut value] = [key, value].map(|text| text.replace("SUBJECT", subject).replace("NUMBER", number));
         let choice = input.int_in_range(0..=5)?;
         match choice {
@@ -49,11 +53,27 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
         }
         let body = value.as_bytes();
         drop((SchemaRequest::parse(body, false), Config::parse(body), Mode::parse(body)));
-        drop(store.apply(offset, 0, key.as_bytes(), (choice != 3).then_some(body)));
+        let value = (choice != 3).then_some(body);
+        drop(store.apply(offset, 0, key.as_bytes(), value));
         assert_eq!(store.next_offset(), offset + 1, "a record stops the replay");
         check_indexes(&store);
+        if let Some(record) = SchemaRecord::parse(offset, Some(key.as_bytes()), value) {
+            index.apply(record);
+        }
+        is_edited |= matches!(choice, 1 | 2);
+        if !is_edited {
+            compare_ids(&store, &index);
+        }
     }
     Ok(())
+}
+
+fn compare_ids(store: &Store, index: &SchemaIndex) {
+    let versions = store.schemas("a-value", Deleted::Include, false);
+    for id in [1, 2, 3, 11, 12, 13] {
+        let is_registered = versions.iter().any(|version| version.id == id);
+        assert_eq!(index.contains("a", RecordPart::Value, SchemaId::Number(id)), is_registered, "id {id}");
+    }
 }
 
 fn check_indexes(store: &Store) {

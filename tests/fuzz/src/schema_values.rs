@@ -3,7 +3,7 @@
 //! be decoded.
 
 use arbitrary::{Result, Unstructured};
-use odradek_registry_formats::Json;
+use odradek_registry_formats::{Json, Notation};
 
 use crate::edits::{edit, edit_text};
 use crate::schemas::samples::SAMPLES;
@@ -26,6 +26,11 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     assert_eq!(within_bounds(Json::parse(&value.to_string(), &mut budget()), &value)?, value, "{schema:?}");
     if let Ok(bytes) = schema.encode(&value, None, &mut budget()) {
         within_bounds(schema.decode(&bytes, &mut budget()), &(&schema, &value))?;
+        let standard = within_bounds(schema.decode_as(Notation::Standard, &bytes, &mut budget()), &(&schema, &value))?;
+        assert_eq!(within_bounds(Json::parse(&standard.to_string(), &mut budget()), &standard)?, standard);
+        if let Ok(bytes) = schema.encode_as(Notation::Standard, &standard, None, &mut budget()) {
+            within_bounds(schema.decode(&bytes, &mut budget()), &(&schema, &standard))?;
+        }
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ use crate::binary;
 use crate::metadata;
 use crate::process::{Process, launched_by, wait_with_deadline};
 use crate::registry::RegistryApi;
+use crate::rest_proxy::ProxyApi;
 use crate::test_folder::TestFolder;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
@@ -165,6 +166,11 @@ impl DevCluster {
     /// The schema registry of this process.
     pub fn registry(&self) -> RegistryApi {
         RegistryApi::of_dev(&self.ready)
+    }
+
+    /// The REST proxy of this process.
+    pub fn rest_proxy(&self) -> ProxyApi {
+        ProxyApi::of_dev(&self.ready)
     }
 
     /// The folder with the brokers' data.

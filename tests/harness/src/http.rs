@@ -3,12 +3,14 @@
 
 use crate::wait::TIMEOUT;
 use anyhow::{Context, Result};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
 /// Far more than the metrics of ten thousand partitions, or a download from the console.
-const MAX_RESPONSE_BYTES: u64 = 256 << 20;
+pub(crate) const MAX_RESPONSE_BYTES: u64 = 256 << 20;
 
 /// The response to a request.
 #[derive(Debug)]
@@ -35,6 +37,18 @@ impl<Body> Response<Body> {
         let set = self.header("set-cookie").unwrap_or_else(|| panic!("no cookie: {}", self.head));
         format!("Cookie: {}", set.split(';').next().unwrap_or_default())
     }
+}
+
+impl Response {
+    /// The JSON of the body; any other text as a string.
+    pub fn json(&self) -> Value {
+        serde_json::from_str(&self.body).unwrap_or_else(|_| Value::String(self.body.clone()))
+    }
+}
+
+/// The header with a user's password (RFC 7617).
+pub fn basic_login(user: &str, password: &str) -> String {
+    format!("Authorization: Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
 }
 
 /// Sends a GET request, with the timeout [`TIMEOUT`].
@@ -87,7 +101,10 @@ pub fn read_bytes(stream: TcpStream) -> Result<Response<Vec<u8>>> {
     let end = bytes.windows(4).position(|window| window == b"\r\n\r\n");
     let end = end.with_context(|| format!("no HTTP response: {:?}", String::from_utf8_lossy(&bytes)))?;
     let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
+    Ok(Response { status: parse_status(&head)?, head, body: bytes.split_off(end + 4) })
+}
+
+pub(crate) fn parse_status(head: &str) -> Result<u16> {
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-    let status = status.with_context(|| format!("no HTTP status: {head:?}"))?;
-    Ok(Response { status, head, body: bytes.split_off(end + 4) })
+    status.with_context(|| format!("no HTTP status: {head:?}"))
 }

@@ -96,6 +96,13 @@ pub fn registry_python() -> Result<PathBuf> {
     Ok(python)
 }
 
+/// The Python that has the clients of the REST proxy, and schemathesis.
+pub fn rest_proxy_python() -> Result<PathBuf> {
+    let python = folder("--rest-proxy-python")?;
+    ensure!(python.is_file(), "{} is missing: run `tools/setup/install rest-proxy`", python.display());
+    Ok(python)
+}
+
 /// The folder `node_modules` with the clients of the schema registry.
 pub fn registry_node_modules() -> Result<PathBuf> {
     let modules = folder("--registry-node")?;

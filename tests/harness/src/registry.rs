@@ -1,15 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! `odradek registry` as a process, and requests to any schema registry without TLS.
 
-use crate::process::Process;
-use crate::test_folder::TestFolder;
+use crate::http;
+use crate::service::{ServiceApi, ServiceProcess};
 use crate::wait::TIMEOUT;
-use crate::{binary, http, metrics, ports};
 use anyhow::{Context, Result, ensure};
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::process::Command;
 use std::time::Duration;
 
 /// The API of a registry. Each request has its own connection.
@@ -53,7 +50,7 @@ impl RegistryApi {
     /// Logs in with each request.
     #[must_use]
     pub fn with_password(&self, user: &str, password: &str) -> Self {
-        self.with_header(&format!("Authorization: Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))))
+        self.with_header(&http::basic_login(user, password))
     }
 
     /// Replaces the timeout [`TIMEOUT`].
@@ -70,7 +67,7 @@ impl RegistryApi {
         let response = http::read(http::send(&self.address.to_string(), self.timeout, request, &headers, &body)?)?;
         let length = response.header("content-length").map(str::parse::<usize>).transpose()?;
         ensure!(length.is_none_or(|length| length == response.body.len()), "{request}: the response is incomplete");
-        Ok((response.status, serde_json::from_str(&response.body).unwrap_or(Value::String(response.body))))
+        Ok((response.status, response.json()))
     }
 
     /// As [`Self::call`]; another status than 200 is an error.
@@ -92,62 +89,13 @@ impl RegistryApi {
     }
 }
 
-/// A running `odradek registry`. Dropping it kills the process.
-#[derive(Debug)]
-pub struct RegistryProcess {
-    /// Its log has both outputs.
-    pub process: Process,
-    /// Without a login.
-    pub api: RegistryApi,
-    /// The port of probes and metrics.
-    pub metrics: SocketAddr,
-    arguments: Vec<String>,
-    /// Dropped after the process.
-    folder: TestFolder,
-}
+impl ServiceApi for RegistryApi {
+    const COMMAND: &str = "registry";
 
-impl RegistryProcess {
-    /// Starts an instance on free ports, and waits until it is ready. `arguments` name the cluster.
-    pub fn start(arguments: &[&str]) -> Result<Self> {
-        let mut registry = Self::spawn(arguments)?;
-        registry.wait_until_ready()?;
-        Ok(registry)
-    }
-
-    /// As [`Self::start`], without waiting.
-    pub fn spawn(arguments: &[&str]) -> Result<Self> {
-        let [api, metrics] = ports::free()?;
-        let (api, metrics) = (RegistryApi::on_port(api), SocketAddr::from((Ipv4Addr::LOCALHOST, metrics)));
-        let mut arguments: Vec<String> = arguments.iter().map(ToString::to_string).collect();
-        arguments.extend([format!("--listen={}", api.address), format!("--metrics-listen={metrics}")]);
-        let folder = TestFolder::create()?;
-        Ok(Self { process: start_process(&arguments, &folder)?, api, metrics, arguments, folder })
-    }
-
-    /// Kills the process if it runs, starts another one on the same ports, and waits until that is ready.
-    pub fn restart(&mut self) -> Result<()> {
-        self.process.kill();
-        self.process = start_process(&self.arguments, &self.folder)?;
-        self.wait_until_ready()
-    }
-
-    /// Waits until the instance has read the topic. It may have no leader yet.
-    pub fn wait_until_ready(&mut self) -> Result<()> {
-        self.process.eventually(TIMEOUT, || {
-            let response = http::get(self.metrics, "/readyz")?;
-            ensure!(response.status == 200, "the registry is not ready: {}", response.body);
-            Ok(())
-        })
-    }
-
-    /// The value of a metric; `name` includes its labels.
-    pub fn metric(&self, name: &str) -> Result<f64> {
-        metrics::value(&http::get(self.metrics, "/metrics")?.body, name).with_context(|| format!("no metric {name}"))
+    fn on_loopback(port: u16) -> Self {
+        Self::on_port(port)
     }
 }
 
-fn start_process(arguments: &[String], folder: &TestFolder) -> Result<Process> {
-    let mut command = Command::new(binary::odradek()?);
-    command.arg("registry").args(arguments);
-    Process::start("odradek registry", command, &folder.path().join("registry.log"))
-}
+/// A running `odradek registry`. It is ready when it has read the topic, and may have no leader then.
+pub type RegistryProcess = ServiceProcess<RegistryApi>;

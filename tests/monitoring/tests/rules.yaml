@@ -547,3 +547,40 @@ tests:
       exp_annotations:
         summary: Not all instances of the schema registry of Cluster down run with its spec.
         runbook_url: docs/guides/alerts.md#odradekschemaregistrynotready
+
+- name: REST proxies with mistakes of callers, with a short outage, with lasting errors, and without pods
+  interval: 1m
+  input_series:
+  - series: odradek_rest_proxy_http_requests_total{odradek_cluster="good",code="404"}
+    values: 0+100x20
+  - series: odradek_rest_proxy_http_requests_total{odradek_cluster="good",code="503"}
+    values: 0+1x20
+  - series: odradek_rest_proxy_http_requests_total{odradek_cluster="short",code="200"}
+    values: 0+100x20
+  - series: odradek_rest_proxy_http_requests_total{odradek_cluster="short",code="503"}
+    values: 0 0 500x18
+  - series: odradek_rest_proxy_http_requests_total{odradek_cluster="bad",code="200"}
+    values: 0+100x20
+  - series: odradek_rest_proxy_http_requests_total{odradek_cluster="bad",code="503"}
+    values: 0+10x20
+  - series: odradek_operator_condition{name="down",type="RestProxyReady",status="False"}
+    values: 1x20
+  - series: odradek_operator_condition{name="good",type="RestProxyReady",status="True"}
+    values: 1x20
+  alert_rule_test:
+  - {alertname: OdradekRestProxyErrors, eval_time: 5m, exp_alerts: []}
+  - alertname: OdradekRestProxyErrors
+    eval_time: 18m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad}
+      exp_annotations:
+        summary: The REST proxy of cluster bad fails more than 5 % of its requests.
+        runbook_url: docs/guides/alerts.md#odradekrestproxyerrors
+  - {alertname: OdradekRestProxyNotReady, eval_time: 14m, exp_alerts: []}
+  - alertname: OdradekRestProxyNotReady
+    eval_time: 18m
+    exp_alerts:
+    - exp_labels: {severity: warning, name: down}
+      exp_annotations:
+        summary: Not all instances of the REST proxy of Cluster down run with its spec.
+        runbook_url: docs/guides/alerts.md#odradekrestproxynotready

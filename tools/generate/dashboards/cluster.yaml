@@ -250,3 +250,32 @@ rows:
     queries:
     - legend: "{{format}}"
       expr: max by (format) (odradek_registry_schemas{$scope})
+- title: REST proxy
+  panels:
+  - title: Proxy requests
+    description: Responses of all instances by status. 429 means that an account or an instance has reached a limit.
+    unit: reqps
+    queries:
+    - legend: "{{code}}"
+      expr: sum by (code) (rate(odradek_rest_proxy_http_requests_total{$scope}[$__rate_interval]))
+  - title: Proxy write latency
+    description: 99th percentile of the time until the response to a write.
+    unit: s
+    queries:
+    - legend: "{{route}}"
+      expr: histogram_quantile(0.99, sum by (route, le) (rate(odradek_rest_proxy_http_request_duration_seconds_bucket{$scope,method="POST",route=~".*/topics/.*"}[$__rate_interval])))
+  - title: Proxy records
+    description: Records a second. The caller of a failed record has got an error.
+    queries:
+    - legend: written
+      expr: sum(rate(odradek_rest_proxy_records_written_total{$scope}[$__rate_interval]))
+    - legend: failed
+      expr: sum(rate(odradek_rest_proxy_records_failed_total{$scope}[$__rate_interval]))
+    - legend: read
+      expr: sum(rate(odradek_rest_proxy_records_read_total{$scope}[$__rate_interval]))
+  - title: Proxy limits
+    description: The used share of each limit on the busiest instance. With a login, one account may use half.
+    unit: percentunit
+    queries:
+    - legend: "{{limit}}"
+      expr: max by (limit) (odradek_rest_proxy_limit_used{$scope} / odradek_rest_proxy_limit_size{$scope})

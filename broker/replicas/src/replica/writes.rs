@@ -11,7 +11,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Instant;
 
 use odradek_log::{CleanableLog, CleanerOptions, CleaningPass, CleaningState, FlushError, LogAppendInfo, LogError};
-use odradek_model::{LeaderEpoch, MonotonicTime, Offset, Timestamp};
+use odradek_model::{LeaderEpoch, MonotonicTime, Offset, Timestamp, TopicSettings};
 use odradek_partition::{
     Acks, AppendError, AppendOutcome, MaintenanceJob, Partition, ProduceOutcome, ProduceWait, WaitError, WriteJob,
 };
@@ -78,11 +78,11 @@ pub(super) fn append_result(
 }
 
 impl Replica {
-    /// The rules for batches that clients send with this version of Produce.
-    pub fn produce_rules(&self, version: i16) -> ProduceRules {
+    /// The rules for batches that clients send with this version of Produce, from a snapshot of [`Self::settings`].
+    pub fn produce_rules(&self, settings: &TopicSettings, version: i16) -> ProduceRules {
         ProduceRules {
             decompressed_bytes_max: self.context.decompressed_bytes_max,
-            ..ProduceRules::new(&self.settings(), version)
+            ..ProduceRules::new(settings, version)
         }
     }
 

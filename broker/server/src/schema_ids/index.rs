@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The ids of the subjects `TOPIC-key` and `TOPIC-value`, from the records of `_schemas`.
+//! The ids of the subjects `TOPIC-key` and `TOPIC-value`, from the records of `_schemas`. The fuzz target
+//! `schema_records` compares this replay with the registry's.
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use odradek_model::Offset;
 use odradek_records::{RecordPart, SchemaId};
 use serde::Deserialize;
 
@@ -20,18 +22,22 @@ struct Fields {
     /// The GUID in base64.
     md5: Option<String>,
     deleted: Option<bool>,
+    /// The offset that a writer of Redpanda has expected.
+    seq: Option<Offset>,
 }
 
 /// A record of `_schemas`.
-pub(crate) struct SchemaRecord {
+pub struct SchemaRecord {
+    offset: Offset,
     key: Fields,
     value: Option<Fields>,
 }
 
 impl SchemaRecord {
     /// `None` for a malformed record, which registries skip too.
-    pub(crate) fn parse(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Self> {
+    pub fn parse(offset: Offset, key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Self> {
         Some(Self {
+            offset,
             key: serde_json::from_slice(key?).ok()?,
             // As in the registry: a copy through a text file turns tombstones into empty values.
             value: value.filter(|value| !value.is_empty()).map(serde_json::from_slice).transpose().ok()?,
@@ -47,17 +53,19 @@ struct Version {
 
 /// A subject is kept as a hash with a random key, so that the length of its name takes no memory.
 #[derive(Debug, Default)]
-pub(crate) struct SchemaIndex {
+pub struct SchemaIndex {
     hasher: RandomState,
     versions: BTreeMap<(u64, i32), Version>,
     /// Subject, id and version: several versions of a subject can have one id.
     ids: BTreeSet<(u64, SchemaId, i32)>,
     has_dropped_versions: bool,
+    /// The highest `seq` so far.
+    redpanda_sequence: Option<Offset>,
 }
 
 impl SchemaIndex {
     /// Whether the schema is a version of the topic's subject, also a soft-deleted one.
-    pub(crate) fn contains(&self, topic: &str, part: RecordPart, id: SchemaId) -> bool {
+    pub fn contains(&self, topic: &str, part: RecordPart, id: SchemaId) -> bool {
         let subject = self.hasher.hash_one((topic, part.name()));
         self.ids.range((subject, id, i32::MIN)..=(subject, id, i32::MAX)).next().is_some()
     }
@@ -67,7 +75,15 @@ impl SchemaIndex {
         if self.has_dropped_versions { Err(format!("_schemas has more than {MAX_VERSIONS} versions")) } else { Ok(()) }
     }
 
-    pub(crate) fn apply(&mut self, SchemaRecord { key, value }: SchemaRecord) {
+    /// Records must come in the order of the log.
+    pub fn apply(&mut self, SchemaRecord { offset, key, value }: SchemaRecord) {
+        if key.seq.is_some() && value.is_some() {
+            // Of two writers of Redpanda that expect the same offset, the second one has written a void record.
+            if key.seq != Some(offset) && key.seq <= self.redpanda_sequence {
+                return;
+            }
+            self.redpanda_sequence = self.redpanda_sequence.max(key.seq);
+        }
         let subject = match key.subject.as_deref().map(|subject| subject.rsplit_once('-')) {
             None => None,
             // A subject of another context begins with a colon.
@@ -122,7 +138,7 @@ mod tests {
 
     fn apply(index: &mut SchemaIndex, keytype: &str, version: usize, value: Option<&str>) {
         let key = format!(r#"{{"keytype":"{keytype}","subject":"a-b-value","version":{version},"magic":1}}"#);
-        index.apply(SchemaRecord::parse(Some(key.as_bytes()), value.map(str::as_bytes)).unwrap());
+        index.apply(SchemaRecord::parse(0, Some(key.as_bytes()), value.map(str::as_bytes)).unwrap());
     }
 
     fn has(index: &SchemaIndex, id: i32) -> bool {

@@ -70,7 +70,7 @@ pub(crate) async fn append_dead_letters(
         decompressed_bytes_max: MAX_DECOMPRESSED_BYTES,
         timestamp_before_max_ms: i64::MAX,
         timestamp_after_max_ms: i64::MAX,
-        ..replica.produce_rules(ProduceRequest::MAX_VERSION)
+        ..replica.produce_rules(&replica.settings(), ProduceRequest::MAX_VERSION)
     };
     let now_ms = broker.clock.now_ms();
     let batch = broker.open_batches(move || validate_produced(&batch, &rules, now_ms, &mut 0)).await;

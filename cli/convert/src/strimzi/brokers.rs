@@ -136,7 +136,7 @@ impl<'a> Brokers<'a> {
 
 /// The number of brokers of a node pool and its `spec`; `None` after a note if it has no brokers.
 fn broker_pool<'a>(pool: &Context<'a>) -> Result<Option<(i64, Field<'a>)>, InputError> {
-    metadata::drop_of_pool(pool);
+    metadata::discard(pool.document, "a node pool");
     let spec = pool.spec();
     let roles: Vec<_> = spec.get("roles").items().iter().map(Field::text).collect();
     let is_known = !roles.is_empty() && roles.iter().all(|role| matches!(role, Some("broker" | "controller")));

@@ -5,7 +5,7 @@ use odradek_crds::Kind;
 use serde_json::{Map, Value, json};
 
 use super::context::Context;
-use super::field::Field;
+use super::field::{Document, Field};
 use crate::names;
 use crate::resource::{self, compact};
 
@@ -51,21 +51,21 @@ pub(super) fn annotation<'a>(context: &Context<'a>, key: &str) -> Field<'a> {
     context.document.root().at("metadata.annotations").get(key)
 }
 
-/// Uses all but `spec` of a node pool, which becomes no resource of its own.
-pub(super) fn drop_of_pool(context: &Context<'_>) {
-    let metadata = accept_identity(context);
+/// Uses all but `spec` of a document that becomes no resource of its own. `title` is its kind in the findings.
+pub(super) fn discard(document: &Document, title: &str) {
+    let metadata = accept_identity(document);
     for (key, field) in ["labels", "annotations"].into_iter().flat_map(|name| metadata.get(name).entries()) {
         if IGNORED_KEYS.contains(&key) {
             field.accept();
         } else if !field.unused().is_empty() {
-            field.note("not copied, since a node pool becomes no resource of its own");
+            field.note(&format!("not copied, since {title} becomes no resource of its own"));
         }
     }
 }
 
 /// Uses the fields that are not the user's choice, and returns `metadata`.
-fn accept_identity<'a>(context: &Context<'a>) -> Field<'a> {
-    let root = context.document.root();
+fn accept_identity(document: &Document) -> Field<'_> {
+    let root = document.root();
     for name in ["apiVersion", "kind", "status"] {
         root.get(name).accept();
     }
@@ -83,7 +83,7 @@ fn accept_identity<'a>(context: &Context<'a>) -> Field<'a> {
 
 /// Those of the two maps that are not empty.
 fn labels_and_annotations(context: &Context<'_>) -> Map<String, Value> {
-    let metadata = accept_identity(context);
+    let metadata = accept_identity(context.document);
     let map = |name: &str| {
         let entries = metadata.get(name).entries().into_iter().filter(|(_, field)| !field.unused().is_empty());
         let entries = entries.filter_map(|(key, field)| Some((key.to_owned(), json!(entry(name, key, &field)?))));

@@ -36,7 +36,8 @@ pub(super) fn complete(documents: &mut [Document]) {
 }
 
 fn is_member(kafka: &Document, member: &Document) -> bool {
-    member.root().peek()["metadata"]["labels"]["strimzi.io/cluster"] == kafka.name
+    // Strimzi ignores this label of a bridge, which may be in any namespace.
+    member.kind != "KafkaBridge" && member.root().peek()["metadata"]["labels"]["strimzi.io/cluster"] == kafka.name
 }
 
 /// The namespace in which Strimzi looks for resources with the kind of `member`.

@@ -27,7 +27,7 @@ fn new_namespace() -> Target {
     Target { namespace: Some("new".to_owned()), cluster: None }
 }
 
-/// Strimzi's four kinds in the samples, each with the other documents that it needs.
+/// The converted kinds in the samples, each with the other documents that it needs.
 fn cases() -> Vec<(Value, Vec<String>)> {
     let mut cases = Vec::new();
     for sample in SAMPLES {
@@ -445,4 +445,61 @@ fn resources_are_checked_against_a_kafka_whose_namespace_is_unknown() {
     for path in ["metadata.namespace", "spec.replicas", "spec.authorization"] {
         assert!(conversion.findings.iter().any(|finding| finding.path == path), "{path}");
     }
+}
+
+/// `spec.restProxy` and the findings for bridges with these fields, beside a Kafka with three listeners.
+fn bridges(specs: &[&str]) -> (Value, String) {
+    let listeners = "type: internal}, {name: b, port: 9093, type: internal, tls: true, authentication: {type: tls}}, \
+        {name: c, port: 9094, type: internal, authentication: {type: scram-sha-512}}";
+    let mut documents = vec![KAFKA.replace("type: internal}", listeners)];
+    documents.extend(specs.iter().enumerate().map(|(index, spec)| {
+        let metadata = format!("metadata: {{name: b{index}, namespace: one}}");
+        format!(
+            "{{apiVersion: kafka.strimzi.io/v1, kind: KafkaBridge, {metadata}, spec: {{bootstrapServers: {spec}}}}}"
+        )
+    }));
+    let conversion = run(&documents.iter().map(String::as_str).collect::<Vec<_>>(), new_namespace()).unwrap();
+    let own = conversion.findings.iter().filter(|finding| finding.object.starts_with("KafkaBridge"));
+    let lines: Vec<_> =
+        own.map(|finding| format!("{:?} {}: {}", finding.severity, finding.path, finding.message)).collect();
+    (conversion.resources()[0]["spec"]["restProxy"].clone(), lines.join("\n"))
+}
+
+#[test]
+fn the_first_bridge_becomes_the_proxy() {
+    let first = "'a-kafka-bootstrap.one.svc:9094', replicas: 3, surprise: 1, template: {pod: {priorityClassName: web}}, \
+        http: {cors: {allowedOrigins: ['https://a.example', 'https://.*'], allowedMethods: [GET, POST, DELETE]}}";
+    let (proxy, findings) = bridges(&[first, "'a-kafka-bootstrap:9092'"]);
+    let expected = json!({"replicas": 3, "listener": "c", "tls": true, "dialect": "strimzi",
+        "corsOrigins": ["https://a.example"], "pod": {"priorityClassName": "web"}});
+    assert_eq!(proxy, expected);
+    for expected in [
+        "https://a-rest-proxy.new.svc:8082 in place of b0-bridge-service",
+        "Lost spec.authentication",
+        "Lost spec.http.cors.allowedOrigins[1]",
+        "Lost spec.surprise",
+        "an earlier bridge",
+    ] {
+        assert!(findings.contains(expected), "{expected}: {findings}");
+    }
+}
+
+#[test]
+fn a_proxy_keeps_the_restrictions_of_its_bridge_or_is_left_out() {
+    for (spec, expected) in [
+        ("'a-kafka-bootstrap.two:9092'", "no Kafka resource"),
+        ("'a-kafka-bootstrap.one.example.com:9092'", "no Kafka resource"),
+        ("'a-kafka-bootstrap:9093'", "client certificates"),
+        ("'a-kafka-bootstrap:9099'", "no listener with its port"),
+        ("'a-kafka-bootstrap:9092', replicas: 0", "no replicas"),
+        ("'a-kafka-bootstrap:9092', consumer: {enabled: false}", "Security : not converted"),
+    ] {
+        let (proxy, findings) = bridges(&[spec]);
+        assert!(proxy.is_null() && findings.contains(expected), "{spec}: {findings}");
+    }
+    let read_only =
+        "'a-kafka-bootstrap:9092', http: {cors: {allowedOrigins: ['https://a.example'], allowedMethods: [GET]}}";
+    let (proxy, findings) = bridges(&[read_only]);
+    assert_eq!(proxy, json!({"listener": "a", "tls": false, "dialect": "strimzi"}));
+    assert!(findings.contains("Security spec.http.cors"), "{findings}");
 }

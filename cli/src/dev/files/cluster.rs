@@ -8,7 +8,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use k8s_openapi::jiff::Timestamp;
 use odradek_convert::validate::operator_settings;
 use odradek_crds::cluster::{Listener, ListenerStatus, ListenerType};
-use odradek_crds::schema_registry::SchemaRegistryStatus;
+use odradek_crds::http_service::ServiceStatus;
+use odradek_crds::rest_proxy::RestProxy;
 use odradek_crds::security::AuthenticationType;
 use odradek_crds::topic::ClusterRef;
 use odradek_crds::{Cluster, ClusterStatus, names};
@@ -45,6 +46,10 @@ pub(in crate::dev) struct LocalCluster {
     has_registry: bool,
     /// The address of the registry for the files of Users.
     registry_url: Option<String>,
+    /// `spec.restProxy` of the files. The proxy runs in any case.
+    pub(in crate::dev) rest_proxy: Option<RestProxy>,
+    /// The address of the proxy for the files of Users.
+    rest_proxy_url: Option<String>,
 }
 
 impl LocalCluster {
@@ -67,6 +72,7 @@ impl LocalCluster {
         let is_default = resources.cluster.is_none();
         let is_reduced = is_default || brokers < replicas;
         let has_registry = cluster.spec.schema_registry.take().is_some();
+        let rest_proxy = cluster.spec.rest_proxy.take();
         let ignored = keep_used_fields(&mut cluster, brokers)?;
         if !ignored.is_empty() {
             notes.push(format!("{source}: without effect on one machine: {}", ignored.join(", ")));
@@ -89,7 +95,17 @@ impl LocalCluster {
         {
             *factor = json!(brokers);
         }
-        let local = Self { cluster, source, is_default, brokers, is_reduced, has_registry, registry_url: None };
+        let local = Self {
+            cluster,
+            source,
+            is_default,
+            brokers,
+            is_reduced,
+            has_registry,
+            registry_url: None,
+            rest_proxy,
+            rest_proxy_url: None,
+        };
         local.validate()?;
         Ok(local)
     }
@@ -108,7 +124,7 @@ impl LocalCluster {
         if self.is_reduced { replicas.min(i32::from(self.brokers)) } else { replicas }
     }
 
-    /// The listener whose clients the registry serves: one that is open to everyone, or else the first one with SASL.
+    /// The listener whose clients registry and proxy serve: one that is open to everyone, or else the first one with SASL.
     pub(in crate::dev) fn registry_listener(&self) -> Option<&Listener> {
         let spec = &self.cluster.spec;
         let has_sasl = |listener: &&Listener| {
@@ -122,6 +138,11 @@ impl LocalCluster {
     /// Gives Users the address of the registry, if they get one on Kubernetes. Precedes [`Self::set_addresses`].
     pub(in crate::dev) fn set_registry_url(&mut self, url: String) {
         self.registry_url = self.has_registry.then_some(url);
+    }
+
+    /// As [`Self::set_registry_url`], for the REST proxy.
+    pub(in crate::dev) fn set_rest_proxy_url(&mut self, url: String) {
+        self.rest_proxy_url = self.rest_proxy.is_some().then_some(url);
     }
 
     fn validate(&self) -> Result<ValidatedCluster> {
@@ -189,11 +210,13 @@ impl LocalCluster {
             certificates: certificates.clone(),
             ..ListenerStatus::default()
         });
-        let schema_registry = self.registry_url.clone().zip(self.registry_listener()).map(|(url, listener)| {
-            SchemaRegistryStatus { url, listener: listener.name.clone(), ..SchemaRegistryStatus::default() }
-        });
+        let service = |url: &Option<String>| {
+            let listener = self.registry_listener()?.name.clone();
+            Some(ServiceStatus { url: url.clone()?, listener, ..ServiceStatus::default() })
+        };
         self.cluster.status = Some(ClusterStatus {
-            schema_registry,
+            schema_registry: service(&self.registry_url),
+            rest_proxy: service(&self.rest_proxy_url),
             ready_replicas: Some(i32::from(self.brokers)),
             listeners: listeners.collect(),
             ..ClusterStatus::default()

@@ -4,9 +4,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use odradek_client::{Acks, Client, NewRecord, Position, Producer, ProducerOptions};
+use odradek_client::{Acks, Client, NewRecord, Position, TopicWriter};
 use odradek_model::{TopicName, TopicPartition};
-use odradek_records::Compression;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -95,16 +94,11 @@ pub async fn write(
     partition: Option<i32>,
     record: NewRecord,
 ) -> Result<WrittenRecord, Error> {
-    let mut producer = new_producer(client, topic, partition).await?;
-    producer.write(client, vec![record]).await?;
+    let mut producer = TopicWriter::new(client, topic.clone(), partition, Acks::All).await?;
+    producer.write(vec![record]).await?;
     let written = producer.written().first_key_value();
     let (partition, offset) = written.map_or((-1, -1), |(partition, written)| (*partition, written.first_offset));
     Ok(WrittenRecord { topic: topic.to_string(), partition, offset })
-}
-
-async fn new_producer(client: &mut Client, topic: &TopicName, partition: Option<i32>) -> Result<Producer, Error> {
-    let options = ProducerOptions { topic: topic.clone(), partition, acks: Acks::All, compression: Compression::None };
-    Ok(Producer::new(client, options).await?)
 }
 
 /// Records to copy to another topic.
@@ -144,10 +138,10 @@ pub async fn copy(client: Client, source: &TopicName, request: &CopyRequest, mas
         return Err(Error::invalid("records", format!("choose 1 to {MAX_COPY_RECORDS} records")));
     }
     let mut scan = Scan::new(client, source.clone());
-    let mut producer = new_producer(&mut scan.client, &target, None).await?;
+    let mut producer = TopicWriter::new(&scan.client, target.clone(), None, Acks::All).await?;
     let records = read_all(&mut scan, &request.records, &TopicMask::new(masks, source)).await?;
     let count = records.len();
-    if let Err(error) = producer.write(&mut scan.client, records).await {
+    if let Err(error) = producer.write(records).await {
         let (error, written) = (Error::from(error), producer.written().values().map(|part| part.records).sum::<u64>());
         if written == 0 {
             return Err(error);

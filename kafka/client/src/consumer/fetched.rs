@@ -10,7 +10,8 @@ use odradek_records::{
     Batch, BatchError, BatchHeader, Batches, Compression, DecompressError, HEADER_BYTES, MAX_DECOMPRESSED_BYTES,
     RecordHeaders, decompress,
 };
-use odradek_wire::messages::AbortedTransaction;
+use odradek_wire::Records;
+use odradek_wire::messages::{AbortedTransaction, PartitionData};
 
 use crate::error::{Error, Subject};
 use crate::isolation::AbortedBatches;
@@ -57,6 +58,14 @@ pub struct LargeBatch {
 }
 
 impl Fetched {
+    /// The batches in the response to a fetch at `offset`. `None` if it has none.
+    pub fn new(partition: TopicPartition, offset: Offset, data: PartitionData) -> Option<Self> {
+        let batches = data.records.and_then(Records::into_bytes).filter(|batches| !batches.is_empty())?;
+        let mut aborted = data.aborted_transactions.unwrap_or_default();
+        aborted.sort_unstable_by_key(|transaction| transaction.first_offset);
+        Some(Self { partition, offset, batches, aborted })
+    }
+
     /// Calls `read` with each record until it breaks or fails. Returns the offset behind the last record that was read,
     /// for [`Consumer::advance`](super::Consumer::advance).
     pub fn for_each<E: From<Error>>(

@@ -8,19 +8,22 @@ use std::task::{Context, Waker};
 
 use bytes::Bytes;
 use odradek_wire::client::{ClientError, ClientOptions, ClientStream};
-use odradek_wire::messages::{FetchRequest, FetchResponse};
-use odradek_wire::{ApiKey, RequestHeader, frame};
+use odradek_wire::{ApiKey, Request, RequestHeader, frame};
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
 
 use crate::cluster::{REQUEST_TIMEOUT, Route};
-use crate::connection::Connection;
+use crate::connection::{ClientConfig, Connection};
 use crate::error::{Error, Subject};
 use crate::memory::RecordMemory;
 
+/// The first version of Fetch that names topics by their ids (KIP-516).
+const TOPIC_ID_VERSION: i16 = 13;
+
+/// A connection to one broker, for one Fetch request at a time.
 #[derive(Debug)]
-pub(super) struct LeaderConnection {
+pub struct LeaderConnection {
     broker: i32,
     address: String,
     stream: ClientStream,
@@ -45,6 +48,34 @@ impl AsRef<[u8]> for Frame {
 impl LeaderConnection {
     pub(super) async fn open(broker: i32, route: Route) -> Result<Self, Error> {
         let (address, connection, version) = route.open(ApiKey::Fetch).await?;
+        Self::new(broker, address, connection, version)
+    }
+
+    /// Uses topic ids if the broker can, so that a recreated topic is not taken for the deleted one. Requests must have
+    /// the name and the id of each topic, and responses have one of them.
+    pub async fn connect(broker: i32, address: &str, config: &ClientConfig) -> Result<Self, Error> {
+        let mut connection = Self::connect_for(ApiKey::Fetch, broker, address, config).await?;
+        connection.header.version = connection.header.version.min(TOPIC_ID_VERSION);
+        Ok(connection)
+    }
+
+    /// All requests have the newest version of `api`. ShareFetch and ShareAcknowledge have the same versions.
+    pub(crate) async fn connect_for(
+        api: ApiKey,
+        broker: i32,
+        address: &str,
+        config: &ClientConfig,
+    ) -> Result<Self, Error> {
+        let connection = Connection::open(address, config, ClientOptions::default()).await?;
+        let version = connection.version(api).ok_or(Error::Unsupported { api })?;
+        Self::new(broker, address.to_owned(), connection, version)
+    }
+
+    pub(crate) fn version(&self) -> i16 {
+        self.header.version
+    }
+
+    fn new(broker: i32, address: String, connection: Connection, version: i16) -> Result<Self, Error> {
         let Some((stream, retires)) = connection.into_stream() else {
             return Err(Error::Unreachable { address, cause: ClientError::Closed });
         };
@@ -59,17 +90,13 @@ impl LeaderConnection {
     }
 
     /// Whether the broker will accept another request on it.
-    pub(super) fn is_open(&mut self) -> bool {
+    pub fn is_open(&mut self) -> bool {
         self.retires.is_none_or(|retires| Instant::now() < retires)
             && pin!(self.stream.closed()).poll(&mut Context::from_waker(Waker::noop())).is_pending()
     }
 
     /// Sends a request, and returns the response and the connection. The wait for memory has no timeout of its own.
-    pub(super) async fn fetch(
-        mut self,
-        request: &FetchRequest,
-        memory: &RecordMemory,
-    ) -> Result<(FetchResponse, Self), Error> {
+    pub async fn fetch<R: Request>(mut self, request: &R, memory: &RecordMemory) -> Result<(R::Response, Self), Error> {
         let address = self.address.clone();
         let unreachable = |cause| Error::Unreachable { address: address.clone(), cause };
         let size = in_time(self.send(request)).await.map_err(unreachable)?;
@@ -81,12 +108,13 @@ impl LeaderConnection {
             ),
         })?;
         let frame = Frame { bytes: vec![0; size], _permit: permit };
-        let response = in_time(self.receive(frame)).await.map_err(unreachable)?;
+        let response = in_time(self.receive::<R>(frame)).await.map_err(unreachable)?;
         Ok((response, self))
     }
 
     /// Returns the size of the response.
-    async fn send(&mut self, request: &FetchRequest) -> Result<usize, ClientError> {
+    async fn send<R: Request>(&mut self, request: &R) -> Result<usize, ClientError> {
+        self.header.key = R::KEY;
         self.header.correlation_id = self.header.correlation_id.wrapping_add(1);
         self.stream.write(frame::encode_request(&self.header, request)?).await?;
         let mut prefix = [0; frame::SIZE_LENGTH];
@@ -94,9 +122,9 @@ impl LeaderConnection {
         Ok(frame::check_size(prefix, frame::MAX_REQUEST_SIZE)?)
     }
 
-    async fn receive(&mut self, mut frame: Frame) -> Result<FetchResponse, ClientError> {
+    async fn receive<R: Request>(&mut self, mut frame: Frame) -> Result<R::Response, ClientError> {
         self.read_exact(&mut frame.bytes).await?;
-        let (header, response) = frame::decode_response(Bytes::from_owner(frame), ApiKey::Fetch, self.header.version)?;
+        let (header, response) = frame::decode_response(Bytes::from_owner(frame), R::KEY, self.header.version)?;
         let (expected, received) = (self.header.correlation_id, header.correlation_id);
         if received == expected { Ok(response) } else { Err(ClientError::CorrelationId { expected, received }) }
     }

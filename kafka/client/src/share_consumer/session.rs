@@ -15,13 +15,13 @@ use uuid::Uuid;
 pub(super) const CLOSE_EPOCH: i32 = -1;
 
 /// The id of a topic and an index.
-type PartitionId = (Uuid, i32);
+pub(super) type PartitionId = (Uuid, i32);
 type Outcomes = Vec<(RangeInclusive<Offset>, AcknowledgeType)>;
 
 #[derive(Debug, Default)]
 pub(super) struct Session {
     /// Of the next request; 0 opens the session.
-    pub(super) epoch: i32,
+    epoch: i32,
     partitions: BTreeSet<PartitionId>,
     /// At most one for each acquired offset.
     outcomes: BTreeMap<PartitionId, Outcomes>,
@@ -32,42 +32,27 @@ impl Session {
         self.outcomes.entry(id).or_default().push((offsets, outcome));
     }
 
-    pub(super) fn needs_request(&self) -> bool {
-        !self.outcomes.is_empty() || self.epoch == CLOSE_EPOCH
-    }
-
-    /// The number of records that the next request acknowledges.
-    pub(super) fn count_acknowledged(&self) -> BTreeMap<PartitionId, u64> {
-        let count = |all: &Outcomes| all.iter().filter(|(_, outcome)| *outcome != AcknowledgeType::Gap).count() as u64;
-        self.outcomes.iter().map(|(id, outcomes)| (*id, count(outcomes))).collect()
-    }
-
     /// A request with the epoch and the acknowledgements.
     pub(super) fn next_acknowledge(&mut self) -> ShareAcknowledgeRequest {
+        let is_renew_ack = self.outcomes.values().flatten().any(|(_, outcome)| *outcome == AcknowledgeType::Renew);
         let partitions = mem::take(&mut self.outcomes).into_iter().map(|((topic_id, partition_index), outcomes)| {
             (topic_id, AcknowledgePartition { partition_index, acknowledgement_batches: batches(outcomes) })
         });
         let topics = by_topic(partitions, |topic_id, partitions| AcknowledgeTopic { topic_id, partitions });
-        ShareAcknowledgeRequest { share_session_epoch: self.next_epoch(), topics, ..Default::default() }
+        ShareAcknowledgeRequest { share_session_epoch: self.next_epoch(), is_renew_ack, topics, ..Default::default() }
     }
 
-    /// A request with the epoch and the acknowledgements, after which the session has the `wanted` partitions.
+    /// A request with the epoch, after which the session has the `wanted` partitions.
     pub(super) fn next_fetch(&mut self, wanted: BTreeSet<PartitionId>) -> ShareFetchRequest {
-        let mut named = mem::take(&mut self.outcomes);
-        for added in wanted.difference(&self.partitions) {
-            named.entry(*added).or_default();
-        }
-        // The leader also adds a partition that is named for its acknowledgements.
-        self.partitions.extend(named.keys());
         let forgotten = self.partitions.difference(&wanted).copied();
         let forgotten_topics_data =
             by_topic(forgotten, |topic_id, partitions| ShareForgottenTopic { topic_id, partitions });
-        self.partitions = wanted;
-        let partitions = named.into_iter().map(|((topic_id, partition_index), outcomes)| {
-            let acknowledgement_batches = batches(outcomes);
-            (topic_id, ShareFetchPartition { partition_index, acknowledgement_batches, ..Default::default() })
+        let added = wanted.difference(&self.partitions);
+        let added = added.map(|&(topic_id, partition_index)| {
+            (topic_id, ShareFetchPartition { partition_index, ..Default::default() })
         });
-        let topics = by_topic(partitions, |topic_id, partitions| ShareFetchTopic { topic_id, partitions });
+        let topics = by_topic(added, |topic_id, partitions| ShareFetchTopic { topic_id, partitions });
+        self.partitions = wanted;
         ShareFetchRequest {
             share_session_epoch: self.next_epoch(),
             topics,
@@ -114,11 +99,11 @@ mod tests {
         for offset in [1, 0, 5, 7] {
             session.acknowledge(revoked, offset..=offset, AcknowledgeType::Accept);
         }
-        assert_eq!(session.count_acknowledged(), [(revoked, 4)].into());
-        let request = session.next_fetch([kept].into());
+        let request = session.next_acknowledge();
         let sent = request.topics[0].partitions.iter().flat_map(|one| &one.acknowledgement_batches);
         let sent: Vec<_> = sent.map(|one| (one.first_offset, one.last_offset, one.acknowledge_types[0])).collect();
         assert_eq!(sent, [(0, 1, 1), (2, 4, 0), (5, 5, 1), (7, 7, 1)]);
-        assert_eq!((request.share_session_epoch, &request.forgotten_topics_data[0].partitions), (1, &vec![0]));
+        let request = session.next_fetch([kept].into());
+        assert_eq!((request.share_session_epoch, &request.forgotten_topics_data[0].partitions), (2, &vec![0]));
     }
 }

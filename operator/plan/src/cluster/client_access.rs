@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kube_core::ResourceExt;
 use odradek_crds::cluster::{Cluster, Listener, ListenerStatus, ListenerType};
+use odradek_crds::http_service::ServiceStatus;
 use odradek_crds::names;
 use odradek_crds::security::AuthenticationType;
 use odradek_security::sasl::ScramMechanism;
@@ -25,15 +26,17 @@ pub struct ClientListener {
     /// Certificates of the authority in PEM format, if connections are encrypted.
     pub ca: Option<String>,
     /// The schema registry of the Cluster, if it has one.
-    pub registry: Option<ClientRegistry>,
+    pub registry: Option<ClientService>,
+    /// The REST proxy of the Cluster, if it has one.
+    pub rest_proxy: Option<ClientService>,
 }
 
-/// The schema registry as the clients of a listener see it.
+/// An HTTP service as the clients of a listener see it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct ClientRegistry {
-    /// Value of the client setting `schema.registry.url`.
+pub struct ClientService {
+    /// Its address, without a `/` at the end.
     pub url: String,
-    /// The authentication of the listener that checks the logins at the registry.
+    /// The authentication of the listener that checks the logins at the service.
     pub authentication: ListenerAuthentication,
     /// Certificates of the authority in PEM format; `None` without TLS, and for the address of an Ingress.
     pub ca: Option<String>,
@@ -98,10 +101,12 @@ pub(super) fn awaits_rollout(listener: &ListenerStatus) -> bool {
 
 /// The listeners whose addresses are known, in the order of the spec.
 pub fn listeners(cluster: &Cluster) -> Vec<ClientListener> {
-    let known = cluster.status.as_ref().map(|status| status.listeners.as_slice()).unwrap_or_default();
+    let Some(known) = &cluster.status else { return Vec::new() };
     let listeners = cluster.spec.listeners.iter().filter_map(|listener| {
-        let status =
-            known.iter().find(|status| status.name == listener.name && !status.bootstrap_servers.is_empty())?;
+        let status = known
+            .listeners
+            .iter()
+            .find(|status| status.name == listener.name && !status.bootstrap_servers.is_empty())?;
         let has_tls = listener.tls == Some(true);
         Some(ClientListener {
             name: listener.name.clone(),
@@ -109,20 +114,20 @@ pub fn listeners(cluster: &Cluster) -> Vec<ClientListener> {
             authentication: authentication(listener),
             tls: has_tls,
             ca: (has_tls && !status.certificates.is_empty()).then(|| status.certificates.concat()),
-            registry: registry(cluster, listener),
+            registry: known.schema_registry.as_ref().and_then(|status| service(cluster, status, listener)),
+            rest_proxy: known.rest_proxy.as_ref().and_then(|status| service(cluster, status, listener)),
         })
     });
     listeners.collect()
 }
 
-fn registry(cluster: &Cluster, of_clients: &Listener) -> Option<ClientRegistry> {
-    let status = cluster.status.as_ref()?.schema_registry.as_ref()?;
+fn service(cluster: &Cluster, status: &ServiceStatus, of_clients: &Listener) -> Option<ClientService> {
     let of_logins = cluster.spec.listeners.iter().find(|listener| listener.name == status.listener)?;
     let (url, ca) = match &status.public_url {
         Some(url) if of_clients.type_ != ListenerType::Internal => (url, None),
         _ => (&status.url, (!status.certificates.is_empty()).then(|| status.certificates.concat())),
     };
-    Some(ClientRegistry { url: url.trim_end_matches('/').to_owned(), authentication: authentication(of_logins), ca })
+    Some(ClientService { url: url.trim_end_matches('/').to_owned(), authentication: authentication(of_logins), ca })
 }
 
 fn authentication(listener: &Listener) -> ListenerAuthentication {
@@ -186,6 +191,7 @@ status:
                 tls: true,
                 ca: Some("AB".into()),
                 registry: None,
+                rest_proxy: None,
             }]
         );
         assert_eq!(super_users(&cluster), ["admin"]);

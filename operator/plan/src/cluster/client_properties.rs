@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The parts of a client's `client.properties` that depend only on the listener, and the format of that file. Does no I/O.
 
-use super::client_access::{ClientListener, ClientRegistry, ListenerAuthentication};
+use super::client_access::{ClientListener, ClientService, ListenerAuthentication};
 
 /// Name of the file with all settings of Java's clients and of the command `odradek`.
 pub(crate) const PROPERTIES: &str = "client.properties";
@@ -23,7 +23,7 @@ pub(crate) fn without_login(listener: &ClientListener) -> String {
 
 /// The settings of Confluent's serializers. They log in with the credentials for the brokers, so that a console uses those of its
 /// visitor, and not its own.
-pub(crate) fn registry(registry: &ClientRegistry) -> Vec<(&'static str, String)> {
+pub(crate) fn registry(registry: &ClientService) -> Vec<(&'static str, String)> {
     let mut settings = vec![(REGISTRY_URL, registry.url.clone())];
     settings.extend(match registry.authentication {
         ListenerAuthentication::None | ListenerAuthentication::Certificate => None,

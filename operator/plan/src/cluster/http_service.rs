@@ -9,7 +9,9 @@ pub mod condition;
 mod console;
 mod fields;
 mod kind;
-pub(super) mod schema_registry;
+pub(super) mod replicated;
+mod rest_proxy;
+mod schema_registry;
 
 use std::collections::BTreeMap;
 
@@ -132,6 +134,7 @@ pub(super) fn validate(cluster: &Cluster, operator: &OperatorSettings) -> HttpSe
         ServiceKind::SchemaRegistry => {
             spec.schema_registry.as_ref().map(|field| schema_registry::validate(field, cluster, operator))
         }
+        ServiceKind::RestProxy => spec.rest_proxy.as_ref().map(|field| rest_proxy::validate(field, cluster, operator)),
         ServiceKind::Console => spec.console.as_ref().map(|field| console::validate(field, cluster, operator)),
     };
     ServiceKind::ALL.into_iter().filter_map(|kind| Some((kind, validate(kind)?))).collect()
@@ -169,8 +172,8 @@ pub fn step<'a>(
         }
         Some(Ok(service)) => service,
     };
-    // As for a Topic: the registry creates its topic with a replica on each of up to three brokers that have registered by then.
-    if kind == ServiceKind::SchemaRegistry && !has_service && status.is_none_or(|status| status.version.is_none()) {
+    // As for a Topic: the service creates its topic with a replica on each of up to three brokers that have registered by then.
+    if kind.is_replicated() && !has_service && status.is_none_or(|status| status.version.is_none()) {
         let message = "not all brokers have started yet; see the condition Ready";
         return Step::Report(condition::not_ready(kind, condition::WAITING_FOR_BROKERS, message));
     }

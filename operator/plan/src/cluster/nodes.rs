@@ -28,8 +28,8 @@ impl NodeFilter {
         let given = cluster.spec.template.as_ref().and_then(|template| template.pod.clone()).unwrap_or_default();
         let affinity = pod_additions::parse(cluster).unwrap_or_default().affinity.node_affinity;
         Self {
-            labels: given.node_selector,
-            tolerations: given.tolerations,
+            labels: given.options.node_selector,
+            tolerations: given.options.tolerations,
             required: affinity.and_then(|affinity| affinity.required_during_scheduling_ignored_during_execution),
         }
     }

@@ -18,7 +18,7 @@ use odradek_crds::{Cluster, ClusterStatus, names};
 
 use super::certificates::CertificateState;
 use super::external::{ExternalAddresses, is_external};
-use super::http_service::schema_registry;
+use super::http_service::{ServiceKind, replicated};
 use super::rebalance;
 use super::rollout::BrokerState;
 use super::validate::{Broker, Pause, Storage, ValidatedCluster, bytes};
@@ -172,7 +172,8 @@ pub fn status(cluster: &Cluster, valid: &ValidatedCluster, report: &ReconcileRep
         controller: view.and_then(|view| view.controller).map(|controller| controller.id),
         feature_level: view.map(|view| view.feature_level).or(previous.feature_level),
         listeners: listeners(valid, report, &previous.listeners),
-        schema_registry: schema_registry::status(valid, report, previous.schema_registry),
+        schema_registry: replicated::status(ServiceKind::SchemaRegistry, valid, report, previous.schema_registry),
+        rest_proxy: replicated::status(ServiceKind::RestProxy, valid, report, previous.rest_proxy),
         brokers: broker_list,
         rollout: Some(rollout),
         rebalance: report.scaling.rebalance.clone().or(previous.rebalance),

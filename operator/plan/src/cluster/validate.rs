@@ -184,7 +184,7 @@ pub struct ValidatedCluster {
     pub resources: Option<ResourceRequirements>,
     /// User-defined additions.
     pub template: Template,
-    /// The console and the schema registry. A refused one does not affect the brokers.
+    /// Console, schema registry and REST proxy. A refused one does not affect the brokers.
     pub http_services: HttpServices,
     /// Value of the annotation that requests a restart.
     pub restart: Option<String>,

@@ -11,7 +11,7 @@ use odradek_security::sasl::ScramMechanism;
 
 use crate::certificates::Identity;
 use crate::cluster::certificates::text_of;
-use crate::cluster::client_access::{ClientListener, ClientRegistry, ListenerAuthentication};
+use crate::cluster::client_access::{ClientListener, ClientService, ListenerAuthentication};
 use crate::cluster::client_properties::{self, PROPERTIES, line, lines, trust_store};
 
 /// Name of the file with the user's name.
@@ -28,11 +28,15 @@ pub const KEY: &str = "user.key";
 pub const REGISTRY_URL: &str = "schema-registry-url";
 const REGISTRY_CA: &str = "schema-registry-ca.crt";
 const REGISTRY_LOGIN: &str = "basic.auth.user.info";
+/// Name of the file with the address of the REST proxy.
+pub const PROXY_URL: &str = "rest-proxy-url";
+const PROXY_CA: &str = "rest-proxy-ca.crt";
+const CURL: &str = "curl.conf";
 const BOOTSTRAP_SERVERS: &str = "bootstrap-servers";
 const LIBRDKAFKA: &str = "librdkafka.conf";
 const JAAS_CONFIG: &str = "sasl.jaas.config";
 /// The files that depend on the type of authentication or on the listener.
-pub(super) const OPTIONAL: [&str; 11] = [
+pub(super) const OPTIONAL: [&str; 14] = [
     PASSWORD,
     CA,
     CERTIFICATE,
@@ -44,6 +48,9 @@ pub(super) const OPTIONAL: [&str; 11] = [
     REGISTRY_URL,
     REGISTRY_CA,
     REGISTRY_LOGIN,
+    PROXY_URL,
+    PROXY_CA,
+    CURL,
 ];
 
 /// A user, and how it proves its identity.
@@ -53,6 +60,18 @@ pub struct Login<'a> {
     pub username: &'a str,
     /// How it proves its identity.
     pub proof: Proof<'a>,
+}
+
+impl Login<'_> {
+    /// `NAME:PASSWORD`, if the service accepts that.
+    fn basic_credentials(&self, service: &ClientService) -> Option<String> {
+        let Proof::Password(password, _) = self.proof else { return None };
+        self.proof.is_accepted(service.authentication).then(|| format!("{}:{password}", self.username))
+    }
+
+    fn may_use(&self, service: &ClientService) -> bool {
+        service.authentication == ListenerAuthentication::None || self.basic_credentials(service).is_some()
+    }
 }
 
 /// How a user proves its identity.
@@ -114,7 +133,8 @@ pub fn has_other_authority(secret: &Secret, listener: &ClientListener) -> bool {
     let differs =
         |file, current: Option<&String>| text_of(secret, file).zip(current).is_some_and(|(old, new)| old != *new);
     let of_registry = listener.registry.as_ref().and_then(|registry| registry.ca.as_ref());
-    is_same && (differs(CA, listener.ca.as_ref()) || differs(REGISTRY_CA, of_registry))
+    let of_proxy = listener.rest_proxy.as_ref().and_then(|proxy| proxy.ca.as_ref());
+    is_same && (differs(CA, listener.ca.as_ref()) || differs(REGISTRY_CA, of_registry) || differs(PROXY_CA, of_proxy))
 }
 
 /// The files by name. Without a listener, they have only the name of the user and its proof. `type` and `provider` are
@@ -139,7 +159,10 @@ pub fn files(login: &Login<'_>, listener: Option<&ClientListener>) -> BTreeMap<&
             settings.librdkafka.push(("ssl.ca.location", CA.into()));
             files.insert(CA, ca.clone());
         }
-        if let Some(registry) = &listener.registry {
+        if let Some(proxy) = listener.rest_proxy.as_ref().filter(|proxy| login.may_use(proxy)) {
+            add_proxy(login, proxy, &mut files);
+        }
+        if let Some(registry) = listener.registry.as_ref().filter(|registry| login.may_use(registry)) {
             add_registry(login, registry, &mut settings, &mut files);
         }
         files.extend([
@@ -166,23 +189,29 @@ impl Settings {
     }
 }
 
-/// Adds nothing if the registry would refuse the user. librdkafka refuses unknown settings, so its serializers get single files.
+/// librdkafka refuses unknown settings, so its serializers get single files.
 fn add_registry(
     login: &Login<'_>,
-    registry: &ClientRegistry,
+    registry: &ClientService,
     settings: &mut Settings,
     files: &mut BTreeMap<&'static str, String>,
 ) {
-    match login.proof {
-        _ if registry.authentication == ListenerAuthentication::None => {}
-        Proof::Password(password, _) if login.proof.is_accepted(registry.authentication) => {
-            files.insert(REGISTRY_LOGIN, format!("{}:{password}", login.username));
-        }
-        _ => return,
-    }
+    files.extend(login.basic_credentials(registry).map(|credentials| (REGISTRY_LOGIN, credentials)));
     settings.java.extend(client_properties::registry(registry));
     files.insert(REGISTRY_URL, registry.url.clone());
     files.extend(registry.ca.clone().map(|ca| (REGISTRY_CA, ca)));
+}
+
+/// `curl --config` keeps the password out of the command line. A password has no character that needs an escape within quotes.
+fn add_proxy(login: &Login<'_>, proxy: &ClientService, files: &mut BTreeMap<&'static str, String>) {
+    let mut options = Vec::new();
+    options.extend(login.basic_credentials(proxy).map(|credentials| ("user", format!("\"{credentials}\""))));
+    if let Some(ca) = &proxy.ca {
+        options.push(("cacert", PROXY_CA.to_owned()));
+        files.insert(PROXY_CA, ca.clone());
+    }
+    files.insert(CURL, format!("# For curl --config, in the folder of this file.\n{}", lines(&options)));
+    files.insert(PROXY_URL, proxy.url.clone());
 }
 
 fn authenticate(
@@ -240,6 +269,7 @@ mod tests {
             authentication,
             tls: true,
             registry: None,
+            rest_proxy: None,
             ca: Some("-----A-----\nB\n-----C-----\n".into()),
         }
     }

@@ -148,6 +148,7 @@ async fn a_user_writes_with_the_files_in_its_secret(
     let signed = user::certificate::determine(&user, &authority, &signer, None, Timestamp::now()).unwrap();
     let listener = ClientListener {
         registry: None,
+        rest_proxy: None,
         name: "machines".into(),
         bootstrap_servers: machines.to_string(),
         authentication: ListenerAuthentication::Certificate,

@@ -12,5 +12,6 @@ mod local_broker;
 mod placement;
 mod planned;
 mod real_broker;
+mod rest_proxy;
 mod schema_registry;
 mod users;

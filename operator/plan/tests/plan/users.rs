@@ -91,6 +91,7 @@ fn files(broker: &RunningBroker, listener: &str, credential: &Credential) -> BTr
         tls: false,
         ca: None,
         registry: None,
+        rest_proxy: None,
     };
     let login = Login { username: "shop", proof: Proof::Password(&credential.password, mechanism) };
     client_files::files(&login, Some(&listener))

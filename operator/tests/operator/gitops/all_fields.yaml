@@ -85,6 +85,17 @@ spec:
     networkPolicyPeers: *peers
     resources: *resources
     pod: *service-pod
+  restProxy:
+    replicas: 3
+    listener: inner
+    tls: false
+    publicUrl: https://records.example.com
+    networkPolicyPeers: *peers
+    resources: *resources
+    pod: *service-pod
+    dialect: strimzi
+    corsOrigins: ["https://shop.example.com", "http://localhost:3000"]
+    trustedProxies: [10.1.0.0/24, "fd00::1"]
   template:
     persistentVolumeClaim: &template
       metadata: {labels: {team: a}, annotations: {example.com/owner: a}}

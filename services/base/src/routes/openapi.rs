@@ -8,6 +8,16 @@ use serde_json::{Map, Value, json};
 /// Returns the schema of a type, and adds the types that it refers to to the generator.
 type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
 
+/// A body: its media type, unless it is that of the API, and its schema.
+type Content = (Option<&'static str>, SchemaOf);
+
+const ANY_BYTES: SchemaOf = |_| Schema::default();
+
+fn contents(media_types: &[&'static str], schema: SchemaOf) -> Vec<Content> {
+    let named = media_types.iter().map(|media_type| (Some(*media_type), schema));
+    named.chain(media_types.is_empty().then_some((None, schema))).collect()
+}
+
 /// What all operations of an API have in common.
 #[derive(Clone, Copy, Debug)]
 pub struct Api {
@@ -34,14 +44,39 @@ pub struct Operation {
     summary: &'static str,
     description: Option<&'static str>,
     query: Vec<SchemaOf>,
-    body: Option<SchemaOf>,
-    /// The media type, unless it is that of the API, and the schema.
-    response: Option<(Option<&'static str>, SchemaOf)>,
+    /// Names and descriptions.
+    headers: Vec<(&'static str, &'static str)>,
+    bodies: Vec<Content>,
+    requires_body: bool,
+    responses: Vec<(u16, Vec<Content>)>,
+    api: Option<Api>,
 }
 
 impl Operation {
     fn new(method: Method, path: &'static str, id: &'static str, summary: &'static str) -> Self {
-        Self { method, path, id, summary, description: None, query: Vec::new(), body: None, response: None }
+        Self {
+            method,
+            path,
+            id,
+            summary,
+            description: None,
+            query: Vec::new(),
+            headers: Vec::new(),
+            bodies: Vec::new(),
+            requires_body: true,
+            responses: Vec::new(),
+            api: None,
+        }
+    }
+
+    /// With its parameters in braces.
+    pub fn path(&self) -> &'static str {
+        self.path
+    }
+
+    /// Takes the media types and the errors from `api`, for a table with several APIs.
+    pub fn of_api(self, api: Api) -> Self {
+        Self { api: Some(api), ..self }
     }
 
     /// Reads, by GET.
@@ -57,6 +92,11 @@ impl Operation {
     /// Replaces, by PUT.
     pub fn put(path: &'static str, id: &'static str, summary: &'static str) -> Self {
         Self::new(Method::PUT, path, id, summary)
+    }
+
+    /// Changes a part, by PATCH.
+    pub fn patch(path: &'static str, id: &'static str, summary: &'static str) -> Self {
+        Self::new(Method::PATCH, path, id, summary)
     }
 
     /// Deletes, by DELETE.
@@ -77,22 +117,63 @@ impl Operation {
 
     /// The request has this JSON.
     pub fn body<T: JsonSchema>(self) -> Self {
-        Self { body: Some(SchemaGenerator::subschema_for::<T>), ..self }
+        self.accepts::<T>(&[])
+    }
+
+    /// The request may have this JSON, with one of these media types. None stands for that of the API.
+    pub fn accepts<T: JsonSchema>(mut self, media_types: &[&'static str]) -> Self {
+        self.bodies.extend(contents(media_types, SchemaGenerator::subschema_for::<T>));
+        self
+    }
+
+    /// The request may have any bytes, with one of these media types.
+    pub fn accepts_bytes(mut self, media_types: &[&'static str]) -> Self {
+        self.bodies.extend(contents(media_types, |_| schemars::json_schema!({"type": "string", "format": "binary"})));
+        self
+    }
+
+    /// The request needs no body.
+    pub fn optional_body(self) -> Self {
+        Self { requires_body: false, ..self }
+    }
+
+    /// The request may have this header.
+    pub fn header(mut self, name: &'static str, description: &'static str) -> Self {
+        self.headers.push((name, description));
+        self
+    }
+
+    /// A response has this JSON, with one of these media types. None stands for that of the API.
+    pub fn responds<T: JsonSchema>(mut self, status: u16, media_types: &[&'static str]) -> Self {
+        self.responses.push((status, contents(media_types, SchemaGenerator::subschema_for::<T>)));
+        self
+    }
+
+    /// A response has any bytes, with one of these media types.
+    pub fn responds_bytes(mut self, status: u16, media_types: &[&'static str]) -> Self {
+        self.responses.push((status, contents(media_types, ANY_BYTES)));
+        self
+    }
+
+    /// A response has no body.
+    pub fn responds_empty(mut self, status: u16) -> Self {
+        self.responses.push((status, Vec::new()));
+        self
     }
 
     /// The response has this JSON. Without a response, the status is 204.
     pub fn returns<T: JsonSchema>(self) -> Self {
-        Self { response: Some((None, SchemaGenerator::subschema_for::<T>)), ..self }
+        self.responds::<T>(200, &[])
     }
 
     /// The response is a stream with this JSON on each line.
     pub fn streams<T: JsonSchema>(self) -> Self {
-        Self { response: Some((Some("application/x-ndjson"), SchemaGenerator::subschema_for::<T>)), ..self }
+        self.responds::<T>(200, &["application/x-ndjson"])
     }
 
     /// The response has bytes of any kind.
     pub fn downloads(self) -> Self {
-        Self { response: Some((Some("application/octet-stream"), |_| Schema::default())), ..self }
+        self.responds_bytes(200, &["application/octet-stream"])
     }
 }
 
@@ -110,14 +191,17 @@ impl Document {
     }
 
     pub(super) fn add(&mut self, operation: Operation) {
-        let Operation { method, path, id, summary, description, query, body, response } = operation;
-        let (api, generator) = (self.api, &mut self.generator);
+        let Operation { method, path, id, summary, description, query, headers, bodies, mut responses, .. } = operation;
+        let (api, generator) = (operation.api.unwrap_or(self.api), &mut self.generator);
         let in_path = path.split('/').filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'));
         let mut parameters: Vec<Value> = in_path
             .map(|name| json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}}))
             .collect();
         for schema in query {
             parameters.extend(query_parameters(&schema(generator)));
+        }
+        for (name, text) in headers {
+            parameters.push(json!({"name": name, "in": "header", "description": text, "schema": {"type": "string"}}));
         }
         let problem = json!({api.error_media_type: {"schema": (api.error)(generator)}});
         let mut described = json!({
@@ -126,16 +210,29 @@ impl Document {
             "parameters": parameters,
             "responses": {"default": {"description": "The cause of a failure, and the next step.", "content": problem}},
         });
-        match response {
-            Some((media_type, schema)) => {
-                let content = json!({media_type.unwrap_or(api.media_type): {"schema": schema(generator)}});
-                described["responses"]["200"] = json!({"description": "The result.", "content": content});
+        let mut add_contents = |parent: &mut Value, contents: Vec<Content>| {
+            for (media_type, schema) in contents {
+                let (slot, schema) =
+                    (&mut parent["content"][media_type.unwrap_or(api.media_type)]["schema"], schema(generator));
+                *slot = if slot.is_null() { schema.into() } else { json!({"anyOf": [slot.take(), schema]}) };
             }
-            None => described["responses"]["204"] = json!({"description": "Done."}),
+        };
+        if responses.is_empty() {
+            responses.push((204, Vec::new()));
         }
-        if let Some(schema) = body {
-            let content = json!({api.media_type: {"schema": schema(generator)}});
-            described["requestBody"] = json!({"required": true, "content": content});
+        let failure = described["responses"]["default"].clone();
+        for (status, contents) in responses {
+            let response = &mut described["responses"][status.to_string()];
+            if response.is_null() {
+                let text = if contents.is_empty() { "Done." } else { "The result." };
+                // A check before the handler can fail with the same status.
+                *response = if status >= 400 { failure.clone() } else { json!({"description": text}) };
+            }
+            add_contents(response, contents);
+        }
+        if !bodies.is_empty() {
+            described["requestBody"]["required"] = operation.requires_body.into();
+            add_contents(&mut described["requestBody"], bodies);
         }
         if let Some(description) = description {
             described["description"] = description.into();

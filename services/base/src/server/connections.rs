@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::future::poll_fn;
-use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
 use axum::response::Response;
 use futures::FutureExt as _;
@@ -30,9 +30,9 @@ use crate::bodies::MAX_HEAD;
 use crate::limits::{LimitKey, Peer};
 use crate::tls::ServerCertificate;
 
-/// Time for the head of a request, also for the next one on an idle connection, and for a TLS handshake. Pages that
-/// refresh themselves send requests more often than this.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time for a TLS handshake, and the usual [`crate::Service::head_timeout`]. Pages that refresh themselves send requests
+/// more often than this.
+pub(super) const HEAD_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a peer may accept no byte of a response. A stream has no other end if the peer has disappeared.
 #[cfg(target_os = "linux")]
 const WRITE_TIMEOUT_MS: u32 = 120_000;
@@ -47,6 +47,7 @@ pub(super) struct Port {
     pub(super) respond: Box<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>,
     pub(super) tls: Option<watch::Receiver<ServerCertificate>>,
     pub(super) max_connections: usize,
+    pub(super) head_timeout: Duration,
     pub(super) open_connections: Gauge,
     pub(super) stop: CancellationToken,
 }
@@ -122,30 +123,35 @@ async fn serve(stream: TcpStream, peer: Peer, port: Arc<Port>) {
             Box::new(stream)
         }
     };
+    let has_long_body = AtomicBool::new(false);
     let service = service_fn(|mut request: Request<Incoming>| {
         peer.note_request(None);
+        let length = request.body().size_hint().exact();
+        has_long_body.store(length.is_none_or(|length| length > MAX_HEAD as u64), Ordering::Relaxed);
         request.extensions_mut().insert(peer.clone());
         (port.respond)(request.map(Body::new)).map(Ok::<_, Infallible>)
     });
     let mut builder = http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(MAX_HEAD);
+    builder.timer(TokioTimer::new()).header_read_timeout(port.head_timeout).max_buf_size(MAX_HEAD);
     let mut connection = builder.serve_connection(TokioIo::new(stream), service);
     // The connection is polled first, so that a request that arrives together with the stop is read.
-    let served = tokio::select! {
+    let lingers = tokio::select! {
         biased;
-        served = &mut connection => Some(served),
-        () = port.stop.cancelled() => None,
+        served = &mut connection => served.is_ok(),
+        () = port.stop.cancelled() => {
+            std::pin::Pin::new(&mut connection).graceful_shutdown();
+            // An idle connection ends at once.
+            let is_idle = (&mut connection).now_or_never().is_some();
+            !is_idle && (&mut connection).await.is_ok()
+        }
     };
-    match served {
-        None => {
-            Pin::new(&mut connection).graceful_shutdown();
-            let _ = connection.await;
+    if lingers {
+        let (mut stream, mut discarded) = (connection.into_parts().io.into_inner(), sink());
+        tokio::select! {
+            _ = timeout(LINGER_TIMEOUT, copy(&mut stream, &mut discarded)) => {}
+            // The stop waits only for peers that may still be sending.
+            () = port.stop.cancelled(), if !has_long_body.load(Ordering::Relaxed) => {}
         }
-        Some(Ok(())) => {
-            let mut stream = connection.into_parts().io.into_inner();
-            let _ = port.stop.run_until_cancelled(timeout(LINGER_TIMEOUT, copy(&mut stream, &mut sink()))).await;
-        }
-        Some(Err(_)) => {}
     }
 }
 

@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! All sessions of the service, in memory. A session exists only after the brokers have accepted its account, and a
-//! login ends only sessions of the same account.
+//! All sessions of the service, in memory. A session exists only after the brokers have accepted its account. A
+//! login ends a session of another account only if the table is full.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use odradek_client::{Client, ClientConfig, RecordMemory, Sasl};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -21,6 +23,8 @@ const MAX_ACCOUNT_SESSIONS: usize = 20;
 const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
 /// A session ends this long after the login: a working day.
 const LIFETIME: Duration = Duration::from_hours(8);
+/// Connections of [`Sessions::recheck`] at a time. With 20 ms for each, a full table takes 2.5 s.
+const MAX_RECHECKS: usize = 8;
 
 /// Identifies a session: a keyed hash of its cookie or its `Authorization` header. The table has neither of them, and
 /// the time of a lookup reveals nothing about them.
@@ -33,9 +37,13 @@ struct Entry {
 }
 
 impl Entry {
+    fn account(&self) -> &str {
+        self.session.account.as_ref().map_or("", |account| &account.name)
+    }
+
     /// Ends the session if its time is over. Returns whether it goes on.
     fn check(&self) -> bool {
-        if Arc::strong_count(&self.session.activity) > 1 {
+        if !self.session.is_idle() {
             self.session.mark_used();
         }
         if Instant::now() >= self.expires || self.session.last_use().elapsed() >= IDLE_TIMEOUT {
@@ -96,7 +104,7 @@ impl Sessions {
     }
 
     /// Starts a session for an account that the brokers have accepted. `lifetime` shortens the usual one. The first
-    /// request reuses `client`. If the account has too many sessions, its least recently used one ends.
+    /// request reuses `client`. If the account or the table has too many sessions, one ends.
     pub fn start(
         &self,
         key: SessionKey,
@@ -110,17 +118,16 @@ impl Sessions {
         if let Some(entry) = entries.get(&key) {
             return Ok(Caller::new(Arc::clone(&entry.session), Use::Request));
         }
-        let is_own = |entry: &Entry| entry.session.account.as_ref().is_some_and(|other| other.name == account.name);
-        let own = || entries.iter().filter(|(_, entry)| is_own(entry));
-        if own().count() >= MAX_ACCOUNT_SESSIONS || entries.len() >= MAX_SESSIONS {
+        let own = entries.values().filter(|entry| entry.account() == account.name).count();
+        if own >= MAX_ACCOUNT_SESSIONS || entries.len() >= MAX_SESSIONS {
             let full = || {
                 Refusal::too_many(format!(
                     "the {} has {MAX_SESSIONS} sessions, its limit; try again later",
                     self.service
                 ))
             };
-            let oldest = *own().min_by_key(|(_, entry)| entry.session.last_use()).ok_or_else(full)?.0;
-            if let Some(entry) = entries.remove(&oldest) {
+            let displaced = choose_displaced(&entries, &account.name).ok_or_else(full)?;
+            if let Some(entry) = entries.remove(&displaced) {
                 entry.session.end();
             }
         }
@@ -141,6 +148,16 @@ impl Sessions {
         }
     }
 
+    /// Logs each session in again, without deriving keys, and ends those that the brokers refuse. Brokers check a password
+    /// only for new connections, so a service that keeps connections open calls this regularly.
+    pub async fn recheck(&self) {
+        let sessions: Vec<_> = self.entries().values().map(|entry| Arc::clone(&entry.session)).collect();
+        // The credential remembers a refusal. Other failures say nothing about it.
+        let check = |session: Arc<Session>| async move { drop(Box::pin(session.connect()).await) };
+        futures::stream::iter(sessions).for_each_concurrent(MAX_RECHECKS, check).await;
+        self.remove_expired();
+    }
+
     /// Ends the sessions whose time is over, and closes old connections of the others.
     pub(crate) fn remove_expired(&self) {
         self.entries().retain(|_, entry| {
@@ -148,6 +165,19 @@ impl Sessions {
             entry.check()
         });
     }
+}
+
+/// A session of the account that has most, with the new one of `account`: an idle one if possible, and the least recently
+/// used. The only session of another account stays while it is in use.
+fn choose_displaced(entries: &HashMap<SessionKey, Entry>, account: &str) -> Option<SessionKey> {
+    let mut counts = HashMap::from([(account, 1_usize)]);
+    for entry in entries.values() {
+        *counts.entry(entry.account()).or_default() += 1;
+    }
+    let ranked = entries.iter().map(|(key, entry)| {
+        (counts[entry.account()], entry.session.is_idle(), Reverse(entry.session.last_use()), *key)
+    });
+    ranked.max().filter(|(count, is_idle, ..)| *count > 1 || *is_idle).map(|(.., key)| key)
 }
 
 #[cfg(test)]
@@ -185,15 +215,16 @@ mod tests {
     }
 
     #[test]
-    fn a_full_table_refuses_new_accounts() {
+    fn a_full_table_admits_a_new_account_unless_each_session_is_the_only_one_and_in_use() {
         let sessions = sessions();
-        for number in 0..MAX_SESSIONS {
-            log_in(&sessions, number, &format!("user-{number}")).unwrap();
-        }
-        assert!(log_in(&sessions, MAX_SESSIONS, "new").is_err());
-        log_in(&sessions, MAX_SESSIONS, "user-7").unwrap();
-        let ended: Vec<usize> = (0..=MAX_SESSIONS).filter(|number| !exists(&sessions, *number)).collect();
-        assert_eq!(ended, [7]);
+        let start = |number: usize| log_in(&sessions, number, &format!("user-{}", number.max(1)));
+        let mut in_use: Vec<Caller> = (0..MAX_SESSIONS).map(|number| start(number).unwrap()).collect();
+        in_use.remove(7);
+        in_use.push(start(MAX_SESSIONS).unwrap());
+        assert!(exists(&sessions, 0) != exists(&sessions, 1) && exists(&sessions, 7));
+        in_use.push(start(MAX_SESSIONS + 1).unwrap());
+        assert!(!exists(&sessions, 7) && start(MAX_SESSIONS + 2).is_err());
+        assert_eq!(in_use.iter().filter(|caller| caller.has_ended()).count(), 1);
     }
 
     #[test]

@@ -8,6 +8,8 @@ use odradek_records::SchemaId;
 use odradek_registry_formats::Schema;
 use tokio::time::Instant;
 
+use crate::error::Error;
+
 /// What an entry takes besides its schema: the key, and the reason of a failure.
 const ENTRY_BYTES: usize = 2048;
 /// The schemas of one record stay, whatever their size.
@@ -22,9 +24,9 @@ pub(crate) struct Key {
     pub(crate) id: SchemaId,
 }
 
-#[derive(Clone, Debug)]
-pub(crate) struct Entry {
-    pub(crate) schema: Result<Arc<Schema>, String>,
+#[derive(Debug)]
+pub(crate) struct Entry<S = Schema> {
+    pub(crate) schema: Result<Arc<S>, Error>,
     /// The estimated memory of the schema.
     pub(crate) bytes: usize,
     /// When the registry is asked again. The entry stays in use until it is replaced.
@@ -32,23 +34,29 @@ pub(crate) struct Entry {
 }
 
 /// Evicts the least recently used entries.
-#[derive(Debug, Default)]
-pub(crate) struct Cache {
+#[derive(Debug)]
+pub(crate) struct Cache<K = Key, S = Schema> {
     /// Each with the value of `uses` at its last use.
-    entries: BTreeMap<Key, (u64, Entry)>,
+    entries: BTreeMap<K, (u64, Entry<S>)>,
     uses: u64,
     bytes: usize,
 }
 
-impl Cache {
-    pub(crate) fn get(&mut self, key: &Key) -> Option<&Entry> {
+impl<K, S> Default for Cache<K, S> {
+    fn default() -> Self {
+        Self { entries: BTreeMap::new(), uses: 0, bytes: 0 }
+    }
+}
+
+impl<K: Clone + Ord, S> Cache<K, S> {
+    pub(crate) fn get(&mut self, key: &K) -> Option<&Entry<S>> {
         let (used, entry) = self.entries.get_mut(key)?;
         self.uses += 1;
         *used = self.uses;
         Some(entry)
     }
 
-    pub(crate) fn insert(&mut self, key: Key, entry: Entry, max_bytes: usize) {
+    pub(crate) fn insert(&mut self, key: K, entry: Entry<S>, max_bytes: usize) {
         self.remove(&key);
         self.uses += 1;
         self.bytes += entry.bytes + ENTRY_BYTES;
@@ -61,7 +69,7 @@ impl Cache {
         }
     }
 
-    fn remove(&mut self, key: &Key) {
+    fn remove(&mut self, key: &K) {
         self.bytes -= self.entries.remove(key).map_or(0, |(_, entry)| entry.bytes + ENTRY_BYTES);
     }
 }
@@ -73,11 +81,11 @@ mod tests {
     #[test]
     fn unknown_ids_fill_neither_the_memory_nor_the_place_of_a_schema_in_use() {
         let key = |id| Key { caller: None, subject: "t-value".into(), id: SchemaId::Number(id) };
-        let mut cache = Cache::default();
+        let mut cache: Cache = Cache::default();
         for id in 1..100 {
             cache.insert(
                 key(id),
-                Entry { schema: Err(String::new()), bytes: 0, expires: Instant::now() },
+                Entry { schema: Err(Error::Invalid(String::new())), bytes: 0, expires: Instant::now() },
                 5 * ENTRY_BYTES,
             );
             assert!(cache.get(&key(1)).is_some());

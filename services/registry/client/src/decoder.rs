@@ -9,17 +9,15 @@ use odradek_admin::records::{Decoded, DecodedRecord, Decoder, Lookup, WriterSche
 use odradek_client::ConsumedRecord;
 use odradek_model::TopicName;
 use odradek_records::{RecordPart, SchemaId};
-use odradek_registry_formats::Budget;
+use odradek_registry_formats::{Budget, Format, Notation, Schema};
 use tokio::time::Instant;
 
 use crate::cache::{Entry, Key};
 use crate::connection::Registry;
 use crate::error::Error;
 use crate::framing::{Frame, subject_of};
-use crate::loader::{Loader, in_time};
+use crate::loader::{Loader, SMALL_RECORD_STEPS, in_time};
 
-/// The budget of a record that is decoded beside any number of others: 64 KiB, or some hundred fields.
-const SMALL_RECORD_STEPS: usize = 4096;
 /// How long a schema is used without a request. An id keeps its meaning, but permissions change, and a registry for
 /// development starts empty.
 const SCHEMA_LIFETIME: Duration = Duration::from_mins(5);
@@ -46,15 +44,32 @@ struct Failures {
     count: usize,
     expires: Instant,
     /// Why no further schema is looked up.
-    pause: Option<String>,
+    pause: Option<Error>,
 }
 
 impl TopicDecoder {
     /// A decoder for `TopicMask::with_decoder`. Sends no request until a record names a schema.
     pub fn shared(registry: Registry, loader: Loader, topic: &TopicName) -> Arc<dyn Decoder> {
+        Arc::new(Self::new(registry, loader, topic))
+    }
+
+    /// Sends no request until a record names a schema.
+    pub fn new(registry: Registry, loader: Loader, topic: &TopicName) -> Self {
         let subjects = RecordPart::ALL.map(|part| subject_of(topic, part).into());
         let caller = registry.caller.as_deref().map(Arc::from);
-        Arc::new(Self { registry, loader, caller, subjects, failures: Arc::default() })
+        Self { registry, loader, caller, subjects, failures: Arc::default() }
+    }
+
+    /// A key or a value in [`Notation::Standard`], after [`Decoder::load_schemas`]; `None` if it names no schema. With JSON
+    /// Schema these are the stored bytes, which need not be JSON. May block.
+    pub fn decode_part(&self, record: &ConsumedRecord<'_>, part: RecordPart) -> Result<Option<Vec<u8>>, Error> {
+        let Some((key, frame)) = &self.frames(record)[part as usize] else { return Ok(None) };
+        let (schema, payload) = (self.loaded_schema(key)?, frame.payload());
+        if schema.format() == Format::Json {
+            return Ok(Some(payload.into_owned()));
+        }
+        self.loader
+            .convert(|budget| Ok(Some(schema.decode_as(Notation::Standard, &payload, budget)?.to_string().into())))
     }
 
     fn frames<'a>(&self, record: &ConsumedRecord<'a>) -> [Option<(Key, Frame<'a>)>; 2] {
@@ -88,10 +103,12 @@ impl TopicDecoder {
                 self.count_failure(&key, &error);
                 match self.loader.cache().get(&key) {
                     // Known schemas stay in use while the registry is down.
-                    Some(old) if old.schema.is_ok() && error.affects_all_requests() => {
-                        Entry { expires: Instant::now() + SCHEMA_LIFETIME, ..old.clone() }
-                    }
-                    _ => Entry { schema: Err(error.brief()), bytes: 0, expires: Instant::now() + FAILURE_LIFETIME },
+                    Some(old) if old.schema.is_ok() && error.affects_all_requests() => Entry {
+                        expires: Instant::now() + SCHEMA_LIFETIME,
+                        schema: old.schema.clone(),
+                        bytes: old.bytes,
+                    },
+                    _ => Entry { schema: Err(error.shortened()), bytes: 0, expires: Instant::now() + FAILURE_LIFETIME },
                 }
             }
         };
@@ -102,23 +119,28 @@ impl TopicDecoder {
         let (now, mut failures) = (Instant::now(), self.failures());
         let begin = |pause| Failures { count: 0, expires: now + FAILURE_LIFETIME, pause };
         if error.affects_all_requests() {
-            failures.extend(self.subjects.clone().map(|subject| (subject, begin(Some(error.brief())))));
+            failures.extend(self.subjects.clone().map(|subject| (subject, begin(Some(error.clone().shortened())))));
             return;
         }
         failures.retain(|_, failures| failures.expires > now);
         let failures = failures.entry(Arc::clone(&key.subject)).or_insert_with(|| begin(None));
         failures.count += 1;
         if failures.count >= MAX_FAILURES {
-            failures.pause = Some(format!("not looked up, since {MAX_FAILURES} other lookups have just failed"));
+            failures.pause =
+                Some(Error::Invalid(format!("not looked up, since {MAX_FAILURES} other lookups have just failed")));
         }
     }
 
-    fn decode_frame(&self, key: &Key, frame: &Frame<'_>, budget: &mut Budget) -> Result<Decoded, String> {
+    fn loaded_schema(&self, key: &Key) -> Result<Arc<Schema>, Error> {
         let cached = self.loader.cache().get(key).map(|entry| entry.schema.clone());
-        let schema = cached.ok_or_else(|| {
+        cached.ok_or_else(|| {
             let pause = self.failures().get(&key.subject).and_then(|failures| failures.pause.clone());
-            pause.unwrap_or_else(|| "too many schemas are in use at the same time".to_owned())
-        })??;
+            pause.unwrap_or_else(|| Error::Unavailable("too many schemas are in use at the same time".to_owned()))
+        })?
+    }
+
+    fn decode_frame(&self, key: &Key, frame: &Frame<'_>, budget: &mut Budget) -> Result<Decoded, String> {
+        let schema = self.loaded_schema(key).map_err(|error| error.brief())?;
         let value = schema.decode(&frame.payload(), budget).map_err(|error| Error::from(error).brief())?;
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let id = if let SchemaId::Number(id) = frame.id { Some(id) } else { None };

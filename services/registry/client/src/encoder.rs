@@ -14,7 +14,7 @@ use crate::framing::with_id;
 use crate::loader::{Loader, in_time};
 
 /// Selects a schema: `latest`, the number of a version, or `id:N`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SchemaChoice {
     /// `None` is the latest version of the subject.
     Version(Option<i32>),

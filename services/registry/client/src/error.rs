@@ -5,7 +5,7 @@
 const MAX_BRIEF_CHARACTERS: usize = 200;
 
 /// Why a call to a registry failed. The text is for users, and has no secret.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// No instance gave a usable response.
     #[error("the schema registry is not available: {0}")]
@@ -39,6 +39,13 @@ impl Error {
     /// Whether requests for other objects would fail too.
     pub(crate) fn affects_all_requests(&self) -> bool {
         matches!(self, Self::Unavailable(_) | Self::Refused { status: 401 | 408 | 429 | 500.., .. })
+    }
+
+    /// The same error with a text of bounded length, for a cache.
+    pub(crate) fn shortened(mut self) -> Self {
+        let (Self::Unavailable(text) | Self::Refused { message: text, .. } | Self::Invalid(text)) = &mut self;
+        *text = text.chars().take(MAX_BRIEF_CHARACTERS).collect();
+        self
     }
 
     pub(crate) fn brief(&self) -> String {

@@ -12,6 +12,7 @@ mod error;
 mod framing;
 mod import;
 mod loader;
+mod resolver;
 mod subjects;
 
 pub use connection::{Login, MAX_RESPONSE_BYTES, Registry};
@@ -21,4 +22,5 @@ pub use error::Error;
 pub use framing::subject_of;
 pub use import::{ImportReport, Snapshot};
 pub use loader::Loader;
+pub use resolver::{ResolvedSchema, Resolver, SchemaSource, Selector, SubjectName};
 pub use subjects::{Compatibility, Definition, Reference, SubjectDescription, SubjectSummary, SubjectVersion};

@@ -17,6 +17,8 @@ use crate::subjects::Definition;
 
 /// The memory that a step of a [`Budget`] stands for.
 const STEP_BYTES: usize = 16;
+/// The budget of a record that is converted beside any number of others: 64 KiB, or some hundred fields.
+pub(crate) const SMALL_RECORD_STEPS: usize = 4096;
 /// Timeout for a schema with all its references: one instance may hang, and the next one responds.
 const LOAD_TIMEOUT: Duration = READ_TIMEOUT.saturating_add(Duration::from_secs(5));
 
@@ -49,6 +51,17 @@ impl Loader {
     /// Blocks until no other thread has a whole budget.
     pub(crate) fn reserve(&self) -> (MutexGuard<'_, ()>, Budget) {
         (self.large_work.lock().unwrap_or_else(PoisonError::into_inner), Budget::new(self.max_bytes / STEP_BYTES))
+    }
+
+    /// Converts one key or value. Blocks for a whole budget only if a small one is not enough.
+    pub(crate) fn convert<T>(&self, convert: impl Fn(&mut Budget) -> Result<T, Error>) -> Result<T, Error> {
+        let mut budget = Budget::new(SMALL_RECORD_STEPS);
+        let converted = convert(&mut budget);
+        if budget.remaining() > 0 {
+            return converted;
+        }
+        let (_memory, mut budget) = self.reserve();
+        convert(&mut budget)
     }
 
     /// Fails unless the schema is valid, and its references exist.

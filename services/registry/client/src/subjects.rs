@@ -200,6 +200,18 @@ impl Registry {
         self.call(Method::POST, &format!("{path}?normalize={normalize}"), &body).await
     }
 
+    /// As [`Self::register`], but needs no permission to write if the subject has the schema.
+    pub(crate) async fn find_or_register(
+        &self,
+        subject: &str,
+        definition: &Definition,
+    ) -> Result<SubjectVersion, Error> {
+        match if_found(self.call(Method::POST, &subject_path(subject), &json!(definition)).await)? {
+            Some(found) => Ok(found),
+            None => self.register(subject, definition, false).await,
+        }
+    }
+
     /// The version of a subject that has this schema, also if it is soft-deleted.
     pub(crate) async fn look_up(&self, subject: &str, definition: &Definition) -> Result<SubjectVersion, Error> {
         self.call(Method::POST, &format!("{}?deleted=true", subject_path(subject)), &json!(definition)).await

@@ -14,7 +14,7 @@ use self::printer::Style;
 use self::types::{TypeId, Types};
 use crate::budget::{Budget, MAX_SCHEMA_BYTES};
 use crate::error::Error;
-use crate::format::{Dependency, Direction};
+use crate::format::{Dependency, Direction, Notation};
 use crate::json::Json;
 
 pub(crate) struct AvroSchema {
@@ -73,11 +73,15 @@ impl AvroSchema {
         compatibility::check(&self.types, &writer.types, (self.root, writer.root), direction, budget)
     }
 
-    pub(crate) fn decode(&self, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
-        decoder::decode(&self.types, self.root, bytes, budget)
+    pub(crate) fn record_name(&self) -> Option<&str> {
+        Some(&self.types[self.root].definition.as_ref()?.name.full)
     }
 
-    pub(crate) fn encode(&self, value: &Json, budget: &mut Budget) -> Result<Vec<u8>, Error> {
-        encoder::encode(&self.types, self.root, value, budget)
+    pub(crate) fn decode(&self, notation: Notation, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
+        decoder::decode(&self.types, self.root, notation, bytes, budget)
+    }
+
+    pub(crate) fn encode(&self, notation: Notation, value: &Json, budget: &mut Budget) -> Result<Vec<u8>, Error> {
+        encoder::encode(&self.types, self.root, notation, value, budget)
     }
 }

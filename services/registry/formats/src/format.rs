@@ -78,3 +78,12 @@ impl Direction {
         }
     }
 }
+
+/// How a value of Avro or Protobuf is written in JSON.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Notation {
+    /// For people: a union has no wrapper, a decimal is a number, and fields have the names of the `.proto` file.
+    Plain,
+    /// Avro's JSON encoding, and ProtoJSON with its names in lower camel case.
+    Standard,
+}

@@ -21,6 +21,7 @@ use crate::json::Json;
 
 pub(crate) struct JsonSchema {
     text: String,
+    pub(crate) title: Option<String>,
     nodes: Vec<Node>,
 }
 
@@ -33,7 +34,8 @@ impl JsonSchema {
             documents.push((dependency.name, Json::parse(dependency.text, budget)?));
         }
         budget.spend_bytes(text.len())?;
-        Ok(Self { nodes: compiler::compile(&root, &documents, budget)?, text: root.to_string() })
+        let title = root.get("title").and_then(Json::as_str).map(str::to_owned);
+        Ok(Self { title, nodes: compiler::compile(&root, &documents, budget)?, text: root.to_string() })
     }
 
     pub(crate) fn canonical_text(&self) -> &str {

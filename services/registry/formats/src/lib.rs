@@ -16,6 +16,6 @@ mod xsd;
 
 pub use budget::{Budget, MAX_DEPENDENCIES, MAX_DEPTH, MAX_MESSAGES, MAX_SCHEMA_BYTES, MAX_TOTAL_BYTES};
 pub use error::Error;
-pub use format::{Dependency, Direction, Format};
+pub use format::{Dependency, Direction, Format, Notation};
 pub use json::Json;
 pub use schema::Schema;

@@ -36,7 +36,7 @@ use self::tree::{File, qualify};
 use self::types::{MessageType, Types};
 use crate::budget::{Budget, MAX_SCHEMA_BYTES};
 use crate::error::Error;
-use crate::format::{Dependency, Direction};
+use crate::format::{Dependency, Direction, Notation};
 use crate::json::Json;
 
 pub(crate) struct ProtobufSchema {
@@ -59,6 +59,10 @@ impl ProtobufSchema {
         let is_alias = types.top_level[0].is_empty() && matches!(&*file.imports, [import] if import.is_public);
         let indexed_file = usize::from(is_alias && types.top_level.len() > 1);
         Ok(Self { text: storable(printer::print(&file, budget)?)?, package: file.package, types, indexed_file })
+    }
+
+    pub(crate) fn record_name(&self) -> Option<&str> {
+        Some(&self.types.messages[*self.types.top_level[self.indexed_file].first()?].full_name)
     }
 
     pub(crate) fn canonical_text(&self) -> &str {
@@ -96,9 +100,14 @@ impl ProtobufSchema {
         compatibility::check(&self.types, &writer.types, self.package == writer.package, direction, budget)
     }
 
-    pub(crate) fn decode(&self, mut bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
-        let message = self.read_indexes(&mut bytes)?;
-        decoder::decode(&self.types, message, bytes, budget)
+    pub(crate) fn decode(&self, notation: Notation, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
+        let mut fields = bytes;
+        match (self.read_indexes(&mut fields), &self.types.top_level[self.indexed_file][..]) {
+            (Ok(message), _) => decoder::decode(&self.types, notation, message, fields, budget),
+            // KafkaJS writes no indexes. Among several messages a guess could show values under wrong names.
+            (Err(_), &[only]) => decoder::decode(&self.types, notation, &self.types.messages[only], bytes, budget),
+            (Err(error), _) => Err(error),
+        }
     }
 
     pub(crate) fn encode(&self, value: &Json, name: Option<&str>, budget: &mut Budget) -> Result<Vec<u8>, Error> {

@@ -6,7 +6,7 @@ use std::fmt;
 use crate::avro::AvroSchema;
 use crate::budget::{Budget, MAX_DEPENDENCIES, MAX_MESSAGES, MAX_SCHEMA_BYTES, MAX_TOTAL_BYTES};
 use crate::error::{Error, shorten};
-use crate::format::{Dependency, Direction, Format};
+use crate::format::{Dependency, Direction, Format, Notation};
 use crate::json::Json;
 use crate::json_schema::JsonSchema;
 use crate::protobuf::ProtobufSchema;
@@ -62,6 +62,16 @@ impl Schema {
             Parsed::Json(_) => Format::Json,
             Parsed::Protobuf(_) => Format::Protobuf,
             Parsed::Xsd(_) => Format::Xsd,
+        }
+    }
+
+    /// The name for Confluent's `RecordNameStrategy`: that of the Avro type or of the first message, or the `title`.
+    pub fn record_name(&self) -> Option<&str> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.record_name(),
+            Parsed::Json(schema) => schema.title.as_deref(),
+            Parsed::Protobuf(schema) => schema.record_name(),
+            Parsed::Xsd(_) => None,
         }
     }
 
@@ -128,11 +138,16 @@ impl Schema {
     ///
     /// An Avro union gives its value without the name of the branch. An XML document gives a string.
     pub fn decode(&self, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
+        self.decode_as(Notation::Plain, bytes, budget)
+    }
+
+    /// As [`Schema::decode`], in either notation.
+    pub fn decode_as(&self, notation: Notation, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
         let text = || str::from_utf8(bytes).map_err(|error| Error::invalid(error.to_string()));
         match &self.0 {
-            Parsed::Avro(schema) => schema.decode(bytes, budget),
+            Parsed::Avro(schema) => schema.decode(notation, bytes, budget),
             Parsed::Json(_) => Json::parse(text()?, budget),
-            Parsed::Protobuf(schema) => schema.decode(bytes, budget),
+            Parsed::Protobuf(schema) => schema.decode(notation, bytes, budget),
             Parsed::Xsd(_) => {
                 budget.spend_bytes(bytes.len())?;
                 Ok(Json::from(text()?))
@@ -144,8 +159,19 @@ impl Schema {
     ///
     /// `message` names a message of Protobuf; the default is the first one of the file.
     pub fn encode(&self, value: &Json, message: Option<&str>, budget: &mut Budget) -> Result<Vec<u8>, Error> {
+        self.encode_as(Notation::Plain, value, message, budget)
+    }
+
+    /// As [`Schema::encode`]. Both notations are accepted; `notation` decides if a value has a meaning in each.
+    pub fn encode_as(
+        &self,
+        notation: Notation,
+        value: &Json,
+        message: Option<&str>,
+        budget: &mut Budget,
+    ) -> Result<Vec<u8>, Error> {
         match &self.0 {
-            Parsed::Avro(schema) => schema.encode(value, budget),
+            Parsed::Avro(schema) => schema.encode(notation, value, budget),
             Parsed::Json(schema) => schema.validate(value, budget).map(|()| value.to_string().into_bytes()),
             Parsed::Protobuf(schema) => schema.encode(value, message, budget),
             Parsed::Xsd(_) => value.as_str().map(Vec::from).ok_or_else(|| Error::invalid("expected XML in a string")),

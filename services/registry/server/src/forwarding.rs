@@ -4,21 +4,20 @@
 //! Each account that may read the group can join it, and claim any address. So a request goes only to an address that
 //! the log names too.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, Method, Request, Response, StatusCode};
 use bytes::Bytes;
-use odradek_client::http::HttpClient;
 use odradek_registry::{Error, ErrorCode, MAX_BATCH_BYTES};
+use odradek_service::{PeerClient, PeerTls};
 use prometheus_client::metrics::counter::Counter;
 use serde_json::Value;
 use tokio::sync::watch;
 
 use crate::election::Elected;
 use crate::log::Log;
-use crate::options::PeerTls;
 
 /// Marks a forwarded request, which is not forwarded again.
 pub(crate) const FORWARD_HEADER: &str = "x-forward";
@@ -40,7 +39,7 @@ pub(crate) struct Forwarder {
     /// `None` for the only instance.
     own_url: Option<Arc<str>>,
     elected: watch::Receiver<Elected>,
-    client: Mutex<(Option<PeerTls>, HttpClient)>,
+    client: PeerClient,
     /// Requests that the leader has answered.
     pub(crate) forwarded: Counter,
 }
@@ -50,10 +49,10 @@ impl Forwarder {
         log: Arc<Log>,
         own_url: Option<Arc<str>>,
         elected: watch::Receiver<Elected>,
-        mut tls: Option<PeerTls>,
+        tls: Option<PeerTls>,
     ) -> Self {
-        let client = new_client(tls.as_mut());
-        Self { log, own_url, elected, client: Mutex::new((tls, client)), forwarded: Counter::default() }
+        let client = PeerClient::new(tls, FORWARD_TIMEOUT);
+        Self { log, own_url, elected, client, forwarded: Counter::default() }
     }
 
     /// Whether this instance is elected, or needs no election.
@@ -92,7 +91,8 @@ impl Forwarder {
             }
         }
         let request = request.body(original.body.clone()).map_err(|error| failed(false, &error.to_string()))?;
-        let client = self.client(is_repeatable);
+        // A stopping leader closes idle connections, and a request that crosses the close has an unknown outcome.
+        let client = if is_repeatable { self.client.pooled() } else { self.client.unconnected() };
         let mut announced = self.log.announced_leader.subscribe();
         let response = tokio::select! {
             biased;
@@ -110,23 +110,5 @@ impl Forwarder {
         }
         self.forwarded.inc();
         Ok(response)
-    }
-
-    /// A request that cannot be repeated gets a new connection, since a stopping leader closes the idle ones.
-    fn client(&self, is_repeatable: bool) -> HttpClient {
-        let (tls, client) = &mut *self.client.lock().unwrap_or_else(PoisonError::into_inner);
-        if !is_repeatable || tls.as_ref().is_some_and(|tls| tls.trust.has_changed().unwrap_or(false)) {
-            *client = new_client(tls.as_mut());
-        }
-        client.clone()
-    }
-}
-
-fn new_client(tls: Option<&mut PeerTls>) -> HttpClient {
-    let Some(tls) = tls else { return HttpClient::new(None, FORWARD_TIMEOUT) };
-    let client = HttpClient::new(Some(tls.trust.borrow_and_update().clone()), FORWARD_TIMEOUT);
-    match &tls.name {
-        Some(name) => client.with_server_name(name.clone()),
-        None => client,
     }
 }

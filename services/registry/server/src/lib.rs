@@ -24,5 +24,5 @@ mod workers;
 mod writer;
 
 pub use odradek_registry::TOPIC as DEFAULT_TOPIC;
-pub use options::{DEFAULT_GROUP, Options, PeerTls, Peers};
+pub use options::{DEFAULT_GROUP, Options, Peers};
 pub use server::start;

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What the user of a registry decides.
 
-use odradek_client::{ClientConfig, Tls};
+use odradek_client::ClientConfig;
 use odradek_model::TopicName;
-use odradek_service::PublicUrl;
+use odradek_service::{PeerTls, PublicUrl};
 use tokio::sync::watch;
 
 /// The group of the election, as in Confluent's registry and in Karapace.
@@ -38,13 +38,4 @@ pub struct Peers {
     pub port: u16,
     /// `None` if the instances serve plain HTTP.
     pub tls: Option<PeerTls>,
-}
-
-/// How an instance verifies the certificate of the leader.
-#[derive(Clone, Debug)]
-pub struct PeerTls {
-    /// The trusted authorities.
-    pub trust: watch::Receiver<Tls>,
-    /// The name in the certificates, if it is not the advertised host.
-    pub name: Option<String>,
 }

@@ -62,7 +62,12 @@ pub fn start(endpoints: Endpoints, options: Options) -> Result<Server, StartErro
             responses: Limit::new(SETTINGS.name, "large responses", Size::Bytes(2 * api::MAX_LIST_BYTES)),
             routes: routes.with_state(instance),
         };
-        Service { router: Router::new().fallback(serve).with_state(Arc::new(front)), readiness, metrics, shutdown }
+        Service {
+            readiness,
+            metrics,
+            shutdown,
+            ..Service::new(Router::new().fallback(serve).with_state(Arc::new(front)))
+        }
     })
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-use odradek_client::{Error as ClientError, NewRecord, NewTopic, PartitionClient, Subject};
+use odradek_client::{Error as ClientError, NewRecord, PartitionClient, Subject};
 use odradek_registry::{
     Action, Command, Error, ErrorCode, Leader, MAX_BATCH_BYTES, Producer, Record, Reply, WriteFailure,
 };
@@ -22,8 +22,6 @@ use crate::log::{LEADER_HEADER, Log};
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// InitProducerId needs a valid value, although the leader has no transactions. This is Kafka's default.
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
-/// Replicas of a new topic, if the cluster has enough brokers.
-const REPLICAS: i16 = 3;
 
 type ReplySender = oneshot::Sender<Result<Reply, Error>>;
 
@@ -178,24 +176,9 @@ impl Task {
 
     async fn create_topic(&mut self) -> Result<(), ClientError> {
         let client = self.brokers.client().await?;
-        let settings = [
-            ("cleanup.policy", "compact"),
-            ("unclean.leader.election.enable", "false"),
-            ("max.message.bytes", &MAX_BATCH_BYTES.to_string()),
-        ];
-        let settings = settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-        let mut topic =
-            NewTopic { name: self.log.partition.topic.clone(), partitions: Some(1), replicas: None, settings };
-        // This fails while fewer brokers run than the default needs, as during the first start of a cluster.
-        let default = client.create_topic(&topic, true).await?.replication_factor;
-        let running = i16::try_from(client.metadata(Some(&[])).await?.brokers.len()).unwrap_or(REPLICAS);
-        let replicas = running.min(REPLICAS).max(default);
-        topic.replicas = Some(replicas);
-        if replicas >= REPLICAS {
-            topic.settings.push(("min.insync.replicas".to_owned(), "2".to_owned()));
-        }
-        client.create_topic(&topic, false).await?;
-        tracing::info!(topic = %topic.name, replicas, "created the topic of the schemas");
+        let max_bytes = MAX_BATCH_BYTES.to_string();
+        let replicas = self.partition.create_topic(client, &[("max.message.bytes", &max_bytes)]).await?;
+        tracing::info!(topic = %self.log.partition.topic, replicas, "created the topic of the schemas");
         Ok(())
     }
 

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Requests that are too large, and a registry that is full.
 
-use odradek_registry::{MAX_SCHEMA_BYTES, Mode, Subject};
+use odradek_registry::{Deleted, Direction, Error, ErrorCode, Formats, MAX_SCHEMA_BYTES, Mode, Resolved, Subject};
 use serde_json::{Value, json};
 
-use crate::instance::{Instance, code, referring};
+use crate::instance::{Instance, Letters, code, referring, request, subject};
 
 /// Takes 38 KB for each item: small objects take the most memory for their text.
 fn nested_metadata(items: usize) -> Value {
@@ -78,6 +78,52 @@ fn the_versions_and_settings_of_one_topic_get_half_of_the_registry() {
     instance.register("other", "a").unwrap();
     instance.configure(":.0:a/b-key", &json!({"defaultMetadata": {}})).unwrap();
     instance.register("a_b", "a").unwrap();
+}
+
+#[test]
+fn three_large_topics_leave_room_for_others() {
+    let (mut instance, metadata) = (Instance::default(), nested_metadata(25));
+    for topic in ["a", "b", "c"] {
+        let mut results = (0..100)
+            .map(|context| instance.configure(&format!(":.{context}:{topic}"), &json!({"defaultMetadata": metadata})));
+        assert_eq!(results.find(Result::is_err), Some(Err(42205)));
+    }
+    instance.register("other", "a").unwrap();
+}
+
+/// [`Letters`] with a budget in bytes.
+struct Limited(usize);
+
+impl Formats for Limited {
+    fn count_work(&mut self, bytes: usize) -> Result<(), Error> {
+        self.0 = self.0.checked_sub(bytes).ok_or_else(|| Error::new(ErrorCode::TooLarge, "over the budget"))?;
+        Ok(())
+    }
+
+    fn canonical_text(&mut self, new: &Resolved, normalize: bool) -> Result<String, Error> {
+        Letters.canonical_text(new, normalize)
+    }
+
+    fn is_same(&mut self, new: &Resolved, stored: &Resolved, normalize: bool) -> Result<bool, Error> {
+        Letters.is_same(new, stored, normalize)
+    }
+
+    fn incompatibilities(&mut self, new: &Resolved, old: &Resolved, to: Direction) -> Result<Vec<String>, Error> {
+        Letters.incompatibilities(new, old, to)
+    }
+}
+
+#[test]
+fn a_small_lookup_pays_for_the_metadata_that_it_compares() {
+    let mut instance = Instance::default();
+    for (name, items, expected) in [("small", 0, 40403), ("large", 25, 42209)] {
+        for text in ["a", "ab", "abc"] {
+            instance.register(name, json!({"schema": text, "metadata": nested_metadata(items)})).unwrap();
+        }
+        let found =
+            instance.store.look_up(&subject(name), &request("z").unwrap(), Deleted::Exclude, &mut Limited(2 << 20));
+        assert_eq!(code(found).unwrap_err(), expected);
+    }
 }
 
 #[test]

@@ -18,6 +18,7 @@ mod numbered;
 mod private_tls;
 mod queues;
 mod registry;
+mod rest_proxy;
 mod secured;
 mod streams;
 mod streams_groups;

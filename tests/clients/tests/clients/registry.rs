@@ -2,11 +2,11 @@
 //! The schema registry with real clients, and its formats against their reference libraries: `make check-registry`.
 
 mod avro;
-mod clients;
+pub(crate) mod clients;
 mod faults;
 mod hostile;
 mod json_schema;
-mod program;
+pub(crate) mod program;
 mod protobuf;
 mod python;
 mod validation;

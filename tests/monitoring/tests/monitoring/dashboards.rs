@@ -30,8 +30,8 @@ pub(crate) fn expect_data(prometheus: &Prometheus, name: &str) -> Result<()> {
         variables.push((format!("${}", text(&variable["name"])), value));
     }
     let targets = elements(&dashboard["panels"]).flat_map(|panel| elements(&panel["targets"]));
-    // `registry.rs` checks the others.
-    let targets = targets.filter(|target| !text(&target["expr"]).contains(series::REGISTRY_PREFIX));
+    // `services.rs` checks the others.
+    let targets = targets.filter(|target| !series::is_of_service(text(&target["expr"])));
     let expressions: Vec<String> = targets.map(|target| substitute(&variables, text(&target["expr"]))).collect();
     ensure!(!expressions.is_empty(), "dashboard {name} has no expressions");
     expect_all(prometheus, &[("our dashboard", expressions)]).context(name.to_owned())

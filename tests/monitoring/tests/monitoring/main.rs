@@ -25,7 +25,7 @@ mod dashboards;
 mod faults;
 mod files;
 mod operator;
-mod registry;
 mod scrapers;
 mod series;
+mod services;
 mod values;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The tables of `docs/reference/metrics.md` list exactly what brokers, operator and registry report. Dashboards, rules and pages
+//! The tables of `docs/reference/metrics.md` list exactly what brokers, operator and services report. Dashboards, rules and pages
 //! name only series of these tables.
 
 use std::collections::BTreeSet;
@@ -14,6 +14,7 @@ use crate::sources;
 const PAGE: &str = "docs/reference/metrics.md";
 const OPERATOR_PREFIX: &str = "odradek_operator_";
 pub(crate) const REGISTRY_PREFIX: &str = "odradek_registry_";
+pub(crate) const PROXY_PREFIX: &str = "odradek_rest_proxy_";
 /// Words that look like series.
 const OTHER_WORDS: [&str; 4] = ["kafka_exporter", "kafka_protocol_differential", "odradek_cluster", "odradek_replicas"];
 
@@ -24,7 +25,7 @@ fn listed() -> Result<Vec<(String, bool)>> {
     Ok(row.captures_iter(&page).map(|row| (row[1].to_owned(), row[2].contains("| histogram"))).collect())
 }
 
-fn compare_with_the_page(addresses: &[SocketAddr], is_of_the_program: fn(&str) -> bool) -> Result<()> {
+fn compare_with_the_page(addresses: &[SocketAddr], is_of_the_program: impl Fn(&str) -> bool) -> Result<()> {
     let mut reported = BTreeSet::new();
     for address in addresses {
         reported.extend(Scrape::of(*address)?.names());
@@ -38,12 +39,17 @@ fn compare_with_the_page(addresses: &[SocketAddr], is_of_the_program: fn(&str) -
 
 /// The brokers must have topics and groups.
 pub(crate) fn compare_brokers_with_the_page(addresses: &[SocketAddr]) -> Result<()> {
-    compare_with_the_page(addresses, |name| !name.starts_with(OPERATOR_PREFIX) && !name.starts_with(REGISTRY_PREFIX))
+    compare_with_the_page(addresses, |name| !name.starts_with(OPERATOR_PREFIX) && !is_of_service(name))
 }
 
-/// The registry must have a schema, and no TLS.
-pub(crate) fn compare_registry_with_the_page(address: SocketAddr) -> Result<()> {
-    compare_with_the_page(&[address], |name| name.starts_with(REGISTRY_PREFIX) && !name.contains("certificate"))
+/// Whether a name or an expression has a series of the schema registry or the REST proxy.
+pub(crate) fn is_of_service(text: &str) -> bool {
+    text.contains(REGISTRY_PREFIX) || text.contains(PROXY_PREFIX)
+}
+
+/// The service must have answered a write, and have no TLS.
+pub(crate) fn compare_service_with_the_page(prefix: &str, address: SocketAddr) -> Result<()> {
+    compare_with_the_page(&[address], |name| name.starts_with(prefix) && !name.contains("certificate"))
 }
 
 /// The operator must have reconciled a Cluster.
@@ -58,7 +64,7 @@ fn unknown_series(text: &str) -> Result<BTreeSet<&str>> {
         if is_histogram {
             known.extend(["bucket", "sum", "count"].map(|suffix| format!("{name}_{suffix}")));
         }
-        // The page lists the series of all HTTP services once.
+        // The page lists the series of the console only for the registry.
         let of_service = name
             .strip_prefix(REGISTRY_PREFIX)
             .filter(|rest| rest.starts_with("http_") || rest.starts_with("certificate_"));

@@ -120,7 +120,7 @@ impl Validation {
                     Err(failed(data.index, code, None))
                 } else {
                     let mut scanned = self.scanned_bytes;
-                    let batch = validate_batch(self, replicas.as_deref(), data, &limit, &mut scanned);
+                    let batch = self.validate_batch(replicas.as_deref(), data, &limit, &mut scanned);
                     // A new schema must not make a batch count twice.
                     if !matches!(batch, Err(Interruption::UnknownSchema)) {
                         self.scanned_bytes = scanned;
@@ -132,6 +132,59 @@ impl Validation {
         }
         Ok(())
     }
+
+    fn validate_batch(
+        &self,
+        topic: Option<&TopicReplicas>,
+        data: &PartitionProduceData,
+        limit: impl Fn(&ProduceRules) -> u64,
+        scanned_bytes: &mut u64,
+    ) -> Result<Result<ProducedBatch, PartitionProduceResponse>, Interruption> {
+        let &Self { ref broker, version, now_ms, has_transactions: transactions, .. } = self;
+        let replica = match replica_of(topic, data.index) {
+            Ok(replica) => replica,
+            Err(code) => return Ok(Err(failed(data.index, code, None))),
+        };
+        let settings = replica.settings();
+        let mut rules = ProduceRules { transactions, ..replica.produce_rules(&settings, version) };
+        let records = data.records.clone().unwrap_or_default();
+        let left = limit(&rules).saturating_sub(*scanned_bytes);
+        if records.len() as u64 > left {
+            return Err(Interruption::Exhausted);
+        }
+        let is_limited = left < rules.decompressed_bytes_max as u64;
+        rules.decompressed_bytes_max = rules.decompressed_bytes_max.min(usize::try_from(left).unwrap_or(usize::MAX));
+        let has_unknown_id = Cell::new(false);
+        let is_registered = |part, id| {
+            let is_known = broker.schema_ids.index().contains(replica.topic.as_str(), part, id);
+            has_unknown_id.set(has_unknown_id.get() || !is_known);
+            is_known
+        };
+        let schemas = parts_with_schemas(&settings).map(|parts| SchemaRules { parts, is_registered: &is_registered });
+        let validated = match validate_with_schemas(&records, &rules, schemas.as_ref(), now_ms, scanned_bytes) {
+            Err(ProduceError::DecompressedTooLarge { .. }) if is_limited => return Err(Interruption::Exhausted),
+            Err(_) if has_unknown_id.get() && self.schemas_read.is_none() => return Err(Interruption::UnknownSchema),
+            validated => validated,
+        };
+        replica.metrics.produce_requests.inc();
+        Ok(match validated {
+            Ok(batch) => Ok(ProducedBatch { replica: Arc::clone(replica), batch, bytes: records.len() }),
+            Err(error) => {
+                replica.metrics.failed_produce_requests.inc();
+                if has_unknown_id.get()
+                    && let Some(Err(reason)) = &self.schemas_read
+                {
+                    // All clients retry after this code, and know that nothing was appended.
+                    let message = format!("cannot validate a schema id: {reason}");
+                    return Ok(Err(failed(data.index, ErrorCode::NotEnoughReplicas, Some(message))));
+                }
+                if schemas.is_some() && matches!(error, ProduceError::InvalidRecords { timestamps: false, .. }) {
+                    broker.metrics.schema_refusals.inc();
+                }
+                Err(append_failed(data.index, version, &AppendFailure::Refused(error)))
+            }
+        })
+    }
 }
 
 fn parts_with_schemas(settings: &TopicSettings) -> Option<&'static [RecordPart]> {
@@ -141,59 +194,6 @@ fn parts_with_schemas(settings: &TopicSettings) -> Option<&'static [RecordPart]>
         (false, true) => Some(&[RecordPart::Value]),
         (true, true) => Some(&RecordPart::ALL),
     }
-}
-
-fn validate_batch(
-    request: &Validation,
-    topic: Option<&TopicReplicas>,
-    data: &PartitionProduceData,
-    limit: impl Fn(&ProduceRules) -> u64,
-    scanned_bytes: &mut u64,
-) -> Result<Result<ProducedBatch, PartitionProduceResponse>, Interruption> {
-    let &Validation { ref broker, version, now_ms, has_transactions: transactions, .. } = request;
-    let replica = match replica_of(topic, data.index) {
-        Ok(replica) => replica,
-        Err(code) => return Ok(Err(failed(data.index, code, None))),
-    };
-    let mut rules = ProduceRules { transactions, ..replica.produce_rules(version) };
-    let records = data.records.clone().unwrap_or_default();
-    let left = limit(&rules).saturating_sub(*scanned_bytes);
-    if records.len() as u64 > left {
-        return Err(Interruption::Exhausted);
-    }
-    let is_limited = left < rules.decompressed_bytes_max as u64;
-    rules.decompressed_bytes_max = rules.decompressed_bytes_max.min(usize::try_from(left).unwrap_or(usize::MAX));
-    let has_unknown_id = Cell::new(false);
-    let is_registered = |part, id| {
-        let is_known = broker.schema_ids.index().contains(replica.topic.as_str(), part, id);
-        has_unknown_id.set(has_unknown_id.get() || !is_known);
-        is_known
-    };
-    let schemas =
-        parts_with_schemas(&replica.settings()).map(|parts| SchemaRules { parts, is_registered: &is_registered });
-    let validated = match validate_with_schemas(&records, &rules, schemas.as_ref(), now_ms, scanned_bytes) {
-        Err(ProduceError::DecompressedTooLarge { .. }) if is_limited => return Err(Interruption::Exhausted),
-        Err(_) if has_unknown_id.get() && request.schemas_read.is_none() => return Err(Interruption::UnknownSchema),
-        validated => validated,
-    };
-    replica.metrics.produce_requests.inc();
-    Ok(match validated {
-        Ok(batch) => Ok(ProducedBatch { replica: Arc::clone(replica), batch, bytes: records.len() }),
-        Err(error) => {
-            replica.metrics.failed_produce_requests.inc();
-            if has_unknown_id.get()
-                && let Some(Err(reason)) = &request.schemas_read
-            {
-                // All clients retry after this code, and know that nothing was appended.
-                let message = format!("cannot validate a schema id: {reason}");
-                return Ok(Err(failed(data.index, ErrorCode::NotEnoughReplicas, Some(message))));
-            }
-            if schemas.is_some() && matches!(error, ProduceError::InvalidRecords { timestamps: false, .. }) {
-                broker.metrics.schema_refusals.inc();
-            }
-            Err(append_failed(data.index, version, &AppendFailure::Refused(error)))
-        }
-    })
 }
 
 /// Whether the request has records of a transaction. Malformed ones are refused later.

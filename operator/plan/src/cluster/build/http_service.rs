@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Builds the objects of an HTTP service. All have the same name.
+//! Builds the objects of an HTTP service. All but the headless Service have the same name.
 
 mod pod;
 
@@ -36,6 +36,8 @@ const MIN_READY_SECONDS: i32 = 2;
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServiceObjects {
     pub service: Service,
+    /// See [`ServiceKind::peers_service`].
+    pub peers_service: Option<Service>,
     /// The identity of the pods.
     pub service_account: ServiceAccount,
     /// The permissions of that identity, if it has some.
@@ -54,17 +56,26 @@ pub fn http_service(valid: &ValidatedCluster, service: &HttpService, listeners: 
     let own = || metadata(valid, kind, None);
     let role = || (Role { metadata: own(), rules: Some(service.rules.clone()) }, access::role_binding(own()));
     let peers = service.peers.as_ref().filter(|_| !valid.omitted.network_policies);
+    let spec = ServiceSpec {
+        type_: Some("ClusterIP".into()),
+        ports: Some(vec![services::port(port_name(service), kind.port())]),
+        selector: Some(service_selector(valid, kind)),
+        ..ServiceSpec::default()
+    };
+    let of_services = metadata(valid, kind, services::common_additions(valid));
+    let peers_service = kind.peers_service(&valid.name).map(|name| Service {
+        metadata: ObjectMeta { name: Some(name), ..of_services.clone() },
+        // A pod that stops is not ready, and still holds consumer instances and jobs.
+        spec: Some(ServiceSpec {
+            cluster_ip: Some("None".into()),
+            publish_not_ready_addresses: Some(true),
+            ..spec.clone()
+        }),
+        status: None,
+    });
     ServiceObjects {
-        service: Service {
-            metadata: metadata(valid, kind, services::common_additions(valid)),
-            spec: Some(ServiceSpec {
-                type_: Some("ClusterIP".into()),
-                ports: Some(vec![services::port(port_name(service), kind.port())]),
-                selector: Some(service_selector(valid, kind)),
-                ..ServiceSpec::default()
-            }),
-            status: None,
-        },
+        service: Service { metadata: of_services, spec: Some(spec), status: None },
+        peers_service,
         service_account: access::service_account(own()),
         role: kind.reads_resources().then(role),
         network_policy: peers.map(|peers| network_policy::of_service(valid, kind, peers, own())),
@@ -87,7 +98,7 @@ pub fn deployment(
     secret: Option<&Secret>,
 ) -> Deployment {
     let kind = service.kind;
-    let TemplateMetadata { mut labels, mut annotations } = service.pod.metadata.clone().unwrap_or_default();
+    let TemplateMetadata { mut labels, mut annotations } = service.pod.options.metadata.clone().unwrap_or_default();
     // Services, the operator and people select the pods of brokers by this label.
     labels.remove(names::CLUSTER_LABEL);
     labels.extend(service_selector(valid, kind));
@@ -96,8 +107,9 @@ pub fn deployment(
     connections.dedup();
     annotations.insert(CONNECTION_ANNOTATION.into(), connections.join(", "));
     if kind.uses_registry() {
-        let file = secret.and_then(|secret| text_of(secret, PROPERTIES));
-        let file = file.unwrap_or_else(|| client_properties::without_login(&listeners.own));
+        // The service calls the registry for its callers, so the file for their listener has the settings.
+        let file = secret.filter(|_| !has_config_map(service)).and_then(|secret| text_of(secret, PROPERTIES));
+        let file = file.unwrap_or_else(|| client_properties::without_login(&listeners.callers));
         let hash = client_properties::registry_part(&file).map(|part| fingerprint::of(&part.into()));
         annotations.extend(hash.map(|hash| (REGISTRY_ANNOTATION.to_owned(), hash)));
     }

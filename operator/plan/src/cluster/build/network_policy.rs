@@ -45,7 +45,7 @@ pub(super) fn network_policy(valid: &ValidatedCluster) -> NetworkPolicy {
     policy(owned_metadata(valid, names::network_policy(&valid.name), None), cluster_selector(valid), all.collect())
 }
 
-/// `given` reach the port of a service; so do the services of the Cluster, if it has several pods.
+/// `given` reach the port of a service; so do its own pods if it has several, and the services that use it.
 /// Its metrics have the same peers as those of the brokers.
 pub(super) fn of_service(
     valid: &ValidatedCluster,
@@ -55,7 +55,10 @@ pub(super) fn of_service(
 ) -> NetworkPolicy {
     let mut from = peers(given);
     if !from.is_empty() && kind.is_replicated() {
-        from.extend(valid.http_services.keys().map(|kind| pods(service_selector(valid, *kind))));
+        let is_client =
+            |other: &ServiceKind| *other == kind || kind == ServiceKind::SchemaRegistry && other.uses_registry();
+        let clients = valid.http_services.keys().copied().filter(is_client);
+        from.extend(clients.map(|client| pods(service_selector(valid, client))));
     }
     let ports = vec![(kind.port(), from), (names::HTTP_PORT, peers(&valid.metrics_peers))];
     policy(metadata, service_selector(valid, kind), ports)

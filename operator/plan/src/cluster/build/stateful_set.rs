@@ -170,7 +170,7 @@ fn config_hash(config_map: &ConfigMap) -> String {
 
 fn pod_template(valid: &ValidatedCluster, broker: &Broker, image: &Image, config_map: &ConfigMap) -> PodTemplateSpec {
     let given = valid.template.pod.clone().unwrap_or_default();
-    let additions = given.metadata.clone().unwrap_or_default();
+    let additions = given.options.metadata.clone().unwrap_or_default();
     let mut all_labels = additions.labels;
     all_labels.extend(labels(valid));
     all_labels.extend(broker_selector(valid, broker.id));
@@ -247,9 +247,10 @@ pub(super) fn restricted_pod(valid: &ValidatedCluster, given: &PodTemplate) -> P
             seccomp_profile: Some(SeccompProfile { type_: "RuntimeDefault".into(), ..SeccompProfile::default() }),
             ..PodSecurityContext::default()
         }),
-        node_selector: (!given.node_selector.is_empty()).then(|| given.node_selector.clone()),
-        tolerations: (!given.tolerations.is_empty()).then(|| given.tolerations.iter().map(toleration).collect()),
-        priority_class_name: given.priority_class_name.clone(),
+        node_selector: (!given.options.node_selector.is_empty()).then(|| given.options.node_selector.clone()),
+        tolerations: (!given.options.tolerations.is_empty())
+            .then(|| given.options.tolerations.iter().map(toleration).collect()),
+        priority_class_name: given.options.priority_class_name.clone(),
         image_pull_secrets: (!given.image_pull_secrets.is_empty()).then(|| {
             given.image_pull_secrets.iter().map(|secret| LocalObjectReference { name: secret.name.clone() }).collect()
         }),

@@ -8,7 +8,7 @@ use odradek_crds::console::{Console, Oidc};
 use odradek_crds::user::{AclOperation, AclResourceType, AclRule};
 use odradek_crds::{Cluster, GROUP};
 
-use super::fields::{self, Fields, allow, refusal};
+use super::fields::{self, allow, refusal};
 use super::{Access, HttpService, SecretFile, ServiceKind};
 use crate::cluster::validate::{OperatorSettings, ValidationError};
 
@@ -21,20 +21,13 @@ pub(super) fn validate(
     operator: &OperatorSettings,
 ) -> Result<HttpService, ValidationError> {
     let listener = fields::listener(KIND, spec.listener.as_deref(), spec.oidc.is_some(), &cluster.spec.listeners)?;
-    let fields = Fields {
-        kind: KIND,
-        public_url: spec.public_url.as_ref(),
-        peers: &spec.network_policy_peers,
-        resources: spec.resources.as_ref(),
-        pod: spec.pod.as_ref(),
-    };
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
     let mut service = HttpService {
         account: fields::account(listener, acls()),
         has_tls: spec.tls == Some(true),
         arguments: vec![format!("--cluster={name}"), format!("--namespace={namespace}")],
         rules: rules(&name),
-        ..fields.validate(listener, cluster, operator)?
+        ..fields::validate(KIND, &spec.workload, spec.public_url.as_ref(), listener, cluster, operator)?
     };
     add_provider(&mut service, spec.oidc.clone(), listener)?;
     if service.access == Access::Anonymous && spec.allow_anonymous != Some(true) {

@@ -3,82 +3,70 @@
 
 use odradek_crds::Cluster;
 use odradek_crds::cluster::{Listener, ListenerType};
-use odradek_crds::network::NetworkPolicyPeer;
+use odradek_crds::http_service::ServiceWorkload;
 use odradek_crds::security::AuthenticationType;
-use odradek_crds::template::{PodTemplate, Resources, ServicePod};
+use odradek_crds::template::PodTemplate;
 use odradek_crds::user::{self, AclOperation, AclResource, AclResourceType, AclRule};
 
 use super::{Access, Account, HttpService, ServiceKind};
 use crate::cluster::pod_additions;
 use crate::cluster::validate::{OperatorSettings, ValidationError, requirements};
 
-/// The common fields, as the spec has them.
-pub(super) struct Fields<'a> {
-    pub(super) kind: ServiceKind,
-    pub(super) public_url: Option<&'a String>,
-    pub(super) peers: &'a [NetworkPolicyPeer],
-    pub(super) resources: Option<&'a Resources>,
-    pub(super) pod: Option<&'a ServicePod>,
-}
-
-impl Fields<'_> {
-    /// A service with one pod for the callers of this listener, without TLS, account and options of its own.
-    pub(super) fn validate(
-        &self,
-        listener: &Listener,
-        cluster: &Cluster,
-        operator: &OperatorSettings,
-    ) -> Result<HttpService, ValidationError> {
-        let (kind, has_login) = (self.kind, listener.authentication.is_some());
-        if has_login && self.public_url.is_some_and(|url| url.starts_with("http://")) {
-            let problem = "publicUrl: a login needs HTTPS; let the Ingress end TLS, and use its https:// address";
-            return Err(refusal(kind, "HttpsRequired", problem));
-        }
-        if authentication(listener) == Some(AuthenticationType::Tls) {
-            let problem = format!(
-                "listener: listener {} asks for client certificates, with which callers cannot log in; use a listener \
-                 with authentication by scram-sha-512, scram-sha-256, plain or oauth",
-                listener.name
-            );
-            return Err(refusal(kind, "NoLogin", &problem));
-        }
-        let peers = (!self.peers.is_empty()).then(|| self.peers.to_vec());
-        if peers.is_some()
-            && let Some(message) = operator.omitted.refuse_field(&format!("{}.networkPolicyPeers", kind.field()))
-        {
-            return Err(ValidationError { reason: "NoNetworkPolicy", message });
-        }
-        let given = self.pod.cloned().unwrap_or_default();
-        let additions = pod_additions::of_service(kind.field(), &given)?;
-        // The rest of that template is for brokers, whose nodes and priority a service should not share.
-        let of_brokers = cluster.spec.template.as_ref().and_then(|template| template.pod.as_ref());
-        Ok(HttpService {
-            kind,
-            replicas: 1,
-            listener: listener.name.clone(),
-            access: if has_login { Access::Login } else { Access::Anonymous },
-            account: None,
-            has_tls: false,
-            public_url: self.public_url.cloned(),
-            peers,
-            arguments: Vec::new(),
-            secret_files: Vec::new(),
-            rules: Vec::new(),
-            image: format!("{}:{}", operator.console_repository, operator.version),
-            pull_policy: operator.pull_policy.clone(),
-            resources: self.resources.map(requirements),
-            pod: PodTemplate {
-                metadata: given.metadata,
-                node_selector: given.node_selector,
-                tolerations: given.tolerations,
-                priority_class_name: given.priority_class_name,
-                image_pull_secrets: of_brokers.map(|pod| pod.image_pull_secrets.clone()).unwrap_or_default(),
-                ..PodTemplate::default()
-            },
-            additions,
-            usage: String::new(),
-        })
+/// A service with one pod for the callers of this listener, without TLS, account and options of its own.
+pub(super) fn validate(
+    kind: ServiceKind,
+    workload: &ServiceWorkload,
+    public_url: Option<&String>,
+    listener: &Listener,
+    cluster: &Cluster,
+    operator: &OperatorSettings,
+) -> Result<HttpService, ValidationError> {
+    let has_login = listener.authentication.is_some();
+    if has_login && public_url.is_some_and(|url| url.starts_with("http://")) {
+        let problem = "publicUrl: a login needs HTTPS; let the Ingress end TLS, and use its https:// address";
+        return Err(refusal(kind, "HttpsRequired", problem));
     }
+    if authentication(listener) == Some(AuthenticationType::Tls) {
+        let problem = format!(
+            "listener: listener {} asks for client certificates, with which callers cannot log in; use a listener \
+                 with authentication by scram-sha-512, scram-sha-256, plain or oauth",
+            listener.name
+        );
+        return Err(refusal(kind, "NoLogin", &problem));
+    }
+    let peers = (!workload.network_policy_peers.is_empty()).then(|| workload.network_policy_peers.clone());
+    if peers.is_some()
+        && let Some(message) = operator.omitted.refuse_field(&format!("{}.networkPolicyPeers", kind.field()))
+    {
+        return Err(ValidationError { reason: "NoNetworkPolicy", message });
+    }
+    let given = workload.pod.clone().unwrap_or_default();
+    let additions = pod_additions::of_service(kind.field(), &given)?;
+    // The rest of that template is for brokers, whose nodes and priority a service should not share.
+    let of_brokers = cluster.spec.template.as_ref().and_then(|template| template.pod.as_ref());
+    Ok(HttpService {
+        kind,
+        replicas: 1,
+        listener: listener.name.clone(),
+        access: if has_login { Access::Login } else { Access::Anonymous },
+        account: None,
+        has_tls: false,
+        public_url: public_url.cloned(),
+        peers,
+        arguments: Vec::new(),
+        secret_files: Vec::new(),
+        rules: Vec::new(),
+        image: format!("{}:{}", operator.console_repository, operator.version),
+        pull_policy: operator.pull_policy.clone(),
+        resources: workload.resources.as_ref().map(requirements),
+        pod: PodTemplate {
+            options: given.options,
+            image_pull_secrets: of_brokers.map(|pod| pod.image_pull_secrets.clone()).unwrap_or_default(),
+            ..PodTemplate::default()
+        },
+        additions,
+        usage: String::new(),
+    })
 }
 
 /// `problem` begins with the name of a field of the service.

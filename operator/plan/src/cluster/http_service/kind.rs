@@ -7,6 +7,7 @@ use odradek_crds::names;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ServiceKind {
     SchemaRegistry,
+    RestProxy,
     Console,
 }
 
@@ -14,6 +15,7 @@ pub enum ServiceKind {
 struct Names {
     field: &'static str,
     component: &'static str,
+    title: &'static str,
     command: &'static str,
     condition: &'static str,
     label: &'static str,
@@ -22,21 +24,32 @@ struct Names {
 
 impl ServiceKind {
     /// All kinds, each after those that it uses.
-    pub const ALL: [Self; 2] = [Self::SchemaRegistry, Self::Console];
+    pub const ALL: [Self; 3] = [Self::SchemaRegistry, Self::RestProxy, Self::Console];
 
     fn names(self) -> Names {
         match self {
             Self::SchemaRegistry => Names {
                 field: "spec.schemaRegistry",
                 component: "schema-registry",
+                title: "schema registry",
                 command: "registry",
                 condition: "SchemaRegistryReady",
                 label: names::SCHEMA_REGISTRY_LABEL,
                 port: names::SCHEMA_REGISTRY_PORT,
             },
+            Self::RestProxy => Names {
+                field: "spec.restProxy",
+                component: "rest-proxy",
+                title: "REST proxy",
+                command: "rest-proxy",
+                condition: "RestProxyReady",
+                label: names::REST_PROXY_LABEL,
+                port: names::REST_PROXY_PORT,
+            },
             Self::Console => Names {
                 field: "spec.console",
                 component: "console",
+                title: "console",
                 command: "console",
                 condition: "ConsoleReady",
                 label: names::CONSOLE_LABEL,
@@ -76,8 +89,8 @@ impl ServiceKind {
     }
 
     /// Its name in messages.
-    pub fn title(self) -> String {
-        self.component().replace('-', " ")
+    pub fn title(self) -> &'static str {
+        self.names().title
     }
 
     /// Name of its objects.
@@ -88,6 +101,11 @@ impl ServiceKind {
     /// Name of the Secret with its certificate.
     pub fn certificate(self, cluster: &str) -> String {
         names::http_service_certificate(cluster, self.component())
+    }
+
+    /// Name of the headless Service by which its pods find each other, if they need one. Registries use their group.
+    pub fn peers_service(self, cluster: &str) -> Option<String> {
+        (self == Self::RestProxy).then(|| format!("{}-peers", self.name(cluster)))
     }
 
     /// Host name of its Service.
@@ -103,7 +121,7 @@ impl ServiceKind {
     /// Whether several pods serve together, and forward requests to each other. They have a disruption budget, and are replaced
     /// one by one. Otherwise the old pod ends first: a console must not go on showing what new masks hide.
     pub fn is_replicated(self) -> bool {
-        self == Self::SchemaRegistry
+        matches!(self, Self::SchemaRegistry | Self::RestProxy)
     }
 
     /// Whether its pods have a Role and a token of Kubernetes.
@@ -113,6 +131,6 @@ impl ServiceKind {
 
     /// Whether it is a client of the schema registry.
     pub fn uses_registry(self) -> bool {
-        self == Self::Console
+        matches!(self, Self::RestProxy | Self::Console)
     }
 }

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Turns Avro's binary encoding into JSON. Errors quote no part of the value, which a mask may have to hide.
-//!
-//! The result is Avro's JSON encoding, with two changes for people: a union has no wrapper, and a decimal is a number.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +7,24 @@ use super::parser::spell_double;
 use super::types::{Kind, Type, TypeId};
 use crate::budget::{Budget, MAX_DEPTH};
 use crate::error::Error;
+use crate::format::Notation;
 use crate::json::Json;
 use crate::varint::read_varint;
 
-pub(super) fn decode(types: &[Type], root: TypeId, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
+pub(super) fn decode(
+    types: &[Type],
+    root: TypeId,
+    notation: Notation,
+    bytes: &[u8],
+    budget: &mut Budget,
+) -> Result<Json, Error> {
     // A byte becomes at most two bytes of a string.
     budget.spend_bytes(2 * bytes.len())?;
     // Confluent's serialisers write no length if the whole schema is `bytes`.
     if matches!(types[root].kind, Kind::Bytes) {
-        return Ok(show_bytes(&types[root], bytes));
+        return Ok(show_bytes(&types[root], notation, bytes));
     }
-    let mut decoder = Decoder { types, rest: bytes, budget };
+    let mut decoder = Decoder { types, notation, rest: bytes, budget };
     let value = decoder.read_value(root, 0)?;
     match decoder.rest.len() {
         0 => Ok(value),
@@ -29,6 +34,7 @@ pub(super) fn decode(types: &[Type], root: TypeId, bytes: &[u8], budget: &mut Bu
 
 struct Decoder<'a> {
     types: &'a [Type],
+    notation: Notation,
     rest: &'a [u8],
     budget: &'a mut Budget,
 }
@@ -40,6 +46,9 @@ impl<'a> Decoder<'a> {
         let types = self.types;
         if let Kind::Union(branches) = &types[id].kind {
             id = branches[self.read_index(branches.len(), "branch of a union")?];
+            if self.notation == Notation::Standard && !matches!(types[id].kind, Kind::Null) {
+                return self.read_wrapped(id, depth);
+            }
         }
         match &types[id].kind {
             Kind::Array(_) | Kind::Map(_) | Kind::Record(_) if depth == MAX_DEPTH => Err(Error::TooDeep),
@@ -82,14 +91,24 @@ impl<'a> Decoder<'a> {
             Kind::Float => self.read_array().map(f32::from_le_bytes).map(|number| show_float(number.into(), &number)),
             Kind::Double => self.read_array().map(f64::from_le_bytes).map(|number| show_float(number, &number)),
             Kind::String => self.read_string().map(Json::String),
-            Kind::Bytes => self.read_bytes().map(|bytes| show_bytes(&types[id], bytes)),
-            Kind::Fixed(size) => self.take(*size).map(|bytes| show_bytes(&types[id], bytes)),
+            Kind::Bytes => self.read_bytes().map(|bytes| show_bytes(&types[id], self.notation, bytes)),
+            Kind::Fixed(size) => self.take(*size).map(|bytes| show_bytes(&types[id], self.notation, bytes)),
             Kind::Enum(enumeration) => {
                 let symbol = &enumeration.symbols[self.read_index(enumeration.symbols.len(), "symbol of an enum")?];
                 self.budget.spend_bytes(symbol.len())?;
                 Ok(symbol.as_str().into())
             }
         }
+    }
+
+    /// A branch of a union as `{"name": value}`.
+    fn read_wrapped(&mut self, id: TypeId, depth: usize) -> Result<Json, Error> {
+        if depth == MAX_DEPTH {
+            return Err(Error::TooDeep);
+        }
+        let name = self.types[id].full_name();
+        self.budget.spend_bytes(name.len())?;
+        Ok(Json::Object(vec![(name.to_owned(), self.read_value(id, depth + 1)?)]))
     }
 
     /// Whether the array or map has another item.
@@ -143,7 +162,7 @@ fn show_float(number: f64, original: &dyn std::fmt::Debug) -> Json {
     if number.is_finite() { Json::Number(format!("{original:?}")) } else { spell_double(number) }
 }
 
-fn show_bytes(bytes_type: &Type, bytes: &[u8]) -> Json {
-    let digits = bytes_type.decimal.and_then(|decimal| decimal.decode(bytes));
+fn show_bytes(bytes_type: &Type, notation: Notation, bytes: &[u8]) -> Json {
+    let digits = bytes_type.decimal.filter(|_| notation == Notation::Plain).and_then(|decimal| decimal.decode(bytes));
     digits.map_or_else(|| Json::String(bytes.iter().copied().map(char::from).collect()), Json::Number)
 }

@@ -1,25 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Turns JSON into Avro's binary encoding. It reads what the decoder writes, and also Avro's own JSON encoding, in which
-//! a union is `{"branch": value}`. A missing field gets its default.
+//! Turns JSON into Avro's binary encoding. It reads each [`Notation`]. A missing field gets its default.
 
 use super::types::{Kind, Record, Type, TypeId};
 use crate::budget::Budget;
 use crate::error::Error;
+use crate::format::Notation;
 use crate::json::Json;
 use crate::varint::write_varint;
 
-pub(super) fn encode(types: &[Type], root: TypeId, value: &Json, budget: &mut Budget) -> Result<Vec<u8>, Error> {
+pub(super) fn encode(
+    types: &[Type],
+    root: TypeId,
+    notation: Notation,
+    value: &Json,
+    budget: &mut Budget,
+) -> Result<Vec<u8>, Error> {
     // Confluent's serialisers write no length if the whole schema is `bytes`.
     if matches!(types[root].kind, Kind::Bytes) {
-        return parse_bytes(&types[root], value, 0).ok_or_else(|| mismatch(&types[root], value));
+        return parse_bytes(&types[root], notation, value, 0).ok_or_else(|| mismatch(&types[root], value));
     }
-    let mut encoder = Encoder { types, bytes: Vec::new() };
+    let mut encoder = Encoder { types, notation, bytes: Vec::new() };
     encoder.write_value(root, value, budget)?;
     Ok(encoder.bytes)
 }
 
 struct Encoder<'a> {
     types: &'a [Type],
+    notation: Notation,
     bytes: Vec<u8>,
 }
 
@@ -65,9 +72,10 @@ impl Encoder<'_> {
             Kind::Float => self.bytes.extend(parse_float::<f32>(value)?.to_le_bytes()),
             Kind::Double => self.bytes.extend(parse_float::<f64>(value)?.to_le_bytes()),
             Kind::String => self.write_bytes(value.as_str()?.as_bytes()),
-            Kind::Bytes => self.write_bytes(&parse_bytes(expected, value, 0)?),
+            Kind::Bytes => self.write_bytes(&parse_bytes(expected, self.notation, value, 0)?),
             Kind::Fixed(size) => {
-                self.bytes.extend(parse_bytes(expected, value, *size).filter(|bytes| bytes.len() == *size)?);
+                self.bytes
+                    .extend(parse_bytes(expected, self.notation, value, *size).filter(|bytes| bytes.len() == *size)?);
             }
             Kind::Enum(enumeration) => self.write_long(*enumeration.positions.get(value.as_str()?)? as i64),
             _ => return None,
@@ -102,8 +110,9 @@ impl Encoder<'_> {
         attempts.sort_by_key(|(index, _)| rank_branch(&types[branches[*index]], value));
         if let Some([(name, wrapped)]) = value.as_object() {
             budget.spend_bytes(name.len().saturating_mul(branches.len()))?;
-            attempts
-                .extend(branches.iter().position(|id| types[*id].full_name() == name).map(|index| (index, wrapped)));
+            if let Some(index) = branches.iter().position(|id| types[*id].full_name() == name) {
+                attempts.insert(if self.notation == Notation::Standard { 0 } else { attempts.len() }, (index, wrapped));
+            }
         }
         let (start, mut reasons) = (self.bytes.len(), Vec::new());
         for (index, value) in attempts {
@@ -159,11 +168,16 @@ fn parse_float<Float: std::str::FromStr + Into<f64> + Copy>(value: &Json) -> Opt
 }
 
 /// Each character up to U+00FF is one byte. A decimal is padded to `min_length`.
-fn parse_bytes(expected: &Type, value: &Json, min_length: usize) -> Option<Vec<u8>> {
+fn parse_bytes(expected: &Type, notation: Notation, value: &Json, min_length: usize) -> Option<Vec<u8>> {
     match value {
         Json::Number(digits) => expected.decimal?.encode(digits, min_length),
         // Taken as bytes, "12.50" would silently become another number.
-        Json::String(text) if expected.decimal.is_some() && text.parse::<f64>().is_ok() => None,
+        Json::String(text) if expected.decimal.is_some() && text.parse::<f64>().is_ok() => {
+            // In Avro's JSON encoding, common amounts look like integers: 0.49 is "1".
+            let has_fraction = text.trim_matches('.').contains('.');
+            expected.decimal?.decode(text.as_bytes())?;
+            (notation == Notation::Standard && !has_fraction).then(|| text.as_bytes().to_vec())
+        }
         _ => value.as_str()?.chars().map(|character| u8::try_from(character).ok()).collect(),
     }
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decodes a message as ProtoJSON, with the field names of the `.proto` file.
+//! Decodes a message as ProtoJSON. [`Notation`] selects the names of the fields.
 //!
 //! A field whose absence means zero or empty is shown with that value, so that filters find it.
 
@@ -14,14 +14,22 @@ use super::types::{FieldType, Kind, MessageType, Types};
 use super::wire::Raw;
 use crate::budget::{Budget, MAX_DEPTH};
 use crate::error::Error;
+use crate::format::Notation;
 use crate::json::Json;
 
-pub(super) fn decode(types: &Types, message: &MessageType, bytes: &[u8], budget: &mut Budget) -> Result<Json, Error> {
-    Decoder { types, budget }.message(message, &[Raw { bytes, ..Raw::default() }], 1)
+pub(super) fn decode(
+    types: &Types,
+    notation: Notation,
+    message: &MessageType,
+    bytes: &[u8],
+    budget: &mut Budget,
+) -> Result<Json, Error> {
+    Decoder { types, notation, budget }.message(message, &[Raw { bytes, ..Raw::default() }], 1)
 }
 
 struct Decoder<'a> {
     types: &'a Types,
+    notation: Notation,
     budget: &'a mut Budget,
 }
 
@@ -44,8 +52,10 @@ impl Decoder<'_> {
         for (position, field) in message.fields.iter().enumerate() {
             let values = values.remove(&position).unwrap_or_default();
             if !values.is_empty() || field.has_implicit_presence() || (field.is_repeated() && !field.is_extension()) {
-                self.budget.spend_bytes(size_of::<String>() + field.name.len())?;
-                members.push((field.name.clone(), self.field(field, &values, depth + 1)?));
+                let is_standard = self.notation == Notation::Standard && form.is_none();
+                let name = field.json_name.as_deref().filter(|_| is_standard).unwrap_or(&field.name);
+                self.budget.spend_bytes(size_of::<String>() + name.len())?;
+                members.push((name.to_owned(), self.field(field, &values, depth + 1)?));
             }
         }
         members.shrink_to_fit();

@@ -122,6 +122,7 @@ impl<'a> Linker<'a, '_> {
         let prefers_packed = flag(&field.options, "packed").unwrap_or(file.is_proto3());
         Ok(FieldType {
             name,
+            json_name: None,
             number: field.number,
             kind,
             label: if field.is_repeated() { Some(Label::Repeated) } else { field.label },
@@ -151,7 +152,11 @@ impl<'a> Linker<'a, '_> {
                 Some(Constant::Text(name)) => String::from_utf8_lossy(name).into_owned(),
                 _ => camel_case(&field.name),
             };
-            linked.numbers.entry(json_name).or_insert(field.number);
+            linked.numbers.entry(json_name).or_insert_with_key(|name| {
+                let position = linked.fields.partition_point(|other| other.number < field.number);
+                linked.fields[position].json_name = Some(name.as_str().into());
+                field.number
+            });
         }
         Ok(())
     }

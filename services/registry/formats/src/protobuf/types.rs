@@ -50,6 +50,8 @@ pub(super) struct MessageType {
 pub(super) struct FieldType {
     /// For an extension its full name in brackets.
     pub(super) name: String,
+    /// The name in ProtoJSON, if that differs and names no other field.
+    pub(super) json_name: Option<Box<str>>,
     pub(super) number: u32,
     pub(super) kind: Kind,
     /// As written, but a map is repeated.

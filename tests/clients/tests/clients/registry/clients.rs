@@ -6,7 +6,7 @@
 //! program has `topic`, `format`, and for Protobuf the file `descriptors` in place of generated code. With `schema` and
 //! `value`, the response is the bytes of a record or `{"refused": reason}`. With `bytes`, the response is the value.
 
-mod versions;
+pub(crate) mod versions;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -49,7 +49,9 @@ impl Client {
 
     fn reads(self, case: Case) -> bool {
         // KafkaJS omits the message indexes of Confluent's wire format, with any registry.
-        self.knows(case.kind) && (self == case.writer || (case.writer, case.kind) != (Self::KafkaJs, Kind::Protobuf))
+        self.knows(case.kind)
+            && (matches!(self, Self::KafkaJs | Self::Odradek)
+                || (case.writer, case.kind) != (Self::KafkaJs, Kind::Protobuf))
     }
 }
 

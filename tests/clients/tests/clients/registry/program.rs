@@ -24,7 +24,7 @@ pub(super) fn java(class: &str, folder: &Path) -> Result<Command> {
 }
 
 /// Runs a program to its end, which must be a success.
-pub(super) fn run(name: &str, command: Command) -> Result<()> {
+pub(crate) fn run(name: &str, command: Command) -> Result<()> {
     let log = tempfile::NamedTempFile::new()?;
     let mut process = Process::start(name, command, log.path())?;
     ensure!(process.wait(RUN_TIMEOUT)?.success(), "{name} failed: {}", process.log_tail());
@@ -32,7 +32,7 @@ pub(super) fn run(name: &str, command: Command) -> Result<()> {
 }
 
 /// Returns one response for each request.
-pub(super) fn ask(name: &str, mut command: Command, requests: &[Value]) -> Result<Vec<Value>> {
+pub(crate) fn ask(name: &str, mut command: Command, requests: &[Value]) -> Result<Vec<Value>> {
     let folder = tempfile::tempdir()?;
     let [input, output] = ["requests", "responses"].map(|file| folder.path().join(file));
     std::fs::write(&input, requests.iter().map(|request| request.to_string() + "\n").collect::<String>())?;

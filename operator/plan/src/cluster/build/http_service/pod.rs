@@ -15,7 +15,7 @@ use crate::cluster::build::stateful_set::{
 };
 use crate::cluster::build::{scheduling, service_selector};
 use crate::cluster::client_properties::PROPERTIES;
-use crate::cluster::http_service::{Access, HttpService};
+use crate::cluster::http_service::{Access, HttpService, ServiceKind};
 use crate::cluster::validate::ValidatedCluster;
 
 /// Each volume is a folder in this one.
@@ -24,27 +24,29 @@ const FOLDER: &str = "/etc/odradek";
 const TERMINATION_SECONDS: i64 = 10;
 /// How long one of several pods goes on serving after its deletion, until no node sends it new connections.
 const DRAIN_SECONDS: i64 = 5;
-/// Time until such a pod is killed. A registry needs up to 25 s to end its requests and to leave its group.
-const REPLICA_TERMINATION_SECONDS: i64 = DRAIN_SECONDS + 30;
+/// Time until such a pod is killed. A registry needs up to 25 s to end its requests and to leave its group. A proxy
+/// needs up to 40 s for its last writes and for its groups.
+const REPLICA_TERMINATION_SECONDS: i64 = DRAIN_SECONDS + 45;
 
 pub(super) fn pod(valid: &ValidatedCluster, service: &HttpService) -> PodSpec {
     let (kind, is_replicated) = (service.kind, service.kind.is_replicated());
     let Files { volumes, mounts, options } = files(valid, service);
     let drain = LifecycleHandler { sleep: Some(SleepAction { seconds: DRAIN_SECONDS }), ..LifecycleHandler::default() };
+    let is_registry = kind == ServiceKind::SchemaRegistry;
     let container = Container {
         name: kind.component().into(),
         image: Some(service.image.clone()),
         image_pull_policy: service.pull_policy.clone(),
         args: Some(arguments(valid, service, options)),
-        env: is_replicated.then(|| vec![from_field("POD_IP", "status.podIP")]),
+        env: is_registry.then(|| vec![from_field("POD_IP", "status.podIP")]),
         ports: Some(vec![container_port(port_name(service), kind.port()), container_port("metrics", names::HTTP_PORT)]),
-        resources: Some(service.resources.clone().unwrap_or_else(default_resources)),
+        resources: Some(service.resources.clone().unwrap_or_else(|| default_resources(kind))),
         security_context: Some(restricted_container()),
         volume_mounts: Some(mounts),
         // Callers cannot exhaust the connections of this port. A service stays ready while the brokers are unreachable.
         readiness_probe: Some(probe("/readyz", names::HTTP_PORT, 2, 3)),
         liveness_probe: Some(probe("/livez", names::HTTP_PORT, 10, 6)),
-        lifecycle: is_replicated.then(|| Lifecycle { pre_stop: Some(drain), ..Lifecycle::default() }),
+        lifecycle: is_registry.then(|| Lifecycle { pre_stop: Some(drain), ..Lifecycle::default() }),
         termination_message_policy: Some("FallbackToLogsOnError".into()),
         ..Container::default()
     };
@@ -137,8 +139,14 @@ fn arguments(valid: &ValidatedCluster, service: &HttpService, of_files: Vec<Stri
     all.extend_from_slice(&service.arguments);
     // The kubelet replaces `$(NAME)` by a variable, and `$$` by `$`.
     let mut all: Vec<String> = all.iter().map(|argument| argument.replace('$', "$$")).collect();
+    match kind {
+        ServiceKind::SchemaRegistry => all.push("--advertise=$(POD_IP)".into()),
+        // In place of a preStop hook: meanwhile the proxy also tells callers to close their connections.
+        ServiceKind::RestProxy => all.push(format!("--stop-delay={DRAIN_SECONDS}s")),
+        ServiceKind::Console => {}
+    }
+    all.extend(kind.peers_service(&valid.name).map(|name| format!("--peers={name}.{}.svc", valid.namespace)));
     if kind.is_replicated() {
-        all.push("--advertise=$(POD_IP)".into());
         // The certificate has no addresses of pods.
         all.extend(service.has_tls.then(|| format!("--peer-name={host}")));
     }
@@ -146,12 +154,12 @@ fn arguments(valid: &ValidatedCluster, service: &HttpService, of_files: Vec<Stri
 }
 
 /// An idle console needs about 40 MB, a registry with 10,000 schemas 60 MB. The limit leaves room for searches that hold large
-/// records, and for comparisons of large schemas.
-fn default_resources() -> ResourceRequirements {
+/// records, and for comparisons of large schemas. That of a proxy is the sum of its budgets, `odradek_rest_proxy::MEMORY_BYTES`.
+fn default_resources(kind: ServiceKind) -> ResourceRequirements {
     let quantity = |name: &str, value: &str| (name.to_owned(), Quantity(value.into()));
     ResourceRequirements {
         requests: Some([quantity("cpu", "50m"), quantity("memory", "64Mi")].into()),
-        limits: Some([quantity("memory", "512Mi")].into()),
+        limits: Some([quantity("memory", if kind == ServiceKind::RestProxy { "1Gi" } else { "512Mi" })].into()),
         ..ResourceRequirements::default()
     }
 }

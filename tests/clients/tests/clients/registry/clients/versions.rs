@@ -4,10 +4,10 @@
 use serde_json::{Value, json};
 
 /// The file that [`Kind::ProtobufWithImports`] imports as `money.proto`.
-pub(super) const MONEY_PROTO: &str = r#"syntax = "proto3"; package shop; message Money { sint32 cents = 1; }"#;
+pub(crate) const MONEY_PROTO: &str = r#"syntax = "proto3"; package shop; message Money { sint32 cents = 1; }"#;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Avro,
     Json,
     Protobuf,
@@ -16,7 +16,7 @@ pub(super) enum Kind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Version {
+pub(crate) enum Version {
     /// The same for all clients.
     First,
     /// Adds a field with the name of the client, so that no reader can know the schema without the registry.
@@ -26,9 +26,9 @@ pub(super) enum Version {
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 4] = [Self::Avro, Self::Json, Self::Protobuf, Self::ProtobufWithImports];
+    pub(crate) const ALL: [Self; 4] = [Self::Avro, Self::Json, Self::Protobuf, Self::ProtobufWithImports];
 
-    pub(super) fn format(self) -> &'static str {
+    pub(crate) fn format(self) -> &'static str {
         match self {
             Self::Avro => "AVRO",
             Self::Json => "JSON",
@@ -36,7 +36,7 @@ impl Kind {
         }
     }
 
-    pub(super) fn schema(self, version: Version, client: &str) -> String {
+    pub(crate) fn schema(self, version: Version, client: &str) -> String {
         let count = |number| if version == Version::Incompatible { "string" } else { number };
         let added = |field: String| if version == Version::Second { field } else { String::new() };
         let imported = |text| if self == Self::ProtobufWithImports { text } else { "" };
@@ -68,7 +68,7 @@ impl Kind {
         }
     }
 
-    pub(super) fn value(self, version: Version, client: &str) -> Value {
+    pub(crate) fn value(self, version: Version, client: &str) -> Value {
         let mut value = json!({"count": -300, "items": ["Spule 🧵", client], "prices": {"thread": 1.25}});
         match version {
             Version::First => {}

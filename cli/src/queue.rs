@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+//! `odradek queue`: workers for queues (docs/guides/queues.md).
+mod backoff;
+mod push;
+mod target;
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use http::{HeaderMap, HeaderName, HeaderValue, Uri};
+use odradek_client::http::HttpClient;
+use odradek_client::{ShareConsumer, ShareOptions};
+use odradek_model::TopicName;
+use odradek_runtime::signals::StopSignals;
+
+use crate::connection::{ClusterOptions, Files, system_tls};
+use crate::output::{self, UsageError};
+use push::{State, Worker};
+use target::Target;
+
+const EXAMPLES: &str = "\
+Examples:
+  odradek queue push mailers --topic emails --url http://localhost:3000/send
+
+  One job at a time, each for up to 10 minutes:
+    odradek queue push mailers --topic emails --url http://localhost:3000/send --concurrency 1 --timeout 10m
+
+  With a header in each request:
+    odradek queue push mailers --topic emails --url http://localhost:3000/send --header 'X-Tenant: shop'";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+    #[command(flatten)]
+    cluster: ClusterOptions,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Post each job of a queue to a URL.
+    ///
+    /// The body is the value of the record. A status of 2xx accepts the job, and all else releases it; attempts, back-off
+    /// and dead letters are settings of the group. No job is taken while the target accepts no connection. SIGTERM and
+    /// Ctrl-C let the running requests finish.
+    #[command(after_help = EXAMPLES)]
+    Push(Push),
+}
+
+#[derive(Debug, Args)]
+struct Push {
+    /// Name of the share group. A new one starts at the end of the topic, unless it has share.auto.offset.reset=earliest.
+    group: String,
+    /// The topic with the jobs.
+    #[arg(long, value_parser = TopicName::new)]
+    topic: TopicName,
+    /// The target. For https, the system's authorities are trusted, or those of SSL_CERT_FILE.
+    #[arg(long, value_parser = parse_url)]
+    url: Uri,
+    /// Most requests at a time.
+    #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=500))]
+    concurrency: u16,
+    /// Longest time of a request. The lock of its job is renewed meanwhile.
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = crate::request::parse_timeout)]
+    timeout: Duration,
+    /// A header of each request, or @FILE with one in each line, for secrets; may be repeated.
+    #[arg(short = 'H', long = "header", value_name = "NAME: VALUE")]
+    headers: Vec<String>,
+}
+
+pub(crate) async fn run(Arguments { command: Command::Push(push), cluster }: Arguments) -> Result<ExitCode> {
+    let Push { group, topic, url, concurrency, timeout, headers } = push;
+    let headers = read_headers(&headers)?;
+    cluster.connect().await?.topics(Some(std::slice::from_ref(&topic))).await?;
+    let mut stop = StopSignals::listen()?;
+    output::note(&format!("odradek queue push is ready: group {}, topic {topic}", output::escaped(&group)));
+    let worker = Worker {
+        consumer: ShareConsumer::new(cluster.config()?, ShareOptions::new(group, topic)),
+        config: cluster.watch_config()?,
+        http: HttpClient::new((url.scheme_str() == Some("https")).then(system_tls), timeout),
+        target: Target { url, headers },
+        timeout,
+        concurrency: concurrency.into(),
+        state: State::default(),
+    };
+    worker.run(&mut stop).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn parse_url(text: &str) -> Result<Uri, &'static str> {
+    let url = text.parse::<Uri>().ok().filter(|url| matches!(url.scheme_str(), Some("http" | "https")));
+    let url = url.ok_or("expected a URL such as http://localhost:3000/jobs")?;
+    if url.authority().is_some_and(|authority| authority.as_str().contains('@')) {
+        return Err("a login in the URL is not sent; use --header with Authorization");
+    }
+    Ok(url)
+}
+
+/// Errors do not repeat a header, which may be secret.
+fn read_headers(arguments: &[String]) -> Result<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    for argument in arguments {
+        let text = match argument.strip_prefix('@') {
+            Some(path) => String::from_utf8(Files::default().read(Path::new(path))?)?,
+            None => argument.clone(),
+        };
+        for line in text.lines().filter(|line| !line.trim().is_empty()) {
+            let parts = line.split_once(':');
+            let header = parts.and_then(|(name, value)| {
+                HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value.trim()).ok())
+            });
+            let (name, value) = header.ok_or_else(|| UsageError("each --header must be NAME: VALUE".to_owned()))?;
+            headers.try_append(name, value)?;
+        }
+    }
+    Ok(headers)
+}

@@ -1,0 +1,70 @@
+// SPDX-License-Identifier: Apache-2.0
+//! `spec.restProxy`: what differs from the registry, whose tests cover the shared builder.
+
+use odradek_plan::cluster::client_access;
+use odradek_plan::cluster::http_service::ServiceKind::{RestProxy, SchemaRegistry};
+use odradek_plan::user::client_files::{self, Login, Proof};
+use odradek_security::sasl::ScramMechanism::{Sha256, Sha512};
+use serde_json::json;
+
+use crate::build_expected::{assert_expected, documents};
+use crate::http_services::{Built, CLEAR, MACHINES, OPEN, OUTSIDE, SCRAM, TOKENS, running, step, with_peers};
+use crate::planned::created;
+
+#[test]
+fn the_objects_of_a_proxy_are_the_expected_ones() {
+    let fields = "authorization: {type: simple}, console: {},
+        restProxy: {dialect: strimzi, corsOrigins: ['https://shop.example'], trustedProxies: [10.1.0.0/24]}";
+    let Built { objects, deployment } = Built::of(RestProxy, &running(&[OPEN, &with_peers(SCRAM)], fields));
+    assert_eq!((objects.role, objects.config_map), (None, None));
+    let all = json!([
+        objects.service,
+        objects.peers_service,
+        objects.network_policy,
+        objects.disruption_budget,
+        objects.user,
+        deployment
+    ]);
+    let all = documents(all.as_array().unwrap()).replace(concat!(":", env!("CARGO_PKG_VERSION")), ":VERSION");
+    assert_expected("rest-proxy", &all);
+}
+
+#[test]
+fn a_proxy_for_tokens_reaches_a_new_registry_after_a_restart() {
+    let listeners = [SCRAM, &with_peers(TOKENS)];
+    let before = Built::of(RestProxy, &running(&listeners, "restProxy: {listener: tokens}"));
+    let cluster = running(&listeners, "restProxy: {listener: tokens}, schemaRegistry: {listener: tokens}");
+    let after = Built::of(RestProxy, &cluster);
+    assert!(json!(after.objects.config_map).to_string().contains("SASL_OAUTHBEARER_INHERIT"));
+    assert_ne!(before.deployment.spec, after.deployment.spec);
+    let policy = json!(Built::of(SchemaRegistry, &cluster).objects.network_policy).to_string();
+    assert!(policy.contains("odradek.dev/rest-proxy"), "{policy}");
+}
+
+#[test]
+fn a_refused_proxy_names_its_field() {
+    for (listener, reason) in [(MACHINES, "NoLogin"), (TOKENS, "NoAccount")] {
+        let cluster = running(&[listener], "restProxy: {}");
+        let found = step(RestProxy, &cluster, &created(&cluster));
+        assert!(found.starts_with(&format!("False/{reason}: spec.restProxy.listener")), "{found}");
+    }
+}
+
+#[test]
+fn a_user_gets_the_options_of_curl_for_a_proxy_that_accepts_it() {
+    let (own, public) = ("https://c-rest-proxy.shop.svc:8082", "{publicUrl: 'https://p.example/'}");
+    for (field, listener, mechanism, expected) in [
+        (public, 0, Sha512, Some((own, "user=\"shop:#secret\"\ncacert=rest-proxy-ca.crt\n"))),
+        (public, 1, Sha512, Some(("https://p.example", "user=\"shop:#secret\"\n"))),
+        ("{listener: open}", 0, Sha512, Some(("http://c-rest-proxy.shop.svc:8082", ""))),
+        ("{}", 0, Sha256, None),
+    ] {
+        let cluster = running(&[CLEAR, OUTSIDE, OPEN], &format!("restProxy: {field}"));
+        let login = Login { username: "shop", proof: Proof::Password("#secret", mechanism) };
+        let files = client_files::files(&login, Some(&client_access::listeners(&cluster)[listener]));
+        let url = files.get("rest-proxy-url").map(String::as_str);
+        let options = files.get("curl.conf").map(|file| file.split_once('\n').unwrap().1);
+        assert_eq!((url, options), expected.unzip());
+        assert_eq!(files.contains_key("rest-proxy-ca.crt"), url == Some(own));
+    }
+}

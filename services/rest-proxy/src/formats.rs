@@ -1,0 +1,12 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Keys and values in JSON, in both directions. Schemas come from the registry, with the caller's account.
+
+mod converter;
+mod format;
+mod json;
+mod renderer;
+
+pub(crate) use converter::Converter;
+pub(crate) use format::Format;
+pub(crate) use json::{JsonReader, check_json, described_type, read_json};
+pub(crate) use renderer::{Output, RenderedRecord, Renderer, render_without_schema};

@@ -1,0 +1,134 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Topics, partitions and brokers in API v2.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use odradek_admin::{settings, topic};
+use odradek_client::Position;
+use odradek_model::{Offset, TopicPartition};
+use odradek_service::Operation;
+use odradek_wire::messages::{MetadataResponsePartition, MetadataResponseTopic};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::call::{Call, Outcome};
+use crate::error::ApiError;
+use crate::routes::Table;
+
+pub(crate) fn routes(table: &mut Table) {
+    let operation = Operation::get("/brokers", "listBrokers", "Lists the ids of the running brokers.");
+    table.add(operation.returns::<BrokerIds>(), |call| Box::pin(list_brokers(call)));
+    let operation = Operation::get("/topics", "listTopics", "Lists the names of the topics, without internal ones.");
+    table.add(operation.returns::<Vec<String>>(), |call| Box::pin(list_topics(call)));
+    let operation = Operation::get("/topics/{topic}", "getTopic", "Describes a topic.");
+    table.add(operation.returns::<TopicMetadata>(), |call| Box::pin(get_topic(call)));
+    let operation = Operation::get("/topics/{topic}/partitions", "listPartitions", "Lists the partitions of a topic.");
+    table.add(operation.returns::<Vec<PartitionMetadata>>(), |call| Box::pin(list_partitions(call)));
+    let operation = Operation::get("/topics/{topic}/partitions/{partition}", "getPartition", "Describes a partition.");
+    table.add(operation.returns::<PartitionMetadata>(), |call| Box::pin(get_partition(call)));
+    let path = "/topics/{topic}/partitions/{partition}/offsets";
+    let operation = Operation::get(path, "getOffsetRange", "Returns the first offset and the end of a partition.");
+    table.add(operation.returns::<OffsetRange>(), |call| Box::pin(get_offsets(call)));
+}
+
+#[derive(Serialize, JsonSchema)]
+struct BrokerIds {
+    brokers: Vec<i32>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct TopicMetadata {
+    name: String,
+    /// Empty unless the account has DescribeConfigs.
+    configs: BTreeMap<String, Option<String>>,
+    partitions: Vec<PartitionMetadata>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct PartitionMetadata {
+    partition: i32,
+    /// -1 for none.
+    leader: i32,
+    replicas: Vec<ReplicaMetadata>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ReplicaMetadata {
+    broker: i32,
+    leader: bool,
+    in_sync: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct OffsetRange {
+    /// The log start offset.
+    pub(crate) beginning_offset: Offset,
+    /// The high watermark.
+    pub(crate) end_offset: Offset,
+}
+
+impl PartitionMetadata {
+    fn new(found: &MetadataResponsePartition) -> Self {
+        let leader = found.leader_id;
+        let replica =
+            |&broker| ReplicaMetadata { broker, leader: broker == leader, in_sync: found.isr_nodes.contains(&broker) };
+        Self { partition: found.partition_index, leader, replicas: found.replica_nodes.iter().map(replica).collect() }
+    }
+}
+
+/// The topic in the path, with its partitions in order.
+pub(crate) async fn find_topic(call: &Call) -> Result<MetadataResponseTopic, ApiError> {
+    let names = [call.topic()?];
+    let found = call.caller.client().await?.topics(Some(&names)).await?.pop();
+    found.ok_or_else(|| ApiError::unavailable("the broker has not described the topic; try again"))
+}
+
+/// The partition in the path.
+pub(crate) async fn find_partition(call: &Call) -> Result<MetadataResponsePartition, ApiError> {
+    let (topic, index) = (call.topic()?, call.partition()?);
+    let found = find_topic(call).await?.partitions.into_iter().find(|one| one.partition_index == index);
+    found.ok_or_else(|| ApiError::new(40402, format!("topic {topic} has no partition {index}")))
+}
+
+/// The offsets of the partition in the path.
+pub(crate) async fn find_offsets(call: &Call) -> Result<OffsetRange, ApiError> {
+    let partition = find_partition(call).await?.partition_index;
+    let only = BTreeSet::from([TopicPartition { topic: call.topic()?, partition }]);
+    let mut client = call.caller.client().await?;
+    let beginning_offset = client.offsets(&only, Position::Beginning).await?.into_values().next().unwrap_or(-1);
+    let end_offset = client.offsets(&only, Position::End).await?.into_values().next().unwrap_or(-1);
+    Ok(OffsetRange { beginning_offset, end_offset })
+}
+
+async fn list_brokers(call: Call) -> Outcome {
+    let mut client = call.caller.client().await?;
+    client.metadata(Some(&[])).await?;
+    call.reply(&BrokerIds { brokers: client.brokers().collect() })
+}
+
+async fn list_topics(call: Call) -> Outcome {
+    let topics = topic::list(&mut *call.caller.client().await?, false).await?;
+    call.reply(&topics.into_iter().map(|topic| topic.name).collect::<Vec<_>>())
+}
+
+async fn get_topic(call: Call) -> Outcome {
+    let (name, found) = (call.topic()?, find_topic(&call).await?);
+    let configs = match settings::topic_settings(&mut *call.caller.client().await?, &name).await {
+        Err(error) if error.is_denied() => BTreeMap::new(),
+        settings => settings?.into_iter().map(|setting| (setting.name, setting.value)).collect(),
+    };
+    let partitions = found.partitions.iter().map(PartitionMetadata::new).collect();
+    call.reply(&TopicMetadata { name: name.to_string(), configs, partitions })
+}
+
+async fn list_partitions(call: Call) -> Outcome {
+    call.reply(&find_topic(&call).await?.partitions.iter().map(PartitionMetadata::new).collect::<Vec<_>>())
+}
+
+async fn get_partition(call: Call) -> Outcome {
+    call.reply(&PartitionMetadata::new(&find_partition(&call).await?))
+}
+
+async fn get_offsets(call: Call) -> Outcome {
+    call.reply(&find_offsets(&call).await?)
+}

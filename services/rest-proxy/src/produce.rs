@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Writes records. Each API parses its body into a `Request`, which is checked and encoded as a whole before the session's
+//! producer gets it. A handler returns an error only if nothing was written; later failures are responses with results.
+
+mod fuzz;
+mod plain;
+mod prepared;
+mod request;
+mod results;
+mod shapes;
+mod stream;
+mod v2;
+mod v3;
+mod v3_parser;
+
+use futures::TryFutureExt as _;
+use odradek_service::Operation;
+
+pub use self::fuzz::fuzz_write;
+use self::results::nothing_written;
+use crate::error::{JSON, V2_JSON};
+use crate::formats::Format;
+use crate::routes::Table;
+
+pub(crate) fn routes(table: &mut Table) {
+    for operation in [
+        Operation::post("/topics/{topic}", "produceToTopic", "Writes records."),
+        Operation::post(
+            "/topics/{topic}/partitions/{partition}",
+            "produceToPartition",
+            "Writes records to a partition.",
+        ),
+    ] {
+        let operation = operation
+            .description(
+                "Status 200 means that all in-sync replicas have each record. If the brokers refuse a record, the error \
+                 also has `offsets`, with `error_code` for each failed record.",
+            )
+            .query::<v2::Parameters>()
+            .accepts::<shapes::ProduceRequest>(&Format::MEDIA_TYPES)
+            .accepts::<shapes::ProduceRequest>(&[JSON, V2_JSON])
+            .returns::<shapes::ProduceResponse>()
+            .responds_empty(204);
+        table.add(operation, |call| Box::pin(v2::produce(call).map_err(nothing_written)));
+    }
+    table.add_streaming(
+        Operation::post(
+            "/v3/clusters/{cluster}/topics/{topic}/records",
+            "produceRecord",
+            "Writes a record, or a stream.",
+        )
+        .description(
+            "One record with `Content-Length` gets the status of its result. A chunked body, or one with several \
+                 concatenated records, gets the status 200 and a line for each record: check each `error_code`.",
+        )
+        .body::<shapes::ProduceRecord>()
+        .returns::<shapes::ProduceReply>(),
+        |call| Box::pin(stream::produce(call).map_err(nothing_written)),
+    );
+    table.add(
+        Operation::post("/v3/clusters/{cluster}/topics/{topic}/records:batch", "produceBatch", "Writes records.")
+            .description(
+                "With an invalid entry nothing is written. `failures` has the entries that the brokers refuse.",
+            )
+            .body::<shapes::ProduceBatch>()
+            .responds::<shapes::ProduceBatchReply>(207, &[]),
+        |call| Box::pin(v3::produce_batch(call).map_err(nothing_written)),
+    );
+    table.add(
+        Operation::post("/api/v1/topics/{topic}/records", "writeRecords", "Writes the body as a value.")
+            .description(
+                "NDJSON has a record on each line, and a batch of CloudEvents one for each event. Of the headers only \
+                 `content-type`, `traceparent`, `tracestate` and `ce-*` (as `ce_*`) are stored. If the brokers refuse a \
+                 record, the error also has `offsets`, with `status` and `detail` for each failed record.",
+            )
+            .query::<plain::Parameters>()
+            .accepts_bytes(&["application/octet-stream", JSON, plain::LINES, plain::EVENT, plain::EVENT_BATCH, "*/*"])
+            .optional_body()
+            .returns::<shapes::WrittenRecords>(),
+        |call| Box::pin(plain::produce(call).map_err(nothing_written)),
+    );
+}

@@ -1,0 +1,185 @@
+// SPDX-License-Identifier: Apache-2.0
+//! `receive`. Jobs are claimed only when their response is complete and counted. After an error or a disconnect before
+//! that, the next caller gets them within the same delivery attempt.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use futures::future::join_all;
+use odradek_admin::records::{Lookup, Record, TopicMask};
+use odradek_client::{Demand, Error, Jobs, Reservation, Subject};
+use odradek_model::TopicName;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout};
+
+use super::receipt::QueueReceipt;
+use super::table;
+use crate::call::{Call, Outcome, respond_counted};
+use crate::error::{ApiError, JSON};
+use crate::formats::{Converter, Output};
+use crate::limits::{Budget, MAX_BODY_BYTES, MAX_RESPONSE_BYTES};
+use crate::replicas::ReplicaId;
+
+/// With the default of 2,000 locks, 20 such callers can share a partition.
+const MAX_JOBS: u32 = 100;
+/// With 10 s for a failed broker, this stays below the 60 s after which load balancers commonly end a request.
+const MAX_WAIT_MS: u32 = 30_000;
+const DEFAULT_WAIT_MS: u32 = 1000;
+/// The jobs of one response. A fetch has 1 MiB, which may be compressed.
+const MAX_JOBS_BYTES: usize = 4 << 20;
+/// The limit of Odradek's brokers.
+const MAX_GROUP_BYTES: usize = 512;
+/// How often a waiting caller gives its credentials to the consumer: about once for each round of fetches.
+const CREDENTIAL_INTERVAL: Duration = Duration::from_millis(250);
+/// No further job is converted after this time. Only values with schemas can take that long.
+const CONVERSION_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct ReceiveJobs {
+    /// The topic with the jobs.
+    #[schemars(regex(pattern = "^[a-zA-Z0-9._-]{1,249}$"))]
+    topic: String,
+    /// Most jobs to take; by default 1. The response can have fewer although more are waiting.
+    #[schemars(range(min = 1, max = MAX_JOBS))]
+    max: Option<u32>,
+    /// How long to wait for the first job, in milliseconds; by default 1000.
+    #[schemars(range(max = MAX_WAIT_MS))]
+    wait_ms: Option<u32>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ReceivedJobs {
+    /// Empty if no job came within the wait.
+    records: Vec<ReceivedJob>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+struct ReceivedJob {
+    #[serde(flatten)]
+    record: Record,
+    /// An opaque name of this delivery, for `acknowledge`.
+    receipt: String,
+    /// 1 at the first delivery.
+    delivery_count: i16,
+    /// Milliseconds until the lock expires, unless it is renewed.
+    lock_ms: u32,
+}
+
+pub(super) async fn handle(call: Call) -> Outcome {
+    let (topic, demand) = validate(&call)?;
+    let _poll = call.account.try_acquire(Budget::Polls, 1)?;
+    let queue = table::open(&call, &topic)?;
+    // The callers of an account share the consumer, and the token of a later one may expire during this wait.
+    let ended = async {
+        while timeout(CREDENTIAL_INTERVAL, call.caller.ended()).await.is_err() && !call.caller.has_ended() {
+            queue.consumer.set_config(call.caller.config());
+        }
+    };
+    let jobs = tokio::select! {
+        jobs = queue.consumer.receive(demand) => match jobs {
+            Err(error @ Error::Unreadable { subject: Subject::Group(_), .. }) => return Err(ApiError::new(409, error)),
+            Err(error @ Error::Unreadable { .. }) => return Err(ApiError::new(422, error)),
+            Err(error @ Error::Security { .. }) if !call.caller.has_ended() => {
+                return Err(ApiError::unavailable(format!("the queue's connection has failed: {error}")));
+            }
+            jobs => jobs?,
+        },
+        () = ended => Jobs::default(),
+    };
+    let Some(first) = jobs.as_slice().first().map(|job| job.receipt) else {
+        return call.reply(&ReceivedJobs { records: Vec::new() });
+    };
+    let mask = Converter::new(&call).mask(&topic);
+    let mut conversion = Conversion { jobs, mask, replica: call.proxy.replicas.own, queue: queue.id, lookups: None };
+    // At most twice: the second conversion starts no lookup.
+    let (body, count) = loop {
+        let batch_bytes = conversion.jobs.batch_bytes();
+        let work = move |reservation: &Reservation| (conversion.run(reservation), conversion);
+        let converted;
+        (converted, conversion) = call.account.compute_on_batch(&call.proxy.memory, batch_bytes, work).await?;
+        let lookups = conversion.lookups.replace(Vec::new()).unwrap_or_default();
+        if lookups.is_empty() {
+            break converted?;
+        }
+        drop(converted);
+        join_all(lookups).await;
+    };
+    if count == 0 {
+        // Other jobs pass it until its lock expires.
+        conversion.jobs.claim(1);
+        let message = format!(
+            "the job at offset {} of partition {} is too large for the proxy, and has used an attempt; repeat the request for other jobs",
+            first.offset, first.partition
+        );
+        return Err(ApiError::new(422, message));
+    }
+    let permit = call.account.try_acquire(Budget::Responses, body.len())?;
+    conversion.jobs.claim(count);
+    call.proxy.metrics.records_read.inc_by(count as u64);
+    Ok(respond_counted(StatusCode::OK, JSON, body, permit))
+}
+
+fn validate(call: &Call) -> Result<(TopicName, Demand), ApiError> {
+    let ReceiveJobs { topic, max, wait_ms } = call.json()?;
+    let topic = TopicName::new(&topic).map_err(|error| ApiError::bad_request(format!("topic: {error}")))?;
+    let (max, wait_ms) = (max.unwrap_or(1), wait_ms.unwrap_or(DEFAULT_WAIT_MS));
+    let problem = if !(1..=MAX_JOBS).contains(&max) {
+        format!("max must be from 1 to {MAX_JOBS}")
+    } else if wait_ms > MAX_WAIT_MS {
+        format!("waitMs must be at most {MAX_WAIT_MS}")
+    } else if call.param("group").trim().is_empty() || call.param("group").len() > MAX_GROUP_BYTES {
+        format!("the name of a queue must have 1 to {MAX_GROUP_BYTES} bytes, and not only spaces")
+    } else {
+        let wait = Duration::from_millis(wait_ms.into());
+        return Ok((topic, Demand { max_jobs: max as usize, max_bytes: MAX_JOBS_BYTES, wait }));
+    };
+    Err(ApiError::bad_request(problem))
+}
+
+struct Conversion {
+    jobs: Jobs,
+    mask: TopicMask,
+    replica: ReplicaId,
+    queue: u64,
+    /// The schemas that the first run has missed. `None` before it.
+    lookups: Option<Vec<Lookup>>,
+}
+
+impl Conversion {
+    /// Returns the JSON of [`ReceivedJobs`] with the first jobs, and their number.
+    fn run(&mut self, reservation: &Reservation) -> Result<(Vec<u8>, usize), ApiError> {
+        let (is_first, begun) = (self.lookups.is_none(), Instant::now());
+        let lookups = self.lookups.get_or_insert_default();
+        let (mut body, mut count, mut is_full) = (br#"{"records":["#.to_vec(), 0, false);
+        self.jobs.for_each_within(reservation, |job, record| {
+            if is_first {
+                lookups.extend(self.mask.load_schemas(&record));
+            }
+            is_full |= job.bytes > MAX_BODY_BYTES || (count > 0 && begun.elapsed() > CONVERSION_TIMEOUT);
+            if is_full || !lookups.is_empty() {
+                return Ok::<_, ApiError>(());
+            }
+            let received = ReceivedJob {
+                record: Record::new(job.partition(), &self.mask.apply(record), usize::MAX),
+                receipt: QueueReceipt { replica: self.replica, queue: self.queue, job: job.receipt }.to_string(),
+                delivery_count: job.delivery_count,
+                lock_ms: job.lock_time().as_millis() as u32,
+            };
+            let start = body.len();
+            body.extend((count > 0).then_some(b','));
+            is_full =
+                serde_json::to_writer(Output { bytes: &mut body, max_length: MAX_RESPONSE_BYTES }, &received).is_err();
+            if is_full {
+                body.truncate(start);
+            } else {
+                count += 1;
+            }
+            Ok(())
+        })?;
+        body.extend(b"]}");
+        Ok((body, count))
+    }
+}

@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The records of one partition from an offset on: in API v2 as Redpanda has it, and in our own API.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use odradek_admin::records::Record;
+use odradek_client::{Isolation, Position};
+use odradek_model::{Offset, TopicPartition};
+use odradek_service::Operation;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::selection::{Selection, parse_position, resolve_one};
+use crate::call::{self, Call, Outcome};
+use crate::error::{ApiError, JSON};
+use crate::fetch::{self, MAX_FETCH_BYTES, Next, Page, Polled, Reader, SKIP_TIMEOUT};
+use crate::formats::{Format, RenderedRecord};
+use crate::limits::Budget;
+use crate::routes::Table;
+
+/// Longer waits are shortened to this. Load balancers commonly end a silent request after 30 or 60 s.
+const MAX_WAIT_MS: u64 = 25_000;
+
+pub(super) fn routes(table: &mut Table) {
+    let v2 =
+        Operation::get("/topics/{topic}/partitions/{partition}/records", "fetchRecords", "Reads records by offset.")
+            .description("`Accept` chooses the format: by default `binary`, and `json` for `application/json`.")
+            .query::<FetchQuery>()
+            .responds::<Vec<RenderedRecord>>(200, &Format::MEDIA_TYPES);
+    table.add(v2, |call| Box::pin(fetch_records(call)));
+    let path = "/api/v1/topics/{topic}/partitions/{partition}/records";
+    let own = Operation::get(path, "readRecords", "Reads committed records of a partition.");
+    table.add(own.query::<ReadQuery>().returns::<RecordPage>(), |call| Box::pin(read_records(call)));
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct FetchQuery {
+    /// The first offset. An offset outside of the partition is an error.
+    #[schemars(range(min = 0))]
+    offset: Offset,
+    /// Milliseconds to wait for a record: by default 1,000, at most 25,000.
+    timeout: Option<u64>,
+    /// Size of the response, by default 1 MiB. A first record may exceed it.
+    max_bytes: Option<usize>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+struct ReadQuery {
+    /// `beginning` (the default), `end`, an offset, `-N` before the end, a time, or a duration such as `15m`.
+    from: Option<String>,
+    /// Maximum number of records, by default 100. A page may have fewer although more follow.
+    limit: Option<std::num::NonZeroUsize>,
+    /// Milliseconds to wait for a record: by default 0, at most 25,000.
+    wait_ms: Option<u64>,
+    /// Terms that all must match, such as `key=alice value.total>100`.
+    filter: Option<String>,
+}
+
+/// Records of a partition, in their order.
+#[derive(Serialize, JsonSchema)]
+struct RecordPage {
+    records: Vec<Record>,
+    /// The value of `from` for the next page.
+    next: Offset,
+}
+
+fn deadline(wait_ms: u64) -> Instant {
+    Instant::now() + Duration::from_millis(wait_ms.min(MAX_WAIT_MS))
+}
+
+fn accepted_format(call: &Call) -> Format {
+    let accepted = call.header("accept").unwrap_or_default();
+    let named = accepted.split(',').find_map(|one| Format::from_media_type(one.trim()));
+    named.unwrap_or(if accepted.starts_with(JSON) { Format::Json } else { Format::Binary })
+}
+
+/// Completes at a stop, but not before a request has had the time to read the records that exist.
+async fn interrupted(call: &Call) {
+    tokio::join!(call.interrupted(), tokio::time::sleep(SKIP_TIMEOUT));
+}
+
+async fn fetch_records(call: Call) -> Outcome {
+    let partition = TopicPartition { topic: call.topic()?, partition: call.partition()? };
+    let FetchQuery { offset, timeout, max_bytes } = call.query()?;
+    let _permit = call.account.try_acquire(Budget::Polls, 1)?;
+    let (format, deadline) = (accepted_format(&call), deadline(timeout.unwrap_or(1000)));
+    let (positions, max_bytes) = (BTreeMap::from([(partition.clone(), offset)]), max_bytes.unwrap_or(MAX_FETCH_BYTES));
+    let mut reader = Reader::new(Isolation::ReadCommitted);
+    loop {
+        let polled = tokio::select! {
+            polled = fetch::poll(&call, &mut reader, &positions, format, max_bytes, deadline) => polled?,
+            () = interrupted(&call) => return Ok(fetch::respond(format, Bytes::from_static(b"[]"))),
+        };
+        match polled {
+            Polled::Records { body, .. } => return Ok(fetch::respond(format, body)),
+            Polled::OutOfRange(_) => return Err(out_of_range(&call, &partition, offset).await?),
+            Polled::Deleted(_) => return Err(missing(&call, &partition).await),
+            Polled::Recreated => {}
+        }
+    }
+}
+
+async fn read_records(call: Call) -> Outcome {
+    let partition = TopicPartition { topic: call.topic()?, partition: call.partition()? };
+    let ReadQuery { from, limit, wait_ms, filter } = call.query()?;
+    let from = parse_position(from.as_deref(), Position::Beginning)?;
+    let _permit = call.account.try_acquire(Budget::Polls, 1)?;
+    let selection = Selection::new(&call, &partition.topic, filter).await?;
+    let mut next = match from {
+        Position::Offset(offset) => offset,
+        position => resolve_one(&call, &partition, position).await?,
+    };
+    let (mut reader, deadline) = (Reader::new(Isolation::ReadCommitted), deadline(wait_ms.unwrap_or(0)));
+    let skip_deadline = deadline.max(Instant::now() + SKIP_TIMEOUT);
+    let mut interrupted = std::pin::pin!(interrupted(&call));
+    loop {
+        let positions = BTreeMap::from([(partition.clone(), next)]);
+        let fetched = tokio::select! {
+            fetched = reader.next(&call, &positions, MAX_FETCH_BYTES, deadline) => fetched?,
+            () = &mut interrupted => Next::Empty,
+        };
+        let batches = match fetched {
+            Next::Records(batches) => batches,
+            Next::Empty => return call.reply(&RecordPage { records: Vec::new(), next }),
+            Next::OutOfRange(_) => return Err(out_of_range(&call, &partition, next).await?),
+            Next::Deleted(_) => return Err(missing(&call, &partition).await),
+            Next::Recreated => continue,
+        };
+        let page = Page::new(&call, Budget::Responses, Box::new(selection.clone()), usize::MAX);
+        let page = page.with_max_records(limit.map_or(100, usize::from)).fill(&call, batches).await?;
+        next = page.next.get(&partition).copied().unwrap_or(next);
+        if page.count > 0 || Instant::now() >= skip_deadline {
+            let body = page.finish("{\"records\":[", &format!("],\"next\":{next}}}"));
+            return Ok(call::respond_attached(StatusCode::OK, JSON, body));
+        }
+    }
+}
+
+async fn out_of_range(call: &Call, partition: &TopicPartition, offset: Offset) -> Result<ApiError, ApiError> {
+    let nearest = resolve_one(call, partition, Position::Offset(offset)).await?;
+    let side = if nearest > offset { "begins" } else { "ends" };
+    Ok(ApiError::new(40002, format!("offset {offset} is out of range: partition {partition} {side} at {nearest}")))
+}
+
+/// Tells a missing topic from a missing partition.
+pub(super) async fn missing(call: &Call, TopicPartition { topic, partition }: &TopicPartition) -> ApiError {
+    match fetch::layout(&call.caller, topic).await {
+        Ok(_) => ApiError::new(40402, format!("topic {topic} has no partition {partition}")),
+        Err(error) => error.into(),
+    }
+}

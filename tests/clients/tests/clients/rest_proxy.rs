@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The REST proxy with plain requests and with real clients: `make check-rest-proxy`.
+
+mod administration;
+mod cluster;
+mod consumers;
+mod takeover;
+mod clients;
+mod faults;
+mod flood;
+mod permissions;
+mod queues;
+mod reading;
+mod schemas;
+mod writing;
+mod service;

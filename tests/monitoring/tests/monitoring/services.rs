@@ -1,0 +1,66 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The PodMonitor, the panels and the alert of schema registry and REST proxy, with the real programs.
+
+use std::net::SocketAddr;
+
+use anyhow::{Context, Result, ensure};
+use odradek_harness::{DevBuilder, ProxyProcess, RegistryProcess, eventually};
+use serde_json::{Value, json};
+
+use crate::prometheus::{Pod, Prometheus, pod_monitor_job};
+use crate::sources::{self, elements, text};
+use crate::{PATIENCE, series};
+
+const ALERT: &str = r#"ALERTS{alertname="OdradekSchemaRegistryCannotWrite",namespace="shop",odradek_cluster="c"}"#;
+
+#[test]
+fn the_dashboard_shows_a_registry_and_the_alert_notices_its_end() -> Result<()> {
+    let dev = DevBuilder::default().args(["--no-console", "--no-registry"]).start()?;
+    let registry = RegistryProcess::start(&["-b", &dev.bootstrap()])?;
+    let prometheus = scrape("schema-registry", registry.metrics)?;
+    eventually(PATIENCE, || {
+        registry.api.register("orders-value", "AVRO", r#""string""#)?;
+        ensure!(prometheus.query(ALERT)?.is_empty(), "the alert is pending for a registry that works");
+        expect_panels(&prometheus, series::REGISTRY_PREFIX)
+    })?;
+    series::compare_service_with_the_page(series::REGISTRY_PREFIX, registry.metrics)?;
+
+    drop(registry);
+    eventually(PATIENCE, || prometheus.expect_data(ALERT))?;
+    prometheus.check_rules()
+}
+
+#[test]
+fn the_dashboard_shows_a_proxy() -> Result<()> {
+    let dev = DevBuilder::default().args(["--no-console", "--no-registry", "--no-rest-proxy"]).start()?;
+    odradek_client_tests::native::create_topic(&dev.bootstrap(), "clicks", 1, &[])?;
+    let proxy = ProxyProcess::start(&["-b", &dev.bootstrap()])?;
+    let prometheus = scrape("rest-proxy", proxy.metrics)?;
+    eventually(PATIENCE, || {
+        proxy.api.succeed("POST /topics/clicks", &json!({"records": [{"value": 1}]}))?;
+        expect_panels(&prometheus, series::PROXY_PREFIX)
+    })?;
+    series::compare_service_with_the_page(series::PROXY_PREFIX, proxy.metrics)
+}
+
+/// Scrapes the address as a pod that the operator builds for the Cluster `c` in the namespace `shop`, as its own tests expect it.
+fn scrape(component: &str, address: SocketAddr) -> Result<Prometheus> {
+    let objects =
+        sources::objects(&sources::read(&format!("operator/plan/tests/fixtures/{component}.expected.yaml"))?)?;
+    let deployment = objects.iter().find(|object| object["kind"] == "Deployment").context("no Deployment")?;
+    let template = &deployment["spec"]["template"];
+    let pod = Pod { namespace: "shop", name: format!("c-{component}-a"), template, address };
+    let job = pod_monitor_job("odradek-operator-services", &[pod])?;
+    Prometheus::start(&job, &sources::read(&sources::rules_path())?)
+}
+
+fn expect_panels(prometheus: &Prometheus, prefix: &str) -> Result<()> {
+    let dashboard = sources::read(&sources::dashboard_path("cluster"))?;
+    let dashboard = dashboard.replace("$namespace", "shop").replace("$cluster", "c").replace("$__rate_interval", "1m");
+    let dashboard: Value = serde_json::from_str(&dashboard)?;
+    let targets = elements(&dashboard["panels"]).flat_map(|panel| elements(&panel["targets"]));
+    let mut expressions: Vec<&str> = targets.map(|target| text(&target["expr"])).collect();
+    expressions.retain(|expression| expression.contains(prefix));
+    ensure!(!expressions.is_empty(), "the dashboard has no panels with {prefix}");
+    expressions.iter().try_for_each(|expression| prometheus.expect_data(expression))
+}
