@@ -54,7 +54,8 @@ fuzz: setup-base ## Runs each fuzz target for FUZZ_SECONDS (default 60); ARGS=na
 SERVER_IMAGES = odradek-broker odradek-operator
 IMAGES = $(SERVER_IMAGES) odradek odradek-dev
 E2E_REGISTRY = $(filter --include-ignored --ignored,$(ARGS))$(findstring registry,$(ARGS))
-E2E_IMAGES = $(SERVER_IMAGES) $(if $(E2E_REGISTRY)$(findstring console,$(ARGS))$(findstring proxy,$(ARGS)),odradek)
+E2E_CONNECT = $(filter --include-ignored --ignored,$(ARGS))$(findstring connect,$(ARGS))
+E2E_IMAGES = $(SERVER_IMAGES) $(if $(E2E_REGISTRY)$(E2E_CONNECT)$(findstring console,$(ARGS))$(findstring proxy,$(ARGS)),odradek)
 
 # The scenarios also need the next minor version of the brokers and the operator: the same sources with another name. The long
 # scenario `updates_…` needs the next two.
@@ -78,6 +79,8 @@ kind-down: ## Removes the cluster of `make kind` with its records.
 .PHONY: e2e-images
 e2e-images: setup-images
 	$(if $(E2E_REGISTRY),tools/setup/install registry)
+	$(if $(filter --include-ignored --ignored,$(ARGS))$(findstring volume,$(ARGS))$(findstring grows,$(ARGS)),tools/setup/install monitoring)
+	$(if $(E2E_CONNECT),tools/setup/install connect)
 	for version in $(LATER_VERSIONS); do \
 		ODRADEK_VERSION=$$version tools/checks/test-programs; \
 		ODRADEK_VERSION=$$version ODRADEK_BUILD_PROFILE=debug tools/release/images $(SERVER_IMAGES); \
@@ -197,7 +200,7 @@ check-monitoring: setup-test ## A real Prometheus scrapes brokers and operator: 
 	tools/checks/run monitoring $(ARGS)
 
 .PHONY: check-gitops
-check-gitops: setup-test ## Argo CD's health script and Flux's kstatus judge ten life cycles; the samples, Kustomize, kubectl diff; ARGS=name.
+check-gitops: setup-test ## Argo CD's health script and Flux's kstatus judge eleven life cycles; the samples, Kustomize, kubectl diff; ARGS=name.
 	tools/checks/run gitops $(ARGS)
 
 .PHONY: check-console

@@ -536,7 +536,7 @@ spec:
                       topologySpreadConstraints:
                         description: >-
                           Topology spread constraints, as in a pod. labelSelector defaults to the pods of
-                          the same Deployment.
+                          the same workload.
                         items:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
@@ -675,6 +675,12 @@ spec:
                           minLength: 1
                           pattern: ^([a-z0-9.-]|\{nodeId\})+$
                           type: string
+                        advertisedPort:
+                          description: Port at which clients reach the Gateways. Defaults to 443.
+                          format: int32
+                          maximum: 65535
+                          minimum: 1
+                          type: integer
                         bootstrap:
                           description: The address to which clients connect first.
                           properties:
@@ -693,9 +699,14 @@ spec:
                               additionalProperties:
                                 maxLength: 1024
                                 type: string
-                              description: Annotations of the listener's bootstrap Service.
+                              description: Annotations of the listener's bootstrap Service and TLSRoute.
                               maxProperties: 64
                               type: object
+                            host:
+                              description: Host of the TLSRoute to all ready brokers, such as bootstrap.kafka.example.com.
+                              maxLength: 253
+                              pattern: ^[a-z0-9]((-*|\.)[a-z0-9])*$
+                              type: string
                             nodePort:
                               description: >-
                                 Node port of that Service. Defaults to its present one, or to one that
@@ -774,6 +785,13 @@ spec:
                           minLength: 1
                           pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                           type: string
+                        hostTemplate:
+                          description: >-
+                            Host of each broker's TLSRoute, such as broker-{nodeId}.kafka.example.com.
+                            {nodeId} is replaced by the broker id.
+                          maxLength: 240
+                          pattern: ^([a-z0-9]|\{nodeId\})((-*|\.)([a-z0-9]|\{nodeId\}))*$
+                          type: string
                         loadBalancerSourceRanges:
                           description: >-
                             Addresses from which the load balancers accept connections, such as
@@ -785,13 +803,57 @@ spec:
                           maxItems: 64
                           type: array
                           x-kubernetes-list-type: set
+                        parentRefs:
+                          description: >-
+                            The Gateways of a listener of the type tlsroute. Each must accept the route of
+                            a broker before the broker advertises it.
+                          items:
+                            description: A Gateway with a listener that passes TLS through, as in the Gateway API.
+                            properties:
+                              group:
+                                description: API group. Defaults to gateway.networking.k8s.io.
+                                maxLength: 253
+                                type: string
+                              kind:
+                                description: Kind. Defaults to Gateway.
+                                maxLength: 63
+                                minLength: 1
+                                type: string
+                              name:
+                                description: Name of the Gateway.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              namespace:
+                                description: Its namespace. Defaults to that of the Cluster.
+                                maxLength: 63
+                                minLength: 1
+                                type: string
+                              port:
+                                description: Selects its listeners with this port.
+                                format: int32
+                                maximum: 65535
+                                minimum: 1
+                                type: integer
+                              sectionName:
+                                description: Name of one of its listeners. Defaults to all that admit the routes.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          maxItems: 8
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: atomic
                         perBrokerAnnotationsTemplate:
                           additionalProperties:
                             maxLength: 1024
                             type: string
                           description: >-
-                            Annotations of each broker's Service. {nodeId} in a value is replaced by the
-                            broker id.
+                            Annotations of each broker's Service and TLSRoute. {nodeId} in a value is
+                            replaced by the broker id.
                           maxProperties: 64
                           type: object
                       type: object
@@ -935,6 +997,7 @@ spec:
                       - internal
                       - nodeport
                       - loadbalancer
+                      - tlsroute
                       type: string
                   required:
                   - name
@@ -945,8 +1008,8 @@ spec:
                   - message: "authentication by tls or plain needs tls: true"
                     rule: "!has(self.authentication) || !(self.authentication.type in ['tls', 'plain']) || (has(self.tls) && self.tls)"
                   - message: >-
-                      advertisedHostTemplate, brokers, annotations and nodePort are only for the
-                      types nodeport and loadbalancer
+                      advertisedHostTemplate, brokers, annotations and nodePort are not for the type
+                      internal
                     rule: >-
                       self.type != 'internal' || !has(self.configuration) ||
                       !(has(self.configuration.advertisedHostTemplate) || has(self.configuration.brokers) ||
@@ -966,6 +1029,30 @@ spec:
                       self.type != 'loadbalancer' || !has(self.configuration) ||
                       !has(self.configuration.advertisedHostTemplate) ||
                       self.configuration.advertisedHostTemplate.contains('{nodeId}')
+                  - message: "the type tlsroute needs tls: true"
+                    rule: self.type != 'tlsroute' || (has(self.tls) && self.tls)
+                  - message: >-
+                      the type tlsroute needs a configuration with parentRefs, bootstrap.host, and a
+                      hostTemplate with {nodeId}
+                    rule: >-
+                      self.type != 'tlsroute' || (has(self.configuration) &&
+                      has(self.configuration.parentRefs) && has(self.configuration.bootstrap) &&
+                      has(self.configuration.bootstrap.host) && has(self.configuration.hostTemplate) &&
+                      self.configuration.hostTemplate.contains('{nodeId}'))
+                  - message: advertisedHostTemplate and nodePort are not for the type tlsroute
+                    rule: >-
+                      self.type != 'tlsroute' || !has(self.configuration) ||
+                      !(has(self.configuration.advertisedHostTemplate) || (has(self.configuration.bootstrap) &&
+                      has(self.configuration.bootstrap.nodePort)) || (has(self.configuration.brokers) &&
+                      self.configuration.brokers.exists(b, has(b.nodePort))))
+                  - message: >-
+                      parentRefs, hostTemplate, advertisedPort and bootstrap.host are only for the
+                      type tlsroute
+                    rule: >-
+                      self.type == 'tlsroute' || !has(self.configuration) ||
+                      !(has(self.configuration.parentRefs) || has(self.configuration.hostTemplate) ||
+                      has(self.configuration.advertisedPort) || (has(self.configuration.bootstrap) &&
+                      has(self.configuration.bootstrap.host)))
                 maxItems: 16
                 minItems: 1
                 type: array
@@ -1420,7 +1507,7 @@ spec:
                       topologySpreadConstraints:
                         description: >-
                           Topology spread constraints, as in a pod. labelSelector defaults to the pods of
-                          the same Deployment.
+                          the same workload.
                         items:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
@@ -1686,7 +1773,7 @@ spec:
                       topologySpreadConstraints:
                         description: >-
                           Topology spread constraints, as in a pod. labelSelector defaults to the pods of
-                          the same Deployment.
+                          the same workload.
                         items:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
@@ -1738,6 +1825,24 @@ spec:
               storage:
                 description: Storage of the brokers.
                 properties:
+                  autoGrow:
+                    description: |-
+                      Enlarges a volume by half when it is 80 % full. The spec does not change. The StorageClass
+                      needs allowVolumeExpansion.
+                    properties:
+                      maxSize:
+                        description: >-
+                          Size at which a volume stops growing, such as 1Ti. It does not limit the size
+                          in volumes.
+                        maxLength: 32
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: maxSize must be a positive quantity, such as 1Ti
+                          rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
+                    required:
+                    - maxSize
+                    type: object
                   onScaleIn:
                     description: What happens to the data when the resource is deleted.
                     enum:
@@ -1795,6 +1900,8 @@ spec:
                   rule: >-
                     self.type != 'persistent-claim' || (has(self.volumes) && self.volumes.size() ==
                     1 && self.volumes.all(v, has(v.size)))
+                - message: autoGrow needs storage.type persistent-claim
+                  rule: self.type == 'persistent-claim' || !has(self.autoGrow)
               template:
                 description: >-
                   Labels, annotations and scheduling options for the objects that the operator
@@ -3191,6 +3298,935 @@ spec:
     subresources:
       status: {}
 ---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: connects.odradek.dev
+spec:
+  group: odradek.dev
+  names:
+    categories:
+    - odradek
+    kind: Connect
+    plural: connects
+    shortNames:
+    - odcn
+    singular: connect
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.clusterRef.name
+      name: Cluster
+      type: string
+    - description: Ready and desired workers.
+      jsonPath: .status.workersReady
+      name: Workers
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
+    - jsonPath: .status.image
+      name: Image
+      priority: 1
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: Kafka Connect workers for a Kafka cluster managed by Odradek.
+        properties:
+          spec:
+            description: The desired state.
+            properties:
+              acls:
+                description: >-
+                  Access control lists for the connectors, as in a User. The operator adds those
+                  that the workers need.
+                items:
+                  description: Allows or denies operations on a resource.
+                  properties:
+                    host:
+                      description: IP address or network of the clients, such as 10.1.0.0/16. Defaults to all.
+                      maxLength: 64
+                      minLength: 1
+                      type: string
+                    operations:
+                      description: >-
+                        The operations. Read, Write, Delete and Alter include Describe; AlterConfigs
+                        includes DescribeConfigs.
+                      items:
+                        description: An operation, with Kafka's name.
+                        enum:
+                        - All
+                        - Read
+                        - Write
+                        - Create
+                        - Delete
+                        - Alter
+                        - Describe
+                        - ClusterAction
+                        - DescribeConfigs
+                        - AlterConfigs
+                        - IdempotentWrite
+                        type: string
+                      maxItems: 12
+                      minItems: 1
+                      type: array
+                      x-kubernetes-list-type: set
+                    resource:
+                      description: The resource.
+                      properties:
+                        name:
+                          description: Name or prefix of the resources; * for all.
+                          maxLength: 255
+                          type: string
+                        patternType:
+                          description: How an access control list names resources.
+                          enum:
+                          - literal
+                          - prefix
+                          type: string
+                        type:
+                          description: Type of the resource.
+                          enum:
+                          - topic
+                          - group
+                          - cluster
+                          - transactionalId
+                          type: string
+                      required:
+                      - type
+                      type: object
+                      x-kubernetes-validations:
+                      - message: topic, group and transactionalId need a name, and cluster has none
+                        rule: "self.type == 'cluster' ? (!has(self.name) || self.name == '') : (has(self.name) && self.name != '')"
+                      - message: cluster has no patternType
+                        rule: self.type != 'cluster' || !has(self.patternType)
+                    type:
+                      description: Whether operations are allowed or denied.
+                      enum:
+                      - allow
+                      - deny
+                      type: string
+                  required:
+                  - operations
+                  - resource
+                  type: object
+                  x-kubernetes-validations:
+                  - message: an operation does not exist for this type of resource
+                    rule: "self.operations.all(o, o == 'All' || o in {'topic': ['Read', 'Write', 'Create', 'Describe', 'Delete', 'Alter', 'DescribeConfigs', 'AlterConfigs'], 'group': ['Read', 'Describe', 'Delete', 'DescribeConfigs', 'AlterConfigs'], 'cluster': ['Create', 'ClusterAction', 'DescribeConfigs', 'AlterConfigs', 'IdempotentWrite', 'Alter', 'Describe'], 'transactionalId': ['Describe', 'Write']}[self.resource.type])"
+                maxItems: 112
+                type: array
+                x-kubernetes-list-type: atomic
+              clusterRef:
+                description: The Cluster that the workers use. It cannot change once the workers exist.
+                properties:
+                  name:
+                    description: Name of the Cluster.
+                    maxLength: 32
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: |-
+                      Namespace of the Cluster. Defaults to the namespace of this resource. The Cluster has to admit others in
+                      spec.access.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              config:
+                additionalProperties:
+                  x-kubernetes-preserve-unknown-fields: true
+                description: >-
+                  Kafka's worker settings, except those for addresses, security and names. Values
+                  are strings, numbers or booleans.
+                maxProperties: 256
+                type: object
+              groupId:
+                description: >-
+                  Id of the workers' group. Defaults to `<namespace>.<name>`. It cannot change
+                  once the workers exist.
+                maxLength: 200
+                minLength: 1
+                pattern: ^[a-zA-Z0-9._-]+$
+                type: string
+              image:
+                description: |-
+                  Container image of the workers, with the layout of apache/kafka. Without it, a new Connect gets the default of the
+                  operator, and keeps it when the operator is updated.
+                maxLength: 512
+                minLength: 1
+                type: string
+              listener:
+                description: >-
+                  Name of the Cluster's listener for the workers. Defaults to an internal one,
+                  with passwords if there is one.
+                maxLength: 11
+                minLength: 1
+                type: string
+              logging:
+                description: Log levels of the workers. A change restarts them.
+                properties:
+                  level:
+                    description: The least severe lines that are logged.
+                    enum:
+                    - error
+                    - warn
+                    - info
+                    - debug
+                    - trace
+                    type: string
+                  loggers:
+                    description: Loggers with another level.
+                    items:
+                      description: The level of a Java package or class.
+                      properties:
+                        level:
+                          description: Its level.
+                          enum:
+                          - error
+                          - warn
+                          - info
+                          - debug
+                          - trace
+                          type: string
+                        name:
+                          description: Name of the package or class, such as io.debezium.
+                          maxLength: 256
+                          minLength: 1
+                          pattern: ^[a-zA-Z_][a-zA-Z0-9_.]*$
+                          type: string
+                      required:
+                      - level
+                      - name
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                type: object
+              mavenRepository:
+                description: URL of the Maven repository for artifacts with maven. It has no default.
+                maxLength: 512
+                pattern: ^https?://[^/?#@\s]+(/[^?#\s]*)?$
+                type: string
+              paused:
+                description: >-
+                  If true, the operator changes none of the objects of this Connect. It still
+                  renews the certificates.
+                type: boolean
+              plugins:
+                description: Plugins that each pod downloads before its worker starts.
+                items:
+                  description: Files that share a class loader.
+                  properties:
+                    artifacts:
+                      description: The files of the plugin. Their dependencies are not resolved.
+                      items:
+                        description: A jar, or a zip or tar.gz archive that is unpacked.
+                        properties:
+                          maven:
+                            description: "Coordinates in spec.mavenRepository: `group:artifact:version[:extension[:classifier]]`. The extension defaults to jar."
+                            maxLength: 512
+                            pattern: ^[a-zA-Z0-9_][a-zA-Z0-9._+-]*(:[a-zA-Z0-9_][a-zA-Z0-9._+-]*){2,4}$
+                            type: string
+                          sha256:
+                            description: SHA-256 of the file, in hexadecimal digits.
+                            maxLength: 64
+                            pattern: ^[0-9a-fA-F]{64}$
+                            type: string
+                          sha512:
+                            description: SHA-512 of the file, in hexadecimal digits.
+                            maxLength: 128
+                            pattern: ^[0-9a-fA-F]{128}$
+                            type: string
+                          url:
+                            description: HTTP or HTTPS address of the file, without a user or password.
+                            maxLength: 2048
+                            pattern: ^https?://[^/?#@\s]+/[^#\s]*$
+                            type: string
+                        type: object
+                        x-kubernetes-validations:
+                        - message: an artifact needs either url or maven
+                          rule: has(self.url) != has(self.maven)
+                        - message: an artifact needs a checksum in sha256 or sha512
+                          rule: has(self.sha256) || has(self.sha512)
+                      maxItems: 32
+                      minItems: 1
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    name:
+                      description: Name of the plugin's folder.
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[a-zA-Z0-9][a-zA-Z0-9._-]*$
+                      type: string
+                  required:
+                  - artifacts
+                  - name
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+              replicas:
+                default: 1
+                description: Number of workers. Defaults to 1.
+                format: int32
+                maximum: 64
+                minimum: 0
+                type: integer
+              resources:
+                description: |-
+                  Compute resources of each worker's container. Defaults to requests of 100m CPU and 512Mi memory, and a limit of 2Gi.
+                  The heap may take 60% of the limit.
+                properties:
+                  limits:
+                    additionalProperties:
+                      pattern: >-
+                        ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                      x-kubernetes-int-or-string: true
+                    description: Resource limits, by resource name.
+                    maxProperties: 16
+                    type: object
+                  requests:
+                    additionalProperties:
+                      pattern: >-
+                        ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                      x-kubernetes-int-or-string: true
+                    description: Requested resources, by resource name.
+                    maxProperties: 16
+                    type: object
+                type: object
+              secrets:
+                description: |-
+                  Names of Secrets in this namespace, mounted at `/secrets/<name>`. Every Connector of this Connect can read them.
+                  A changed Secret restarts the workers.
+                items:
+                  maxLength: 253
+                  minLength: 1
+                  pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                  type: string
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: set
+              template:
+                description: Additions to the objects that the operator creates.
+                properties:
+                  pod:
+                    description: Additions to the workers' pods.
+                    properties:
+                      affinity:
+                        description: Affinity, as in a pod. In addition, several pods prefer different nodes.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      env:
+                        description: More environment variables of the worker's container, as in a container.
+                        items:
+                          properties:
+                            name:
+                              description: Name, unique in the list.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
+                      imagePullSecrets:
+                        description: Secrets for pulling the images.
+                        items:
+                          description: A Secret for pulling the image.
+                          properties:
+                            name:
+                              description: Name of the Secret.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
+                      metadata:
+                        description: Labels and annotations.
+                        properties:
+                          annotations:
+                            additionalProperties:
+                              maxLength: 1024
+                              type: string
+                            description: Annotations.
+                            maxProperties: 64
+                            type: object
+                          labels:
+                            additionalProperties:
+                              maxLength: 1024
+                              type: string
+                            description: Labels.
+                            maxProperties: 64
+                            type: object
+                        type: object
+                      nodeSelector:
+                        additionalProperties:
+                          maxLength: 1024
+                          type: string
+                        description: Labels that a node must have to run the pods.
+                        maxProperties: 64
+                        type: object
+                      priorityClassName:
+                        description: PriorityClass of the pods.
+                        maxLength: 253
+                        type: string
+                      securityContext:
+                        description: Security context, as in a pod. Each given field replaces that of the operator.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      tolerations:
+                        description: Taints that the pods tolerate.
+                        items:
+                          description: A toleration, with the fields of a pod's toleration.
+                          properties:
+                            effect:
+                              description: NoSchedule, PreferNoSchedule or NoExecute. Defaults to all effects.
+                              maxLength: 32
+                              type: string
+                            key:
+                              description: Key of the taint. An empty key with operator Exists matches all taints.
+                              maxLength: 317
+                              type: string
+                            operator:
+                              description: Exists or Equal.
+                              maxLength: 16
+                              type: string
+                            tolerationSeconds:
+                              description: How long a NoExecute taint is tolerated.
+                              format: int64
+                              type: integer
+                            value:
+                              description: Value of the taint, for operator Equal.
+                              maxLength: 63
+                              type: string
+                          type: object
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      topologySpreadConstraints:
+                        description: >-
+                          Topology spread constraints, as in a pod. labelSelector defaults to the pods of
+                          the same workload.
+                        items:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
+                type: object
+              topics:
+                description: >-
+                  The topics in which the workers keep their state. They cannot change once the
+                  workers exist.
+                properties:
+                  configs:
+                    description: Topic for the settings of connectors. Defaults to `<groupId>.configs`.
+                    maxLength: 249
+                    minLength: 1
+                    pattern: ^[a-zA-Z0-9._-]+$
+                    type: string
+                  offsets:
+                    description: Topic for the offsets of source connectors. Defaults to `<groupId>.offsets`.
+                    maxLength: 249
+                    minLength: 1
+                    pattern: ^[a-zA-Z0-9._-]+$
+                    type: string
+                  status:
+                    description: Topic for the states of connectors and tasks. Defaults to `<groupId>.status`.
+                    maxLength: 249
+                    minLength: 1
+                    pattern: ^[a-zA-Z0-9._-]+$
+                    type: string
+                type: object
+            required:
+            - clusterRef
+            type: object
+          status:
+            default:
+              conditions:
+              - lastTransitionTime: "1970-01-01T00:00:00Z"
+                message: waiting for the operator to reconcile this resource
+                reason: NotReconciled
+                status: Unknown
+                type: Ready
+            description: The observed state.
+            properties:
+              clientSettings:
+                additionalProperties:
+                  maxLength: 1024
+                  type: string
+                description: >-
+                  The settings with which clients in the workers reach the brokers. Credentials
+                  are references to files.
+                maxProperties: 64
+                type: object
+              conditions:
+                default:
+                - lastTransitionTime: "1970-01-01T00:00:00Z"
+                  message: waiting for the operator to reconcile this resource
+                  reason: NotReconciled
+                  status: Unknown
+                  type: Ready
+                description: Ready, Reconciling and Stalled.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      description: Time of the last change of the status.
+                      format: date-time
+                      type: string
+                    message:
+                      description: Human-readable details, and how to fix a problem.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: Generation of the spec that the condition describes.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the last transition.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: True, False or Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition.
+                      maxLength: 316
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              groupId:
+                description: Id of the workers' group, once the workers exist.
+                maxLength: 200
+                type: string
+              image:
+                description: Container image of the workers.
+                maxLength: 512
+                type: string
+              observedGeneration:
+                description: Generation of the spec that this status describes.
+                format: int64
+                type: integer
+              plugins:
+                description: The connector classes that the workers have.
+                items:
+                  description: A connector class that the workers have.
+                  properties:
+                    class:
+                      description: Name of the Java class.
+                      maxLength: 512
+                      type: string
+                    type:
+                      description: source or sink.
+                      maxLength: 32
+                      type: string
+                    version:
+                      description: Version of the plugin.
+                      maxLength: 128
+                      type: string
+                  required:
+                  - class
+                  - type
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              readyPods:
+                description: >-
+                  Names of the pods whose workers are ready. During a change, this includes one
+                  more worker.
+                items:
+                  maxLength: 253
+                  type: string
+                maxItems: 128
+                type: array
+                x-kubernetes-list-type: atomic
+              readyReplicas:
+                description: Number of ready workers.
+                format: int32
+                type: integer
+              replicas:
+                description: Number of workers that exist.
+                format: int32
+                type: integer
+              selector:
+                description: Label selector of the workers' pods, for autoscalers.
+                maxLength: 512
+                type: string
+              unmanagedConnectors:
+                description: >-
+                  Names of connectors that have no Connector resource. The operator does not
+                  change them.
+                items:
+                  maxLength: 253
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              workersReady:
+                description: Ready and desired workers, such as 1/2.
+                maxLength: 16
+                type: string
+            type: object
+        required:
+        - spec
+        title: Connect
+        type: object
+        x-kubernetes-validations:
+        - message: >-
+            metadata.name must begin with a letter, contain only a-z, 0-9 and -, and have
+            at most 44 characters
+          rule: >-
+            self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') &&
+            self.metadata.name.size() <= 44
+        - message: clusterRef cannot change once the workers exist; create another Connect
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.groupId) || self.spec.clusterRef == oldSelf.spec.clusterRef"
+        - message: groupId cannot change once the workers exist; create another Connect
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.groupId) || (has(self.spec.groupId) ? self.spec.groupId == (has(oldSelf.spec.groupId) ? oldSelf.spec.groupId : oldSelf.status.groupId) : !has(oldSelf.spec.groupId))"
+        - message: topics cannot change once the workers exist; create another Connect
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.groupId) || (has(self.spec.topics) ? has(oldSelf.spec.topics) && self.spec.topics == oldSelf.spec.topics : !has(oldSelf.spec.topics))"
+        - message: an artifact with maven needs spec.mavenRepository, which has no default
+          rule: >-
+            has(self.spec.mavenRepository) || !has(self.spec.plugins) ||
+            self.spec.plugins.all(p, p.artifacts.all(a, !has(a.maven)))
+    served: true
+    storage: true
+    subresources:
+      scale:
+        labelSelectorPath: .status.selector
+        specReplicasPath: .spec.replicas
+        statusReplicasPath: .status.replicas
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: connectors.odradek.dev
+spec:
+  group: odradek.dev
+  names:
+    categories:
+    - odradek
+    kind: Connector
+    plural: connectors
+    shortNames:
+    - odctr
+    singular: connector
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.connectRef.name
+      name: Connect
+      type: string
+    - jsonPath: .status.state
+      name: State
+      type: string
+    - description: Running and all tasks.
+      jsonPath: .status.tasksRunning
+      name: Tasks
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
+    - jsonPath: .spec.class
+      name: Class
+      priority: 1
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: A connector that runs on the workers of a Connect.
+        properties:
+          spec:
+            description: The desired state.
+            properties:
+              autoRestart:
+                description: "Whether a failed connector or task is restarted: after 10 s, doubling up to 10 min. Defaults to true."
+                type: boolean
+              class:
+                description: Java class of the connector. status.plugins of the Connect lists the classes.
+                maxLength: 512
+                minLength: 1
+                type: string
+              clientPrefixes:
+                description: |-
+                  Prefixes of the settings of Kafka clients that the plugin creates itself, such as
+                  `schema.history.internal.producer.`. The operator adds the workers' security settings with each prefix.
+                items:
+                  maxLength: 128
+                  minLength: 1
+                  pattern: ^[a-zA-Z0-9._-]+$
+                  type: string
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: set
+              config:
+                additionalProperties:
+                  x-kubernetes-preserve-unknown-fields: true
+                description: |-
+                  Settings of the connector. Values are strings, numbers or booleans. `${secret:/secrets/<name>:<key>}` stands for a
+                  value of a Secret in spec.secrets of the Connect.
+                maxProperties: 256
+                type: object
+              connectRef:
+                description: >-
+                  The Connect in this namespace that runs the connector. It cannot change once
+                  the connector exists.
+                properties:
+                  name:
+                    description: Name of the Connect.
+                    maxLength: 44
+                    minLength: 1
+                    pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - name
+                type: object
+              connectorName:
+                description: |-
+                  Name of the connector in Kafka Connect, to which its offsets belong. Defaults to metadata.name. It cannot change
+                  once the connector exists.
+                maxLength: 253
+                minLength: 1
+                pattern: ^[a-zA-Z0-9_][a-zA-Z0-9._>-]*$
+                type: string
+              paused:
+                description: >-
+                  If true, the operator changes nothing in the connector. To pause the connector
+                  itself, use state.
+                type: boolean
+              state:
+                description: The desired state of a connector and its tasks.
+                enum:
+                - Running
+                - Paused
+                - Stopped
+                type: string
+              tasksMax:
+                description: Maximum number of tasks. Defaults to 1.
+                format: int32
+                maximum: 512
+                minimum: 1
+                type: integer
+              version:
+                description: Version of the plugin, if the workers have several. Defaults to the newest.
+                maxLength: 128
+                minLength: 1
+                type: string
+            required:
+            - class
+            - connectRef
+            type: object
+          status:
+            default:
+              conditions:
+              - lastTransitionTime: "1970-01-01T00:00:00Z"
+                message: waiting for the operator to reconcile this resource
+                reason: NotReconciled
+                status: Unknown
+                type: Ready
+            description: The observed state.
+            properties:
+              cause:
+                description: Why the connector has failed, in one line.
+                maxLength: 512
+                type: string
+              conditions:
+                default:
+                - lastTransitionTime: "1970-01-01T00:00:00Z"
+                  message: waiting for the operator to reconcile this resource
+                  reason: NotReconciled
+                  status: Unknown
+                  type: Ready
+                description: Ready, Reconciling and Stalled.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      description: Time of the last change of the status.
+                      format: date-time
+                      type: string
+                    message:
+                      description: Human-readable details, and how to fix a problem.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: Generation of the spec that the condition describes.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: Machine-readable reason for the last transition.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: True, False or Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: Type of the condition.
+                      maxLength: 316
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              connectorName:
+                description: Name of the connector in Kafka Connect, once it exists.
+                maxLength: 253
+                type: string
+              observedGeneration:
+                description: Generation of the spec that this status describes.
+                format: int64
+                type: integer
+              observedRestart:
+                description: The last value of the annotation odradek.dev/restart that has had its effect.
+                maxLength: 256
+                type: string
+              restarts:
+                description: Automatic restarts after failures.
+                properties:
+                  count:
+                    description: Number of restarts in a row.
+                    format: int32
+                    type: integer
+                  lastTime:
+                    description: Time of the last restart. Before the first one, the time of the failure.
+                    format: date-time
+                    type: string
+                required:
+                - count
+                - lastTime
+                type: object
+              state:
+                description: >-
+                  Running, Paused, Stopped, Failed, Restarting or Unassigned. A running connector
+                  can have failed tasks.
+                maxLength: 32
+                type: string
+              tasks:
+                description: The tasks, by id.
+                items:
+                  description: The observed state of a task.
+                  properties:
+                    cause:
+                      description: Why the task has failed, in one line.
+                      maxLength: 512
+                      type: string
+                    id:
+                      description: Id of the task, from 0.
+                      format: int32
+                      type: integer
+                    state:
+                      description: Running, Paused, Failed, Restarting or Unassigned.
+                      maxLength: 32
+                      type: string
+                    worker:
+                      description: The worker that runs the task.
+                      maxLength: 253
+                      type: string
+                  required:
+                  - id
+                  - state
+                  type: object
+                maxItems: 512
+                type: array
+                x-kubernetes-list-type: atomic
+              tasksRunning:
+                description: Running and all tasks, such as 1/2.
+                maxLength: 16
+                type: string
+              topics:
+                description: The topics that the connector has used; the first 256 by name.
+                items:
+                  maxLength: 249
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              type:
+                description: source or sink.
+                maxLength: 32
+                type: string
+              worker:
+                description: The worker that runs the connector.
+                maxLength: 253
+                type: string
+            type: object
+        required:
+        - spec
+        title: Connector
+        type: object
+        x-kubernetes-validations:
+        - message: connectRef cannot change once the connector exists; create another Connector
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.connectorName) || self.spec.connectRef == oldSelf.spec.connectRef"
+        - message: connectorName cannot change once the connector exists; create another Connector
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.connectorName) || (has(self.spec.connectorName) ? self.spec.connectorName : self.metadata.name) == (has(oldSelf.spec.connectorName) ? oldSelf.spec.connectorName : oldSelf.metadata.name)"
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
 # The operator without the definitions, as rendered by the chart odradek-operator with default values.
 ---
 apiVersion: v1
@@ -3221,10 +4257,13 @@ rules:
   resources: [clusters, topics, groups]
   verbs: [get, list, watch, patch]
 - apiGroups: [odradek.dev]
+  resources: [connects, connectors]
+  verbs: [get, list, watch]
+- apiGroups: [odradek.dev]
   resources: [users]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [odradek.dev]
-  resources: [clusters/status, topics/status, groups/status, users/status]
+  resources: [clusters/status, topics/status, groups/status, users/status, connects/status, connectors/status]
   verbs: [patch]
 - apiGroups: [odradek.dev]
   resources: [clusters/finalizers, topics/finalizers, users/finalizers]
@@ -3262,6 +4301,9 @@ rules:
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
   verbs: [get, create, patch, delete]
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [tlsroutes]
+  verbs: [get, list, create, patch, delete]
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, list, watch, create, update, patch, delete]

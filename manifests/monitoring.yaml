@@ -293,6 +293,31 @@ spec:
       annotations:
         summary: "{{ $labels.kind }} {{ $labels.name }} in namespace {{ $labels.namespace }} waits for a correction."
         runbook_url: docs/guides/alerts.md#odradekresourcestalled
+    # Over two minutes, since a task can run for a moment after each restart.
+    - alert: OdradekConnectorFailed
+      expr: max by (namespace, name) (max_over_time(odradek_operator_connector_failures[2m])) > 0
+      for: 5m
+      labels:
+        severity: critical
+      annotations:
+        summary: "Connector {{ $labels.name }} in namespace {{ $labels.namespace }}, or one of its tasks, keeps failing."
+        runbook_url: docs/guides/alerts.md#odradekconnectorfailed
+    - alert: OdradekConnectNotReady
+      expr: max by (kind, namespace, name) (odradek_operator_condition{kind=~"Connect|Connector",type="Reconciling",status="True"}) == 1
+      for: 15m
+      labels:
+        severity: warning
+      annotations:
+        summary: "{{ $labels.kind }} {{ $labels.name }} in namespace {{ $labels.namespace }} does not become ready."
+        runbook_url: docs/guides/alerts.md#odradekconnectnotready
+    - alert: OdradekVolumeCannotGrow
+      expr: max by (namespace, name) (odradek_operator_condition{type="AutoGrowReady",status="False"}) == 1
+      for: 5m
+      labels:
+        severity: warning
+      annotations:
+        summary: "A volume of Cluster {{ $labels.name }} needs more space, and has reached maxSize or does not grow."
+        runbook_url: docs/guides/alerts.md#odradekvolumecannotgrow
     # Kinds without resources have no reconciliations. An operator that is gone has no series, so the last day counts.
     # A kind that has never succeeded has no time of a success, so its 30 minutes begin with the first error.
     - alert: OdradekOperatorStopped
@@ -355,6 +380,63 @@ spec:
       annotations:
         summary: "Not all instances of the REST proxy of Cluster {{ $labels.name }} run with its spec."
         runbook_url: docs/guides/alerts.md#odradekrestproxynotready
+  # The signal for autoscalers: docs/guides/autoscaling.md explains it; tests/monitoring/tests/autoscaling.yaml tests it.
+  - name: odradek-autoscaling
+    rules:
+    - record: odradek:busy_brokers:by_resource
+      labels:
+        resource: volume
+      expr: |
+        sum by (namespace, odradek_cluster) (rate(kafka_server_kafkaserver_linux_disk_write_bytes{odradek_cluster!=""}[5m]))
+        / max by (namespace, odradek_cluster) (odradek:broker_capacity:bytes_per_second{resource="volume"} > 0)
+    # Brokers do not count what followers fetch. A topic without reported replicas is assumed to have two followers.
+    - record: odradek:network_bytes:rate5m
+      labels:
+        peer: followers
+      expr: |
+        sum by (namespace, odradek_cluster) (
+          rate(kafka_server_brokertopicmetrics_bytesin_total{odradek_cluster!="",topic!=""}[5m])
+          * on (namespace, odradek_cluster, topic) group_left ()
+          max by (namespace, odradek_cluster, topic) (
+            kafka_topic_partition_replicas{odradek_cluster!=""} / kafka_topic_partitions{odradek_cluster!=""} - 1
+          )
+          or 2 * rate(kafka_server_brokertopicmetrics_bytesin_total{odradek_cluster!="",topic!=""}[5m])
+        )
+    # Only the busier direction. The bytes of followers are in both. The series without a topic is the total.
+    - record: odradek:network_bytes:rate5m
+      labels:
+        peer: clients
+      expr: |
+        sum by (namespace, odradek_cluster) (rate(kafka_server_brokertopicmetrics_bytesout_total{odradek_cluster!="",topic=""}[5m]))
+        > sum by (namespace, odradek_cluster) (rate(kafka_server_brokertopicmetrics_bytesin_total{odradek_cluster!="",topic=""}[5m]))
+        or sum by (namespace, odradek_cluster) (rate(kafka_server_brokertopicmetrics_bytesin_total{odradek_cluster!="",topic=""}[5m]))
+    - record: odradek:busy_brokers:by_resource
+      labels:
+        resource: network
+      expr: |
+        sum by (namespace, odradek_cluster) (odradek:network_bytes:rate5m)
+        / max by (namespace, odradek_cluster) (odradek:broker_capacity:bytes_per_second{resource="network"} > 0)
+    # A broker that has moved to another node has two series in the range.
+    - record: odradek:busy_brokers:by_resource
+      labels:
+        resource: threads
+      expr: |
+        sum by (namespace, odradek_cluster) (
+          1 - avg by (namespace, odradek_cluster, instance) (
+            avg_over_time(kafka_network_socketserver_networkprocessoravgidle_percent{odradek_cluster!=""}[5m])
+          )
+        )
+    # Keeps its value while replicas move. The offset covers the time until the controller reports a move. The range of 8m covers
+    # that offset, the averages above, and the minute over which a broker measures its threads.
+    - record: odradek:busy_brokers:max
+      expr: |
+        max by (namespace, odradek_cluster) (
+          odradek:busy_brokers:by_resource offset 1m
+          unless on (namespace, odradek_cluster) max_over_time(odradek_reassigning_partitions[8m]) > 0
+          or
+          last_over_time(odradek:busy_brokers:max[15m])
+          and on (namespace, odradek_cluster) max_over_time(odradek_reassigning_partitions[8m]) > 0
+        )
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -446,7 +528,7 @@ data:
   odradek-operator.json: |
     {
       "annotations": {"list":[]},
-      "description": "The state of all Clusters, Topics, Groups and Users, the operator's reconciliations, and certificates.",
+      "description": "The state of all resources, the operator's reconciliations, and certificates.",
       "graphTooltip": 1,
       "links": [{"asDropdown":false,"icon":"external link","includeVars":true,"keepTime":true,"tags":["odradek"],"targetBlank":false,"title":"Odradek","tooltip":"","type":"dashboards"}],
       "refresh": "1m",
@@ -466,12 +548,15 @@ data:
         {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"The status of the condition Ready. `odradek status` has the reason.","fieldConfig":{"defaults":{"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":0,"y":6},"id":7,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"max by (namespace, name, status) (odradek_operator_condition{kind=\"Cluster\",type=\"Ready\"})","format":"table","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Clusters","transformations":[{"id":"organize","options":{"excludeByName":{"Time":true,"Value":true},"renameByName":{"Value":""}}}],"type":"table"},
         {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"`kubectl describe` names the field to correct.","fieldConfig":{"defaults":{"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":6},"id":8,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"max by (kind, namespace, name) (odradek_operator_condition{type=\"Stalled\",status=\"True\"})","format":"table","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Stalled resources","transformations":[{"id":"organize","options":{"excludeByName":{"Time":true,"Value":true},"renameByName":{"Value":""}}}],"type":"table"},
         {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"By default the operator renews a certificate 30 days before it expires.","fieldConfig":{"defaults":{"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":6},"id":9,"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sort(max by (namespace, cluster, certificate) (odradek_operator_certificate_expiry_timestamp_seconds) - time())","format":"table","instant":true,"legendFormat":"","range":false,"refId":"A"}],"title":"Certificates","transformations":[{"id":"organize","options":{"excludeByName":{"Time":true,"Value":false},"renameByName":{"Value":"expires in"}}}],"type":"table"},
-        {"collapsed":false,"gridPos":{"h":1,"w":24,"x":0,"y":14},"id":10,"panels":[],"title":"Reconciliations","type":"row"},
-        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"The operator also reconciles resources that have not changed, at least every 5 minutes.","fieldConfig":{"defaults":{"min":0,"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":0,"y":15},"id":11,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum by (kind) (rate(odradek_operator_reconciles_total[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"{{kind}}","range":true,"refId":"A"}],"title":"Reconciliations","type":"timeseries"},
-        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Reconciliations that failed. The log of the operator has the reason.","fieldConfig":{"defaults":{"min":0,"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":15},"id":12,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum by (kind) (rate(odradek_operator_reconcile_errors_total[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"{{kind}}","range":true,"refId":"A"}],"title":"Errors","type":"timeseries"},
-        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"A reconciliation mostly waits for the API server and the brokers.","fieldConfig":{"defaults":{"min":0,"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":15},"id":13,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"histogram_quantile(0.99, sum by (kind, le) (rate(odradek_operator_reconcile_duration_seconds_bucket[$__rate_interval])))","format":"time_series","instant":false,"legendFormat":"{{kind}}","range":true,"refId":"A"}],"title":"Duration, 99th percentile","type":"timeseries"},
-        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Objects that the operator has created, changed or deleted. Steady writes mean that another program changes them back.","fieldConfig":{"defaults":{"min":0,"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":12,"x":0,"y":23},"id":14,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum by (kind) (rate(odradek_operator_writes_total[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"{{kind}}","range":true,"refId":"A"}],"title":"Writes","type":"timeseries"},
-        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"It also rises for a kind whose last resource was deleted.","fieldConfig":{"defaults":{"min":0,"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":12,"x":12,"y":23},"id":15,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"time() - max by (kind) (odradek_operator_last_success_timestamp_seconds)","format":"time_series","instant":false,"legendFormat":"{{kind}}","range":true,"refId":"A"}],"title":"Time since the last success","type":"timeseries"}
+        {"collapsed":false,"gridPos":{"h":1,"w":24,"x":0,"y":14},"id":10,"panels":[],"title":"Connectors","type":"row"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"0 also for a connector that is paused or stopped, or whose workers do not respond.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":12,"x":0,"y":15},"id":11,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"max by (namespace, name) (odradek_operator_connector_running_tasks)","format":"time_series","instant":false,"legendFormat":"{{namespace}}/{{name}}","range":true,"refId":"A"}],"title":"Running tasks","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Failed tasks, plus 1 if the connector itself has failed. `odradek connector describe` has the causes.","fieldConfig":{"defaults":{"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":12,"x":12,"y":15},"id":12,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"max by (namespace, name) (odradek_operator_connector_failures)","format":"time_series","instant":false,"legendFormat":"{{namespace}}/{{name}}","range":true,"refId":"A"}],"title":"Failures","type":"timeseries"},
+        {"collapsed":false,"gridPos":{"h":1,"w":24,"x":0,"y":23},"id":13,"panels":[],"title":"Reconciliations","type":"row"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"The operator also reconciles resources that have not changed, at least every 5 minutes.","fieldConfig":{"defaults":{"min":0,"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":0,"y":24},"id":14,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum by (kind) (rate(odradek_operator_reconciles_total[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"{{kind}}","range":true,"refId":"A"}],"title":"Reconciliations","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Reconciliations that failed. The log of the operator has the reason.","fieldConfig":{"defaults":{"min":0,"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":24},"id":15,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum by (kind) (rate(odradek_operator_reconcile_errors_total[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"{{kind}}","range":true,"refId":"A"}],"title":"Errors","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"A reconciliation mostly waits for the API server and the brokers.","fieldConfig":{"defaults":{"min":0,"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":24},"id":16,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"histogram_quantile(0.99, sum by (kind, le) (rate(odradek_operator_reconcile_duration_seconds_bucket[$__rate_interval])))","format":"time_series","instant":false,"legendFormat":"{{kind}}","range":true,"refId":"A"}],"title":"Duration, 99th percentile","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Objects that the operator has created, changed or deleted. Steady writes mean that another program changes them back.","fieldConfig":{"defaults":{"min":0,"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":12,"x":0,"y":32},"id":17,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"sum by (kind) (rate(odradek_operator_writes_total[$__rate_interval]))","format":"time_series","instant":false,"legendFormat":"{{kind}}","range":true,"refId":"A"}],"title":"Writes","type":"timeseries"},
+        {"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"It also rises for a kind whose last resource was deleted.","fieldConfig":{"defaults":{"min":0,"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":12,"x":12,"y":32},"id":18,"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"expr":"time() - max by (kind) (odradek_operator_last_success_timestamp_seconds)","format":"time_series","instant":false,"legendFormat":"{{kind}}","range":true,"refId":"A"}],"title":"Time since the last success","type":"timeseries"}
       ]
     }
 ---

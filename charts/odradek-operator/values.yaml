@@ -62,7 +62,7 @@ monitoring:
     enabled: false
     # Labels by which Prometheus selects objects, often {release: NAME}.
     labels: {}
-  # A PrometheusRule with the alerts. It needs prometheus-operator.
+  # A PrometheusRule with the alerts and the signal for autoscalers. It needs prometheus-operator.
   rules:
     enabled: false
     labels: {}

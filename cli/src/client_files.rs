@@ -109,7 +109,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode> {
     if internal {
         warnings.push(format!(
             "only clients inside Kubernetes reach {bootstrap_servers}, and kubectl port-forward does not help; other \
-             clients need a listener of Cluster {} with the type nodeport or loadbalancer",
+             clients need a listener of Cluster {} with the type nodeport, loadbalancer or tlsroute",
             reference.name
         ));
     } else {

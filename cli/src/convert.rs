@@ -24,8 +24,8 @@ Examples:
   odradek convert strimzi/ --namespace events --output commands > copy-secrets.sh
   odradek convert --from-bootstrap kafka:9093 --command-config admin.properties --cluster main > odradek.yaml")]
 pub(crate) struct Arguments {
-    /// Files or folders with Strimzi's Kafka, KafkaNodePool, KafkaTopic, KafkaUser and KafkaBridge, as YAML or JSON.
-    /// Defaults to the standard input, which is also named -.
+    /// Files or folders with Strimzi's Kafka, KafkaNodePool, KafkaTopic, KafkaUser, KafkaBridge, KafkaConnect,
+    /// KafkaConnector and KafkaMirrorMaker2, as YAML or JSON. Defaults to the standard input, which is also named -.
     #[arg(value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// Namespace of the new resources. Defaults to that of the old ones.

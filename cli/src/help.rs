@@ -11,7 +11,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Run", &["dev", "console", "registry", "rest-proxy"]),
     ("Records", &["produce", "consume", "copy", "queue", "schema"]),
     ("Administration", &["health", "broker", "topic", "group", "transaction", "user", "acl"]),
-    ("Kubernetes", &["status", "restart", "rebalance", "pause", "resume", "client-files", "convert"]),
+    ("Kubernetes", &["status", "restart", "rebalance", "pause", "resume", "connector", "client-files", "convert"]),
     ("Other", &[]),
 ];
 

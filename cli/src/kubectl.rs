@@ -5,6 +5,7 @@ pub(crate) mod resource;
 
 use std::ffi::OsString;
 use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
@@ -15,8 +16,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use thiserror::Error;
-use tokio::io::{AsyncRead, AsyncReadExt as _};
-use tokio::process::Command;
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader};
+use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 pub(crate) use object::Object;
@@ -26,7 +27,6 @@ use resource::{Metadata, Resource};
 
 /// Field manager of all changes. Flux removes the fields of managers whose names begin with `kubectl`.
 pub(crate) const FIELD_MANAGER: &str = "odradek";
-const TOPICS_AND_USERS: &str = "topics.odradek.dev,users.odradek.dev";
 /// How long kubectl waits for a response of the API server.
 const REQUEST_TIMEOUT: &str = "--request-timeout=10s";
 /// How long kubectl may take: one request, before it the discovery of the API, and a plugin that renews credentials.
@@ -121,11 +121,22 @@ impl KubectlOptions {
         parse(&self.run(&call, &object.to_string()).await?, &object.to_string())
     }
 
-    /// Reads one list with the Topics and Users of the namespace.
-    pub(crate) async fn list_topics_and_users<T: DeserializeOwned>(&self) -> anyhow::Result<T> {
-        let subject = "the Topics and Users";
-        let call = Call { verb: "get", resources: TOPICS_AND_USERS, options: &[], name: None };
-        parse(&self.run(&call, subject).await?, subject)
+    /// Reads one list with the resources of these kinds in the namespace.
+    pub(crate) async fn list<T: DeserializeOwned>(&self, kinds: &[Kind]) -> anyhow::Result<T> {
+        let subject = format!("the {}s", kinds.iter().map(|kind| kind.name()).collect::<Vec<_>>().join("s and "));
+        let resources = &kinds.iter().map(|kind| kind.resource()).collect::<Vec<_>>().join(",");
+        parse(&self.run(&Call { verb: "get", resources, options: &[], name: None }, &subject).await?, &subject)
+    }
+
+    /// Forwards a free local port to a port of a pod.
+    pub(crate) async fn port_forward(&self, pod: &str, port: i32) -> anyhow::Result<PortForward> {
+        let mut command = Command::new("kubectl");
+        command.args(["port-forward", &format!("pod/{pod}"), &format!(":{port}"), "--address=127.0.0.1"]);
+        command.args(self.shared_arguments());
+        let started = timeout(TIMEOUT, PortForward::start(command)).await;
+        started.unwrap_or_else(|_| Err(anyhow!("no response within {} s", TIMEOUT.as_secs()))).map_err(|error| {
+            anyhow!("cannot reach pod {pod}: {error}; first make `kubectl port-forward` work, which needs a Role that may get pods and create pods/portforward")
+        })
     }
 
     /// Names the objects of the kind of a missing one: in all namespaces, or in this one if the user may list no others.
@@ -174,6 +185,16 @@ impl KubectlOptions {
     fn arguments(&self, call: &Call<'_>) -> Vec<OsString> {
         let fixed = [call.verb, call.resources, "--output=json", REQUEST_TIMEOUT];
         let mut arguments: Vec<OsString> = fixed.iter().chain(call.options).map(Into::into).collect();
+        arguments.extend(self.shared_arguments());
+        if let Some(name) = call.name {
+            // A name is never taken for an option.
+            arguments.extend(["--".into(), name.into()]);
+        }
+        arguments
+    }
+
+    fn shared_arguments(&self) -> Vec<OsString> {
+        let mut arguments = Vec::new();
         let mut add = |option: &str, value: OsString| {
             let mut argument = OsString::from(option);
             argument.push(value);
@@ -187,10 +208,6 @@ impl KubectlOptions {
         }
         if let Some(kubeconfig) = &self.kubeconfig {
             add("--kubeconfig=", kubeconfig.into());
-        }
-        if let Some(name) = call.name {
-            // A name is never taken for an option.
-            arguments.extend(["--".into(), name.into()]);
         }
         arguments
     }
@@ -208,13 +225,14 @@ impl Call<'_> {
 
     /// The cause of an error of kubectl, and the next step.
     fn explain(&self, subject: &str, namespace: Option<&str>, stderr: &str) -> anyhow::Error {
-        // The lines before are warnings and failed attempts.
-        let cause = stderr.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("kubectl failed");
+        let cause = last_line(stderr);
         let (failure, resources) = (self.failure(subject), self.resources);
         let namespace =
             namespace.map_or_else(|| "the current namespace".to_owned(), |name| format!("namespace {name}"));
         if cause.contains("(NotFound)") {
             NotFound(format!("{subject} does not exist in {namespace}")).into()
+        } else if cause.contains("doesn't have a resource type \"connect") {
+            anyhow!("{failure}: this Kubernetes lacks the definition; apply Odradek's current CRDs, or check --context")
         } else if cause.contains("doesn't have a resource type") {
             anyhow!("{failure}: Odradek is not installed on this Kubernetes; choose another one with --context")
         } else if let Some((_, denial)) = cause.split_once(" is forbidden: ")
@@ -232,6 +250,36 @@ impl Call<'_> {
     }
 }
 
+/// A running `kubectl port-forward`. Dropping it ends the program.
+pub(crate) struct PortForward {
+    pub(crate) address: SocketAddr,
+    /// Has the pipes, to which kubectl writes a line for each connection.
+    _child: Child,
+}
+
+impl PortForward {
+    async fn start(command: Command) -> anyhow::Result<Self> {
+        let (mut child, mut line) = (spawn(command)?, String::new());
+        if let Some(stdout) = &mut child.stdout {
+            BufReader::new(stdout.take(MAX_OUTPUT)).read_line(&mut line).await?;
+        }
+        // `Forwarding from 127.0.0.1:40000 -> 8083`
+        match line.split(' ').find_map(|word| word.parse().ok()) {
+            Some(address) => Ok(Self { address, _child: child }),
+            None => bail!("{}", last_line(&String::from_utf8_lossy(&read(child.stderr.take()).await?))),
+        }
+    }
+}
+
+/// The cause of an error of kubectl. The lines before are warnings and failed attempts.
+fn last_line(stderr: &str) -> &str {
+    stderr.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("kubectl failed")
+}
+
+fn spawn(mut command: Command) -> io::Result<Child> {
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn()
+}
+
 /// The result of a program.
 struct Finished {
     status: ExitStatus,
@@ -240,9 +288,8 @@ struct Finished {
 }
 
 /// Runs a program to its end. Dropping the future kills it.
-async fn finish(mut command: Command) -> io::Result<Finished> {
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-    let mut child = command.spawn()?;
+async fn finish(command: Command) -> io::Result<Finished> {
+    let mut child = spawn(command)?;
     let (stdout, stderr) = tokio::try_join!(read(child.stdout.take()), read(child.stderr.take()))?;
     Ok(Finished { status: child.wait().await?, stdout, stderr })
 }

@@ -8,11 +8,13 @@ mod broker;
 mod client_files;
 mod completion;
 mod connection;
+mod connector;
 mod console;
 mod consume;
 mod convert;
 mod copy;
 mod dev;
+mod download_plugins;
 mod group;
 mod health;
 mod help;
@@ -92,12 +94,18 @@ enum Command {
     Registry(Box<registry::Arguments>),
     /// Serve a REST proxy, which writes and reads records over HTTP.
     RestProxy(Box<rest_proxy::Arguments>),
-    /// Write Cluster, Topic and User resources for a cluster of Strimzi or Apache Kafka.
+    /// Write Odradek's resources for a cluster of Strimzi or Apache Kafka.
     Convert(Box<convert::Arguments>),
-    /// Show the state of a Cluster on Kubernetes. Needs kubectl.
+    /// Show the state of a Cluster or another resource on Kubernetes. Needs kubectl.
     Status(status::Arguments),
     #[command(flatten)]
     Request(request::Command),
+    /// List, describe and restart Connectors on Kubernetes, and change their offsets. Needs kubectl.
+    #[command(alias = "connectors")]
+    Connector(connector::Arguments),
+    /// Download the plugins of a Connect. The init container of its pods runs this.
+    #[command(hide = true)]
+    DownloadPlugins(download_plugins::Arguments),
     /// Write the files that a client of a User on Kubernetes needs into a folder. Needs kubectl.
     ClientFiles(client_files::Arguments),
     /// Print a completion script for a shell.
@@ -130,6 +138,8 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Convert(arguments) => runtime()?.block_on(convert::run(&arguments)),
         Command::Status(arguments) => runtime()?.block_on(status::run(arguments)),
         Command::Request(command) => runtime()?.block_on(request::run(command)),
+        Command::Connector(arguments) => runtime()?.block_on(connector::run(arguments)),
+        Command::DownloadPlugins(arguments) => runtime()?.block_on(download_plugins::run(arguments)),
         Command::ClientFiles(arguments) => runtime()?.block_on(client_files::run(arguments)),
         Command::Completion(arguments) => completion::run(&arguments, Arguments::command()),
     }

@@ -90,17 +90,17 @@ pub(crate) enum Command {
         #[command(flatten)]
         options: Options,
     },
-    /// Stop the operator from changing a Cluster, Topic, Group or User. Brokers keep running. Needs kubectl.
+    /// Stop the operator from changing a Cluster or another resource. Brokers keep running. Needs kubectl.
     #[command(after_help = PAUSE_EXAMPLES)]
     Pause(PauseArguments),
-    /// End the pause of a Cluster, Topic, Group or User. Needs kubectl.
+    /// End the pause of a Cluster or another resource. Needs kubectl.
     #[command(after_help = RESUME_EXAMPLES)]
     Resume(PauseArguments),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct PauseArguments {
-    /// Name of a Cluster, topic/NAME, group/NAME or user/NAME.
+    /// Name of a Cluster, or KIND/NAME such as topic/orders.
     resource: Object,
     /// Only this work of the operator on a Cluster.
     #[arg(long, value_enum, value_name = "PART")]
@@ -167,6 +167,13 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// `odradek connector restart`.
+pub(crate) async fn restart_connector(name: &str, options: &Options) -> anyhow::Result<()> {
+    let object = Object::new(Kind::Connector, name);
+    let change = Change::new(object, Action::RestartConnector, options.kubectl.clone(), Timestamp::now());
+    send(&change, false, false, options).await
+}
+
 async fn send(change: &Change, dry_run: bool, yes: bool, options: &Options) -> anyhow::Result<()> {
     let Change { object, action, kubectl, .. } = change;
     let mut resource: Resource = kubectl.get(object).await?;
@@ -196,7 +203,7 @@ async fn send(change: &Change, dry_run: bool, yes: bool, options: &Options) -> a
         if !is_preview {
             print(format!("{object}: {} after {}\n", action.completed(), elapsed(begun)))?;
         }
-    } else if matches!(action, Action::Restart | Action::Rebalance) && !dry_run {
+    } else if matches!(action, Action::Restart | Action::RestartConnector | Action::Rebalance) && !dry_run {
         print(plugin::adapt(format!("`{}` shows the progress\n", change.status_command())))?;
     }
     let preview = resource.status.rebalance.as_ref().and_then(|rebalance| rebalance.preview.as_ref());

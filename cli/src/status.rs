@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek status`: shows the state of a `Cluster` on Kubernetes. This file has the options, and repeats the output
+//! `odradek status`: shows the state of a resource on Kubernetes. This file has the options, and repeats the output
 //! with `--watch`.
 mod brokers;
 mod console;
@@ -19,7 +19,7 @@ use clap::Args;
 use jiff::Timestamp;
 use odradek_runtime::signals::StopSignals;
 
-use crate::kubectl::{Kind, KubectlOptions, Object};
+use crate::kubectl::{KubectlOptions, Object};
 use crate::output::{self, Output};
 use crate::{next_steps, plugin};
 pub(crate) use console::for_console;
@@ -34,6 +34,7 @@ const EXAMPLES: &str = "\
 Examples:
   odradek status orders
   odradek status orders --namespace shop --watch
+  odradek status connector/shop
 
   The brokers that are not ready, with jq:
     odradek status orders -o json | jq '.brokers[] | select(.ready | not)'
@@ -41,12 +42,12 @@ Examples:
   Scripts wait with kubectl until a Cluster is ready:
     kubectl wait clusters.odradek.dev/orders --for=condition=Ready --timeout=10m";
 
-/// Show the state of a Cluster on Kubernetes. Needs kubectl.
+/// Show the state of a Cluster or another resource on Kubernetes. Needs kubectl.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Arguments {
-    /// Name of the Cluster.
-    cluster: String,
+    /// Name of a Cluster, or KIND/NAME such as connect/etl.
+    resource: Object,
     #[command(flatten)]
     kubectl: KubectlOptions,
     /// Repeat the output until Ctrl-C: on a terminal in place, otherwise after each change.
@@ -79,7 +80,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 }
 
 async fn read(arguments: &Arguments) -> anyhow::Result<Summary> {
-    Ok(Summary::new(arguments.kubectl.get(&Object::new(Kind::Cluster, &arguments.cluster)).await?))
+    Ok(Summary::new(arguments.kubectl.get(&arguments.resource).await?))
 }
 
 /// The latest known state.

@@ -534,7 +534,7 @@ spec:
                       topologySpreadConstraints:
                         description: >-
                           Topology spread constraints, as in a pod. labelSelector defaults to the pods of
-                          the same Deployment.
+                          the same workload.
                         items:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
@@ -673,6 +673,12 @@ spec:
                           minLength: 1
                           pattern: ^([a-z0-9.-]|\{nodeId\})+$
                           type: string
+                        advertisedPort:
+                          description: Port at which clients reach the Gateways. Defaults to 443.
+                          format: int32
+                          maximum: 65535
+                          minimum: 1
+                          type: integer
                         bootstrap:
                           description: The address to which clients connect first.
                           properties:
@@ -691,9 +697,14 @@ spec:
                               additionalProperties:
                                 maxLength: 1024
                                 type: string
-                              description: Annotations of the listener's bootstrap Service.
+                              description: Annotations of the listener's bootstrap Service and TLSRoute.
                               maxProperties: 64
                               type: object
+                            host:
+                              description: Host of the TLSRoute to all ready brokers, such as bootstrap.kafka.example.com.
+                              maxLength: 253
+                              pattern: ^[a-z0-9]((-*|\.)[a-z0-9])*$
+                              type: string
                             nodePort:
                               description: >-
                                 Node port of that Service. Defaults to its present one, or to one that
@@ -772,6 +783,13 @@ spec:
                           minLength: 1
                           pattern: ^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$
                           type: string
+                        hostTemplate:
+                          description: >-
+                            Host of each broker's TLSRoute, such as broker-{nodeId}.kafka.example.com.
+                            {nodeId} is replaced by the broker id.
+                          maxLength: 240
+                          pattern: ^([a-z0-9]|\{nodeId\})((-*|\.)([a-z0-9]|\{nodeId\}))*$
+                          type: string
                         loadBalancerSourceRanges:
                           description: >-
                             Addresses from which the load balancers accept connections, such as
@@ -783,13 +801,57 @@ spec:
                           maxItems: 64
                           type: array
                           x-kubernetes-list-type: set
+                        parentRefs:
+                          description: >-
+                            The Gateways of a listener of the type tlsroute. Each must accept the route of
+                            a broker before the broker advertises it.
+                          items:
+                            description: A Gateway with a listener that passes TLS through, as in the Gateway API.
+                            properties:
+                              group:
+                                description: API group. Defaults to gateway.networking.k8s.io.
+                                maxLength: 253
+                                type: string
+                              kind:
+                                description: Kind. Defaults to Gateway.
+                                maxLength: 63
+                                minLength: 1
+                                type: string
+                              name:
+                                description: Name of the Gateway.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              namespace:
+                                description: Its namespace. Defaults to that of the Cluster.
+                                maxLength: 63
+                                minLength: 1
+                                type: string
+                              port:
+                                description: Selects its listeners with this port.
+                                format: int32
+                                maximum: 65535
+                                minimum: 1
+                                type: integer
+                              sectionName:
+                                description: Name of one of its listeners. Defaults to all that admit the routes.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          maxItems: 8
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: atomic
                         perBrokerAnnotationsTemplate:
                           additionalProperties:
                             maxLength: 1024
                             type: string
                           description: >-
-                            Annotations of each broker's Service. {nodeId} in a value is replaced by the
-                            broker id.
+                            Annotations of each broker's Service and TLSRoute. {nodeId} in a value is
+                            replaced by the broker id.
                           maxProperties: 64
                           type: object
                       type: object
@@ -933,6 +995,7 @@ spec:
                       - internal
                       - nodeport
                       - loadbalancer
+                      - tlsroute
                       type: string
                   required:
                   - name
@@ -943,8 +1006,8 @@ spec:
                   - message: "authentication by tls or plain needs tls: true"
                     rule: "!has(self.authentication) || !(self.authentication.type in ['tls', 'plain']) || (has(self.tls) && self.tls)"
                   - message: >-
-                      advertisedHostTemplate, brokers, annotations and nodePort are only for the
-                      types nodeport and loadbalancer
+                      advertisedHostTemplate, brokers, annotations and nodePort are not for the type
+                      internal
                     rule: >-
                       self.type != 'internal' || !has(self.configuration) ||
                       !(has(self.configuration.advertisedHostTemplate) || has(self.configuration.brokers) ||
@@ -964,6 +1027,30 @@ spec:
                       self.type != 'loadbalancer' || !has(self.configuration) ||
                       !has(self.configuration.advertisedHostTemplate) ||
                       self.configuration.advertisedHostTemplate.contains('{nodeId}')
+                  - message: "the type tlsroute needs tls: true"
+                    rule: self.type != 'tlsroute' || (has(self.tls) && self.tls)
+                  - message: >-
+                      the type tlsroute needs a configuration with parentRefs, bootstrap.host, and a
+                      hostTemplate with {nodeId}
+                    rule: >-
+                      self.type != 'tlsroute' || (has(self.configuration) &&
+                      has(self.configuration.parentRefs) && has(self.configuration.bootstrap) &&
+                      has(self.configuration.bootstrap.host) && has(self.configuration.hostTemplate) &&
+                      self.configuration.hostTemplate.contains('{nodeId}'))
+                  - message: advertisedHostTemplate and nodePort are not for the type tlsroute
+                    rule: >-
+                      self.type != 'tlsroute' || !has(self.configuration) ||
+                      !(has(self.configuration.advertisedHostTemplate) || (has(self.configuration.bootstrap) &&
+                      has(self.configuration.bootstrap.nodePort)) || (has(self.configuration.brokers) &&
+                      self.configuration.brokers.exists(b, has(b.nodePort))))
+                  - message: >-
+                      parentRefs, hostTemplate, advertisedPort and bootstrap.host are only for the
+                      type tlsroute
+                    rule: >-
+                      self.type == 'tlsroute' || !has(self.configuration) ||
+                      !(has(self.configuration.parentRefs) || has(self.configuration.hostTemplate) ||
+                      has(self.configuration.advertisedPort) || (has(self.configuration.bootstrap) &&
+                      has(self.configuration.bootstrap.host)))
                 maxItems: 16
                 minItems: 1
                 type: array
@@ -1418,7 +1505,7 @@ spec:
                       topologySpreadConstraints:
                         description: >-
                           Topology spread constraints, as in a pod. labelSelector defaults to the pods of
-                          the same Deployment.
+                          the same workload.
                         items:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
@@ -1684,7 +1771,7 @@ spec:
                       topologySpreadConstraints:
                         description: >-
                           Topology spread constraints, as in a pod. labelSelector defaults to the pods of
-                          the same Deployment.
+                          the same workload.
                         items:
                           type: object
                           x-kubernetes-preserve-unknown-fields: true
@@ -1736,6 +1823,24 @@ spec:
               storage:
                 description: Storage of the brokers.
                 properties:
+                  autoGrow:
+                    description: |-
+                      Enlarges a volume by half when it is 80 % full. The spec does not change. The StorageClass
+                      needs allowVolumeExpansion.
+                    properties:
+                      maxSize:
+                        description: >-
+                          Size at which a volume stops growing, such as 1Ti. It does not limit the size
+                          in volumes.
+                        maxLength: 32
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: maxSize must be a positive quantity, such as 1Ti
+                          rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
+                    required:
+                    - maxSize
+                    type: object
                   onScaleIn:
                     description: What happens to the data when the resource is deleted.
                     enum:
@@ -1793,6 +1898,8 @@ spec:
                   rule: >-
                     self.type != 'persistent-claim' || (has(self.volumes) && self.volumes.size() ==
                     1 && self.volumes.all(v, has(v.size)))
+                - message: autoGrow needs storage.type persistent-claim
+                  rule: self.type == 'persistent-claim' || !has(self.autoGrow)
               template:
                 description: >-
                   Labels, annotations and scheduling options for the objects that the operator

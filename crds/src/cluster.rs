@@ -22,6 +22,7 @@ use crate::network::NetworkPolicyPeer;
 use crate::rest_proxy::RestProxy;
 use crate::schema;
 use crate::security::{Authorization, CertificateAuthority, ListenerAuthentication};
+use crate::storage::Storage;
 use crate::template::{HostSpread, Resources, Template};
 
 /// Maximum number of certificates of a listener in the status.
@@ -176,10 +177,14 @@ pub struct ClusterSpec {
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("!has(self.authentication) || !(self.authentication.type in ['tls', 'plain']) || (has(self.tls) && self.tls)").message("authentication by tls or plain needs tls: true"),
-    validation = Rule::new("self.type != 'internal' || !has(self.configuration) || !(has(self.configuration.advertisedHostTemplate) || has(self.configuration.brokers) || has(self.configuration.perBrokerAnnotationsTemplate) || (has(self.configuration.bootstrap) && (has(self.configuration.bootstrap.annotations) || has(self.configuration.bootstrap.nodePort))))").message("advertisedHostTemplate, brokers, annotations and nodePort are only for the types nodeport and loadbalancer"),
+    validation = Rule::new("self.type != 'internal' || !has(self.configuration) || !(has(self.configuration.advertisedHostTemplate) || has(self.configuration.brokers) || has(self.configuration.perBrokerAnnotationsTemplate) || (has(self.configuration.bootstrap) && (has(self.configuration.bootstrap.annotations) || has(self.configuration.bootstrap.nodePort))))").message("advertisedHostTemplate, brokers, annotations and nodePort are not for the type internal"),
     validation = Rule::new("!has(self.configuration) || !has(self.configuration.brokerCertChainAndKey) || (has(self.tls) && self.tls)").message("brokerCertChainAndKey needs tls: true"),
     validation = Rule::new("self.type == 'loadbalancer' || !has(self.configuration) || !(has(self.configuration.loadBalancerSourceRanges) || has(self.configuration.class))").message("loadBalancerSourceRanges and class are only for the type loadbalancer"),
-    validation = Rule::new("self.type != 'loadbalancer' || !has(self.configuration) || !has(self.configuration.advertisedHostTemplate) || self.configuration.advertisedHostTemplate.contains('{nodeId}')").message("advertisedHostTemplate needs {nodeId}, since each broker has its own load balancer")
+    validation = Rule::new("self.type != 'loadbalancer' || !has(self.configuration) || !has(self.configuration.advertisedHostTemplate) || self.configuration.advertisedHostTemplate.contains('{nodeId}')").message("advertisedHostTemplate needs {nodeId}, since each broker has its own load balancer"),
+    validation = Rule::new("self.type != 'tlsroute' || (has(self.tls) && self.tls)").message("the type tlsroute needs tls: true"),
+    validation = Rule::new("self.type != 'tlsroute' || (has(self.configuration) && has(self.configuration.parentRefs) && has(self.configuration.bootstrap) && has(self.configuration.bootstrap.host) && has(self.configuration.hostTemplate) && self.configuration.hostTemplate.contains('{nodeId}'))").message("the type tlsroute needs a configuration with parentRefs, bootstrap.host, and a hostTemplate with {nodeId}"),
+    validation = Rule::new("self.type != 'tlsroute' || !has(self.configuration) || !(has(self.configuration.advertisedHostTemplate) || (has(self.configuration.bootstrap) && has(self.configuration.bootstrap.nodePort)) || (has(self.configuration.brokers) && self.configuration.brokers.exists(b, has(b.nodePort))))").message("advertisedHostTemplate and nodePort are not for the type tlsroute"),
+    validation = Rule::new("self.type == 'tlsroute' || !has(self.configuration) || !(has(self.configuration.parentRefs) || has(self.configuration.hostTemplate) || has(self.configuration.advertisedPort) || (has(self.configuration.bootstrap) && has(self.configuration.bootstrap.host)))").message("parentRefs, hostTemplate, advertisedPort and bootstrap.host are only for the type tlsroute")
 )]
 pub struct Listener {
     /// Name of the listener, unique within the Cluster.
@@ -233,58 +238,9 @@ pub enum ListenerType {
     /// Also from outside, through a load balancer for each broker and one for bootstrapping.
     #[serde(rename = "loadbalancer")]
     LoadBalancer,
-}
-
-/// Storage of the brokers.
-#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[x_kube(
-    validation = Rule::new("self.type == oldSelf.type").message("storage.type cannot change; create another Cluster and copy the data"),
-    validation = Rule::new("self.type != 'persistent-claim' || (has(self.volumes) && self.volumes.size() == 1 && self.volumes.all(v, has(v.size)))").message("persistent-claim needs one volume with a size, for example volumes: [{id: 0, size: 10Gi}]")
-)]
-pub struct Storage {
-    /// persistent-claim keeps the data on a PersistentVolumeClaim. ephemeral loses the data with the pod.
-    #[serde(rename = "type")]
-    pub type_: StorageType,
-
-    /// Volumes of each broker. Only one is supported.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 1), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["id"]))]
-    pub volumes: Vec<Volume>,
-
-    /// What happens to the volume of a broker that is removed. Its replicas have moved away before. Defaults to Retain.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub on_scale_in: Option<DeletionPolicy>,
-}
-
-/// The type of storage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum StorageType {
-    /// A PersistentVolumeClaim that outlives pods and the Cluster.
-    PersistentClaim,
-    /// An emptyDir, which is deleted with the pod.
-    Ephemeral,
-}
-
-/// A volume of each broker.
-#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Volume {
-    /// Number of the volume; 0, since only one is supported.
-    #[schemars(range(min = 0, max = 0))]
-    pub id: i32,
-
-    /// Size, such as 10Gi. A larger one enlarges existing volumes, a smaller one holds for new volumes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 32))]
-    #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))").message("size must be a positive quantity, such as 10Gi"))]
-    pub size: Option<String>,
-
-    /// StorageClass of new volumes. Defaults to the default StorageClass.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 253))]
-    pub class: Option<String>,
+    /// Also from outside, through one port of a Gateway, which tells the brokers apart by their host names.
+    #[serde(rename = "tlsroute")]
+    TlsRoute,
 }
 
 /// Distribution of the brokers over zones. Each broker stays in its zone, which is also its `broker.rack`.

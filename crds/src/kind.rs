@@ -16,11 +16,15 @@ pub enum Kind {
     Group,
     /// A user of a Cluster.
     User,
+    /// Kafka Connect workers for a Cluster.
+    Connect,
+    /// A connector of a Connect.
+    Connector,
 }
 
 impl Kind {
     /// All kinds, in the order of their installation.
-    pub const ALL: [Self; 4] = [Self::Cluster, Self::Topic, Self::Group, Self::User];
+    pub const ALL: [Self; 6] = [Self::Cluster, Self::Topic, Self::Group, Self::User, Self::Connect, Self::Connector];
 
     /// The kind with this value in the field `kind`. The caller has to check the API group.
     pub fn from_name(name: &str) -> Option<Self> {
@@ -34,6 +38,8 @@ impl Kind {
             Self::Topic => "Topic",
             Self::Group => "Group",
             Self::User => "User",
+            Self::Connect => "Connect",
+            Self::Connector => "Connector",
         }
     }
 
@@ -44,6 +50,8 @@ impl Kind {
             Self::Topic => "topics.odradek.dev",
             Self::Group => "groups.odradek.dev",
             Self::User => "users.odradek.dev",
+            Self::Connect => "connects.odradek.dev",
+            Self::Connector => "connectors.odradek.dev",
         }
     }
 
@@ -59,6 +67,8 @@ impl Kind {
             Self::Topic => "odt",
             Self::Group => "odg",
             Self::User => "odu",
+            Self::Connect => "odcn",
+            Self::Connector => "odctr",
         }
     }
 }

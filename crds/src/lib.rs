@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The custom resources `Cluster`, `Topic`, `Group` and `User`: types, schema, validation rules, the names of derived objects, and
+//! The custom resources, which [`Kind`] lists: types, schema, validation rules, the names of derived objects, and
 //! the generated YAML files. Does no I/O.
 //!
 //! A field is added only together with the operator code that implements it.
@@ -15,6 +15,8 @@ use kube_derive::KubeSchema;
 
 pub mod access;
 pub mod cluster;
+pub mod connect;
+pub mod connector;
 pub mod console;
 mod definitions;
 pub mod group;
@@ -28,12 +30,15 @@ pub mod render;
 pub mod rest_proxy;
 mod schema;
 pub mod security;
+pub mod storage;
 pub mod template;
 pub mod topic;
 mod truncation;
 pub mod user;
 
 pub use cluster::{Cluster, ClusterSpec, ClusterStatus};
+pub use connect::{Connect, ConnectSpec, ConnectStatus};
+pub use connector::{Connector, ConnectorSpec, ConnectorStatus};
 pub use definitions::definitions;
 pub use group::{Group, GroupSpec, GroupStatus};
 pub use kind::Kind;

@@ -24,7 +24,7 @@ pub struct ListenerConfiguration {
     #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["broker"]))]
     pub brokers: Vec<ListenerBroker>,
 
-    /// Annotations of each broker's Service. {nodeId} in a value is replaced by the broker id.
+    /// Annotations of each broker's Service and TLSRoute. {nodeId} in a value is replaced by the broker id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "schema::string_map")]
     pub per_broker_annotations_template: BTreeMap<String, String>,
@@ -53,18 +53,72 @@ pub struct ListenerConfiguration {
         regex(pattern = r"^([a-z0-9]([-a-z0-9.]*[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$")
     )]
     pub class: Option<String>,
+
+    /// The Gateways of a listener of the type tlsroute. Each must accept the route of a broker before the broker advertises it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 1, max = 8), extend("x-kubernetes-list-type" = "atomic"))]
+    pub parent_refs: Vec<ParentReference>,
+
+    /// Host of each broker's TLSRoute, such as broker-{nodeId}.kafka.example.com. {nodeId} is replaced by the broker id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 240), regex(pattern = r"^([a-z0-9]|\{nodeId\})((-*|\.)([a-z0-9]|\{nodeId\}))*$"))]
+    pub host_template: Option<String>,
+
+    /// Port at which clients reach the Gateways. Defaults to 443.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub advertised_port: Option<i32>,
+}
+
+/// A Gateway with a listener that passes TLS through, as in the Gateway API.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ParentReference {
+    /// API group. Defaults to gateway.networking.k8s.io.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub group: Option<String>,
+
+    /// Kind. Defaults to Gateway.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63))]
+    pub kind: Option<String>,
+
+    /// Name of the Gateway.
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
+
+    /// Its namespace. Defaults to that of the Cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63))]
+    pub namespace: Option<String>,
+
+    /// Name of one of its listeners. Defaults to all that admit the routes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub section_name: Option<String>,
+
+    /// Selects its listeners with this port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65535))]
+    pub port: Option<i32>,
 }
 
 /// The address to which clients connect first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ListenerBootstrap {
+    /// Host of the TLSRoute to all ready brokers, such as bootstrap.kafka.example.com.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]((-*|\.)[a-z0-9])*$"))]
+    pub host: Option<String>,
+
     /// More names and IP addresses for the certificates of the brokers, for example a DNS name of the load balancer.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(max = 253), regex(pattern = r"^(\*\.)?[a-z0-9][a-z0-9.:-]*$")), extend("x-kubernetes-list-type" = "set"))]
     pub alternative_names: Vec<String>,
 
-    /// Annotations of the listener's bootstrap Service.
+    /// Annotations of the listener's bootstrap Service and TLSRoute.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "schema::string_map")]
     pub annotations: BTreeMap<String, String>,

@@ -12,6 +12,10 @@ pub const CONSOLE_PORT: i32 = 9080;
 pub const SCHEMA_REGISTRY_PORT: i32 = 8081;
 /// Port of the REST proxy and its Service.
 pub const REST_PROXY_PORT: i32 = 8082;
+/// Port of the REST API of Connect workers, with mutual TLS.
+pub const CONNECT_PORT: i32 = 8443;
+/// Port of the same API without TLS, on the loopback address of a pod: for probes and `kubectl port-forward`.
+pub const CONNECT_LOCAL_PORT: i32 = 8083;
 
 /// Label with the name of the Cluster.
 pub const CLUSTER_LABEL: &str = "odradek.dev/cluster";
@@ -21,6 +25,8 @@ pub const CONSOLE_LABEL: &str = "odradek.dev/console";
 pub const SCHEMA_REGISTRY_LABEL: &str = "odradek.dev/schema-registry";
 /// As [`CONSOLE_LABEL`], for the pods of the REST proxy.
 pub const REST_PROXY_LABEL: &str = "odradek.dev/rest-proxy";
+/// Label of the objects and pods of a Connect, with its name.
+pub const CONNECT_LABEL: &str = "odradek.dev/connect";
 /// Label with the broker id; on a PersistentVolumeClaim also an annotation.
 pub const BROKER_ID: &str = "odradek.dev/broker-id";
 /// Annotation with the Kafka cluster id: of a PersistentVolumeClaim that of its data, and of all objects of a Cluster. By
@@ -243,6 +249,26 @@ pub fn brokers_host(cluster: &str, namespace: &str) -> String {
 /// Host name of the bootstrap Service.
 pub fn bootstrap_host(cluster: &str, namespace: &str) -> String {
     format!("{cluster}-bootstrap.{namespace}.svc")
+}
+
+/// The StatefulSet, headless Service and User of a Connect, and the Secret of that User.
+pub fn connect(connect: &str) -> String {
+    format!("{connect}-connect")
+}
+
+/// The Secret with the CA and the certificates for the REST API of a Connect.
+pub fn connect_rest_secret(connect: &str) -> String {
+    format!("{connect}-connect-rest")
+}
+
+/// The pod of the additional worker that tries a change of a Connect before the others get it.
+pub fn connect_canary(connect: &str) -> String {
+    format!("{connect}-connect-canary")
+}
+
+/// DNS name of a worker's pod.
+pub fn connect_worker_host(connect: &str, namespace: &str, pod: &str) -> String {
+    format!("{pod}.{connect}-connect.{namespace}.svc")
 }
 
 #[cfg(test)]

@@ -131,7 +131,7 @@ pub struct ServicePod {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::pod_field")]
     pub affinity: Option<Value>,
-    /// Topology spread constraints, as in a pod. labelSelector defaults to the pods of the same Deployment.
+    /// Topology spread constraints, as in a pod. labelSelector defaults to the pods of the same workload.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::pod_list")]
     pub topology_spread_constraints: Vec<Value>,

@@ -1,28 +1,39 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Keeps the status of a Cluster within the limits of its schema. It quotes specs, annotations and messages of others, and the API
+//! Keeps a status within the limits of its schema. It quotes specs, annotations and messages of others, and the API
 //! server refuses all of it for one value that is too long.
 
 use std::sync::LazyLock;
 
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{JSONSchemaProps, JSONSchemaPropsOrArray};
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
+    CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray,
+};
 use kube_core::CustomResourceExt as _;
 use serde_json::{Value, json};
 
-use crate::{Cluster, ClusterStatus};
+use crate::{Cluster, ClusterStatus, Connect, ConnectStatus, Connector, ConnectorStatus};
 
-static SCHEMA: LazyLock<JSONSchemaProps> = LazyLock::new(|| {
-    let of_status = || Cluster::crd().spec.versions.pop()?.schema?.open_api_v3_schema?.properties?.remove("status");
-    of_status().expect("a Cluster has a status")
-});
+macro_rules! impl_truncated {
+    ($resource:ty, $status:ty) => {
+        impl $status {
+            /// Cuts each text and list to the maximum length in the schema.
+            #[must_use]
+            pub fn truncated(self) -> Self {
+                static SCHEMA: LazyLock<JSONSchemaProps> =
+                    LazyLock::new(|| status_schema(<$resource>::crd()).expect("each kind has a status"));
+                let mut value = json!(self);
+                truncate(&mut value, &SCHEMA);
+                serde_json::from_value(value).unwrap_or(self)
+            }
+        }
+    };
+}
 
-impl ClusterStatus {
-    /// Cuts each text and list to the maximum length in the schema.
-    #[must_use]
-    pub fn truncated(self) -> Self {
-        let mut value = json!(self);
-        truncate(&mut value, &SCHEMA);
-        serde_json::from_value(value).unwrap_or(self)
-    }
+impl_truncated!(Cluster, ClusterStatus);
+impl_truncated!(Connect, ConnectStatus);
+impl_truncated!(Connector, ConnectorStatus);
+
+fn status_schema(mut definition: CustomResourceDefinition) -> Option<JSONSchemaProps> {
+    definition.spec.versions.pop()?.schema?.open_api_v3_schema?.properties?.remove("status")
 }
 
 fn truncate(value: &mut Value, schema: &JSONSchemaProps) {

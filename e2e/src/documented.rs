@@ -56,7 +56,7 @@ impl DocumentedCommands {
         let folder = self.folder.path();
         let odradek = program("odradek", "ODRADEK_BIN")?;
         write_script(&folder.join("odradek-on-node"), cluster.client_command(&odradek)?.as_std())?;
-        let on_host = KUBERNETES_COMMANDS.join("|");
+        let on_host = KUBERNETES_COMMANDS.join("|") + "|connector";
         let script = format!(r#"case $1 in {on_host}) exec "$0" "$@" ;; *) exec odradek-on-node "$@" ;; esac"#);
         write_script(&folder.join("odradek"), Command::new("sh").args(["-c", &script]).arg(odradek).as_std())?;
         write_script(&folder.join("kcat"), cluster.client_command(tools::system("kcat")?)?.as_std())?;

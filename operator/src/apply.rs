@@ -11,9 +11,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectM
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use kube::{Client, Resource, ResourceExt};
 use odradek_crds::names::APPLIED_ANNOTATION;
-use odradek_plan::cluster::status::PhaseFailure;
-use odradek_plan::cluster::validate::bytes;
-use odradek_plan::ownership::{Ownership, OwnershipError, check_owner, is_orphan};
+use odradek_plan::failure::PhaseFailure;
+use odradek_plan::ownership::{Ownership, OwnershipError, check_owner};
+use odradek_plan::quantity::bytes;
 use odradek_plan::{OPERATOR, fingerprint};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -136,7 +136,7 @@ where
         return Ok((outcome, live));
     }
     // Brokers write their Leases too, and would lose what they have written.
-    let is_restored = matches!(ownership, Ownership::ControlledOrClusterId(..)) && is_orphan(&live) && kind != "Lease";
+    let is_restored = ownership.is_restored(&live) && kind != "Lease";
     if let Some(patch) = field_ownership_patch(live.meta(), is_restored) {
         live = with_timeout(
             format!("migrate the field ownership of {kind} {name}"),

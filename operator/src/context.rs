@@ -14,9 +14,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
-use odradek_crds::{Cluster, Group, Topic, User};
+use odradek_crds::{Cluster, Connect, Connector, Group, Topic, User};
 use odradek_plan::OPERATOR;
-use odradek_plan::cluster::validate::OperatorSettings;
+use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::kafka::Kafka;
 use tracing::warn;
 
@@ -26,7 +26,8 @@ use self::rollout_slots::RolloutSlots;
 use self::stalled_clusters::StalledClusters;
 use crate::backoff::Backoff;
 use crate::caches::Cache;
-use crate::metrics::Metrics;
+use crate::connect_workers::ConnectWorkers;
+use crate::metrics::{Metrics, Resources};
 use crate::planted::Planted;
 
 /// Shared by all reconciliations.
@@ -53,6 +54,12 @@ pub struct Context {
     pub groups: Cache<Group>,
     /// The Users of all watched namespaces.
     pub users: Cache<User>,
+    /// The Connects of all watched namespaces.
+    pub connects: Cache<Connect>,
+    /// The Connectors of all watched namespaces.
+    pub connectors: Cache<Connector>,
+    /// Client of the workers of Connects.
+    pub connect_workers: ConnectWorkers,
     /// The users that the brokers may know.
     pub known_users: KnownUsers,
     /// What was found out about the certificates of Clusters.
@@ -88,11 +95,26 @@ impl Context {
             topics: Cache::default(),
             groups: Cache::default(),
             users: Cache::default(),
+            connects: Cache::default(),
+            connectors: Cache::default(),
+            connect_workers: ConnectWorkers::default(),
             known_users: KnownUsers::default(),
             certificate_checks: CertificateChecks::default(),
             planted: Planted::default(),
             recorder,
         }
+    }
+
+    /// Lets the metrics report the cached resources.
+    pub fn report_resources(&self) {
+        self.metrics.report_conditions(Resources {
+            clusters: self.clusters.clone(),
+            topics: self.topics.clone(),
+            groups: self.groups.clone(),
+            users: self.users.clone(),
+            connects: self.connects.clone(),
+            connectors: self.connectors.clone(),
+        });
     }
 
     /// Publishes a Kubernetes event. Errors are only logged. Repeated events are counted, and keep the first note,

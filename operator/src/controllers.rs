@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Sets up the watches and the work queues: maps each change to the resources that have to be reconciled.
 //!
-//! Only Clusters, Topics, Groups and Users are cached, without managed fields. Other watches receive metadata only. An object
+//! Only Odradek's own kinds are cached, without managed fields. Other watches receive metadata only. An object
 //! that cannot be deserialized does not stop a watch.
 
 mod dependents;
@@ -24,7 +24,7 @@ use kube::runtime::controller::{Action, ReconcileRequest, trigger_with};
 use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::runtime::{Config, WatchStreamExt, applier, watcher};
 use kube::{Client, Resource, ResourceExt};
-use odradek_crds::{Cluster, User, names};
+use odradek_crds::{Cluster, Connect, Kind, User, names};
 use odradek_plan::cluster::reference::{ClusterState, ReferencedCluster};
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::managed::resource::{cluster_key, is_reconciled};
@@ -40,7 +40,7 @@ use crate::managed::{self, Reconcile};
 use crate::metrics::Metrics;
 use crate::reconcile_error::ReconcileError;
 use crate::triggers::{self, ChangeTracker, NamespacedName};
-use crate::{cluster, unreadable, user};
+use crate::{cluster, connect, connector, unreadable, user};
 
 /// Maximum number of concurrent reconciliations of Clusters. Each makes about 20 calls and mostly waits.
 const CLUSTER_CONCURRENCY: u16 = 8;
@@ -101,14 +101,21 @@ impl Scope {
     }
 }
 
-/// Runs the controllers for Clusters, Topics, Groups and Users. Never returns.
+/// Runs the controllers of all kinds. One whose definition is missing retries its watch, and delays no other. Never returns.
 pub async fn run(scope: Scope, context: Arc<Context>) {
     // A task for each kind, so that thousands of Users do not delay a Topic.
     let mut controllers = JoinSet::new();
-    controllers.spawn(run_clusters(scope.clone(), Arc::clone(&context)));
-    controllers.spawn(run_managed(scope.clone(), Arc::clone(&context), dependents::of_topics(Arc::clone(&context))));
-    controllers.spawn(run_managed(scope.clone(), Arc::clone(&context), dependents::of_groups(Arc::clone(&context))));
-    controllers.spawn(run_users(scope, context));
+    for kind in Kind::ALL {
+        let (scope, own) = (scope.clone(), Arc::clone(&context));
+        match kind {
+            Kind::Cluster => controllers.spawn(run_clusters(scope, own)),
+            Kind::Topic => controllers.spawn(run_managed(scope, own, dependents::of_topics(Arc::clone(&context)))),
+            Kind::Group => controllers.spawn(run_managed(scope, own, dependents::of_groups(Arc::clone(&context)))),
+            Kind::User => controllers.spawn(run_users(scope, own)),
+            Kind::Connect => controllers.spawn(run_connects(scope, own)),
+            Kind::Connector => controllers.spawn(run_connectors(scope, own)),
+        };
+    }
     controllers.join_all().await;
 }
 
@@ -117,11 +124,11 @@ async fn run_clusters(scope: Scope, context: Arc<Context>) {
     let on_event = dependents::of_clusters(Arc::clone(&context));
     let (store, mut queue) = watch(cluster::KIND, &scope, &context, &context.clusters, on_event);
     queue.push(secrets(&scope, Arc::clone(&context)));
-    queue.push(related::<StatefulSet>(&scope, client));
-    queue.push(related::<Service>(&scope, client));
-    queue.push(related::<ConfigMap>(&scope, client));
-    queue.push(related::<PersistentVolumeClaim>(&scope, client));
-    queue.push(related::<Pod>(&scope, client));
+    queue.push(related::<StatefulSet, _>(&scope, client, names::CLUSTER_LABEL));
+    queue.push(related::<Service, _>(&scope, client, names::CLUSTER_LABEL));
+    queue.push(related::<ConfigMap, _>(&scope, client, names::CLUSTER_LABEL));
+    queue.push(related::<PersistentVolumeClaim, _>(&scope, client, names::CLUSTER_LABEL));
+    queue.push(related::<Pod, _>(&scope, client, names::CLUSTER_LABEL));
     queue.push(outages::changes(store.clone(), Arc::clone(&context)));
     work(
         cluster::KIND,
@@ -174,6 +181,42 @@ async fn run_users(scope: Scope, context: Arc<Context>) {
         })
     });
     tokio::join!(reconciliations, revocations);
+}
+
+async fn run_connects(scope: Scope, context: Arc<Context>) {
+    let on_event = dependents::of_connects(Arc::clone(&context));
+    let (store, mut queue) = watch(connect::KIND, &scope, &context, &context.connects, on_event);
+    queue.push(related::<StatefulSet, _>(&scope, &context.client, names::CONNECT_LABEL));
+    queue.push(related::<Service, _>(&scope, &context.client, names::CONNECT_LABEL));
+    queue.push(related::<Pod, _>(&scope, &context.client, names::CONNECT_LABEL));
+    let is_routine = |_: &Connect| false;
+    work(connect::KIND, CLUSTER_CONCURRENCY, &context, store, queue, is_routine, move |resource, context| {
+        let scope = scope.clone();
+        Box::pin(async move {
+            let key = odradek_plan::connect::validate::cluster_key(&resource);
+            if referenced_cluster(&key, &scope, &context).await.is_none() {
+                return Ok(Action::requeue(ERROR_RETRY));
+            }
+            context.connects.wait_until_ready().await;
+            let cluster = context.clusters.get(&key);
+            connect::reconcile(&resource, cluster.as_ref().and_then(|cached| cached.0.as_ref().ok()), &context).await
+        })
+    })
+    .await;
+}
+
+async fn run_connectors(scope: Scope, context: Arc<Context>) {
+    /// One reconciliation for each resource. With fewer, connectors that do not respond could occupy all of them.
+    const UNLIMITED: u16 = 0;
+    let (store, queue) = watch(connector::KIND, &scope, &context, &context.connectors, |_| {});
+    let api_calls = Arc::new(Semaphore::new(CONCURRENCY.into()));
+    let is_routine = |_: &_| false;
+    let reconciliations =
+        work(connector::KIND, UNLIMITED, &context, store, queue, is_routine, move |resource, context| {
+            let api_calls = Arc::clone(&api_calls);
+            Box::pin(async move { connector::reconcile(&resource, &context, &api_calls).await })
+        });
+    tokio::join!(reconciliations, connector::sweep::run(scope.namespace(), Arc::clone(&context)));
 }
 
 /// Reconciles the resources whose keys the queue yields, at most `concurrency` at a time. A resource that cannot be
@@ -310,12 +353,10 @@ fn secrets(scope: &Scope, context: Arc<Context>) -> Requests<Cluster> {
     errors.filter_map(std::future::ready).boxed()
 }
 
-/// Watches the metadata of objects that have a Cluster's label.
-fn related<Child>(
-    scope: &Scope,
-    client: &Client,
-) -> BoxStream<'static, Result<ReconcileRequest<Guarded<Cluster>>, watcher::Error>>
+/// Watches the metadata of objects that have this label, whose value is the name of a `K`.
+fn related<Child, K>(scope: &Scope, client: &Client, label: &'static str) -> Requests<K>
 where
+    K: Resource<DynamicType = ()> + 'static,
     Child: Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>
         + Clone
         + Debug
@@ -323,13 +364,13 @@ where
         + Send
         + 'static,
 {
-    let labelled = watcher::Config::default().page_size(PAGE_SIZE).labels(names::CLUSTER_LABEL);
+    let labelled = watcher::Config::default().page_size(PAGE_SIZE).labels(label);
     let changes = watcher(scope.api::<PartialObjectMeta<Child>>(client), labelled).default_backoff().touched_objects();
-    trigger_with(changes, |child: PartialObjectMeta<Child>| {
-        // The label only selects the Cluster to reconcile; ownership is checked by the controller reference.
-        let cluster = child.labels().get(names::CLUSTER_LABEL)?;
+    trigger_with(changes, move |child: PartialObjectMeta<Child>| {
+        // The label only selects the resource to reconcile; ownership is checked by the controller reference.
+        let name = child.labels().get(label)?;
         let namespace = child.namespace()?;
-        Some(ReconcileRequest::from(ObjectRef::<Guarded<Cluster>>::new(cluster).within(&namespace)))
+        Some(ReconcileRequest::from(ObjectRef::<Guarded<K>>::new(name).within(&namespace)))
     })
     .boxed()
 }

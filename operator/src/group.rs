@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use odradek_crds::Group;
 use odradek_plan::cluster::reference::{ClusterState, ReferencedCluster};
-use odradek_plan::cluster::validate::ValidationError;
+use odradek_plan::failure::ValidationError;
 use odradek_plan::group::reconcile;
 use odradek_plan::group::status::{self, GroupOutcome, GroupState};
 use odradek_plan::group::validate::{self, ValidatedGroup};

@@ -54,6 +54,7 @@ pub struct Metrics {
     last_success: Family<KindLabel, Gauge<f64, AtomicU64>>,
     duration: Family<KindLabel, Histogram>,
     leader: Gauge,
+    volume_growths: Counter,
     certificates: Family<CertificateLabels, Gauge>,
     conditions: ConditionCollector,
 }
@@ -71,6 +72,7 @@ impl Default for Metrics {
                 Histogram::new([0.005, 0.02, 0.05, 0.2, 1.0, 5.0, 20.0, 60.0])
             }),
             leader: Gauge::default(),
+            volume_growths: Counter::default(),
             certificates: Family::default(),
             conditions: ConditionCollector::default(),
             registry: Arc::default(),
@@ -84,6 +86,7 @@ impl Default for Metrics {
             metrics.last_success.clone(),
         );
         registry.register("reconcile_duration_seconds", "Duration of reconciliations", metrics.duration.clone());
+        registry.register("volume_growths", "Number of automatic growths of volumes", metrics.volume_growths.clone());
         registry.register("leader", "1 if this process is the leader, otherwise 0", metrics.leader.clone());
         registry.register(
             "certificate_expiry_timestamp_seconds",
@@ -111,6 +114,11 @@ impl Metrics {
     /// Counts a write for a resource of this kind.
     pub fn count_write(&self, kind: &'static str) {
         self.writes.get_or_create(&KindLabel { kind }).inc();
+    }
+
+    /// Counts a larger size that `spec.storage.autoGrow` has requested.
+    pub fn count_volume_growth(&self) {
+        self.volume_growths.inc();
     }
 
     /// Number of writes for resources of this kind.

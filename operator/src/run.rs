@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use kube::{Client, Config};
 use odradek_plan::cluster::omitted::OmittedKinds;
-use odradek_plan::cluster::validate::OperatorSettings;
+use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::kafka::wire::WireKafka;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{info, warn};
@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::controllers::{self, Scope};
 use crate::election::{Election, RETRY_PERIOD};
 use crate::http::{self, Health};
-use crate::metrics::{Metrics, Resources};
+use crate::metrics::Metrics;
 use crate::options::Options;
 
 /// Runs until a signal arrives. `version` is that of this operator, and the newest one for brokers. Waits for an API server that is not available, also if the leadership is lost: after a
@@ -123,16 +123,11 @@ async fn run_controllers(options: &Options, settings: &OperatorSettings, client:
     let kafka = Arc::new(WireKafka::new(Box::new(BrokerAccess::new(client.clone()))));
     let context =
         Arc::new(Context::new(client.clone(), kafka, settings.clone(), metrics.clone(), options.identity.clone()));
-    metrics.report_conditions(Resources {
-        clusters: context.clusters.clone(),
-        topics: context.topics.clone(),
-        groups: context.groups.clone(),
-        users: context.users.clone(),
-    });
+    context.report_resources();
     let scopes = match options.namespaces() {
         None => vec![Scope::All],
         Some(namespaces) => namespaces.into_iter().map(Scope::Namespace).collect(),
     };
-    info!(?scopes, "watching Clusters, Topics, Groups and Users");
+    info!(?scopes, "watching resources");
     futures::future::join_all(scopes.into_iter().map(|scope| controllers::run(scope, Arc::clone(&context)))).await;
 }

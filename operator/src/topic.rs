@@ -8,7 +8,7 @@ use kube::Resource;
 use kube::runtime::events::EventType;
 use odradek_crds::Topic;
 use odradek_plan::cluster::reference::{ClusterState, ReferencedCluster};
-use odradek_plan::cluster::validate::ValidationError;
+use odradek_plan::failure::ValidationError;
 use odradek_plan::managed::outcome::KafkaChange;
 use odradek_plan::managed::resource::cluster_key;
 use odradek_plan::topic::status::{self, TopicOutcome, TopicState};

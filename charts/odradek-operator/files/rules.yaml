@@ -201,6 +201,31 @@ groups:
     annotations:
       summary: "{{ $labels.kind }} {{ $labels.name }} in namespace {{ $labels.namespace }} waits for a correction."
       runbook_url: docs/guides/alerts.md#odradekresourcestalled
+  # Over two minutes, since a task can run for a moment after each restart.
+  - alert: OdradekConnectorFailed
+    expr: max by (namespace, name) (max_over_time(odradek_operator_connector_failures[2m])) > 0
+    for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: "Connector {{ $labels.name }} in namespace {{ $labels.namespace }}, or one of its tasks, keeps failing."
+      runbook_url: docs/guides/alerts.md#odradekconnectorfailed
+  - alert: OdradekConnectNotReady
+    expr: max by (kind, namespace, name) (odradek_operator_condition{kind=~"Connect|Connector",type="Reconciling",status="True"}) == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: "{{ $labels.kind }} {{ $labels.name }} in namespace {{ $labels.namespace }} does not become ready."
+      runbook_url: docs/guides/alerts.md#odradekconnectnotready
+  - alert: OdradekVolumeCannotGrow
+    expr: max by (namespace, name) (odradek_operator_condition{type="AutoGrowReady",status="False"}) == 1
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: "A volume of Cluster {{ $labels.name }} needs more space, and has reached maxSize or does not grow."
+      runbook_url: docs/guides/alerts.md#odradekvolumecannotgrow
   # Kinds without resources have no reconciliations. An operator that is gone has no series, so the last day counts.
   # A kind that has never succeeded has no time of a success, so its 30 minutes begin with the first error.
   - alert: OdradekOperatorStopped
@@ -263,3 +288,60 @@ groups:
     annotations:
       summary: "Not all instances of the REST proxy of Cluster {{ $labels.name }} run with its spec."
       runbook_url: docs/guides/alerts.md#odradekrestproxynotready
+# The signal for autoscalers: docs/guides/autoscaling.md explains it; tests/monitoring/tests/autoscaling.yaml tests it.
+- name: odradek-autoscaling
+  rules:
+  - record: odradek:busy_brokers:by_resource
+    labels:
+      resource: volume
+    expr: |
+      sum by (namespace, odradek_cluster) (rate(kafka_server_kafkaserver_linux_disk_write_bytes{odradek_cluster!=""}[5m]))
+      / max by (namespace, odradek_cluster) (odradek:broker_capacity:bytes_per_second{resource="volume"} > 0)
+  # Brokers do not count what followers fetch. A topic without reported replicas is assumed to have two followers.
+  - record: odradek:network_bytes:rate5m
+    labels:
+      peer: followers
+    expr: |
+      sum by (namespace, odradek_cluster) (
+        rate(kafka_server_brokertopicmetrics_bytesin_total{odradek_cluster!="",topic!=""}[5m])
+        * on (namespace, odradek_cluster, topic) group_left ()
+        max by (namespace, odradek_cluster, topic) (
+          kafka_topic_partition_replicas{odradek_cluster!=""} / kafka_topic_partitions{odradek_cluster!=""} - 1
+        )
+        or 2 * rate(kafka_server_brokertopicmetrics_bytesin_total{odradek_cluster!="",topic!=""}[5m])
+      )
+  # Only the busier direction. The bytes of followers are in both. The series without a topic is the total.
+  - record: odradek:network_bytes:rate5m
+    labels:
+      peer: clients
+    expr: |
+      sum by (namespace, odradek_cluster) (rate(kafka_server_brokertopicmetrics_bytesout_total{odradek_cluster!="",topic=""}[5m]))
+      > sum by (namespace, odradek_cluster) (rate(kafka_server_brokertopicmetrics_bytesin_total{odradek_cluster!="",topic=""}[5m]))
+      or sum by (namespace, odradek_cluster) (rate(kafka_server_brokertopicmetrics_bytesin_total{odradek_cluster!="",topic=""}[5m]))
+  - record: odradek:busy_brokers:by_resource
+    labels:
+      resource: network
+    expr: |
+      sum by (namespace, odradek_cluster) (odradek:network_bytes:rate5m)
+      / max by (namespace, odradek_cluster) (odradek:broker_capacity:bytes_per_second{resource="network"} > 0)
+  # A broker that has moved to another node has two series in the range.
+  - record: odradek:busy_brokers:by_resource
+    labels:
+      resource: threads
+    expr: |
+      sum by (namespace, odradek_cluster) (
+        1 - avg by (namespace, odradek_cluster, instance) (
+          avg_over_time(kafka_network_socketserver_networkprocessoravgidle_percent{odradek_cluster!=""}[5m])
+        )
+      )
+  # Keeps its value while replicas move. The offset covers the time until the controller reports a move. The range of 8m covers
+  # that offset, the averages above, and the minute over which a broker measures its threads.
+  - record: odradek:busy_brokers:max
+    expr: |
+      max by (namespace, odradek_cluster) (
+        odradek:busy_brokers:by_resource offset 1m
+        unless on (namespace, odradek_cluster) max_over_time(odradek_reassigning_partitions[8m]) > 0
+        or
+        last_over_time(odradek:busy_brokers:max[15m])
+        and on (namespace, odradek_cluster) max_over_time(odradek_reassigning_partitions[8m]) > 0
+      )

@@ -18,16 +18,19 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- if .registry }}{{ .registry }}/{{ end }}{{ .repository }}
 {{- end }}
 
-{{/* What the operator may do where Clusters, Topics and Users are: the same in a ClusterRole and a Role. */}}
+{{/* What the operator may do where its resources are: the same in a ClusterRole and a Role. */}}
 {{- define "odradek-operator.rules" -}}
 - apiGroups: [odradek.dev]
   resources: [clusters, topics, groups]
   verbs: [get, list, watch, patch]
 - apiGroups: [odradek.dev]
+  resources: [connects, connectors]
+  verbs: [get, list, watch]
+- apiGroups: [odradek.dev]
   resources: [users]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [odradek.dev]
-  resources: [clusters/status, topics/status, groups/status, users/status]
+  resources: [clusters/status, topics/status, groups/status, users/status, connects/status, connectors/status]
   verbs: [patch]
 - apiGroups: [odradek.dev]
   resources: [clusters/finalizers, topics/finalizers, users/finalizers]
@@ -69,6 +72,9 @@ app.kubernetes.io/instance: {{ .Release.Name }}
   resources: [networkpolicies]
   verbs: [get, create, patch, delete]
 {{- end }}
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [tlsroutes]
+  verbs: [get, list, create, patch, delete]
 - apiGroups: [coordination.k8s.io]
   resources: [leases]
   verbs: [get, list, watch, create, update, patch, delete]

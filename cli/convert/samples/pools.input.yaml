@@ -177,10 +177,10 @@ metadata: {name: admin, namespace: kafka, labels: {strimzi.io/cluster: shop}}
 spec:
   authentication: {type: tls, validityDays: 90, renewalDays: 20}
 ---
-apiVersion: kafka.strimzi.io/v1
-kind: KafkaConnect
-metadata: {name: connect, namespace: kafka}
-spec: {bootstrapServers: "shop-kafka-bootstrap:9093"}
+apiVersion: kafka.strimzi.io/v1beta2
+kind: KafkaMirrorMaker
+metadata: {name: mirror, namespace: kafka}
+spec: {producer: {bootstrapServers: "shop-kafka-bootstrap:9093"}}
 ---
 apiVersion: v1
 kind: Secret

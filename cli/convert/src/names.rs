@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 use odradek_crds::cluster::MAX_CLUSTER_NAME_LENGTH;
+use odradek_crds::connect::MAX_CONNECT_NAME_LENGTH;
 use sha2::{Digest as _, Sha256};
 
 /// Maximum length of a resource's name (RFC 1123 subdomain).
@@ -65,6 +66,16 @@ pub fn resource_name(name: &str) -> String {
 /// As [`resource_name`], for a Cluster.
 pub fn cluster_name(name: &str) -> String {
     if is_cluster_name(name) { name.to_owned() } else { derived(name, MAX_CLUSTER_NAME_LENGTH) }
+}
+
+/// As [`resource_name`], for a Connect.
+pub(crate) fn connect_name(name: &str) -> String {
+    let is_valid = is_label(name) && name.starts_with(|first: char| first.is_ascii_lowercase());
+    if is_valid && name.len() <= MAX_CONNECT_NAME_LENGTH {
+        name.to_owned()
+    } else {
+        derived(name, MAX_CONNECT_NAME_LENGTH)
+    }
 }
 
 fn derived(name: &str, length_max: usize) -> String {

@@ -215,6 +215,6 @@ mod tests {
     #[test]
     fn resources_of_other_groups_are_unknown() {
         assert_eq!(kind_of(&json!({"apiVersion": "postgresql.cnpg.io/v1", "kind": "Cluster"})), None);
-        assert_eq!(kind_of(&json!({"apiVersion": "odradek.dev/v1alpha1", "kind": "Connector"})), None);
+        assert_eq!(kind_of(&json!({"apiVersion": "odradek.dev/v1alpha1", "kind": "Gateway"})), None);
     }
 }

@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts Strimzi's `Kafka`, `KafkaNodePool`, `KafkaTopic`, `KafkaUser` and `KafkaBridge`.
+//! Converts Strimzi's `Kafka`, `KafkaNodePool`, `KafkaTopic`, `KafkaUser`, `KafkaBridge`, and its kinds for Kafka Connect.
 //! docs/guides/convert.md has the mapping.
 //!
 //! The mapping reads the input only through `field::Field`, which reports each field that the mapping has not used. Where
 //! a restriction of access cannot be converted, the mapping leaves out the listener or the permission that it restricts.
 
 mod authentication;
+mod bootstrap;
 mod bridge;
 mod brokers;
 mod cluster;
+mod connect;
 mod context;
 mod field;
 mod input;
@@ -40,7 +42,7 @@ use secrets::{SecretCopy, SecretEntry, SecretSource};
 /// Converts the resources in the files.
 ///
 /// # Errors
-/// If a file is not valid, the files have none of the five kinds, a `Kafka` lacks its node pools, or two resources would
+/// If a file is not valid, the files have none of the converted kinds, a `Kafka` lacks its node pools, or two resources would
 /// get the same name.
 pub fn convert(files: &[File], options: &Options) -> Result<Conversion, InputError> {
     let mut output = Output::default();
@@ -84,11 +86,27 @@ pub fn convert(files: &[File], options: &Options) -> Result<Conversion, InputErr
         output.add(context, topic::convert(context, brokers, &managed))?;
     }
     user::note_taken_secrets(&users);
+    let rules =
+        converted_users.iter().map(|user| user.as_ref().map(|user| user["spec"]["authorization"]["acls"].clone()));
+    let accounts = users.iter().zip(rules).filter_map(|(user, rules)| Some((user, rules?))).collect();
     for (context, user) in users.iter().zip(converted_users) {
         if let Some((user, cluster)) = user.as_ref().zip(specs.get(&context.kafka_key())) {
             user::compare_with_cluster(context, &user["spec"], cluster);
         }
         output.add(context, user)?;
+    }
+    let renamed = [&clusters, &topics, &users].into_iter().flatten().next().map(|context| context.old_cluster);
+    let input = connect::Input {
+        documents: &documents,
+        options,
+        kafkas: &kafkas,
+        user_names: &user_names,
+        users: accounts,
+        clusters: &specs,
+        renamed,
+    };
+    for (context, resources) in connect::convert(&input) {
+        resources.into_iter().try_for_each(|resource| output.add(&context, Some(resource)))?;
     }
     // Bridges remain, and documents without a cluster.
     output.conversion.findings.extend(documents.iter().flat_map(Document::take_findings));
@@ -135,7 +153,8 @@ impl Output {
                 "{first} and {second} would get the same name in one namespace; convert them into different namespaces"
             )));
         }
-        let severity = if document.kind == "KafkaTopic" { Severity::Lost } else { Severity::Security };
+        let severity =
+            if ["Kafka", "KafkaUser"].contains(&document.kind.as_str()) { Severity::Security } else { Severity::Lost };
         if !self.conversion.add(&document.object(), resource, severity) {
             return Ok(());
         }

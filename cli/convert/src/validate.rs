@@ -8,9 +8,11 @@ use std::collections::BTreeSet;
 
 use odradek_crds::{Cluster, Group, Kind, Topic, User};
 use odradek_plan::cluster::omitted::OmittedKinds;
+use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::cluster::reference::ClusterState;
-use odradek_plan::cluster::validate::{self as clusters, OperatorSettings, ValidatedCluster, ValidationError};
-use odradek_plan::cluster::{ObservedCluster, settings};
+use odradek_plan::cluster::validated::ValidatedCluster;
+use odradek_plan::cluster::{ObservedCluster, settings, validate as clusters};
+use odradek_plan::failure::ValidationError;
 use odradek_plan::{group, topic, user};
 use serde_json::{Map, Value, json};
 
@@ -69,6 +71,9 @@ fn by_operator(kind: Kind, resource: Value) -> serde_json::Result<Vec<Validation
             let user: User = serde_json::from_value(resource)?;
             user::validate::validate(&user, &[], &state).err().unwrap_or_default()
         }
+        Kind::Connect => odradek_plan::connect::validate::check_fields(&serde_json::from_value(resource)?),
+        // Only the workers can validate its settings.
+        Kind::Connector => Vec::new(),
     })
 }
 

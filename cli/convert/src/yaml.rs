@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 /// Fields that come first, in this order. The others follow by name.
 const FIRST: &str = "apiVersion kind metadata broker name namespace labels annotations spec clusterRef topicName \
+    connectRef connectorName groupId url \
     partitions replicas listeners id port type tls authentication authorization resource patternType operations size \
     requests generate secretName certificate key operator value jwksUri issuer validityDays config storage";
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads a `Cluster` and its `Topic`s and `User`s for the console: with kubectl on a laptop, and by HTTPS in a pod,
+//! Reads a `Cluster` and the resources that refer to it for the console: with kubectl on a laptop, and by HTTPS in a pod,
 //! whose image has no kubectl.
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,12 +8,13 @@ use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use odradek_client::Tls;
-use odradek_console::{ClusterStatus, Owner, Owners, Platform};
+use odradek_console::{ClusterStatus, ConnectorSummary, Owner, Owners, Platform};
 use odradek_crds::{GROUP, VERSION};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::connector::summary;
 use crate::kubectl::{Kind, KubectlOptions, Object};
 use crate::{next_steps, status};
 
@@ -41,11 +42,11 @@ struct ApiServer {
     account: PathBuf,
 }
 
-/// The fields of a list of Topics or Users that the console needs. The operator can be older or newer than this program.
+/// The fields of a list that the console needs. The operator can be older or newer than this program.
 #[derive(Debug, Deserialize)]
-struct List {
+struct List<T> {
     metadata: Metadata,
-    items: Vec<Item>,
+    items: Vec<T>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -81,25 +82,46 @@ impl Kubernetes {
 
     async fn read_owners(&self) -> Result<Owners> {
         let mut owners = Owners::default();
-        let Some(server) = &self.api_server else {
-            let list: List = self.kubectl.list_topics_and_users().await?;
-            add_owners(&mut owners, &self.cluster, list.items);
-            return Ok(owners);
+        self.list([Kind::Topic, Kind::User], |items| add_owners(&mut owners, &self.cluster, items)).await?;
+        Ok(owners)
+    }
+
+    async fn read_connectors(&self) -> Result<Vec<ConnectorSummary>> {
+        let (mut connects, mut connectors) = (Vec::new(), Vec::new());
+        let add = |items: Vec<Value>| {
+            for item in items {
+                let namespace = item["metadata"]["namespace"].as_str().unwrap_or_default();
+                if item["kind"] == Kind::Connector.name() {
+                    connectors.push(summary::of(&item));
+                } else if refers_to(&item["spec"], &self.cluster, namespace) {
+                    connects.extend(item["metadata"]["name"].as_str().map(str::to_owned));
+                }
+            }
         };
-        for plural in [Kind::Topic, Kind::User].map(Kind::plural) {
+        self.list([Kind::Connect, Kind::Connector], add).await?;
+        connectors.retain(|connector| connects.contains(&connector.connect));
+        Ok(connectors)
+    }
+
+    /// Gives each page of the resources in the namespace to `add`.
+    async fn list<T: DeserializeOwned>(&self, kinds: [Kind; 2], mut add: impl FnMut(Vec<T>)) -> Result<()> {
+        let Some(server) = &self.api_server else {
+            return self.kubectl.list(&kinds).await.map(|list: List<T>| add(list.items));
+        };
+        for plural in kinds.map(Kind::plural) {
             let mut next = String::new();
             loop {
                 // The token is base64 for URLs.
                 let path = format!("{plural}?limit={PAGE_SIZE}&continue={next}");
-                let list: List = server.get(self.kubectl.namespace(), &path).await?;
-                add_owners(&mut owners, &self.cluster, list.items);
+                let list: List<T> = server.get(self.kubectl.namespace(), &path).await?;
+                add(list.items);
                 next = list.metadata.r#continue;
                 if next.is_empty() {
                     break;
                 }
             }
         }
-        Ok(owners)
+        Ok(())
     }
 }
 
@@ -111,13 +133,21 @@ impl Platform for Kubernetes {
     fn owners(&self) -> BoxFuture<'_, Result<Owners, String>> {
         Box::pin(async { self.read_owners().await.map_err(|error| next_steps::message(&error)) })
     }
+
+    fn connectors(&self) -> Option<BoxFuture<'_, Result<Vec<ConnectorSummary>, String>>> {
+        Some(Box::pin(async { self.read_connectors().await.map_err(|error| next_steps::message(&error)) }))
+    }
+}
+
+fn refers_to(spec: &Value, cluster: &str, namespace: &str) -> bool {
+    let reference = &spec["clusterRef"];
+    reference["name"] == cluster && reference["namespace"].as_str().is_none_or(|named| named == namespace)
 }
 
 /// Adds the resources that refer to this Cluster of their own namespace.
 fn add_owners(owners: &mut Owners, cluster: &str, items: Vec<Item>) {
     for Item { kind, metadata: Metadata { name, namespace, .. }, spec } in items {
-        let reference = &spec["clusterRef"];
-        if reference["name"] != cluster || reference["namespace"].as_str().is_some_and(|other| other != namespace) {
+        if !refers_to(&spec, cluster, &namespace) {
             continue;
         }
         // As `Topic::topic_name` and `User::username`.
@@ -125,7 +155,7 @@ fn add_owners(owners: &mut Owners, cluster: &str, items: Vec<Item>) {
             Some(Kind::Topic) => (&mut owners.topics, spec["topicName"].as_str().unwrap_or(&name).to_owned()),
             Some(Kind::User) if spec["authentication"]["type"] == "tls" => (&mut owners.users, format!("CN={name}")),
             Some(Kind::User) => (&mut owners.users, name.clone()),
-            Some(Kind::Cluster | Kind::Group) | None => continue,
+            Some(Kind::Cluster | Kind::Group | Kind::Connect | Kind::Connector) | None => continue,
         };
         owned.insert(kafka_name, Arc::new(Owner { kind, name, namespace: Some(namespace), spec }));
     }
@@ -156,7 +186,7 @@ impl ApiServer {
             let status: Value = serde_json::from_slice(response.body()).unwrap_or_default();
             bail!(
                 "the API server responded with {}: {}; the console needs permission to get its Cluster, and to list \
-                 Topics and Users",
+                 Topics, Users, Connects and Connectors, whose definitions must be installed",
                 response.status(),
                 status["message"].as_str().unwrap_or("no message")
             );

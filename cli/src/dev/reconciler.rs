@@ -16,7 +16,7 @@ use odradek_console::Owners;
 use odradek_crds::{DeletionPolicy, names};
 use odradek_plan::cluster::client_access;
 use odradek_plan::cluster::reference::ClusterState;
-use odradek_plan::cluster::validate::ValidationError;
+use odradek_plan::failure::ValidationError;
 use odradek_plan::group::status::{GroupOutcome, GroupState};
 use odradek_plan::kafka::wire::WireKafka;
 use odradek_plan::kafka::{ClusterKey, KafkaError};

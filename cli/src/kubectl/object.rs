@@ -74,7 +74,7 @@ impl FromStr for Object {
         let word = kind.trim_end_matches(".odradek.dev");
         let is_meant = |kind: &Kind| [&kind.name().to_lowercase(), kind.plural(), kind.short_name()].contains(&word);
         let kind = Kind::ALL.into_iter().find(is_meant);
-        Ok(Self::new(kind.ok_or("expected the name of a Cluster, topic/NAME, group/NAME or user/NAME")?, name))
+        Ok(Self::new(kind.ok_or("expected the name of a Cluster, or KIND/NAME such as topic/orders")?, name))
     }
 }
 

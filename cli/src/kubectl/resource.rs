@@ -1,17 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The fields of a `Cluster` that commands use. A `Topic` or `User` has some of them.
+//! The fields of resources that commands use. Each kind has some of them.
 //!
 //! Each is optional, and unknown fields and values are accepted: the operator can be older or newer than this program.
 //! The types of `odradek-crds` refuse a resource with, for example, a listener type that they do not know.
 use std::collections::BTreeMap;
 
+use odradek_crds::Kind;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// A `Cluster`, `Topic` or `User`.
+/// A resource of any kind.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Resource {
+    pub(crate) kind: Option<Kind>,
     pub(crate) metadata: Metadata,
     pub(crate) spec: Spec,
     pub(crate) status: Status,
@@ -88,6 +90,11 @@ pub(crate) struct Status {
     pub(crate) rebalance: Option<Rebalance>,
     pub(crate) schema_registry: Option<HttpService>,
     pub(crate) rest_proxy: Option<HttpService>,
+    pub(crate) workers_ready: Option<String>,
+    pub(crate) state: Option<String>,
+    pub(crate) connector_name: Option<String>,
+    pub(crate) observed_restart: Option<String>,
+    pub(crate) tasks_running: Option<String>,
     pub(crate) conditions: Vec<Condition>,
 }
 

@@ -34,6 +34,7 @@ impl Part {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Restart,
+    RestartConnector,
     Rebalance,
     PreviewRebalance,
     Pause(Option<Part>),
@@ -44,7 +45,7 @@ impl Action {
     /// For "the … of Cluster orders".
     pub(super) fn noun(self) -> &'static str {
         match self {
-            Self::Restart => "restart",
+            Self::Restart | Self::RestartConnector => "restart",
             Self::Rebalance => "rebalance",
             Self::PreviewRebalance => "preview of a rebalance",
             Self::Pause(_) => "pause",
@@ -66,6 +67,7 @@ impl Action {
     pub(super) fn completed(self) -> &'static str {
         match self {
             Self::Restart => "all brokers restarted",
+            Self::RestartConnector => "restarted and ready",
             Self::Rebalance | Self::Resume(Some(Part::Rebalance)) => "balanced",
             Self::PreviewRebalance => "preview computed",
             Self::Pause(_) => "pause observed by the operator",
@@ -78,7 +80,7 @@ impl Action {
         match self {
             Self::Restart => &[None, Some(Part::Rollout)],
             Self::Rebalance => &[None, Some(Part::Rebalance)],
-            Self::PreviewRebalance | Self::Resume(Some(_)) => &[None],
+            Self::RestartConnector | Self::PreviewRebalance | Self::Resume(Some(_)) => &[None],
             Self::Pause(_) | Self::Resume(None) => &[],
         }
     }
@@ -104,7 +106,7 @@ impl Change {
     /// The annotation that the request sets; `None` if it sets a field of the spec.
     pub(super) fn annotation(&self) -> Option<&'static str> {
         match self.action {
-            Action::Restart => Some(RESTART_ANNOTATION),
+            Action::Restart | Action::RestartConnector => Some(RESTART_ANNOTATION),
             Action::Rebalance | Action::PreviewRebalance => Some(REBALANCE_ANNOTATION),
             Action::Pause(_) | Action::Resume(_) => None,
         }
@@ -152,6 +154,9 @@ impl Change {
         ensure!(resource.metadata.deletion_timestamp.is_none(), "{refused}: it is being deleted");
         if let Some(pause) = self.blocking_pause(resource) {
             bail!("{refused}: {pause}");
+        }
+        if self.action == Action::RestartConnector && resource.status.connector_name.is_none() {
+            bail!("{refused}: the workers do not have it; `{}` shows why", self.status_command());
         }
         if self.action != Action::PreviewRebalance {
             return Ok(());

@@ -58,7 +58,12 @@ pub(super) fn of(change: &Change, requested: &Resource, resource: &Resource) -> 
 /// rebalance only at its end.
 fn is_observed(change: &Change, resource: &Resource) -> bool {
     let restart = resource.status.rollout.as_ref().and_then(|rollout| rollout.restart.as_ref());
-    resource.is_observed() && (change.action != Action::Restart || restart == Some(&change.id))
+    resource.is_observed()
+        && match change.action {
+            Action::Restart => restart == Some(&change.id),
+            Action::RestartConnector => resource.status.observed_restart.as_ref() == Some(&change.id),
+            _ => true,
+        }
 }
 
 fn is_complete(change: &Change, resource: &Resource) -> bool {
@@ -69,6 +74,7 @@ fn is_complete(change: &Change, resource: &Resource) -> bool {
         _ if !is_observed(change, resource) => false,
         // `RolloutComplete` is not enough: brokers whose image is refused count as updated without a restart.
         Action::Restart => is_true("Ready") && is_true("RolloutComplete"),
+        Action::RestartConnector => is_true("Ready"),
         _ if !change.is_set(resource) => false,
         Action::Pause(_) => true,
         // During a pause, `Ready` says nothing about the spec.

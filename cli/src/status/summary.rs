@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The facts that `odradek status` shows, derived from the resource. Does no I/O, and does not know the time, so that
 //! two summaries are equal if nothing has changed.
+use odradek_crds::Kind;
 use serde::Serialize;
 
 use crate::kubectl::resource::{self, Broker, Rebalance, Resource, Rollout};
@@ -10,10 +11,12 @@ const NOT_RECONCILED: &str = "NotReconciled";
 /// Message for a status that describes an earlier spec.
 pub(super) const NOT_OBSERVED: &str = "the operator has not processed the latest spec yet";
 
-/// The state of a Cluster. It is also the JSON output, which `docs/reference/command-line.md` documents.
+/// The state of a resource. It is also the JSON output, which `docs/reference/command-line.md` documents.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Summary {
+    #[serde(skip)]
+    pub(super) kind: Kind,
     pub(super) name: String,
     pub(super) namespace: Option<String>,
     /// Whether all brokers run the current spec, and clients reach them. `None` if it is unknown.
@@ -47,6 +50,15 @@ pub(super) struct Summary {
     /// The same for the REST proxy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) rest_proxy: Option<String>,
+    /// Ready and desired workers of a Connect, such as `1/2`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) workers_ready: Option<String>,
+    /// State of a Connector.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) state: Option<String>,
+    /// Running and all tasks of a Connector.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) tasks_running: Option<String>,
     pub(super) conditions: Vec<Condition>,
 }
 
@@ -66,7 +78,8 @@ pub(super) struct Condition {
 impl Summary {
     pub(super) fn new(resource: Resource) -> Self {
         let observed = resource.is_observed();
-        let Resource { metadata, spec, status } = resource;
+        let Resource { kind, metadata, spec, status } = resource;
+        let kind = kind.unwrap_or(Kind::Cluster);
         // Conditions of the CRD's defaults have the Unix epoch as their time.
         let since = |time: Option<String>| {
             time.filter(|time| !time.starts_with("1970-")).or_else(|| metadata.creation_timestamp.clone())
@@ -91,6 +104,7 @@ impl Summary {
         let mut brokers = status.brokers;
         brokers.sort_by_key(|broker| broker.id);
         Self {
+            kind,
             name: metadata.name,
             namespace: metadata.namespace,
             ready: ready.and_then(|condition| condition.ok).filter(|ready| observed || !ready),
@@ -103,13 +117,16 @@ impl Summary {
             version: status.version,
             desired_version: spec.version,
             ready_brokers: brokers.iter().filter(|broker| broker.ready).count(),
-            desired_brokers: spec.replicas,
+            desired_brokers: spec.replicas.filter(|_| kind == Kind::Cluster),
             controller: status.controller,
             brokers,
             rollout: status.rollout,
             rebalance: status.rebalance,
             schema_registry: status.schema_registry.map(|registry| registry.url),
             rest_proxy: status.rest_proxy.map(|proxy| proxy.url),
+            workers_ready: status.workers_ready,
+            state: status.state,
+            tasks_running: status.tasks_running,
             conditions,
         }
     }
@@ -145,6 +162,7 @@ fn is_ok(type_: &str, status: &str) -> Option<bool> {
         | "Available"
         | "BrokersReady"
         | "StorageReady"
+        | "AutoGrowReady"
         | "ConfigurationApplied"
         | "CertificatesValid"
         | "ListenersReady"

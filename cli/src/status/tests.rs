@@ -153,3 +153,14 @@ fn a_service_is_shown_with_its_problem() {
         assert!(text.contains("no node"), "{text}");
     }
 }
+
+#[test]
+fn a_connect_counts_workers_and_a_connector_tasks() {
+    for (kind, status, expected) in [
+        ("Connect", json!({"workersReady": "1/2"}), "Connect a, 1/2 workers ready"),
+        ("Connector", json!({"state": "Running", "tasksRunning": "0/1"}), "Connector a, Running, 0/1 tasks running"),
+    ] {
+        let resource = json!({"kind": kind, "metadata": {"name": "a"}, "spec": {"replicas": 2}, "status": status});
+        assert_eq!(render(&summary(resource), false, None).lines().next(), Some(expected));
+    }
+}

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The state of a Cluster as text for people: what is wrong comes first and last, where readers look. Does no I/O.
+//! The state of a resource as text for people: what is wrong comes first and last, where readers look. Does no I/O.
 use std::fmt::Write as _;
 
 use jiff::Timestamp;
+use odradek_crds::Kind;
 
 use super::brokers;
 use super::page::{BOLD, Format, Health, PLAIN, Page, number};
@@ -18,7 +19,7 @@ const BAR_COLUMN: usize = 13;
 /// Shows the operator, which could be the reason why a change is not processed.
 pub(crate) const FIND_OPERATOR: &str = "kubectl get deployments -A -l app.kubernetes.io/name=odradek-operator";
 
-/// Renders the state of a Cluster. Each line ends with a line feed.
+/// Renders the state of a resource. Each line ends with a line feed.
 pub(super) fn render(summary: &Summary, now: Timestamp, format: Format) -> String {
     let mut page = Page::new(now, format);
     headline(&mut page, summary);
@@ -65,7 +66,7 @@ pub(super) fn outdated(error: &str, read_at: Timestamp, now: Timestamp, format: 
 }
 
 fn headline(page: &mut Page, summary: &Summary) {
-    let mut title = format!("Cluster {}", summary.name);
+    let mut title = format!("{} {}", summary.kind, summary.name);
     if let Some(namespace) = &summary.namespace {
         let _ = write!(title, " in namespace {namespace}");
     }
@@ -78,12 +79,14 @@ fn headline(page: &mut Page, summary: &Summary) {
         }
         (None, None) => {}
     }
-    if let Some(desired) = summary.desired_brokers {
-        let existing = i64::try_from(summary.brokers.len()).unwrap_or(i64::MAX);
-        let _ = write!(title, ", {} of {} brokers ready", summary.ready_brokers, existing.max(desired));
-        if existing > desired {
-            let _ = write!(title, ", {desired} desired");
+    match summary.kind {
+        Kind::Cluster => title.extend(summary.desired_brokers.map(|desired| broker_counts(summary, desired))),
+        Kind::Connect => title.extend(summary.workers_ready.iter().map(|workers| format!(", {workers} workers ready"))),
+        Kind::Connector => {
+            title.extend(summary.state.iter().map(|state| format!(", {state}")));
+            title.extend(summary.tasks_running.iter().map(|tasks| format!(", {tasks} tasks running")));
         }
+        Kind::Topic | Kind::Group | Kind::User => {}
     }
     page.wrapped(BOLD, 0, &title);
 
@@ -99,6 +102,12 @@ fn headline(page: &mut Page, summary: &Summary) {
         page.message(2, "If this lasts, check whether the operator runs:");
         page.message(2, FIND_OPERATOR);
     }
+}
+
+fn broker_counts(summary: &Summary, desired: i64) -> String {
+    let existing = i64::try_from(summary.brokers.len()).unwrap_or(i64::MAX);
+    let ready = format!(", {} of {} brokers ready", summary.ready_brokers, existing.max(desired));
+    if existing > desired { format!("{ready}, {desired} desired") } else { ready }
 }
 
 /// The state in words.

@@ -17,7 +17,11 @@ pub(crate) struct Console {
 
 impl Console {
     pub(crate) fn start(config: &Path, arguments: &[&str], log: Stdio) -> Self {
-        let mut command = Command::new(BINARY);
+        Self::start_with(Command::new(BINARY), config, arguments, log)
+    }
+
+    /// `command` is the program with its environment.
+    pub(crate) fn start_with(mut command: Command, config: &Path, arguments: &[&str], log: Stdio) -> Self {
         command.args(["console", "--listen", "127.0.0.1:0", "--command-config"]).arg(config).args(arguments);
         // Otherwise glibc keeps large freed buffers for each thread, and the peak depends on the number of cores.
         command.env("MALLOC_MMAP_THRESHOLD_", "1048576");

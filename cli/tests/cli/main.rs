@@ -3,20 +3,24 @@
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 mod access;
 mod brokers;
+mod connectors;
 mod console;
 mod console_pages;
 mod console_records;
 mod console_start;
 mod consumer_groups;
+mod convert_connect;
 mod dev;
 mod group_types;
 mod groups;
 mod guards;
 mod help;
 mod http;
+mod http_server;
 mod lag;
 mod login;
 mod options;
+mod plugins;
 mod process;
 mod queues;
 mod records;

@@ -153,6 +153,6 @@ fn the_help_of_the_kubectl_plugin_has_its_name() {
     std::os::unix::fs::symlink(BINARY, &plugin).unwrap();
     let output = Command::new(plugin).args(["status", "--help"]).output().unwrap();
     let help = String::from_utf8(output.stdout).unwrap();
-    assert!(help.contains("Usage: kubectl odradek status [OPTIONS] <CLUSTER>"), "{help}");
+    assert!(help.contains("Usage: kubectl odradek status [OPTIONS] <RESOURCE>"), "{help}");
     assert!(help.contains("  kubectl odradek status orders\n"), "{help}");
 }

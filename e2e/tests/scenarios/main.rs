@@ -5,10 +5,16 @@
 
 #![allow(clippy::print_stdout)]
 
+mod connect_fixtures;
+mod connect_mirror;
+mod connect_mistakes;
+mod connect_mysql;
 mod console;
 mod default_clients;
 mod first_start;
 mod full_volume;
+mod gateway;
+mod growing_volume;
 mod http_services;
 mod interrupted_scale_in;
 mod killed_broker;
@@ -94,6 +100,7 @@ const SCENARIOS: &[Scenario] = scenarios![
     LocalNodes Overlapping(NAMESPACE) placeholder::stateful_set_keeps_its_volume,
     ApiServer Alone ownership::a_restart_of_the_operator_changes_nothing,
     SizedVolumes Alone full_volume::a_full_volume_is_enlarged,
+    SizedVolumes Long growing_volume::a_volume_grows_up_to_its_maximum,
     OwnComponents Long recovery::records_outlive_the_kubernetes_cluster,
     LocalNodes Long recovery::brokers_go_on_after_a_restore_without_owners,
     LocalNodes Alone three_brokers::clients_do_not_notice_changes_of_three_brokers,
@@ -104,11 +111,16 @@ const SCENARIOS: &[Scenario] = scenarios![
     LocalNodes Long new_authority::a_certificate_works_while_both_authorities_are_replaced,
     LocalNodes Long placement::brokers_run_where_and_how_the_spec_says,
     IgnoredPolicies Long listener_options::listeners_have_their_certificates_ports_and_peers,
+    OwnComponents Long gateway::clients_reach_all_brokers_through_one_gateway,
     LocalNodes Long settings::settings_change_while_the_brokers_run,
     // These three need the image `odradek`, which `make e2e` builds if its arguments have "console", "registry" or "proxy".
     LocalNodes Long console::a_console_comes_and_goes_with_its_field,
     LocalNodes Long schema_registry::clients_use_the_schema_registry_through_a_restart,
     LocalNodes Long rest_proxy::curl_uses_the_rest_proxy_through_a_restart,
+    // For names with "connect", `make e2e` also assembles a stand-in for the image apache/kafka.
+    OwnComponents Long connect_mysql::connectors_copy_a_table_through_faults,
+    OwnComponents Long connect_mirror::mirror_connectors_move_a_consumer_and_back,
+    OwnComponents Long connect_mistakes::mistakes_in_connect_manifests_can_be_corrected,
     ApiServer Long mistakes::every_mistake_can_be_corrected,
     LocalNodes Long outage_status::the_status_says_what_is_lost,
     LocalNodes Long many::failing_clusters_delay_no_other,
@@ -154,6 +166,17 @@ const RIGHTS_WITHOUT_REQUESTS: &[&str] = &[
     "create odradek.dev/users",
     "patch odradek.dev/users",
     "delete odradek.dev/users",
+    // For Kafka Connect, which long scenarios and the operator's own tests cover.
+    "get odradek.dev/connects",
+    "get odradek.dev/connectors",
+    "patch odradek.dev/connects/status",
+    "patch odradek.dev/connectors/status",
+    // For listeners of the type tlsroute, which a long scenario and the operator's own tests cover.
+    "get gateway.networking.k8s.io/tlsroutes",
+    "list gateway.networking.k8s.io/tlsroutes",
+    "create gateway.networking.k8s.io/tlsroutes",
+    "patch gateway.networking.k8s.io/tlsroutes",
+    "delete gateway.networking.k8s.io/tlsroutes",
     // For a User that changes to OAuth, and so has no Secret any more.
     "delete /secrets",
     // For a restart while a quota is full.

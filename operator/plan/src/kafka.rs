@@ -2,8 +2,6 @@
 //! The interface to a Kafka cluster. [`wire`] implements it with Kafka's protocol, and with a private request for what
 //! that protocol lacks. Must not depend on Kubernetes objects.
 
-mod connect;
-mod first_answer;
 mod reassignments;
 pub mod users;
 pub mod wire;

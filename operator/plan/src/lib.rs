@@ -7,12 +7,16 @@
 pub mod certificates;
 pub mod cluster;
 pub mod conditions;
+pub mod connect;
+pub mod connector;
+pub mod failure;
 pub mod fingerprint;
 pub mod group;
 pub mod kafka;
 pub mod managed;
 pub mod ownership;
 pub mod placement;
+pub mod quantity;
 pub mod summary;
 pub mod topic;
 pub mod user;

@@ -17,6 +17,24 @@ pub enum Ownership {
     /// By its controller reference, or, without one, by its annotation with the Kafka cluster id. Backups restore objects
     /// without references, and brokers create a deleted Lease without one.
     ControlledOrClusterId(OwnerReference, String),
+    /// By its controller reference, or, without one, by the operator's labels, of which this one has the owner's name.
+    ControlledOrLabelled(OwnerReference, &'static str),
+}
+
+impl Ownership {
+    /// Whether the object looks like one of the operator that has lost its controller reference.
+    pub fn is_restored(&self, live: &impl Resource) -> bool {
+        let has = |label: &str, value: &str| live.labels().get(label).is_some_and(|found| found == value);
+        match self {
+            Self::Controlled(_) | Self::ClusterId(_) => false,
+            Self::ControlledOrClusterId(..) => is_orphan(live),
+            Self::ControlledOrLabelled(owner, label) => {
+                controller(live).is_none()
+                    && has(label, &owner.name)
+                    && has("app.kubernetes.io/managed-by", crate::OPERATOR)
+            }
+        }
+    }
 }
 
 /// Why an existing object must not be used.
@@ -77,7 +95,8 @@ where
         None => Some(format!("has no annotation {}", names::CLUSTER_ID_ANNOTATION)),
     };
     let foreign_because = match ownership {
-        Ownership::Controlled(owner) => by_controller(owner)?,
+        Ownership::ControlledOrLabelled(..) if ownership.is_restored(live) => None,
+        Ownership::Controlled(owner) | Ownership::ControlledOrLabelled(owner, _) => by_controller(owner)?,
         // Without an id it is not one of ours that has lost its owner.
         Ownership::ControlledOrClusterId(owner, _) if !is_orphan(live) => by_controller(owner)?,
         Ownership::ClusterId(id) | Ownership::ControlledOrClusterId(_, id) => by_cluster_id(id),

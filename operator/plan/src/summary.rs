@@ -4,8 +4,8 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use crate::cluster::status::WAITING_FOR_USER;
-use crate::cluster::validate::ValidationError;
 use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
+use crate::failure::ValidationError;
 
 /// Reason if the brokers do not respond.
 pub const BROKERS_UNREACHABLE: &str = "BrokersUnreachable";

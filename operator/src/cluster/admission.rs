@@ -6,8 +6,8 @@ use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
 use kube::ResourceExt;
 use kube::api::{Api, ListParams, PostParams};
 use odradek_crds::{Cluster, names};
-use odradek_plan::cluster::status::PhaseFailure;
 use odradek_plan::cluster::{ObservedCluster, admission};
+use odradek_plan::failure::PhaseFailure;
 
 use super::objects::call_failure;
 use crate::calls::with_timeout;

@@ -13,7 +13,8 @@ use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, DeletionPolicy, names};
 use odradek_plan::cluster::deletion::{self, Deletion};
-use odradek_plan::cluster::status::{self, PhaseFailure};
+use odradek_plan::cluster::status;
+use odradek_plan::failure::PhaseFailure;
 use serde_json::json;
 use tracing::info;
 
@@ -225,7 +226,7 @@ pub(super) async fn find_mounted(
 }
 
 /// Deletes exactly the object with this metadata, and not a newer one of the same name.
-pub(super) async fn delete<K>(api: &Api<K>, live: &ObjectMeta) -> Result<(), CallError>
+pub(crate) async fn delete<K>(api: &Api<K>, live: &ObjectMeta) -> Result<(), CallError>
 where
     K: Clone + serde::de::DeserializeOwned + std::fmt::Debug,
 {

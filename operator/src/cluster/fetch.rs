@@ -14,6 +14,7 @@ use kube::{Client, Resource, ResourceExt};
 use odradek_crds::{Cluster, names};
 use odradek_plan::cluster::brokers::{self, ZoneSource};
 use odradek_plan::cluster::nodes::NodeFilter;
+use odradek_plan::cluster::route::{self, ObservedRoutes, Obstacle, TlsRoute};
 use odradek_plan::cluster::{ObservedCluster, validate, volume};
 use odradek_plan::ownership::{is_controlled_by, is_orphan};
 use serde::de::DeserializeOwned;
@@ -63,12 +64,22 @@ pub async fn fetch(cluster: &Cluster, client: &Client) -> Result<ObservedCluster
         foreign_pods: foreign_pods.into_keys().collect(),
         volume_reader: owned_by(cluster, volume_reader.into_iter().collect()).next(),
         services: owned_by(cluster, services).map(|service| (service.name_any(), service)).collect(),
+        routes: ObservedRoutes::default(),
         controller_lease,
         broker_leases: by_id(owned_by(cluster, broker_leases), |object| names::broker_of_lease(&name, object)),
         stateful_sets,
         found_zones: BTreeMap::new(),
         node_zones: BTreeSet::new(),
     };
+    if cluster.spec.listeners.iter().any(route::is_routed) || observed.services.values().any(route::is_backend) {
+        match source.list::<TlsRoute>().await {
+            Ok(routes) => {
+                observed.routes.by_name = owned_by(cluster, routes).map(|live| (live.name_any(), live)).collect();
+            }
+            // Certificates, volumes and the other listeners do not depend on the Gateway API.
+            Err(error) => observed.routes.unavailable = Some(Obstacle::of_list(error.code(), &error.to_string())),
+        }
+    }
     volume::adopt(cluster, &mut observed);
     let label = validate::zone_label(cluster);
     observed.found_zones = stream::iter(brokers::zones_to_find(cluster, &observed))

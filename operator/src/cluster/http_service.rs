@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes and deletes the objects of the HTTP services, after those of the brokers. `odradek_plan::cluster::http_service` decides.
+//! Writes and deletes the objects of the HTTP services, after those of the brokers. `odradek_plan::cluster::service_step` decides.
 //!
 //! The objects are read by name and have no watches of their own, so that Clusters without such services cost nothing.
 
@@ -15,7 +15,8 @@ use kube::api::{Api, ListParams};
 use kube::{Resource, ResourceExt};
 use odradek_crds::User;
 use odradek_plan::cluster::build::{self, ServiceObjects};
-use odradek_plan::cluster::http_service::{self, HttpService, ServiceKind, ServiceListeners, Step, condition};
+use odradek_plan::cluster::http_service::{HttpService, ServiceKind, ServiceListeners, condition};
+use odradek_plan::cluster::service_step::{self, Step};
 use odradek_plan::cluster::status::ReconcileReport;
 use odradek_plan::conditions::NewCondition;
 use odradek_plan::ownership::check_owner;
@@ -34,7 +35,7 @@ impl Writer<'_> {
     pub(super) async fn reconcile_http_services(&self, report: &ReconcileReport) -> Vec<NewCondition> {
         let mut conditions = Vec::new();
         for kind in ServiceKind::ALL {
-            let result = match http_service::step(kind, self.cluster, self.valid, &report.observed) {
+            let result = match service_step::step(kind, self.cluster, self.valid, &report.observed) {
                 Step::Nothing => Ok(None),
                 Step::Report(condition) => Ok(Some(condition)),
                 Step::Remove => Box::pin(self.remove_service(kind)).await.map(|()| None).map_err(ApplyError::from),

@@ -16,6 +16,7 @@ mod rollout;
 mod scaling;
 mod settings;
 mod startup;
+mod volume_growth;
 mod volumes;
 
 use std::sync::Arc;
@@ -31,8 +32,9 @@ use odradek_plan::cluster::certificates::VOLUMES_NOT_RESTORED;
 use odradek_plan::cluster::http_service::condition as service_condition;
 use odradek_plan::cluster::pod::{self, PodState};
 use odradek_plan::cluster::status::ReconcileReport;
-use odradek_plan::cluster::validate::{Pause, ValidatedCluster};
-use odradek_plan::cluster::{ObservedCluster, status, validate, warnings};
+use odradek_plan::cluster::validated::{Pause, ValidatedCluster};
+use odradek_plan::cluster::volume_growth::{CONDITION as AUTO_GROW_READY, GROWING};
+use odradek_plan::cluster::{ObservedCluster, route, status, validate, warnings};
 use odradek_plan::conditions::{self, ConditionStatus};
 use odradek_plan::kafka::ClusterKey;
 
@@ -55,7 +57,8 @@ const RESYNC: Duration = Duration::from_secs(30);
 /// Requeue interval while no pod has a node. The watch reports when one gets it.
 const UNSCHEDULED_RESYNC: Duration = Duration::from_mins(10);
 
-/// Maximum requeue interval while a restart waits for other brokers to be in sync, which no watch reports.
+/// Maximum requeue interval while a restart waits for other brokers to be in sync, or a route for its Gateway, which no
+/// watch reports.
 const RESTART_RETRY: Duration = Duration::from_secs(5);
 
 /// Maximum number of concurrent calls for one Cluster. Three brokers need two rounds, and eight Clusters at once do not
@@ -87,10 +90,15 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     let writer = Writer { cluster, valid: &valid, context: &context };
     report.http_services = Box::pin(writer.reconcile_http_services(&report)).await;
     // No watch reports their progress.
-    let awaits_service = report.http_services.iter().any(|service| service.status == ConditionStatus::False);
+    let needs_polling = report.http_services.iter().any(|service| service.status == ConditionStatus::False)
+        || report.auto_grow.as_ref().is_some_and(|growth| growth.reason == GROWING);
     let status = status::status(cluster, &valid, &report, &Context::now());
     let settled = status::is_settled(&status) && !matches!(report.view, Some(Err(_)));
     let is_stalled = conditions::find(&status.conditions, "Stalled").is_some_and(|stalled| stalled.status == "True");
+    // TLSRoutes are not watched, since their definition may be missing.
+    let awaits_gateway = !settled
+        && valid.listeners.iter().any(route::is_routed)
+        && conditions::find(&status.conditions, "ListenersReady").is_some_and(|ready| ready.status == "False");
     let is_rolling = status.rollout.as_ref().is_some_and(|rollout| rollout.reason != status::COMPLETE);
     if !is_rolling {
         context.rollout_slots.free(&key(cluster));
@@ -99,18 +107,21 @@ pub async fn reconcile(cluster: Arc<Cluster>, context: Arc<Context>) -> Result<A
     if matches!(report.bootstrap, Some(Ok(()))) {
         Box::pin(revoke_deleted(cluster, &context)).await;
     }
-    if settled && !awaits_service || changed {
+    if settled && !needs_polling || changed {
         context.backoff.reset(KIND, &namespace, &name);
     }
     if let Some(wait) = report.scaling.next_step_after() {
         return Ok(Action::requeue(wait));
+    }
+    if awaits_gateway {
+        return Ok(Action::requeue(context.backoff.next(KIND, &namespace, &name).min(RESTART_RETRY)));
     }
     if settled && is_stalled {
         return Ok(Action::requeue(context.stalled_clusters.retry_after(&key(cluster))));
     }
     context.stalled_clusters.remove(&key(cluster));
     if settled {
-        let wait = if awaits_service { context.backoff.next(KIND, &namespace, &name).min(RESYNC) } else { RESYNC };
+        let wait = if needs_polling { context.backoff.next(KIND, &namespace, &name).min(RESYNC) } else { RESYNC };
         return Ok(Action::requeue(wait));
     }
     if waits_only_for_scheduler(&report) {
@@ -178,6 +189,7 @@ async fn reconcile_objects(
         let failure = writer.write_disruption_budget(&report.brokers, view).await;
         report.fail(failure);
     }
+    report.auto_grow = Box::pin(volume_growth::grow(&Writer { cluster, valid: all, context }, &report, &ask)).await;
     report.view = response;
     report.startup = startup::read_progress(&report.observed).await;
     if report.brokers.iter().any(|broker| broker.pod == PodState::Ready) {
@@ -243,6 +255,7 @@ async fn write_status(cluster: &Cluster, status: ClusterStatus, context: &Contex
 /// Event type for a changed condition; `None` if other events cover it.
 fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
     match (condition.type_.as_str(), condition.status.as_str()) {
+        ("ListenersReady", "False") if !condition.reason.starts_with("Waiting") => Some(EventType::Warning),
         // A new load balancer takes minutes.
         ("Ready" | "Available" | "Paused", "True") | ("ListenersReady", "False") => Some(EventType::Normal),
         // A new Cluster is not available yet.
@@ -261,6 +274,7 @@ fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
             service_condition::needs_attention(&condition.reason).then_some(EventType::Warning)
         }
         ("CertificatesValid", "False") => Some(EventType::Warning),
+        (AUTO_GROW_READY, "False") if condition.reason != GROWING => Some(EventType::Warning),
         ("StorageReady", "False") if condition.reason != "Pending" => Some(EventType::Warning),
         ("Reconciling", "True") if condition.reason == status::VOLUME_MOUNTED => Some(EventType::Warning),
         _ => None,

@@ -11,10 +11,11 @@ use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams, Preconditions
 use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, names};
+use odradek_plan::cluster::resolved::Storage;
 use odradek_plan::cluster::rollout::{self, Plan, StopDecision};
-use odradek_plan::cluster::status::PhaseFailure;
-use odradek_plan::cluster::validate::{Storage, ValidatedCluster};
+use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::cluster::{ObservedCluster, crash, lease, pod, volume};
+use odradek_plan::failure::PhaseFailure;
 use serde_json::json;
 use tracing::{info, warn};
 

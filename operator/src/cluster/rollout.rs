@@ -4,11 +4,14 @@
 
 use odradek_crds::Cluster;
 use odradek_plan::cluster::build::{BrokerObjects, Workload};
+use odradek_plan::cluster::external::ExternalAddresses;
 use odradek_plan::cluster::lease::LeaseAction;
 use odradek_plan::cluster::pod::PodState;
+use odradek_plan::cluster::resolved::Broker;
 use odradek_plan::cluster::rollout::{self, BrokerState, Conditions, Plan, WorkloadState};
-use odradek_plan::cluster::status::{self, PhaseFailure, ReconcileReport};
-use odradek_plan::cluster::validate::{Broker, Pause, ValidatedCluster};
+use odradek_plan::cluster::status::{self, ReconcileReport};
+use odradek_plan::cluster::validated::{Pause, ValidatedCluster};
+use odradek_plan::failure::PhaseFailure;
 use odradek_plan::kafka::ClusterView;
 
 use super::admission::{self, try_pod};
@@ -152,6 +155,7 @@ fn workloads_to_write<'a>(
     may_create: bool,
     report: &ReconcileReport,
 ) -> Vec<(i32, &'a Workload)> {
+    let external = ExternalAddresses { cluster: &valid.name, listeners: &valid.listeners, observed: &report.observed };
     // A StatefulSet is created only after the volume, since its existence proves that there was a volume.
     let may_write = |id: &i32, objects: &BrokerObjects| {
         let has_volume = objects.volume_claim.is_none()
@@ -167,7 +171,7 @@ fn workloads_to_write<'a>(
     };
     objects
         .iter()
-        .filter(|(id, objects)| plan.write.contains(id) && may_write(id, objects))
+        .filter(|(id, objects)| plan.write.contains(id) && may_write(id, objects) && !external.awaits_route(*id))
         .filter_map(|(id, objects)| Some((*id, objects.workload.as_ref()?)))
         .collect()
 }

@@ -12,11 +12,12 @@ use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, DeletionPolicy, names};
 use odradek_plan::cluster::rebalance::{self, Decision, Reasons};
 use odradek_plan::cluster::removal::{self, RemovalStep};
-use odradek_plan::cluster::status::{PhaseFailure, ScalingReport};
-use odradek_plan::cluster::validate::ValidatedCluster;
+use odradek_plan::cluster::status::ScalingReport;
+use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::cluster::{ObservedCluster, warnings};
+use odradek_plan::failure::PhaseFailure;
 use odradek_plan::kafka::{ClusterView, KafkaError};
-use odradek_plan::placement::Layout;
+use odradek_plan::placement::{Layout, Space};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tracing::{info, warn};
@@ -54,7 +55,8 @@ impl Scaler<'_> {
                 }
             }
         }
-        let nearly_full = self.find_full_volume(layout.as_ref()).await;
+        let spaces = self.read_spaces(layout.as_ref()).await;
+        let nearly_full = self.find_full_volume(&spaces, layout.as_ref()).await;
         match &layout {
             Some(layout) => self.move_replicas(&reasons, layout, view, &mut report).await,
             None => report.rebalance = Some(rebalance::idle_status(self.cluster, self.valid)),
@@ -65,20 +67,20 @@ impl Scaler<'_> {
         (report, nearly_full)
     }
 
-    async fn find_full_volume(&self, layout: Option<&Layout>) -> Option<PhaseFailure> {
-        let key = key(self.cluster);
-        let spaces = match layout {
-            Some(layout) => {
-                layout.brokers.iter().filter_map(|broker| Some((broker.id, broker.space?))).collect::<BTreeMap<_, _>>()
-            }
-            None => self.context.kafka.space(&key, self.ask).await.unwrap_or_default(),
-        };
+    async fn read_spaces(&self, layout: Option<&Layout>) -> BTreeMap<i32, Space> {
+        match layout {
+            Some(layout) => layout.brokers.iter().filter_map(|broker| Some((broker.id, broker.space?))).collect(),
+            None => self.context.kafka.space(&key(self.cluster), self.ask).await.unwrap_or_default(),
+        }
+    }
+
+    async fn find_full_volume(&self, spaces: &BTreeMap<i32, Space>, layout: Option<&Layout>) -> Option<PhaseFailure> {
         if !spaces.values().copied().any(warnings::is_nearly_full) {
             return None;
         }
         // Reading all partition sizes is expensive, so do it only if a volume is nearly full.
-        let read = if layout.is_none() { self.context.kafka.layout(&key).await.ok() } else { None };
-        warnings::nearly_full(&spaces, layout.or(read.as_ref()))
+        let read = if layout.is_none() { self.context.kafka.layout(&key(self.cluster)).await.ok() } else { None };
+        warnings::nearly_full(spaces, layout.or(read.as_ref()))
     }
 
     async fn move_replicas(&self, reasons: &Reasons, layout: &Layout, view: &ClusterView, report: &mut ScalingReport) {

@@ -5,8 +5,8 @@
 use kube::Resource;
 use kube::runtime::events::EventType;
 use odradek_crds::Cluster;
-use odradek_plan::cluster::status::PhaseFailure;
-use odradek_plan::cluster::validate::ValidatedCluster;
+use odradek_plan::cluster::validated::ValidatedCluster;
+use odradek_plan::failure::PhaseFailure;
 use odradek_plan::kafka::{ClusterView, KafkaError};
 use tracing::info;
 

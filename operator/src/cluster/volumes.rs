@@ -10,9 +10,10 @@ use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, names};
 use odradek_plan::cluster::deletion::{Deletion, of_released_volume};
 use odradek_plan::cluster::pod::{self, PodState};
-use odradek_plan::cluster::status::{PhaseFailure, ReconcileReport};
-use odradek_plan::cluster::validate::ValidatedCluster;
+use odradek_plan::cluster::status::ReconcileReport;
+use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::cluster::{ObservedCluster, build, volume, volume_reader};
+use odradek_plan::failure::PhaseFailure;
 use tracing::info;
 
 use super::deletion::delete;

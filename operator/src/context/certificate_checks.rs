@@ -6,9 +6,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use odradek_crds::listener::CertificateSource;
-use odradek_plan::cluster::certificates::{AuthoritySource, CertificateState};
-use odradek_plan::cluster::http_service::{self, ServiceKind};
-use odradek_plan::cluster::validate::ValidatedCluster;
+use odradek_plan::cluster::authority_source::AuthoritySource;
+use odradek_plan::cluster::certificates::CertificateState;
+use odradek_plan::cluster::http_service::ServiceKind;
+use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::kafka::ClusterKey;
 
 /// How long the Secrets are not read again. Certificates are renewed days before they expire.
@@ -45,7 +46,7 @@ impl Inputs {
             listeners: (valid.listeners.iter())
                 .filter_map(|listener| Some((listener.name.clone(), listener.own_certificate()?.clone())))
                 .collect(),
-            http_services: http_service::with_tls(valid),
+            http_services: valid.services_with_tls(),
         }
     }
 }

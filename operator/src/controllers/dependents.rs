@@ -9,12 +9,14 @@ use kube::core::{DeserializeGuard, PartialObjectMeta};
 use kube::runtime::watcher::Event;
 use kube::{Resource, ResourceExt};
 use odradek_crds::user::AuthenticationType;
-use odradek_crds::{Cluster, Group, Topic, User, names};
+use odradek_crds::{Cluster, Connect, Group, Topic, User, names};
 use odradek_plan::cluster::client_access::clients_authority;
 use odradek_plan::cluster::reference::{Claim, ClusterState};
+use odradek_plan::connect::build::own_secrets;
+use odradek_plan::connect::revision::given_secrets;
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::managed::resource::{self, ManagedResource};
-use odradek_plan::{group, topic, user};
+use odradek_plan::{connect, group, topic, user};
 
 use crate::caches::Cache;
 use crate::cluster;
@@ -62,6 +64,7 @@ pub(super) fn of_clusters(context: Arc<Context>) -> impl FnMut(&Event<Deserializ
             }
             if differs(|hashes| hashes.for_users) {
                 context.users.trigger(|user| belongs_to(user, &key));
+                context.connects.trigger(|of| connect::validate::cluster_key(of) == key);
             }
             let concerns_all = differs(|hashes| hashes.for_all_topics);
             trigger_managed(&context.topics, &key, concerns_all);
@@ -139,13 +142,18 @@ fn trigger_rivals<K: ManagedResource>(cache: &Cache<K>, changed: &BTreeMap<Strin
     cache.trigger(|other| changed.get(other.fields().name).is_some_and(|ranks| has_rival(ranks, &managed_rank(other))));
 }
 
-/// Triggers the other Users with the same name, and the revocations once a User no longer needs its name.
+/// Triggers the other Users with the same name, the Connect of a User, and the revocations once a User no longer needs its name.
 pub(super) fn of_users(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGuard<User>>) + Send {
     use user::validate::{claim, cluster_key};
     let rank = |of: &User| Rank { cluster: cluster_key(of), name: of.name_any(), claim: claim(of), uid: of.uid() };
     let needs = |of: &User| hash(&(&of.metadata.uid, of.metadata.generation, user::status::is_blocked(of)));
     let (mut by_rank, mut by_needs) = (ChangeTracker::default(), ChangeTracker::default());
     move |event| {
+        if let Event::Apply(user) | Event::Delete(user) = event
+            && user.labels().contains_key(names::CONNECT_LABEL)
+        {
+            context.connects.trigger(|of| of.namespace() == user.namespace());
+        }
         let changed = by_name(by_rank.changes(event, |user| user.0.as_ref().ok().map(rank)));
         if !changed.is_empty() {
             let ranks = |other: &User| changed.get(other.metadata.name.as_ref()?);
@@ -154,6 +162,25 @@ pub(super) fn of_users(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGu
         if by_needs.changes(event, |user| user.0.as_ref().ok().map(needs)).iter().any(|change| change.before.is_some())
         {
             context.known_users.deletion.notify_one();
+        }
+    }
+}
+
+/// Triggers the other Connects of the same Cluster, which may want the same group or topics.
+pub(super) fn of_connects(context: Arc<Context>) -> impl FnMut(&Event<DeserializeGuard<Connect>>) + Send {
+    use connect::validate::cluster_key;
+    let claim = |of: &Connect| (cluster_key(of), of.group_id(), of.topic_names());
+    let (mut tracker, mut by_version) = (ChangeTracker::default(), ChangeTracker::default());
+    move |event| {
+        // Connectors follow the status too: a new worker may have their plugin or password.
+        for Change { key, .. } in by_version.changes(event, ResourceExt::resource_version) {
+            context.connectors.trigger(|of| {
+                of.spec.connect_ref.name == key.name && of.metadata.namespace.as_ref() == Some(&key.namespace)
+            });
+        }
+        let changes = tracker.changes(event, |of| of.0.as_ref().ok().map(claim));
+        for (cluster, ..) in changes.into_iter().filter_map(|change| change.before.flatten()) {
+            context.connects.trigger(|other| cluster_key(other) == cluster);
         }
     }
 }
@@ -171,18 +198,22 @@ fn has_rival(ranks: &[Rank], own: &Rank) -> bool {
     ranks.iter().any(|rank| rank.cluster == own.cluster && rank.uid != own.uid)
 }
 
-/// Triggers the Clusters and Users that read a Secret. After a list all of them, since changes may have been missed.
+/// Triggers the Clusters, Users and Connects that read a Secret. After a list all of them, since changes may have been missed.
 pub(super) fn of_secrets(event: &Event<PartialObjectMeta<Secret>>, context: &Context) {
     let secret = match event {
         _ if context.planted.has(PlantedBug::SecretsNotWatched) => return,
         Event::Init | Event::InitApply(_) => return,
         Event::InitDone => {
             check_certificates(context, |_| true);
+            context.connects.trigger(|_| true);
             return context.users.trigger(|_| true);
         }
         Event::Apply(secret) | Event::Delete(secret) => secret,
     };
     let (namespace, name) = (&secret.metadata.namespace, &secret.name_any());
+    context.connects.trigger(|of| {
+        of.metadata.namespace == *namespace && (given_secrets(of).contains(name) || own_secrets(of).contains(name))
+    });
     let is_reader = |cluster: &Cluster| cluster.metadata.namespace == *namespace && reads(cluster, secret);
     check_certificates(context, is_reader);
     let signers = context.clusters.select(is_reader).into_iter().filter(|cluster| {

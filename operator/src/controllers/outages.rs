@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Asks the brokers of each Cluster for their state, and triggers a reconciliation when it changes. They notice a lost
-//! broker within seconds, Kubernetes a lost node only after 40 s, and a partition without a leader never.
+//! broker within seconds, Kubernetes a lost node only after 40 s, and a partition without a leader never. No watch reports
+//! a volume that has to grow either.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use futures::{FutureExt, StreamExt};
 use kube::runtime::controller::ReconcileRequest;
 use kube::runtime::reflector::{ObjectRef, Store};
 use odradek_crds::Cluster;
+use odradek_plan::cluster::volume_growth::is_due;
 use odradek_plan::kafka::{ClusterKey, ClusterView, KafkaError};
 
 use super::{Guarded, Requests};
@@ -33,8 +35,9 @@ pub(super) fn changes(clusters: Store<Guarded<Cluster>>, context: Arc<Context>) 
         let questions = known.into_iter().map(|(key, brokers)| {
             let context = Arc::clone(&context);
             async move {
-                let state = state(&context.kafka.view(&key, &brokers).await);
-                (key, state)
+                let (view, due) =
+                    futures::join!(context.kafka.view(&key, &brokers), due_volumes(&key, &brokers, &context));
+                (key, triggers::hash(&(state(&view), due)))
             }
             .boxed()
         });
@@ -61,6 +64,16 @@ fn available(clusters: &Store<Guarded<Cluster>>) -> Vec<(ClusterKey, Vec<i32>)> 
         (!ready.is_empty()).then_some((ClusterKey { namespace, name }, ready))
     });
     with_brokers.collect()
+}
+
+/// The brokers whose volumes have to grow, with the sizes of their file systems. Asks only if the Cluster has `autoGrow`.
+async fn due_volumes(key: &ClusterKey, brokers: &[i32], context: &Context) -> Vec<(i32, u64)> {
+    let grows = |cluster: &Cluster| cluster.spec.storage.auto_grow.is_some();
+    if !context.clusters.get(key).is_some_and(|cached| cached.0.as_ref().is_ok_and(grows)) {
+        return Vec::new();
+    }
+    let spaces = context.kafka.space(key, brokers).await.unwrap_or_default();
+    spaces.into_iter().filter(|(_, space)| is_due(*space)).map(|(id, space)| (id, space.total)).collect()
 }
 
 /// A hash of what the status says about the availability.

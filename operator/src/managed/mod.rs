@@ -12,7 +12,7 @@ use kube::runtime::controller::Action;
 use kube::runtime::events::EventType;
 use odradek_crds::DeletionPolicy;
 use odradek_plan::cluster::reference::{self, Claim, ClusterState, ReferencedCluster};
-use odradek_plan::cluster::validate::ValidationError;
+use odradek_plan::failure::ValidationError;
 use odradek_plan::managed::outcome::{CREATED, KafkaChange, Outcome};
 use odradek_plan::managed::resource::{ManagedResource, claim, cluster_key, is_same_object};
 use tracing::info;

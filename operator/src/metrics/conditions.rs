@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The series `odradek_operator_condition`. A scrape reads it from the caches, so a deleted resource has no series.
+//! The series of conditions and of connectors. A scrape reads them from the caches, so a deleted resource has no series.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Resource;
-use odradek_crds::{Cluster, Group, Topic, User};
+use odradek_crds::{Cluster, Connect, Connector, ConnectorStatus, Group, Topic, User};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder};
 use prometheus_client::metrics::MetricType;
@@ -26,6 +26,10 @@ pub struct Resources {
     pub groups: Cache<Group>,
     /// As for Topics.
     pub users: Cache<User>,
+    /// As for Clusters.
+    pub connects: Cache<Connect>,
+    /// As for Clusters, and the series of `CONNECTOR_SERIES`.
+    pub connectors: Cache<Connector>,
 }
 
 /// Reports the conditions of the resources that it was given last.
@@ -41,7 +45,7 @@ impl ConditionCollector {
 impl Collector for ConditionCollector {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let Some(resources) = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone() else { return Ok(()) };
-        let help = "1 for the present status of each condition of a Cluster, and of Stalled of a Topic, Group or User";
+        let help = "1 for the present status of each condition of a Cluster, Connect or Connector, and of Stalled of the other kinds";
         let mut series = encoder.encode_descriptor("condition", help, None, MetricType::Gauge)?;
         // The API server accepts any text as a type, also from other programs, and labels are not escaped.
         let is_plain = |type_: &str| !type_.contains(['"', '\\', '\n']);
@@ -49,8 +53,43 @@ impl Collector for ConditionCollector {
         encode(&mut series, &resources.clusters, |cluster| Some(&cluster.status.as_ref()?.conditions), is_plain)?;
         encode(&mut series, &resources.topics, |topic| Some(&topic.status.as_ref()?.conditions), is_stalled)?;
         encode(&mut series, &resources.groups, |group| Some(&group.status.as_ref()?.conditions), is_stalled)?;
-        encode(&mut series, &resources.users, |user| Some(&user.status.as_ref()?.conditions), is_stalled)
+        encode(&mut series, &resources.users, |user| Some(&user.status.as_ref()?.conditions), is_stalled)?;
+        encode(&mut series, &resources.connects, |connect| Some(&connect.status.as_ref()?.conditions), is_plain)?;
+        encode(&mut series, &resources.connectors, |of| Some(&of.status.as_ref()?.conditions), is_plain)?;
+        encode_connectors(&mut encoder, &resources.connectors)
     }
+}
+
+type Count = fn(&ConnectorStatus) -> usize;
+
+/// Name, help and value of the gauges of each Connector.
+const CONNECTOR_SERIES: [(&str, &str, Count); 2] = [
+    ("connector_running_tasks", "Number of running tasks of a connector", |status| count_tasks(status, "Running")),
+    (
+        "connector_failures",
+        "Number of failed tasks of a connector, plus 1 if the connector itself has failed",
+        |status| count_tasks(status, "Failed") + usize::from(status.state.as_deref() == Some("Failed")),
+    ),
+];
+
+fn count_tasks(status: &ConnectorStatus, state: &str) -> usize {
+    status.tasks.iter().filter(|task| task.state == state).count()
+}
+
+fn encode_connectors(encoder: &mut DescriptorEncoder, cache: &Cache<Connector>) -> fmt::Result {
+    let connectors = cache.select(|_| true);
+    for (name, help, count) in CONNECTOR_SERIES {
+        let mut series = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for connector in &connectors {
+            let labels = [
+                ("namespace", connector.metadata.namespace.as_deref().unwrap_or_default()),
+                ("name", connector.metadata.name.as_deref().unwrap_or_default()),
+                ("connect", connector.spec.connect_ref.name.as_str()),
+            ];
+            series.encode_family(&labels)?.encode_gauge(&(connector.status.as_ref().map_or(0, count) as i64))?;
+        }
+    }
+    Ok(())
 }
 
 fn encode<K: Resource<DynamicType = ()> + Clone + 'static>(

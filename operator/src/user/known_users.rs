@@ -12,7 +12,7 @@ use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, User};
 use odradek_plan::OPERATOR;
 use odradek_plan::cluster::reference::{CLUSTER_NOT_AVAILABLE, ClusterState};
-use odradek_plan::cluster::status::PhaseFailure;
+use odradek_plan::failure::PhaseFailure;
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::ownership::{Ownership, check_owner};
 use odradek_plan::user::known_users::{self, has_access, is_needed};

@@ -23,7 +23,7 @@ use odradek_crds::{Kind, User, UserStatus, names};
 use odradek_plan::cluster::certificates::text_of;
 use odradek_plan::cluster::client_access::ClientListener;
 use odradek_plan::cluster::reference::{self, CLUSTER_NOT_AVAILABLE, ClusterState, ReferencedCluster};
-use odradek_plan::cluster::validate::ValidationError;
+use odradek_plan::failure::ValidationError;
 use odradek_plan::kafka::KafkaError;
 use odradek_plan::kafka::users::{UserChanges, UserView};
 use odradek_plan::user::client_files::{self, Login, Proof};

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
 use kube::{Resource, ResourceExt};
 use odradek_crds::User;
-use odradek_plan::cluster::status::PhaseFailure;
+use odradek_plan::failure::PhaseFailure;
 use odradek_plan::ownership::check_owner;
 use odradek_plan::user::secret;
 use odradek_plan::user::status::UserOutcome;

@@ -1,4 +1,4 @@
-# nodePort are only for the types nodeport and loadbalancer
+# nodePort are not for the type internal
 {
   "apiVersion": "odradek.dev/v1alpha1",
   "kind": "Cluster",

@@ -1,4 +1,4 @@
-# Unsupported value: "tlsroute"
+# Unsupported value: "ingress"
 {
   "apiVersion": "odradek.dev/v1alpha1",
   "kind": "Cluster",
@@ -12,7 +12,7 @@
       {
         "name": "plain",
         "port": 9092,
-        "type": "tlsroute"
+        "type": "ingress"
       }
     ],
     "storage": {

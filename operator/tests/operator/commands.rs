@@ -2,6 +2,7 @@
 //! The commands of `odradek` that use Kubernetes, with the real program, kubectl, API server and operator.
 
 mod client_files;
+mod kinds;
 mod requests;
 
 use std::path::{Path, PathBuf};

@@ -65,7 +65,7 @@ kubectl get secret -n moved shop-0-tls -o 'jsonpath={.data.tls\.crt}' | base64 -
 kubectl get secret -n moved shop-clients-ca-cert -o 'jsonpath={.data.ca\.crt}' | base64 -d | cmp - clients-ca.crt >&2
 ";
 
-fn convert(text: String, namespace: &str) -> Conversion {
+pub(crate) fn convert(text: String, namespace: &str) -> Conversion {
     let target = Target { namespace: Some(namespace.to_owned()), cluster: None };
     strimzi::convert(&[File { name: "input".to_owned(), text }], &Options { target, has_new_credentials: false })
         .unwrap()

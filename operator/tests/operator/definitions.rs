@@ -5,15 +5,14 @@
 
 use kube::Client;
 use kube::api::{Api, DynamicObject, PostParams};
-use kube::core::ApiResource;
-use odradek_crds::{Cluster, Group, Kind, Topic, User};
+use odradek_crds::{Cluster, Kind, Topic, User};
 use odradek_e2e::control_plane::ControlPlane;
 use odradek_harness::checkout;
 
 use crate::converted;
 use crate::scenario::scenario;
 use crate::support::{
-    TestEnvironment, cluster_condition, install_definitions, small_cluster, topic_condition, user_condition,
+    TestEnvironment, api_of, cluster_condition, install_definitions, small_cluster, topic_condition, user_condition,
 };
 
 #[tokio::test]
@@ -90,13 +89,8 @@ async fn bad_samples_are_refused_with_the_expected_error(test: &TestEnvironment)
 
 fn parse(client: &Client, namespace: &str, yaml: &str) -> (Api<DynamicObject>, DynamicObject) {
     let object: DynamicObject = serde_yaml::from_str(yaml).unwrap();
-    let resource = match Kind::from_name(&object.types.as_ref().unwrap().kind).unwrap() {
-        Kind::Cluster => ApiResource::erase::<Cluster>(&()),
-        Kind::Topic => ApiResource::erase::<Topic>(&()),
-        Kind::Group => ApiResource::erase::<Group>(&()),
-        Kind::User => ApiResource::erase::<User>(&()),
-    };
-    (Api::namespaced_with(client.clone(), namespace, &resource), object)
+    let kind = Kind::from_name(&object.types.as_ref().unwrap().kind).unwrap();
+    (api_of(client, namespace, kind), object)
 }
 
 async fn create(client: &Client, namespace: &str, yaml: &str) -> Result<(), String> {

@@ -12,3 +12,4 @@ mod operator;
 mod recording;
 mod samples;
 mod scripts;
+mod workers;

@@ -24,8 +24,11 @@ use serde_json::{Value, json};
 use crate::support::plain_install::install;
 use crate::support::{Requests, TestEnvironment, cluster_condition, small_cluster, until};
 
-/// The resources that the operator writes for a service.
-const WRITTEN_RESOURCES: [&str; 12] = [
+/// The resources that the operator writes for a service or a Connect.
+const WRITTEN_RESOURCES: [&str; 15] = [
+    "connects",
+    "statefulsets",
+    "pods",
     "secrets",
     "networkpolicies",
     "poddisruptionbudgets",
@@ -108,9 +111,14 @@ pub(crate) async fn kinds(test: &TestEnvironment, name: &str) -> String {
 }
 
 pub(crate) async fn assert_converged(test: &TestEnvironment) {
+    assert_no_write(test, test.reconcile("c")).await;
+}
+
+pub(crate) async fn assert_no_write<T>(test: &TestEnvironment, reconciliation: impl Future<Output = T>) -> T {
     let before = Requests::of(&test.client, &WRITTEN_RESOURCES).await;
-    test.reconcile("c").await;
+    let result = reconciliation.await;
     assert_eq!(Requests::of(&test.client, &WRITTEN_RESOURCES).await.writes, before.writes, "no-op writes were sent");
+    result
 }
 
 /// Reports the end of a rollout, as the controller of Deployments does.

@@ -45,23 +45,23 @@ async fn node_port(test: &TestEnvironment, service: &str) -> i32 {
     service.spec.unwrap().ports.unwrap()[0].node_port.unwrap()
 }
 
-async fn configuration_file(test: &TestEnvironment) -> String {
+pub(crate) async fn configuration_file(test: &TestEnvironment) -> String {
     test.api::<ConfigMap>().get("c-0").await.unwrap().data.unwrap()["broker.yaml"].clone()
 }
 
-async fn certified_hosts(test: &TestEnvironment) -> std::collections::BTreeSet<String> {
+pub(crate) async fn certified_hosts(test: &TestEnvironment) -> std::collections::BTreeSet<String> {
     let secret = test.api::<Secret>().get("c-0-tls").await.unwrap();
     Certificate::parse_all(&tls_identity(&secret).unwrap().certificate).unwrap().remove(0).hosts
 }
 
 /// Changes the second listener.
-async fn change_listener(test: &TestEnvironment, change: Value) {
+pub(crate) async fn change_listener(test: &TestEnvironment, change: Value) {
     let mut listeners = serde_json::to_value(test.cluster("c").await.spec.listeners).unwrap();
     listeners[1].as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
     patch_listeners(test, listeners).await;
 }
 
-async fn patch_listeners(test: &TestEnvironment, listeners: Value) {
+pub(crate) async fn patch_listeners(test: &TestEnvironment, listeners: Value) {
     let patch = Patch::Merge(json!({"spec": {"listeners": listeners}}));
     test.api::<Cluster>().patch("c", &PatchParams::default(), &patch).await.unwrap();
     test.reconcile("c").await;

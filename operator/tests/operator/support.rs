@@ -18,15 +18,16 @@ use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Pod};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, OwnerReference};
 use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
+use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::{Client, ResourceExt};
-use odradek_crds::{Cluster, Group, Topic, User, names};
+use odradek_crds::{Cluster, Kind, Topic, User, names};
 use odradek_harness::eventually_async;
 use odradek_operator::caches::Cache;
 use odradek_operator::cluster;
 use odradek_operator::context::Context;
 use odradek_operator::metrics::Metrics;
 use odradek_plan::cluster::omitted::OmittedKinds;
-use odradek_plan::cluster::validate::OperatorSettings;
+use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::fingerprint;
 use odradek_plan::kafka::{
     BrokerView, ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, NewTopic, StopCheck, TopicView,
@@ -51,17 +52,16 @@ pub(crate) async fn install_definitions(client: &Client) {
         .await;
     }
     // The condition becomes true shortly before the API server serves requests.
-    let clusters: Api<Cluster> = Api::all(client.clone());
-    let topics: Api<Topic> = Api::all(client.clone());
-    let users: Api<User> = Api::all(client.clone());
-    let all = kube::api::ListParams::default();
-    until("the resources are served", async || {
-        clusters.list(&all).await.ok()?;
-        topics.list(&all).await.ok()?;
-        Api::<Group>::all(client.clone()).list(&all).await.ok()?;
-        users.list(&all).await.ok()
-    })
-    .await;
+    for kind in Kind::ALL {
+        let (api, all) = (api_of(client, "default", kind), kube::api::ListParams::default());
+        until(&format!("{kind} is served"), async || api.list(&all).await.ok()).await;
+    }
+}
+
+/// The resources of a kind in a namespace.
+pub(crate) fn api_of(client: &Client, namespace: &str, kind: Kind) -> Api<DynamicObject> {
+    let names = GroupVersionKind::gvk(odradek_crds::GROUP, odradek_crds::VERSION, kind.name());
+    Api::namespaced_with(client.clone(), namespace, &ApiResource::from_gvk_with_plural(&names, kind.plural()))
 }
 
 /// Called before and after each request that changes something.
@@ -331,8 +331,9 @@ impl Kafka for FakeKafka {
         Box::pin(async move { self.reached(cluster, |state| state.layouts[cluster].clone()) })
     }
 
-    fn space<'a>(&'a self, _: &'a ClusterKey, _: &'a [i32]) -> KafkaFuture<'a, BTreeMap<i32, Space>> {
-        Box::pin(async { Ok(BTreeMap::new()) })
+    fn space<'a>(&'a self, cluster: &'a ClusterKey, _: &'a [i32]) -> KafkaFuture<'a, BTreeMap<i32, Space>> {
+        let brokers = self.state.lock().unwrap().layouts.get(cluster).cloned().unwrap_or_default().brokers;
+        Box::pin(async move { Ok(brokers.iter().filter_map(|broker| Some((broker.id, broker.space?))).collect()) })
     }
 
     fn reassign<'a>(&'a self, cluster: &'a ClusterKey, moves: &'a [Move], _: bool) -> KafkaFuture<'a, Vec<String>> {

@@ -14,6 +14,7 @@ pub(crate) enum Section {
     Topics,
     Schemas,
     Groups,
+    Connectors,
     Brokers,
     Users,
     /// A page of no section, such as an error.
@@ -23,17 +24,22 @@ pub(crate) enum Section {
 }
 
 /// Section, label, URL, and the key that opens it after `g`.
-const NAVIGATION: [(Section, &str, &str, &str); 6] = [
+const NAVIGATION: [(Section, &str, &str, &str); 7] = [
     (Section::Health, "Health", "/", "h"),
     (Section::Topics, "Topics", "/topics", "t"),
     (Section::Schemas, "Schemas", "/schemas", "s"),
     (Section::Groups, "Groups", "/groups", "g"),
+    (Section::Connectors, "Connectors", "/connectors", "c"),
     (Section::Brokers, "Brokers", "/brokers", "b"),
     (Section::Users, "Users", "/users", "u"),
 ];
 
 fn navigation(options: &Options) -> impl Iterator<Item = (Section, &str, &str, &str)> {
-    NAVIGATION.into_iter().filter(|(section, ..)| *section != Section::Schemas || options.registry.is_some())
+    NAVIGATION.into_iter().filter(|(section, ..)| match section {
+        Section::Schemas => options.registry.is_some(),
+        Section::Connectors => options.platform.as_ref().is_some_and(|platform| platform.connectors().is_some()),
+        _ => true,
+    })
 }
 
 /// A page of a topic.

@@ -14,6 +14,7 @@ mod change_log;
 mod changes;
 mod chart;
 mod confirmation;
+mod connectors;
 mod format;
 mod groups;
 mod guard;
@@ -44,7 +45,7 @@ mod users;
 pub use change_log::CHANGE_LOG_TARGET;
 pub use login::{LoginOptions, OidcOptions};
 pub use options::Options;
-pub use platform::{ClusterStatus, Condition, Owner, Owners, Platform};
+pub use platform::{ClusterStatus, Condition, ConnectorSummary, ConnectorTask, Owner, Owners, Platform};
 pub use server::start;
 
 /// Adds the pages and operations of all modules.
@@ -54,6 +55,7 @@ fn register(routes: &mut routes::Routes) {
     topics::register(routes);
     schemas::register(routes);
     groups::register(routes);
+    connectors::register(routes);
     brokers::register(routes);
     changes::register(routes);
     users::register(routes);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What Kafka's protocol does not tell: the status of the `Cluster` resource, and the `Topic` and `User` resources.
+//! What Kafka's protocol does not tell: the status of the `Cluster` resource, and the resources that refer to it.
 //! Must not depend on Kubernetes; the program that runs the console reads them.
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -17,6 +17,65 @@ pub trait Platform: Debug + Send + Sync + 'static {
 
     /// The resources of this cluster's topics and users.
     fn owners(&self) -> BoxFuture<'_, Result<Owners, String>>;
+
+    /// The Connectors whose workers use this cluster, by name. `None` if the platform runs no workers.
+    fn connectors(&self) -> Option<BoxFuture<'_, Result<Vec<ConnectorSummary>, String>>> {
+        None
+    }
+}
+
+/// A `Connector`, as `odradek connector describe` shows it.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ConnectorSummary {
+    /// Name of the resource.
+    pub name: String,
+    /// Its namespace.
+    pub namespace: String,
+    /// Name of its `Connect`.
+    pub connect: String,
+    /// Its Java class.
+    pub class: String,
+    /// `source` or `sink`.
+    #[serde(rename = "type")]
+    pub type_: Option<String>,
+    /// Whether the connector and all tasks are in the state that the current spec asks for.
+    pub ready: bool,
+    /// Why, as one word. `NotObserved` until the operator has reported on the current spec.
+    pub reason: String,
+    /// The same as a sentence. Like all causes, the console has it only for accounts that may see all records.
+    pub message: Option<String>,
+    /// Such as `Running`, `Stopped` or `Failed`. A running connector can have failed tasks.
+    pub state: Option<String>,
+    /// The worker that runs the connector.
+    pub worker: Option<String>,
+    /// Why the connector has failed.
+    pub cause: Option<String>,
+    /// Number of automatic restarts in a row.
+    pub restarts: i64,
+    /// Its tasks.
+    pub tasks: Vec<ConnectorTask>,
+    /// The topics that it has used. The console has them only for accounts that may alter the cluster.
+    pub topics: Vec<String>,
+}
+
+impl ConnectorSummary {
+    /// Running and all tasks, such as `1/2`.
+    pub fn running_tasks(&self) -> String {
+        format!("{}/{}", self.tasks.iter().filter(|task| task.state == "Running").count(), self.tasks.len())
+    }
+}
+
+/// A task of a connector.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ConnectorTask {
+    /// From 0.
+    pub id: i64,
+    /// Such as `Running` or `Failed`.
+    pub state: String,
+    /// The worker that runs the task.
+    pub worker: Option<String>,
+    /// Why the task has failed.
+    pub cause: Option<String>,
 }
 
 /// The status of a `Cluster`, as `odradek status` shows it.

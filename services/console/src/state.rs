@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::limits::{MAX_BATCH_BYTES, MAX_RESULT_BYTES, MAX_SCHEMA_MEMORY, SERVICE};
 use crate::options::Options;
-use crate::platform::{ClusterStatus, Owner, Owners};
+use crate::platform::{ClusterStatus, ConnectorSummary, Owner, Owners};
 use crate::problem::Problem;
 
 /// How long a result of the platform is used: the usual interval of live parts, so that any number of visitors causes
@@ -35,6 +35,7 @@ struct Shared {
     stop: CancellationToken,
     status: Cached<Option<ClusterStatus>>,
     owners: Cached<Arc<Owners>>,
+    connectors: Cached<Vec<ConnectorSummary>>,
     results: Limit,
     memory: RecordMemory,
     schemas: Loader,
@@ -43,10 +44,11 @@ struct Shared {
 impl Console {
     pub(crate) fn new(options: Options, guard: Guard, stop: CancellationToken) -> Self {
         let (status, owners) = (Cached(Mutex::new(None)), Cached(Mutex::new(None)));
+        let connectors = Cached(Mutex::new(None));
         let results = Limit::new(SERVICE, "downloads, copies and large responses", Size::Bytes(MAX_RESULT_BYTES));
         let memory = RecordMemory::new(MAX_BATCH_BYTES);
         let schemas = Loader::new(MAX_SCHEMA_MEMORY);
-        Self(Arc::new(Shared { options, guard, stop, status, owners, results, memory, schemas }))
+        Self(Arc::new(Shared { options, guard, stop, status, owners, connectors, results, memory, schemas }))
     }
 
     pub(crate) fn options(&self) -> &Options {
@@ -127,6 +129,15 @@ impl Console {
     pub(crate) async fn owners(&self) -> Result<Arc<Owners>, String> {
         let Some(platform) = &self.options().platform else { return Ok(Arc::default()) };
         self.0.owners.get(Box::pin(async { platform.owners().await.map(Arc::new) })).await
+    }
+
+    /// The `Connector` resources. Fails without Kubernetes.
+    pub(crate) async fn connectors(&self) -> Result<Vec<ConnectorSummary>, Problem> {
+        let call = self.options().platform.as_ref().and_then(|platform| platform.connectors());
+        let call = call.ok_or_else(|| {
+            Problem::not_found("connectors are resources on Kubernetes; start the console with `--cluster`")
+        })?;
+        self.0.connectors.get(call).await.map_err(Problem::unavailable)
     }
 
     /// The `Topic` resource of a topic. Fails if the resources cannot be read: a change must not go ahead then.

@@ -163,6 +163,14 @@ impl Call {
         Ok(Arc::clone(self.proxy.cluster_id.get_or_init(|| id.as_str().into())))
     }
 
+    /// A session with valid credentials also ends: by its age, or if its account has too many.
+    pub(crate) fn session_ended(&self) -> ApiError {
+        if self.caller.sasl().is_some_and(odradek_client::Sasl::is_refused) {
+            return ApiError::new(40101, "the login is no longer valid");
+        }
+        ApiError::unavailable("the session has ended; retry")
+    }
+
     /// Completes when the proxy stops or the session ends. Cancel safe.
     pub(crate) async fn interrupted(&self) {
         self.proxy.stopping.run_until_cancelled(self.caller.ended()).await;

@@ -34,9 +34,9 @@ pub use limits::MEMORY_BYTES;
 pub use options::{DEFAULT_INSTANCE_TOPIC, Dialect, Options};
 pub use planted::Planted;
 #[doc(hidden)]
-pub use queues::fuzz_receipt;
-#[doc(hidden)]
 pub use produce::fuzz_write;
+#[doc(hidden)]
+pub use queues::fuzz_receipt;
 #[doc(hidden)]
 pub use reading::fuzz_event_id;
 pub use server::start;

@@ -10,6 +10,7 @@ pub(crate) enum PlantedBug {
     /// An automatic commit covers records before the caller has them.
     CommitBeforeDelivery,
     /// The producer keeps its id and sequence after a batch with an unknown outcome.
+    #[cfg(feature = "planted-bugs")]
     ProducerIdKept,
 }
 

@@ -52,6 +52,15 @@ impl ConnectWorker {
     /// # Errors
     /// Kafka Connect is not installed, or the worker exits or does not start in time; with the end of its log.
     pub fn start(bootstrap: &str, options: WorkerOptions, folder: &Path) -> Result<Self> {
+        Self::start_with(bootstrap, options, "", folder)
+    }
+
+    /// As [`Self::start`], with further lines of properties, which replace those with the same key. In them,
+    /// `{rest}` stands for [`Self::rest`].
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn start_with(bootstrap: &str, options: WorkerOptions, settings: &str, folder: &Path) -> Result<Self> {
         let [port] = ports::free()?;
         let rest = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let [configs, offsets, status] = INTERNAL_TOPICS;
@@ -79,6 +88,7 @@ impl ConnectWorker {
         if options.has_databases {
             writeln!(properties, "plugin.path={}", connect_plugins()?.display())?;
         }
+        properties.push_str(&settings.replace("{rest}", &rest.to_string()));
         let command = command("org.apache.kafka.connect.cli.ConnectDistributed", &properties, folder, "connect")?;
         let process = Process::start("Kafka Connect", command, &folder.join("connect.log"))?;
         let mut worker = Self { process, rest };
@@ -92,7 +102,16 @@ impl ConnectWorker {
         Ok(worker)
     }
 
-    fn request(&self, method: &str, path: &str, json: &str) -> Result<Response> {
+    /// The address of its REST API.
+    pub fn rest(&self) -> SocketAddr {
+        self.rest
+    }
+
+    /// Sends a request to its REST API.
+    ///
+    /// # Errors
+    /// The worker does not respond.
+    pub fn request(&self, method: &str, path: &str, json: &str) -> Result<Response> {
         http::request(self.rest, REQUEST_TIMEOUT, method, path, json)
     }
 
@@ -176,16 +195,6 @@ impl ConnectWorker {
 pub fn start_mirror_maker(properties: &str, folder: &Path) -> Result<Process> {
     let command = command(MIRROR_MAKER, properties, folder, "mirror-maker")?;
     Process::start("MirrorMaker", command, &folder.join("mirror-maker.log"))
-}
-
-/// Writes an executable script like Kafka's `connect-mirror-maker.sh`, with the same log level.
-///
-/// # Errors
-/// Kafka Connect is not installed.
-pub fn write_mirror_maker_script(path: &Path) -> Result<()> {
-    // The option of the JVM has to precede the main class.
-    let command = programs::command(&connect_classpath()?, "-Dodradek.log.level=INFO", &[MIRROR_MAKER])?;
-    programs::write_script(path, &command)
 }
 
 /// A program of Kafka Connect with a properties file as its only argument.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! PostgreSQL and MariaDB as processes, and their command line clients. Must not depend on Kafka.
+//! PostgreSQL, MariaDB and MySQL as processes, and their command line clients. Must not depend on Kafka.
 
 use anyhow::{Context, Result, bail, ensure};
 use odradek_harness::jars::postgres_programs;
@@ -8,13 +8,14 @@ use rustix::process::Signal;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
+use std::net::Ipv4Addr;
 use std::os::unix::fs::chown;
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
-/// Timeout until a database accepts connections. Both need a second or two on an idle machine.
+/// Timeout until a database accepts connections. They need a second or two on an idle machine.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 /// Timeout of a stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -30,7 +31,8 @@ pub const DATABASE: &str = "shop";
 pub struct DatabaseServer {
     port: u16,
     process: Process,
-    client: fn(u16) -> Command,
+    /// The command line client, without the name of a database.
+    client: Command,
     // Dropped after the process.
     _folder: tempfile::TempDir,
 }
@@ -62,7 +64,7 @@ impl DatabaseServer {
         let mut server = launched_by(&launcher, server);
         server.current_dir(folder.path());
         let process = Process::start("PostgreSQL", server, &folder.path().join("postgres.log"))?;
-        let mut server = Self { port, process, client: psql, _folder: folder };
+        let mut server = Self { port, process, client: psql(port), _folder: folder };
         server.wait_until_ready("postgres")?;
         server.connect_to("postgres")?.run(&format!("CREATE DATABASE {DATABASE};"))?;
         Ok(server)
@@ -92,12 +94,45 @@ impl DatabaseServer {
         run(&mut init)?;
         let server = launched_by(&["setpriv", "--pdeathsig", "TERM"].map(Into::into), server);
         let process = Process::start("MariaDB", server, &folder.path().join("mariadb.log"))?;
-        let mut server = Self { port, process, client: mariadb, _folder: folder };
+        let mut server = Self { port, process, client: mysql(Path::new("mariadb"), port), _folder: folder };
         server.wait_until_ready("mysql")?;
         server.connect_to("mysql")?.run(&format!(
             "CREATE DATABASE {DATABASE}; CREATE USER {DATABASE} IDENTIFIED BY '{DATABASE}'; \
              GRANT ALL ON {DATABASE}.* TO {DATABASE};"
         ))?;
+        Ok(server)
+    }
+
+    /// Starts MySQL from a folder of programs, with its binary log, and with no other user than the local root. It also
+    /// listens on `host`.
+    ///
+    /// # Errors
+    /// MySQL does not start in time; with the end of its log.
+    pub fn start_mysql(programs: &Path, host: Ipv4Addr) -> Result<Self> {
+        let [port] = ports::free()?;
+        let folder = tempfile::Builder::new().prefix("odradek-mysql-").tempdir()?;
+        let mysqld = || {
+            let mut command = Command::new(programs.join("mysqld"));
+            command.args(["--no-defaults", "--innodb-flush-method=nosync", "--sync-binlog=0"]);
+            command.arg(format!("--datadir={}", folder.path().join("data").display()));
+            command.args(rustix::process::geteuid().is_root().then_some("--user=root"));
+            command
+        };
+        run(mysqld().arg("--initialize-insecure"))?;
+        let mut server = mysqld();
+        server.args(["--mysqlx=OFF", "--skip-name-resolve"]).arg(format!("--bind-address=127.0.0.1,{host}"));
+        server.arg(format!("--port={port}")).arg(format!("--socket={}", folder.path().join("socket").display()));
+        // Without name resolution, 127.0.0.1 is not localhost.
+        let init = folder.path().join("init.sql");
+        std::fs::write(
+            &init,
+            format!("RENAME USER root@localhost TO root@'127.0.0.1';\nCREATE DATABASE {DATABASE};\n"),
+        )?;
+        server.arg(format!("--init-file={}", init.display()));
+        let server = launched_by(&["setpriv", "--pdeathsig", "TERM"].map(Into::into), server);
+        let process = Process::start("MySQL", server, &folder.path().join("mysql.log"))?;
+        let mut server = Self { port, process, client: mysql(&programs.join("mysql"), port), _folder: folder };
+        server.wait_until_ready(DATABASE)?;
         Ok(server)
     }
 
@@ -125,8 +160,8 @@ impl DatabaseServer {
     }
 
     fn connect_to(&self, database: &str) -> Result<SqlSession> {
-        let mut client = (self.client)(self.port);
-        client.arg(database);
+        let mut client = Command::new(self.client.get_program());
+        client.args(self.client.get_args()).arg(database);
         SqlSession::start(client)
     }
 }
@@ -172,8 +207,9 @@ fn psql(port: u16) -> Command {
     command
 }
 
-fn mariadb(port: u16) -> Command {
-    let mut command = Command::new("mariadb");
+/// The client of MySQL or of MariaDB.
+fn mysql(program: &Path, port: u16) -> Command {
+    let mut command = Command::new(program);
     command.args(["--no-defaults", "--protocol=tcp", "--host=127.0.0.1", "--user=root", "--port", &port.to_string()]);
     command.args(["--batch", "--skip-column-names", "--unbuffered", "--default-character-set=utf8mb4"]);
     command

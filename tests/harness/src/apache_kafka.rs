@@ -57,7 +57,8 @@ pub(crate) fn secured_listener(client: SocketAddr, controller: SocketAddr, clien
     let folder = client_properties.parent().context("a file in a folder")?;
     std::fs::create_dir_all(folder)?;
     let request = ["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "9"];
-    let subject = ["-subj", "/CN=broker", "-addext", "subjectAltName=IP:127.0.0.1"];
+    let address = format!("subjectAltName=IP:{}", client.ip());
+    let subject = ["-subj", "/CN=broker", "-addext", &address];
     openssl(&[&request[..], &subject, &["-out", "broker.crt", "-keyout", "broker.key"]].concat(), folder)?;
     let [certificate, key, both] = ["broker.crt", "broker.key", "broker.pem"].map(|name| folder.join(name));
     std::fs::write(&both, [std::fs::read(key)?, std::fs::read(&certificate)?].concat())?;

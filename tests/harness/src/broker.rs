@@ -60,6 +60,8 @@ pub struct StartOptions {
     /// Options of `odradek dev` for secured clients, whose settings are in [`Broker::client_properties`]. Apache Kafka
     /// supports only [`TLS_AND_SCRAM`].
     pub security: Vec<String>,
+    /// The address of this machine for clients; `None` for 127.0.0.1.
+    pub host: Option<Ipv4Addr>,
     /// Kafka's broker settings.
     pub settings: &'static [(&'static str, &'static str)],
 }
@@ -116,8 +118,7 @@ impl Broker {
     }
 
     fn format_apache_kafka(&self) -> Result<()> {
-        let [client, controller] =
-            [self.port, self.other_port].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+        let (client, controller) = (self.address(), SocketAddr::from((Ipv4Addr::LOCALHOST, self.other_port)));
         let mut properties = apache_kafka::properties(1, client, controller, &controller.to_string(), &self.data_dir());
         properties += "offsets.topic.replication.factor=1\n\
                        transaction.state.log.replication.factor=1\n\
@@ -194,7 +195,7 @@ impl Broker {
     /// # Errors
     /// The process exits, or the timeout is over; with the end of its log.
     pub fn wait_until_ready(&mut self) -> Result<()> {
-        let (bootstrap, properties) = (self.bootstrap(), self.client_properties());
+        let (address, properties) = (self.address(), self.client_properties());
         let deadline = self.started_at + START_TIMEOUT;
         loop {
             let process = self.process.as_mut().context("the broker does not run")?;
@@ -202,12 +203,12 @@ impl Broker {
             let answers = || {
                 // The harness has no TLS client. `odradek dev` writes the file when it is ready.
                 if self.options.security.is_empty() {
-                    metadata::brokers_known_to((Ipv4Addr::LOCALHOST, self.port).into()) > 0
+                    metadata::brokers_known_to(address) > 0
                 } else {
                     std::fs::read(&properties).is_ok_and(|text| text.ends_with(b"\n"))
                 }
             };
-            if TcpStream::connect(&bootstrap).is_ok() && answers() {
+            if TcpStream::connect(address).is_ok() && answers() {
                 return Ok(());
             }
             let is_late = Instant::now() >= deadline;
@@ -228,7 +229,11 @@ impl Broker {
 
     /// The address for clients.
     pub fn bootstrap(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
+        self.address().to_string()
+    }
+
+    fn address(&self) -> SocketAddr {
+        (self.options.host.unwrap_or(Ipv4Addr::LOCALHOST), self.port).into()
     }
 
     fn http(&self) -> SocketAddr {
@@ -252,6 +257,11 @@ impl Broker {
     /// The settings of Java clients, if the listener is secured.
     pub fn client_properties(&self) -> PathBuf {
         self.folder.path().join("data-security/client.properties")
+    }
+
+    /// The certificate of Apache Kafka's secured listener, as PEM. It is its own CA.
+    pub fn apache_kafka_certificate(&self) -> PathBuf {
+        self.client_properties().with_file_name("broker.crt")
     }
 
     /// The folder of a partition's log.

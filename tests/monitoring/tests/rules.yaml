@@ -424,6 +424,39 @@ tests:
         summary: Topic bad in namespace shop waits for a correction.
         runbook_url: docs/guides/alerts.md#odradekresourcestalled
 
+- name: a task fails again after each restart, and a restart repairs another one
+  interval: 1m
+  input_series:
+  - series: odradek_operator_connector_failures{namespace="shop",name="bad",connect="etl"}
+    values: 1 0 1 1 0 1 0x5
+  - series: odradek_operator_connector_failures{namespace="shop",name="good",connect="etl"}
+    values: 1 1 0x9
+  alert_rule_test:
+  - {alertname: OdradekConnectorFailed, eval_time: 4m, exp_alerts: []}
+  - alertname: OdradekConnectorFailed
+    eval_time: 5m
+    exp_alerts:
+    - exp_labels: {severity: critical, namespace: shop, name: bad}
+      exp_annotations:
+        summary: Connector bad in namespace shop, or one of its tasks, keeps failing.
+        runbook_url: docs/guides/alerts.md#odradekconnectorfailed
+  - {alertname: OdradekConnectorFailed, eval_time: 8m, exp_alerts: []}
+
+- name: the workers of a connector do not respond, and a Cluster rolls
+  interval: 1m
+  input_series:
+  - {series: 'odradek_operator_condition{kind="Connector",namespace="shop",name="bad",type="Reconciling",status="True"}', values: 1x20}
+  - {series: 'odradek_operator_condition{kind="Cluster",namespace="shop",name="good",type="Reconciling",status="True"}', values: 1x20}
+  alert_rule_test:
+  - {alertname: OdradekConnectNotReady, eval_time: 14m, exp_alerts: []}
+  - alertname: OdradekConnectNotReady
+    eval_time: 15m
+    exp_alerts:
+    - exp_labels: {severity: warning, kind: Connector, namespace: shop, name: bad}
+      exp_annotations:
+        summary: Connector bad in namespace shop does not become ready.
+        runbook_url: docs/guides/alerts.md#odradekconnectnotready
+
 - name: Topics fail, Clusters are reconciled, and the last User was deleted
   interval: 1m
   input_series:
@@ -584,3 +617,18 @@ tests:
       exp_annotations:
         summary: Not all instances of the REST proxy of Cluster down run with its spec.
         runbook_url: docs/guides/alerts.md#odradekrestproxynotready
+
+- name: a volume stays at its maximum, and another one grows within minutes
+  interval: 1m
+  input_series:
+  - {series: 'odradek_operator_condition{name="bad",type="AutoGrowReady",status="False"}', values: 1x10}
+  - {series: 'odradek_operator_condition{name="good",type="AutoGrowReady",status="False"}', values: 1x3 stale}
+  alert_rule_test:
+  - {alertname: OdradekVolumeCannotGrow, eval_time: 4m, exp_alerts: []}
+  - alertname: OdradekVolumeCannotGrow
+    eval_time: 5m
+    exp_alerts:
+    - exp_labels: {severity: warning, name: bad}
+      exp_annotations:
+        summary: A volume of Cluster bad needs more space, and has reached maxSize or does not grow.
+        runbook_url: docs/guides/alerts.md#odradekvolumecannotgrow

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # tools/generate/src/monitoring/dashboard.rs describes the fields. `make generate` writes the file for Grafana.
 title: Odradek / Operator
-description: The state of all Clusters, Topics, Groups and Users, the operator's reconciliations, and certificates.
+description: The state of all resources, the operator's reconciliations, and certificates.
 rows:
 - title: Overview
   panels:
@@ -47,6 +47,18 @@ rows:
     unit: s
     queries:
     - expr: sort(max by (namespace, cluster, certificate) (odradek_operator_certificate_expiry_timestamp_seconds) - time())
+- title: Connectors
+  panels:
+  - title: Running tasks
+    description: 0 also for a connector that is paused or stopped, or whose workers do not respond.
+    queries:
+    - legend: "{{namespace}}/{{name}}"
+      expr: max by (namespace, name) (odradek_operator_connector_running_tasks)
+  - title: Failures
+    description: Failed tasks, plus 1 if the connector itself has failed. `odradek connector describe` has the causes.
+    queries:
+    - legend: "{{namespace}}/{{name}}"
+      expr: max by (namespace, name) (odradek_operator_connector_failures)
 - title: Reconciliations
   panels:
   - title: Reconciliations

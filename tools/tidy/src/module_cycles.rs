@@ -28,19 +28,7 @@ const EXCEPTIONS: &[Exception] = &[
         "share `impl Process`",
     ),
     ("tests/sim/src/quorum", "run, slow_links, world", "share `impl World`"),
-    (
-        "operator/plan/src/cluster",
-        "brokers, build, certificates, client_access, client_properties, external, http_service, lease, \
-         pod_additions, rebalance, rollout, status, validate, version, volume, volume_reader",
-        PLAN,
-    ),
-    ("operator/plan/src/cluster/build", "broker_config, listener_security", PLAN),
-    ("operator/plan/src/cluster/certificates", "listeners, state", PLAN),
-    ("operator/plan/src/kafka", "connect, wire", PLAN),
-    ("operator/plan/src/placement", "balance, leaders, plan", PLAN),
 ];
-
-const PLAN: &str = "`operator/plan` still defines its shared types beside the code that computes them";
 
 /// The folder of a crate's sources, followed by the names of the modules from there.
 type ModulePath<'a> = Vec<&'a str>;

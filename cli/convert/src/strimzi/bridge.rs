@@ -7,31 +7,14 @@ use serde_json::{Value, json};
 
 use super::context::Context;
 use super::field::{Document, Field};
-use super::{metadata, template};
+use super::{bootstrap, metadata, template};
 use crate::resource::compact;
 use crate::{Severity, schema, validate};
 
-/// Host and port of the first bootstrap server.
-fn bootstrap(bridge: &Document) -> Option<(&str, u16)> {
-    let servers = bridge.root().peek()["spec"]["bootstrapServers"].as_str()?;
-    let (host, port) = servers.split(',').next()?.trim().rsplit_once(':')?;
-    Some((host, port.parse().ok()?))
-}
-
-/// The `Kafka` to whose Service the bridge connects; `None` after a finding. A bridge has no label that names it.
+/// The `Kafka` to whose Service the bridge connects; `None` after a finding.
 pub(super) fn find_kafka<'a>(bridge: &Document, kafkas: &[&'a Document]) -> Option<&'a Document> {
-    let found = bootstrap(bridge).and_then(|(host, _)| {
-        let mut labels = host.split('.');
-        let service = labels.next()?;
-        let name = service.strip_suffix("-kafka-bootstrap").or_else(|| service.strip_suffix("-kafka-brokers"))?;
-        let namespace = labels.next().or(bridge.namespace.as_deref());
-        let named: Vec<&Document> = kafkas.iter().copied().filter(|kafka| kafka.name == name).collect();
-        match named[..] {
-            _ if labels.next().is_some_and(|label| label != "svc") => None,
-            [only] if namespace.is_none() || only.namespace.is_none() => Some(only),
-            _ => named.into_iter().find(|kafka| kafka.namespace.as_deref() == namespace),
-        }
-    });
+    let address = bootstrap::address(&bridge.root().peek()["spec"]);
+    let found = address.and_then(|(host, _)| bootstrap::find_kafka(host, bridge, kafkas));
     if found.is_none() {
         bridge.root().lose(
             "not converted, since spec.bootstrapServers names the Service of no Kafka resource of the input; add that, or \
@@ -91,7 +74,7 @@ fn listener(bridge: &Document, cluster: &Value) -> Result<Value, String> {
     if !cluster["spec"]["restProxy"].is_null() {
         return Err("the Cluster has one proxy, which replaces an earlier bridge; let these callers use it too".into());
     }
-    let port = bootstrap(bridge).map(|(_, port)| u64::from(port));
+    let port = bootstrap::address(&bridge.root().peek()["spec"]).map(|(_, port)| u64::from(port));
     let listeners = &cluster["spec"]["listeners"];
     let found = listeners.as_array().into_iter().flatten().find(|listener| listener["port"].as_u64() == port);
     let found = found.ok_or("the Cluster has no listener with its port; write spec.restProxy by hand")?;
@@ -120,13 +103,7 @@ fn origins(cors: &Field<'_>) -> Value {
 }
 
 fn pod(template: &Field<'_>) -> Value {
-    let given = template.get("pod");
-    let mut pod = json!({"metadata": template::object(&given)["metadata"]});
-    for name in ["tolerations", "priorityClassName"] {
-        pod[name] = compact(given.get(name).copy_as(Kind::Cluster, &format!("restProxy.pod.{name}")));
-    }
-    let message = "not copied, since it may select the pods of Strimzi; restProxy.pod has this field";
-    given.report_each("affinity topologySpreadConstraints", Severity::Lost, message);
+    let pod = template::of_client_pod(&template.get("pod"), Kind::Cluster, "restProxy.pod");
     for other in template.unused() {
         other.refuse("restProxy has no such field; check whether the proxy needs it");
     }

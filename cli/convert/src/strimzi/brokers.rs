@@ -2,7 +2,7 @@
 //! Merges the node pools of a `Kafka` into one set of equal brokers, with one volume each.
 
 use odradek_crds::Kind;
-use odradek_plan::cluster::validate::bytes;
+use odradek_plan::quantity::bytes;
 use serde_json::{Value, json};
 
 use super::context::Context;

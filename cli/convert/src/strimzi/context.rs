@@ -12,8 +12,8 @@ use super::secrets::{Part, SecretCopy, SecretEntry, SecretSource};
 use crate::resource::Target;
 use crate::{Severity, names};
 
-/// Label with the name of the `Kafka` to which a resource belongs.
-const CLUSTER_LABEL: &str = "strimzi.io/cluster";
+/// Label with the name of the `Kafka` or `KafkaConnect` to which a resource belongs.
+pub(super) const CLUSTER_LABEL: &str = "strimzi.io/cluster";
 
 /// What the user has chosen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -72,8 +72,20 @@ impl<'a> Context<'a> {
                  the Cluster",
             );
         }
+        Some(Self { namespace, ..Self::of_client(document, kafka, old_cluster, user_names, options) })
+    }
+
+    /// For a resource that stays beside its Secrets, also if its cluster is in another namespace.
+    pub(super) fn of_client(
+        document: &'a Document,
+        kafka: Option<&'a Document>,
+        old_cluster: &'a str,
+        user_names: &'a BTreeSet<&'a str>,
+        options: &'a Options,
+    ) -> Self {
+        let namespace = options.target.namespace.as_deref().or(document.namespace.as_deref());
         let cluster = options.target.cluster.clone().unwrap_or_else(|| names::cluster_name(old_cluster));
-        Some(Self { document, options, kafka, old_cluster, cluster, namespace, copies: RefCell::default(), user_names })
+        Self { document, options, kafka, old_cluster, cluster, namespace, copies: RefCell::default(), user_names }
     }
 
     pub(super) fn spec(&self) -> Field<'a> {

@@ -17,10 +17,18 @@ const MAX_NODES: usize = MAX_BYTES / 16;
 
 const GROUP: &str = "kafka.strimzi.io";
 const VERSIONS: [&str; 2] = ["v1", "v1beta2"];
-const KINDS: [&str; 5] = ["Kafka", "KafkaNodePool", "KafkaTopic", "KafkaUser", "KafkaBridge"];
-/// Strimzi's kinds for programs that are clients of a cluster.
-const CLIENT_KINDS: [&str; 5] =
-    ["KafkaConnect", "KafkaConnectS2I", "KafkaConnector", "KafkaMirrorMaker", "KafkaMirrorMaker2"];
+const KINDS: [&str; 8] = [
+    "Kafka",
+    "KafkaNodePool",
+    "KafkaTopic",
+    "KafkaUser",
+    "KafkaBridge",
+    "KafkaConnect",
+    "KafkaConnector",
+    "KafkaMirrorMaker2",
+];
+/// Kinds for clients of a cluster that Strimzi has removed.
+const CLIENT_KINDS: [&str; 2] = ["KafkaConnectS2I", "KafkaMirrorMaker"];
 
 /// A file with any number of documents.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +51,7 @@ struct Defect {
     severity: Severity,
 }
 
-/// The resources of the five kinds. Adds a finding for each other document.
+/// The resources of the converted kinds. Adds a finding for each other document.
 pub(super) fn parse(files: &[File], conversion: &mut Conversion) -> Result<Vec<Document>, InputError> {
     let mut documents = Vec::new();
     let mut sources = Vec::new();
@@ -57,7 +65,9 @@ pub(super) fn parse(files: &[File], conversion: &mut Conversion) -> Result<Vec<D
                 let severity = match value["kind"].as_str() {
                     // The results for the other documents depend on these.
                     Some("Kafka" | "KafkaNodePool") => return Err(InputError(format!("{source}: {problem}"))),
-                    Some("KafkaTopic" | "KafkaBridge") => Severity::Lost,
+                    Some("KafkaTopic" | "KafkaBridge" | "KafkaConnect" | "KafkaConnector" | "KafkaMirrorMaker2") => {
+                        Severity::Lost
+                    }
                     _ => Severity::Security,
                 };
                 defects.push(Defect { source, problem, severity });
@@ -122,7 +132,7 @@ fn parse_separately(file: &File, defects: &mut Vec<Defect>) -> Result<Vec<Option
     Ok(parsed)
 }
 
-/// Judges a document that is not valid YAML by its words. `None` if it may have one of the five kinds.
+/// Judges a document that is not valid YAML by its words. `None` if it may have one of the converted kinds.
 fn severity_of_skipping(text: &str) -> Option<Severity> {
     let words = || text.split(|char: char| !char.is_alphanumeric() && char != '/').filter(|word| !word.is_empty());
     if words().zip(words().skip(1)).any(|(key, value)| key == "kind" && KINDS.contains(&value)) {
@@ -162,7 +172,7 @@ fn group_and_version(value: &Value) -> (&str, &str) {
     value["apiVersion"].as_str().and_then(|text| text.split_once('/')).unwrap_or_default()
 }
 
-/// Whether the document is meant to have one of the five kinds. Otherwise adds a finding.
+/// Whether the document is meant to have one of the converted kinds. Otherwise adds a finding.
 fn is_converted(source: &str, value: &Value, conversion: &mut Conversion) -> bool {
     let ((group, _), kind) = (group_and_version(value), value["kind"].as_str());
     let (severity, message) = match kind.unwrap_or_default() {

@@ -17,6 +17,11 @@ const FIRST_PORT: i64 = 9092;
 const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
 /// The finding for a field without an equivalent.
 const NO_FIELD: &str = "a listener has no such field; check whether clients depend on it (docs/guides/listeners.md)";
+/// Findings for listeners of the type tlsroute.
+const OWN_HOST: &str = "a broker advertises the host of its route; check hostTemplate";
+const ONE_PORT: &str = "all brokers advertise one port, by default 443; check advertisedPort";
+/// Makes the hosts of routes differ from Strimzi's, within the same wildcard.
+const HOST_PREFIX: &str = "odradek-";
 
 /// The listeners for this number of brokers.
 pub(super) fn convert(context: &Context<'_>, given: &Field<'_>, brokers: i64) -> Vec<Value> {
@@ -75,16 +80,25 @@ fn listener(context: &Context<'_>, given: &Field<'_>, brokers: i64) -> Option<Va
     let tls = given.get("tls").whole(Field::flag)?.unwrap_or_default();
     let authentication = authentication::convert(&given.get("authentication"), tls)?;
     let peers = given.get("networkPolicyPeers").whole(peers)?;
+    let has_routes = given.peek()["type"] == "tlsroute";
+    let routes = if has_routes && tls { routes(context, &given.get("configuration"), brokers) } else { None };
     let type_ = if let Some(same @ ("internal" | "nodeport" | "loadbalancer")) = given.get("type").text() {
         same
+    } else if routes.is_some() {
+        "tlsroute"
+    } else if has_routes {
+        let message = "written as internal, since tlsroute needs tls, parentRefs, bootstrap.host and a hostTemplate with \
+            {nodeId}; add them";
+        given.get("type").remark(Severity::Lost, message);
+        "internal"
     } else {
         given.get("type").remark(
                 Severity::Lost,
-                "Odradek has no such type, and writes internal; for clients outside of Kubernetes use loadbalancer or nodeport",
+                "Odradek has no such type, and writes internal; for clients outside of Kubernetes use tlsroute, loadbalancer or nodeport",
             );
         "internal"
     };
-    let configuration = configuration(context, &given.get("configuration"), type_, tls, brokers)?;
+    let configuration = configuration(context, &given.get("configuration"), type_, tls, brokers, routes)?;
     // Such a field may be a misspelled restriction.
     if given.unused().iter().any(Field::concerns_security) {
         given.get("name").accept();
@@ -141,10 +155,18 @@ fn copy(configuration: &Field<'_>, path: &str) -> Value {
 }
 
 /// `None` if a field is lost that may keep the listener private.
-fn configuration(context: &Context<'_>, given: &Field<'_>, type_: &str, tls: bool, brokers: i64) -> Option<Value> {
+fn configuration(
+    context: &Context<'_>,
+    given: &Field<'_>,
+    type_: &str,
+    tls: bool,
+    brokers: i64,
+    routes: Option<Value>,
+) -> Option<Value> {
     let whole = |path: &str| given.at(path).whole(|_| copy(given, path));
     let bootstrap = given.get("bootstrap");
-    let mut new = json!({"bootstrap": {"alternativeNames": copy(given, "bootstrap.alternativeNames")}});
+    let mut new = routes.unwrap_or_default();
+    new["bootstrap"]["alternativeNames"] = copy(given, "bootstrap.alternativeNames");
     if tls {
         new["brokerCertChainAndKey"] = certificate(context, &given.get("brokerCertChainAndKey"));
     } else {
@@ -161,26 +183,33 @@ fn configuration(context: &Context<'_>, given: &Field<'_>, type_: &str, tls: boo
         );
     }
     if type_ == "internal" {
-        let message = "only for the types nodeport and loadbalancer; check the type";
+        let message = "not for the type internal; check the type";
         given.report_each("brokers advertisedHostTemplate perBrokerAnnotationsTemplate", Severity::Lost, message);
         bootstrap.report_each("annotations nodePort", Severity::Lost, message);
     } else {
         new["perBrokerAnnotationsTemplate"] = whole("perBrokerAnnotationsTemplate")?;
         new["bootstrap"]["annotations"] = whole("bootstrap.annotations")?;
-        new["bootstrap"]["nodePort"] = copy(given, "bootstrap.nodePort");
-        new["advertisedHostTemplate"] = host_template(given, type_, brokers);
-        new["brokers"] = single_brokers(&given.get("brokers"), brokers)?;
+        if type_ == "tlsroute" {
+            bootstrap.get("nodePort").lose(NO_FIELD);
+        } else {
+            new["bootstrap"]["nodePort"] = copy(given, "bootstrap.nodePort");
+            new["advertisedHostTemplate"] = host_template(given, type_, brokers);
+        }
+        new["brokers"] = single_brokers(&given.get("brokers"), type_, brokers)?;
         let has_port = |service: &Value| !service["nodePort"].is_null();
         if has_port(&new["bootstrap"]) || new["brokers"].as_array().is_some_and(|all| all.iter().any(has_port)) {
             let message = "Strimzi's Services hold these node ports; to run beside Strimzi, choose others";
             given.remark(Severity::Note, message);
         }
     }
-    bootstrap.report_each("host loadBalancerIP labels externalIPs", Severity::Lost, NO_FIELD);
+    if type_ != "tlsroute" {
+        bootstrap.get("host").lose(NO_FIELD);
+        given.report_each("hostTemplate advertisedPortTemplate parentRefs", Severity::Lost, NO_FIELD);
+    }
+    bootstrap.report_each("loadBalancerIP labels externalIPs", Severity::Lost, NO_FIELD);
     given.report_each(
         "externalTrafficPolicy ipFamilyPolicy ipFamilies createBootstrapService finalizers preferredNodePortAddressType \
-         publishNotReadyAddresses perBrokerLabelsTemplate hostTemplate advertisedPortTemplate allocateLoadBalancerNodePorts \
-         parentRefs useServiceDnsDomain",
+         publishNotReadyAddresses perBrokerLabelsTemplate allocateLoadBalancerNodePorts useServiceDnsDomain",
         Severity::Lost,
         NO_FIELD,
     );
@@ -211,31 +240,90 @@ fn certificate(context: &Context<'_>, given: &Field<'_>) -> Value {
     new
 }
 
+/// The ids of the single brokers that have a host in this field, with that host.
+fn single_hosts<'a>(configuration: &Field<'a>, field: &str) -> Vec<(String, &'a str)> {
+    let entries = configuration.peek()["brokers"].as_array().into_iter().flatten();
+    entries.filter_map(|entry| Some((entry["broker"].as_i64()?.to_string(), entry[field].as_str()?))).collect()
+}
+
+fn yields(template: &str, hosts: &[(String, &str)]) -> bool {
+    hosts.iter().all(|(id, host)| template.replace("{nodeId}", id) == *host)
+}
+
+/// A template that yields the hosts, if all brokers have one.
+fn template_of(hosts: &[(String, &str)], brokers: i64) -> Option<String> {
+    let (id, host) = hosts.first().filter(|_| hosts.len() as i64 == brokers)?;
+    let with_id = host.match_indices(id).map(|(at, _)| format!("{}{{nodeId}}{}", &host[..at], &host[at + id.len()..]));
+    // With one broker, any digit of its host could be taken for the id.
+    let mut candidates = with_id.filter(|_| brokers > 1).chain([(*host).to_owned()]);
+    candidates.find(|template| accepts("advertisedHostTemplate", &json!(template)) && yields(template, hosts))
+}
+
+fn accepts(path: &str, value: &Value) -> bool {
+    schema::accepts(Kind::Cluster, &format!("listeners.configuration.{path}"), value)
+}
+
+/// The fields that only the type tlsroute has; `None` if a required one cannot be converted.
+fn routes(context: &Context<'_>, given: &Field<'_>, brokers: i64) -> Option<Value> {
+    let hosts = single_hosts(given, "host");
+    let stated = given.get("hostTemplate").text().map(|template| template.replace("{nodePodName}", "broker-{nodeId}"));
+    let template = stated.or_else(|| template_of(&hosts, brokers)).filter(|template| template.contains("{nodeId}"))?;
+    let [bootstrap, of_brokers] =
+        [given.at("bootstrap.host").text()?, &template].map(|host| json!(format!("{HOST_PREFIX}{host}")));
+    // Without one of its fields, a reference may select more listeners of the Gateway.
+    let mut parents = given.get("parentRefs").whole(|_| copy(given, "parentRefs"))?;
+    if !(accepts("parentRefs", &parents)
+        && accepts("bootstrap.host", &bootstrap)
+        && accepts("hostTemplate", &of_brokers))
+    {
+        return None;
+    }
+    if context.changes_namespace() {
+        for parent in parents.as_array_mut()?.iter_mut().filter(|parent| parent["namespace"].is_null()) {
+            parent["namespace"] = json!(context.document.namespace);
+        }
+        let message = "check the namespaces of the Gateways, and that their allowedRoutes admit the new namespace";
+        given.get("parentRefs").remark(Severity::Note, message);
+    }
+    let message = format!(
+        "the hosts are {bootstrap} and {of_brokers}, since equal ones would lead Strimzi's clients to the new brokers; check \
+         that DNS and the Gateway have them"
+    );
+    given.remark(Severity::Note, &message);
+    given.get("advertisedHostTemplate").lose(OWN_HOST);
+    let entries = given.get("brokers").items();
+    let stated = given.get("advertisedPortTemplate");
+    let port = stated.text().and_then(|port| port.trim().parse::<i64>().ok());
+    let port = port.or_else(|| entries.first()?.peek()["advertisedPort"].as_i64());
+    let port = port.filter(|port| accepts("advertisedPort", &json!(port)));
+    if stated.text().is_some_and(|text| port.is_none_or(|port| text.trim() != port.to_string())) {
+        stated.lose(ONE_PORT);
+    }
+    for entry in &entries {
+        entry.get("advertisedHost").lose(OWN_HOST);
+        if entry.get("host").text().is_some() && !yields(&template, &hosts) {
+            entry.get("host").lose("all brokers get their hosts from hostTemplate; check it");
+        }
+        if entry.get("advertisedPort").integer().is_some_and(|own| Some(own) != port) {
+            entry.get("advertisedPort").lose(ONE_PORT);
+        }
+    }
+    Some(
+        json!({"parentRefs": parents, "bootstrap": {"host": bootstrap}, "hostTemplate": of_brokers, "advertisedPort": port}),
+    )
+}
+
 /// The template that the listener has, or one that yields the hosts of all single brokers.
 fn host_template(configuration: &Field<'_>, type_: &str, brokers: i64) -> Value {
     let entries = configuration.get("brokers").items();
-    let hosts: Vec<(String, &str)> = entries
-        .iter()
-        .filter_map(|entry| {
-            Some((entry.peek()["broker"].as_i64()?.to_string(), entry.peek()["advertisedHost"].as_str()?))
-        })
-        .collect();
-    let fits = |template: &String| hosts.iter().all(|(id, host)| template.replace("{nodeId}", id) == *host);
-    let mut template = copy(configuration, "advertisedHostTemplate").as_str().map(str::to_owned);
-    if let (None, Some((id, host))) = (&template, hosts.first().filter(|_| hosts.len() as i64 == brokers)) {
-        let with_id =
-            host.match_indices(id).map(|(at, _)| format!("{}{{nodeId}}{}", &host[..at], &host[at + id.len()..]));
-        let is_valid = |template: &String| {
-            schema::accepts(Kind::Cluster, "listeners.configuration.advertisedHostTemplate", &json!(template))
-        };
-        // With one broker, any digit of its host could be taken for the id.
-        template = with_id.filter(|_| brokers > 1).chain([(*host).to_owned()]).filter(is_valid).find(fits);
-    }
+    let hosts = single_hosts(configuration, "advertisedHost");
+    let stated = copy(configuration, "advertisedHostTemplate").as_str().map(str::to_owned);
+    let mut template = stated.or_else(|| template_of(&hosts, brokers));
     if type_ == "loadbalancer" && template.take_if(|template| !template.contains("{nodeId}")).is_some() {
         let message = "needs {nodeId}, since each broker has its own load balancer; correct it";
         configuration.get("advertisedHostTemplate").lose(message);
     }
-    let is_covered = template.as_ref().is_some_and(fits);
+    let is_covered = template.as_ref().is_some_and(|template| yields(template, &hosts));
     for host in entries.iter().map(|entry| entry.get("advertisedHost")) {
         if is_covered {
             host.text();
@@ -254,7 +342,7 @@ fn host_template(configuration: &Field<'_>, type_: &str, brokers: i64) -> Value 
 }
 
 /// The additions for single brokers. If all are listed, they get the new ids in the order of their old ones.
-fn single_brokers(given: &Field<'_>, brokers: i64) -> Option<Value> {
+fn single_brokers(given: &Field<'_>, type_: &str, brokers: i64) -> Option<Value> {
     let entries = given.items();
     let mut ids: Vec<i64> = entries.iter().filter_map(|entry| entry.get("broker").integer()).collect();
     ids.sort_unstable();
@@ -264,8 +352,10 @@ fn single_brokers(given: &Field<'_>, brokers: i64) -> Option<Value> {
         let copy =
             |name: &str| entry.get(name).copy_as(Kind::Cluster, &format!("listeners.configuration.brokers.{name}"));
         let annotations = compact(entry.get("annotations").whole(|_| copy("annotations"))?);
-        let node_port = copy("nodePort");
-        entry.report_each("advertisedPort host loadBalancerIP labels externalIPs", Severity::Lost, NO_FIELD);
+        let (node_port, lost) =
+            if type_ == "tlsroute" { (Value::Null, "nodePort") } else { (copy("nodePort"), "advertisedPort host") };
+        entry.report_each(lost, Severity::Lost, NO_FIELD);
+        entry.report_each("loadBalancerIP labels externalIPs", Severity::Lost, NO_FIELD);
         if annotations.is_null() && node_port.is_null() {
             continue;
         }

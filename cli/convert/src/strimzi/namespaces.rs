@@ -36,8 +36,9 @@ pub(super) fn complete(documents: &mut [Document]) {
 }
 
 fn is_member(kafka: &Document, member: &Document) -> bool {
-    // Strimzi ignores this label of a bridge, which may be in any namespace.
-    member.kind != "KafkaBridge" && member.root().peek()["metadata"]["labels"]["strimzi.io/cluster"] == kafka.name
+    // Strimzi ignores this label of a bridge, which may be in any namespace. That of a connector names its workers.
+    ["KafkaNodePool", "KafkaTopic", "KafkaUser"].contains(&member.kind.as_str())
+        && member.root().peek()["metadata"]["labels"]["strimzi.io/cluster"] == kafka.name
 }
 
 /// The namespace in which Strimzi looks for resources with the kind of `member`.

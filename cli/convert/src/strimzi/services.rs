@@ -18,7 +18,7 @@ pub(super) fn convert(kafka: &Field<'_>, brokers: &Brokers<'_>, listeners: &mut 
     let mut used = internal.to_vec();
     if listeners.is_empty() {
         for given in &external {
-            given.note("not needed, since no listener has the type nodeport or loadbalancer");
+            given.note("not needed, since no listener is for clients outside of Kubernetes");
         }
     } else {
         used.extend(external);

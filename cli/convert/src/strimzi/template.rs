@@ -19,6 +19,17 @@ pub(super) fn object(given: &Field<'_>) -> Value {
     compact(json!({"metadata": compact(json!({"labels": map("labels"), "annotations": map("annotations")}))}))
 }
 
+/// The fields that the pods of all clients have. `path` is that of the pod in the new kind.
+pub(super) fn of_client_pod(given: &Field<'_>, kind: Kind, path: &str) -> Value {
+    let mut pod = json!({"metadata": object(given)["metadata"]});
+    for name in ["tolerations", "priorityClassName"] {
+        pod[name] = compact(given.get(name).copy_as(kind, &format!("{path}.{name}")));
+    }
+    let message = format!("not copied, since it may select the pods of Strimzi; {path} has this field");
+    given.report_each("affinity topologySpreadConstraints", Severity::Lost, &message);
+    pod
+}
+
 /// `spec.template`, with this template of the Services.
 pub(super) fn convert(context: &Context<'_>, brokers: &Brokers<'_>, service: &Value) -> Value {
     let container = brokers.shared("template.kafkaContainer");
@@ -74,15 +85,21 @@ fn pod(context: &Context<'_>, brokers: &Brokers<'_>, given: &Field<'_>) -> Value
 }
 
 /// A field with a type of Kubernetes. An invalid one is left out as a whole, since a part has another meaning.
-fn pod_field(placement: &Placement<'_>, name: &str, given: &Field<'_>) -> Value {
+pub(super) fn typed_field(name: &str, given: &Field<'_>) -> Value {
     if let Err(problem) = validate::pod_field(name, given.peek()) {
         given.refuse(&format!("not converted: {problem}"));
         return Value::Null;
     }
     given.accept();
+    given.peek().clone()
+}
+
+fn pod_field(placement: &Placement<'_>, name: &str, given: &Field<'_>) -> Value {
+    let value = typed_field(name, given);
     match name {
+        _ if given.exists() && value.is_null() => value,
         "affinity" => placement.affinity(given),
         "topologySpreadConstraints" => placement.rules(given),
-        _ => given.peek().clone(),
+        _ => value,
     }
 }

@@ -34,7 +34,7 @@ fn cases() -> Vec<(Value, Vec<String>)> {
         let documents: Vec<Value> = serde_yaml::from_multiple(sample).unwrap();
         let documents = documents[0]["items"].as_array().unwrap_or(&documents);
         let is_cluster = |document: &Value| document["kind"] == "Kafka" || document["kind"] == "KafkaNodePool";
-        for document in documents.iter().filter(|one| one["kind"] != "KafkaConnect" && one["kind"] != "Secret") {
+        for document in documents.iter().filter(|one| one["kind"] != "KafkaMirrorMaker" && one["kind"] != "Secret") {
             let others =
                 documents.iter().filter(|other| *other != document && is_cluster(other) && is_cluster(document));
             cases.push((document.clone(), others.map(Value::to_string).collect()));
@@ -398,7 +398,7 @@ fn a_defect_in_a_skipped_document_does_not_stop_the_others() {
     let expected = run(&[KAFKA, TOPIC], Target::default()).unwrap();
     for (document, severity) in [
         ("kind: PodMonitor\nlabels: {strimzi.io/kind: Kafka}\nlabels: hunter2", Severity::Note),
-        ("apiVersion: kafka.strimzi.io/v1\nkind: KafkaConnect\nspec: [\"hunter2", Severity::Note),
+        ("apiVersion: kafka.strimzi.io/v1\nkind: KafkaRebalance\nspec: [\"hunter2", Severity::Note),
         ("password: hunter2: [", Severity::Lost),
         (&KAFKA.replace("strimzi.io", "example.com"), Severity::Lost),
         (&topic("Upper_Case", "{}"), Severity::Lost),

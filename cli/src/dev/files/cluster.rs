@@ -14,7 +14,10 @@ use odradek_crds::security::AuthenticationType;
 use odradek_crds::topic::ClusterRef;
 use odradek_crds::{Cluster, ClusterStatus, names};
 use odradek_plan::cluster::certificates::{self, trusted_certificates};
-use odradek_plan::cluster::validate::{Broker, ValidatedCluster, validate};
+use odradek_plan::cluster::pod_layout::file_of;
+use odradek_plan::cluster::resolved::Broker;
+use odradek_plan::cluster::validate::validate;
+use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::cluster::{ObservedCluster, build};
 use odradek_plan::kafka::ClusterKey;
 use odradek_runtime::config::Config;
@@ -178,7 +181,7 @@ impl LocalCluster {
         // No operator follows with the settings that need no restart, so the file has all.
         let broker = &Broker { config: valid.settings.accepted().clone(), ..broker.clone() };
         let workload = build::broker(valid, broker).workload;
-        let yaml = workload.as_ref().and_then(|workload| build::file_of(&workload.config_map));
+        let yaml = workload.as_ref().and_then(|workload| file_of(&workload.config_map));
         let yaml = yaml.context("the broker has no configuration")?;
         let mut config = Config::parse(yaml).with_context(|| self.source.clone())?;
         let name = &valid.name;

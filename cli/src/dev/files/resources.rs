@@ -35,6 +35,8 @@ pub(in crate::dev) struct Resources {
     pub(in crate::dev) secrets: Vec<Found<Secret>>,
     /// Kinds of the other documents.
     skipped: BTreeSet<String>,
+    /// Kinds and names of the Connects and Connectors, which do not run here.
+    of_connect: Vec<String>,
     /// Names of the Users whose Secret with the password is not in the files.
     without_secret: Vec<String>,
 }
@@ -89,6 +91,11 @@ impl Resources {
                 Some(Kind::Topic) => resources.topics.push(typed(source, document)?),
                 Some(Kind::Group) => resources.groups.push(typed(source, document)?),
                 Some(Kind::User) => resources.users.push(typed(source, document)?),
+                Some(Kind::Connect | Kind::Connector) => {
+                    resources
+                        .of_connect
+                        .push(format!("{kind} {}", document["metadata"]["name"].as_str().unwrap_or_default()));
+                }
                 None => resources.secrets.push(secret(typed(source, document)?)),
             }
         }
@@ -115,7 +122,13 @@ impl Resources {
         let users = self.without_secret.join(", ");
         let generated = (!users.is_empty())
             .then(|| format!("these Users get a generated password, since the files lack their Secret: {users}"));
-        skipped.into_iter().chain(generated).collect()
+        let of_connect = (!self.of_connect.is_empty()).then(|| {
+            format!(
+                "skipped {}: odradek dev runs no Kafka Connect workers; apply these resources on Kubernetes",
+                self.of_connect.join(", ")
+            )
+        });
+        skipped.into_iter().chain(of_connect).chain(generated).collect()
     }
 
     /// The Secret with this name.
@@ -132,7 +145,7 @@ impl Resources {
 fn implied_namespace(documents: &[(String, Value)]) -> Option<&str> {
     let named: BTreeSet<&str> = documents
         .iter()
-        .filter(|(_, one)| schema::kind_of(one).is_some_and(|kind| kind != Kind::Cluster))
+        .filter(|(_, one)| matches!(schema::kind_of(one), Some(Kind::Topic | Kind::Group | Kind::User)))
         .filter_map(|(_, one)| {
             one["spec"]["clusterRef"]["namespace"].as_str().or(one["metadata"]["namespace"].as_str())
         })
@@ -159,7 +172,8 @@ fn check_other(document: &Value) -> Result<()> {
     let kind = document["kind"].as_str().unwrap_or_default();
     ensure!(
         !is_of_group,
-        "there is no kind {kind:?} in {version}; use Cluster, Topic, Group or User in {GROUP}/{VERSION}"
+        "there is no kind {kind:?} in {version}; {GROUP}/{VERSION} has {}",
+        Kind::ALL.map(Kind::name).join(", ")
     );
     Ok(())
 }
@@ -261,6 +275,13 @@ mod tests {
         assert_eq!(list.topics.len(), 1);
         assert_eq!(list.topics[0].source, "f.yaml, document 1, item 1, Topic a");
         assert_eq!(list.notes(), ["skipped documents of other kinds: ConfigMap"]);
+    }
+
+    #[test]
+    fn connects_and_connectors_are_skipped_with_a_note() {
+        let document = |kind| format!("{{apiVersion: odradek.dev/v1alpha1, kind: {kind}, metadata: {{name: a}}}}");
+        let notes = parse(&["Connect", "Connector"].map(document).join("\n---\n")).unwrap().notes();
+        assert!(notes[0].starts_with("skipped Connect a, Connector a: odradek dev runs no"), "{notes:?}");
     }
 
     #[test]

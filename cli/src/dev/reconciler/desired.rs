@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use odradek_console::{Owner, Owners};
 use odradek_crds::{Group, Kind, Topic, User};
 use odradek_plan::cluster::reference::ClusterState;
-use odradek_plan::cluster::validate::ValidationError;
+use odradek_plan::failure::ValidationError;
 use odradek_plan::group::validate::{self as groups, ValidatedGroup};
 use odradek_plan::kafka::ClusterKey;
 use odradek_plan::managed::resource::{ManagedResource, cluster_key, is_same_object};
@@ -19,9 +19,8 @@ use odradek_plan::user::validate::{self as users, ValidatedUser};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::dev::files::LocalCluster;
 use crate::dev::files::resources::{Found, Resources};
-use crate::dev::files::secrets;
+use crate::dev::files::{LocalCluster, secrets};
 
 /// What the last reconciliation of a resource has achieved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

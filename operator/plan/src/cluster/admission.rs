@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube_core::{Resource, ResourceExt};
 
-use super::validate::bytes;
+use crate::quantity::bytes;
 
 /// The pod that the controller of `live` creates once it has the template of `desired`, for a dry run.
 pub fn next_pod(live: &StatefulSet, desired: &StatefulSet) -> Pod {

@@ -12,9 +12,9 @@ use kube_core::ResourceExt;
 use odradek_crds::{Cluster, names};
 
 use super::lease::POD_UID_ANNOTATION;
-use super::validate::ValidationError;
 use super::volume::{self, Adoption};
 use super::{ObservedCluster, pod};
+use crate::failure::ValidationError;
 
 /// Number of volumes in a message.
 const MAX_NAMED: usize = 10;

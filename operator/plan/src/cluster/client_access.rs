@@ -10,7 +10,7 @@ use odradek_crds::names;
 use odradek_crds::security::AuthenticationType;
 use odradek_security::sasl::ScramMechanism;
 
-use super::certificates::AuthoritySource;
+use super::authority_source::AuthoritySource;
 
 /// A listener as its clients see it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

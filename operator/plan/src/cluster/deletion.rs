@@ -6,8 +6,8 @@ use kube_core::{PartialObjectMeta, ResourceExt};
 use odradek_crds::{Cluster, DeletionPolicy, names};
 
 use super::reference::DELETION_PAUSED;
-use super::status::PhaseFailure;
 use super::{ObservedCluster, pod, volume};
+use crate::failure::PhaseFailure;
 use crate::ownership::is_orphan;
 
 /// Finalizer of `kubectl delete --cascade=orphan`, until the garbage collector has removed the owner references.

@@ -1,21 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The addresses of a Cluster outside of Kubernetes, read from its Services and pods: what brokers advertise, which
+//! The addresses of a Cluster outside of Kubernetes, read from its Services, TLSRoutes and pods: what brokers advertise, which
 //! names their certificates need, and which Services have no address yet. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::core::v1::{ConfigMap, Pod, Service};
 use kube_core::ResourceExt;
 use odradek_crds::cluster::{Listener, ListenerAddress, ListenerType};
 use odradek_crds::names;
+use serde::Deserialize;
 
-use super::{ObservedCluster, build};
+use super::ObservedCluster;
+use super::pod_layout::file_of;
+use super::route::{self, Obstacle};
 use crate::conditions::{NewCondition, new_condition};
 
-/// Environment variable of a broker's container with the IP address of its node.
-pub const NODE_IP_VARIABLE: &str = "NODE_IP";
-/// Stands for this address in the broker's configuration file, which so does not depend on the node.
+/// Stands for the IP address of the node in the broker's configuration file, which so does not depend on the node.
 const NODE_IP: &str = "${NODE_IP}";
 
 /// Maximum number of nodes in `bootstrapServers`. Clients need one that answers.
@@ -49,6 +50,21 @@ pub fn parse_address(text: &str) -> Option<ListenerAddress> {
     let (host, port) = text.rsplit_once(':')?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
     Some(ListenerAddress { host: host.to_owned(), port: port.parse().ok()? })
+}
+
+/// The address that a broker advertises on a listener according to an existing ConfigMap.
+pub fn advertised_of(config_map: &ConfigMap, listener: &str) -> Option<ListenerAddress> {
+    #[derive(Deserialize)]
+    struct Listeners {
+        listeners: Vec<Advertised>,
+    }
+    #[derive(Deserialize)]
+    struct Advertised {
+        name: String,
+        advertised: String,
+    }
+    let file: Listeners = serde_yaml::from_str(file_of(config_map)?).ok()?;
+    parse_address(&file.listeners.iter().find(|present| present.name == listener)?.advertised)
 }
 
 /// The Services that have to be deleted: those of removed listeners and brokers, and those with another class, which is
@@ -96,18 +112,19 @@ impl ExternalAddresses<'_> {
     pub fn advertised(&self, broker: i32) -> BTreeMap<String, ListenerAddress> {
         let external = self.listeners.iter().filter(|listener| is_external(listener));
         let known = external.filter_map(|listener| {
-            let present = || build::advertised_of(self.observed.config_maps.get(&broker)?, &listener.name);
+            let present = || advertised_of(self.observed.config_maps.get(&broker)?, &listener.name);
             Some((listener.name.clone(), self.assigned(listener, broker).or_else(present)?))
         });
         known.collect()
     }
 
-    /// The address that a broker has according to its Service.
+    /// The address that a broker has according to its Service or route.
     fn assigned(&self, listener: &Listener, broker: i32) -> Option<ListenerAddress> {
         let service = self.service(&names::external_service(self.cluster, &listener.name, broker));
         let template = listener.configuration.as_ref().and_then(|given| given.advertised_host_template.as_ref());
         let host = template.map(|template| template.replace("{nodeId}", &broker.to_string()));
         match listener.type_ {
+            ListenerType::TlsRoute => self.routed(listener, Some(broker)),
             ListenerType::Internal => None,
             ListenerType::NodePort => {
                 let port = node_port(service?, listener)?;
@@ -120,6 +137,36 @@ impl ExternalAddresses<'_> {
         }
     }
 
+    /// The address of a route, once it is accepted. For an unknown host a Gateway may present its own certificate, which
+    /// clients take for a failed authentication.
+    fn routed(&self, listener: &Listener, broker: Option<i32>) -> Option<ListenerAddress> {
+        route::address(listener, broker).filter(|_| self.route_obstacle(listener, broker).is_none())
+    }
+
+    fn route_obstacle(&self, listener: &Listener, broker: Option<i32>) -> Option<Obstacle> {
+        self.observed.routes.obstacle(&route::wanted(self.cluster, listener, broker)?)
+    }
+
+    /// Whether a new broker must not be created yet: it would lead partitions without a listener that clients already use.
+    pub fn awaits_route(&self, broker: i32) -> bool {
+        let ObservedCluster { config_maps, stateful_sets, .. } = self.observed;
+        let is_awaited = |listener: &Listener| {
+            self.route_obstacle(listener, Some(broker)).is_some()
+                && config_maps.values().any(|other| advertised_of(other, &listener.name).is_some())
+        };
+        !stateful_sets.contains_key(&broker)
+            && !config_maps.contains_key(&broker)
+            && self.listeners.iter().any(is_awaited)
+    }
+
+    /// The hosts of the wanted routes, and of former ones that clients still use. `None` stands for the bootstrap routes.
+    fn route_hosts(&self, broker: Option<i32>) -> Vec<String> {
+        let wanted = self.listeners.iter().filter_map(|listener| Some(route::address(listener, broker)?.host));
+        let routes = self.observed.routes.by_name.values();
+        let own = routes.filter(|live| live.broker() == broker && live.is_generated());
+        wanted.chain(own.map(|live| live.spec.host().to_owned())).map(|host| canonical(&host)).collect()
+    }
+
     /// Names and IP addresses for the certificate of one broker.
     pub fn broker_hosts(&self, broker: i32) -> BTreeSet<String> {
         let advertised = self.advertised(broker);
@@ -128,7 +175,7 @@ impl ExternalAddresses<'_> {
             let own = advertised.get(&listener.name).filter(|address| !advertises_node(address));
             load_balancer_hosts(self.service(&name)).into_iter().chain(own.map(|address| canonical(&address.host)))
         };
-        self.encrypted().flat_map(of_listener).collect()
+        self.encrypted().flat_map(of_listener).chain(self.route_hosts(Some(broker))).collect()
     }
 
     /// Names and IP addresses for the certificates of all brokers, since each may answer there.
@@ -141,7 +188,7 @@ impl ExternalAddresses<'_> {
         };
         // An internal listener has alternative names too.
         let with_tls = self.listeners.iter().filter(|listener| listener.tls == Some(true));
-        let mut hosts: BTreeSet<String> = with_tls.flat_map(of_listener).collect();
+        let mut hosts: BTreeSet<String> = with_tls.flat_map(of_listener).chain(self.route_hosts(None)).collect();
         if self.encrypted().any(|listener| listener.type_ == ListenerType::NodePort) {
             hosts.extend(self.nodes());
         }
@@ -167,6 +214,7 @@ impl ExternalAddresses<'_> {
     fn current_bootstrap_servers(&self, listener: &Listener) -> String {
         let service = self.service(&names::external_bootstrap_service(self.cluster, &listener.name));
         let (hosts, port) = match listener.type_ {
+            ListenerType::TlsRoute => return self.routed(listener, None).as_ref().map(to_text).unwrap_or_default(),
             ListenerType::Internal => return String::new(),
             ListenerType::NodePort => (
                 self.nodes().into_iter().take(MAX_BOOTSTRAP_NODES).collect(),
@@ -190,10 +238,13 @@ impl ExternalAddresses<'_> {
         Some(ListenerAddress { host, ..address.clone() })
     }
 
-    /// Names the Services of a listener that have no address yet.
-    pub fn missing(&self, listener: &Listener, brokers: impl Iterator<Item = i32>) -> Option<String> {
+    /// Names the Services of a listener that have no address yet, or its first route that is not accepted.
+    pub fn missing(&self, listener: &Listener, brokers: impl Iterator<Item = i32>) -> Option<Obstacle> {
+        if route::is_routed(listener) {
+            return brokers.map(Some).chain([None]).find_map(|broker| self.route_obstacle(listener, broker));
+        }
         let has_address = |name: &String| match listener.type_ {
-            ListenerType::Internal => true,
+            ListenerType::TlsRoute | ListenerType::Internal => true,
             ListenerType::NodePort => self.service(name).is_some_and(|live| node_port(live, listener).is_some()),
             ListenerType::LoadBalancer => !load_balancer_hosts(self.service(name)).is_empty(),
         };
@@ -208,11 +259,12 @@ impl ExternalAddresses<'_> {
             ListenerType::LoadBalancer => {
                 ("load balancer", "; use the type nodeport if this Kubernetes cluster has no load balancers")
             }
-            ListenerType::Internal | ListenerType::NodePort => ("node port", ""),
+            ListenerType::TlsRoute | ListenerType::Internal | ListenerType::NodePort => ("node port", ""),
         };
-        Some(format!(
+        let message = format!(
             "waiting for the {what} of Service {listed}{more}; kubectl describe service {first} shows its events{hint}"
-        ))
+        );
+        Some(Obstacle { reason: "WaitingForAddress", message })
     }
 
     /// The condition `ListenersReady`; `None` without listeners for clients outside of Kubernetes.
@@ -221,13 +273,14 @@ impl ExternalAddresses<'_> {
         let mut external = self.listeners.iter().filter(|listener| is_external(listener)).peekable();
         external.peek()?;
         let missing = external.filter_map(|listener| {
-            Some(format!("listener {}: {}", listener.name, self.missing(listener, brokers.iter().copied())?))
+            let Obstacle { reason, message } = self.missing(listener, brokers.iter().copied())?;
+            Some((reason, format!("listener {}: {message}", listener.name)))
         });
-        let missing: Vec<String> = missing.collect();
+        let (reasons, missing): (Vec<_>, Vec<_>) = missing.unzip();
         Some(if missing.is_empty() {
             new_condition(type_, true, "AddressesKnown", "all brokers have an address outside of Kubernetes")
         } else {
-            new_condition(type_, false, "WaitingForAddress", missing.join("; "))
+            new_condition(type_, false, reasons[0], missing.join("; "))
         })
     }
 

@@ -14,8 +14,9 @@ use kube_core::ResourceExt;
 use odradek_crds::names;
 
 use super::ObservedCluster;
-use super::status::PhaseFailure;
-use super::validate::{Storage, ValidatedCluster};
+use super::resolved::Storage;
+use super::validated::ValidatedCluster;
+use crate::failure::PhaseFailure;
 use crate::ownership::OwnershipError;
 
 // The brokers define these annotations (`broker/quorum/kubernetes/src/fields.rs`).

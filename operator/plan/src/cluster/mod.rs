@@ -2,6 +2,7 @@
 //! Decisions about a `Cluster`: validate -> build -> plan -> status. Does no I/O.
 
 pub mod admission;
+pub mod authority_source;
 pub mod broker_settings;
 pub mod brokers;
 pub mod build;
@@ -13,19 +14,27 @@ pub mod deletion;
 pub mod external;
 pub mod http_service;
 pub mod lease;
+mod metadata;
 pub mod nodes;
 pub mod omitted;
+pub mod operator_settings;
 pub mod pod;
 pub mod pod_additions;
+pub mod pod_layout;
 pub mod rebalance;
 pub mod reference;
 pub mod removal;
+pub mod resolved;
 pub mod rollout;
+pub mod route;
+pub mod service_step;
 pub mod settings;
 pub mod status;
 pub mod validate;
+pub mod validated;
 pub mod version;
 pub mod volume;
+pub mod volume_growth;
 pub mod volume_reader;
 pub mod warnings;
 
@@ -52,6 +61,8 @@ pub struct ObservedCluster {
     pub volume_reader: Option<Pod>,
     /// Services, by name.
     pub services: BTreeMap<String, Service>,
+    /// TLSRoutes, read only if the Cluster may have some.
+    pub routes: route::ObservedRoutes,
     /// The Lease that elects the active controller.
     pub controller_lease: Option<Lease>,
     /// The Leases of the brokers.

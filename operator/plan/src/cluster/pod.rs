@@ -70,7 +70,7 @@ const MAX_MESSAGE: usize = 400;
 /// Maximum length of a state in the schema.
 const MAX_STATE: usize = 128;
 
-pub(super) fn truncated(text: &str) -> String {
+pub(crate) fn truncated(text: &str) -> String {
     text.trim().chars().take(MAX_MESSAGE).collect()
 }
 
@@ -78,7 +78,7 @@ pub(super) fn broker_container(pod: &Pod) -> Option<&ContainerStatus> {
     container(pod, CONTAINER)
 }
 
-fn container<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerStatus> {
+pub(crate) fn container<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerStatus> {
     pod.status.as_ref()?.container_statuses.iter().flatten().find(|container| container.name == name)
 }
 
@@ -95,7 +95,7 @@ pub(super) fn describe(pod: &Pod) -> (String, Option<String>) {
 }
 
 /// A word for the state of a pod, and the reason if its container with this name does not run.
-pub(super) fn describe_container(pod: &Pod, name: &str) -> (String, Option<String>) {
+pub(crate) fn describe_container(pod: &Pod, name: &str) -> (String, Option<String>) {
     if pod.metadata.deletion_timestamp.is_some() {
         return ("Stopping".into(), None);
     }

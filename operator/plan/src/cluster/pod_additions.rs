@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::{
     Affinity, Container, EnvVar, PodSecurityContext, TopologySpreadConstraint, Volume, VolumeMount,
 };
 use kube_core::ResourceExt;
+use odradek_crds::connect::WorkerPod;
 use odradek_crds::template::ServicePod;
 use odradek_crds::{Cluster, names};
 use serde::de::DeserializeOwned;
@@ -17,9 +18,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::ObservedCluster;
-use super::build::{DATA_VOLUME, RESERVED_PATHS, RESERVED_VARIABLES, RESERVED_VOLUMES};
 use super::pod::CONTAINER;
-use super::validate::ValidationError;
+use super::pod_layout::{DATA_VOLUME, RESERVED_PATHS, RESERVED_VARIABLES, RESERVED_VOLUMES};
+use crate::failure::ValidationError;
 
 /// Annotation of a StatefulSet with its additions as JSON, if it has some. They stay while the spec is refused.
 pub const ADDITIONS_ANNOTATION: &str = "odradek.dev/pod-additions";
@@ -123,6 +124,20 @@ pub(super) fn of_service(path: &str, given: &ServicePod) -> Result<PodAdditions,
         ..PodAdditions::default()
     };
     if faults.0.is_empty() { Ok(additions) } else { Err(refusal(faults.within(&format!("{path}.pod")))) }
+}
+
+/// The additions to the pods of a Connect.
+pub(crate) fn of_workers(given: &WorkerPod) -> Result<PodAdditions, ValidationError> {
+    let mut faults = Faults::default();
+    let additions = PodAdditions {
+        security_context: faults.optional("securityContext", given.security_context.as_ref()),
+        env: faults.list("env", &given.env),
+        ..of_service("spec.template", &given.scheduling)?
+    };
+    for (index, variable) in additions.env.iter().enumerate() {
+        faults.refuse_reserved(&format!("env[{index}].name"), &variable.name, &["POD_NAME"]);
+    }
+    if faults.0.is_empty() { Ok(additions) } else { Err(refusal(faults.within(PATH))) }
 }
 
 fn refusal(mut faults: Vec<String>) -> ValidationError {

@@ -12,10 +12,11 @@ use kube_core::ResourceExt;
 use odradek_crds::cluster::{RebalancePreview, RebalanceStatus};
 use odradek_crds::{Cluster, names};
 
-use super::status::{PhaseFailure, count};
-use super::validate::ValidatedCluster;
+use super::validated::ValidatedCluster;
+use crate::failure::PhaseFailure;
 use crate::fingerprint;
 use crate::placement::{self, Layout, Move, Obstacle, Plan, SPACE_RULE, Wish};
+use crate::quantity::count;
 
 /// Maximum length of `status.rebalance.request`.
 const MAX_REQUEST_LENGTH: usize = 256;

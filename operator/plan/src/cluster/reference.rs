@@ -9,7 +9,7 @@ use odradek_crds::access::{AccessLimits, AccessRule, NamespacesFrom};
 use odradek_crds::topic::ClusterRef;
 
 use super::client_access::{self, ClientListener, ClientsAuthority};
-use super::validate::ValidationError;
+use crate::failure::ValidationError;
 use crate::kafka::ClusterKey;
 
 /// Reason while no broker of the Cluster is ready.

@@ -12,8 +12,9 @@ use std::collections::BTreeSet;
 use super::ObservedCluster;
 use super::build::{self, Workload};
 use super::pod::{self, PodState};
-use super::status::PhaseFailure;
-use super::validate::Broker;
+use super::pod_layout::file_of;
+use super::resolved::Broker;
+use crate::failure::PhaseFailure;
 use crate::kafka::{ClusterView, KafkaError, StopBlocker, StopCheck};
 
 /// How much of the current spec a broker's ConfigMap and StatefulSet have.
@@ -163,8 +164,8 @@ pub fn broker_state(broker: &Broker, desired: Option<&Workload>, observed: &Obse
     let id = broker.id;
     let stateful_set = observed.stateful_sets.get(&id);
     let live_pod = observed.pods.get(&id);
-    let live_file = observed.config_maps.get(&id).and_then(build::file_of);
-    let is_configured = |desired: &Workload| live_file == build::file_of(&desired.config_map);
+    let live_file = observed.config_maps.get(&id).and_then(file_of);
+    let is_configured = |desired: &Workload| live_file == file_of(&desired.config_map);
     let workload = match (stateful_set, desired) {
         (None, _) => WorkloadState::Missing,
         (Some(_), Some(desired)) if !is_configured(desired) => WorkloadState::Outdated,

@@ -117,7 +117,8 @@ pub(crate) fn group_settings(config: &BTreeMap<String, Value>) -> Result<BTreeMa
     })
 }
 
-fn normalized(
+/// Returns the settings as the text from `normalize`, or an error message for each one that it refuses.
+pub(crate) fn normalized(
     config: &BTreeMap<String, Value>,
     normalize: fn(&str, &str) -> Result<String, String>,
 ) -> Result<BTreeMap<String, String>, Vec<String>> {
@@ -140,7 +141,7 @@ fn normalized(
 }
 
 /// Converts a scalar to the text that Kafka would read from a properties file.
-fn text(value: &Value) -> Option<String> {
+pub(crate) fn text(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Bool(flag) => Some(flag.to_string()),

@@ -3,6 +3,7 @@
 
 mod brokers;
 mod configuration;
+mod http_service;
 mod placement;
 mod rollout;
 mod scaling;
@@ -18,60 +19,15 @@ use odradek_crds::{Cluster, ClusterStatus, names};
 
 use super::certificates::CertificateState;
 use super::external::{ExternalAddresses, is_external};
-use super::http_service::{ServiceKind, replicated};
-use super::rebalance;
+use super::http_service::ServiceKind;
+use super::resolved::{Broker, Storage};
 use super::rollout::BrokerState;
-use super::validate::{Broker, Pause, Storage, ValidatedCluster, bytes};
-use super::{ObservedCluster, build, client_access, pod, volume};
+use super::validated::{Pause, ValidatedCluster};
+use super::{ObservedCluster, build, client_access, pod, rebalance, volume};
 use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
+use crate::failure::PhaseFailure;
 use crate::kafka::{ClusterView, KafkaError};
-use crate::ownership::OwnershipError;
-
-/// Why a phase of the reconciliation failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PhaseFailure {
-    /// Reason for the condition.
-    pub reason: &'static str,
-    /// Message for the condition.
-    pub message: String,
-    /// Whether retries are useless until the user changes something.
-    pub stalled: bool,
-}
-
-/// Reason if other objects have names that a resource needs.
-pub const NAME_TAKEN: &str = "NameTaken";
-/// Begins the message about such objects, which then lists all of them.
-const NAMES_TAKEN: &str = "choose another name for this resource, since others have the names of its objects: ";
-
-impl From<&OwnershipError> for PhaseFailure {
-    fn from(error: &OwnershipError) -> Self {
-        match error {
-            OwnershipError::NameTaken { .. } => {
-                Self { reason: NAME_TAKEN, message: format!("{NAMES_TAKEN}{error}"), stalled: true }
-            }
-            OwnershipError::Deleting { .. } => {
-                Self { reason: "WaitingForDeletion", message: error.to_string(), stalled: false }
-            }
-        }
-    }
-}
-
-impl PhaseFailure {
-    /// Combines two failures of a phase. One that only the user can fix takes precedence, otherwise the first one. If
-    /// names are taken, one message lists all objects.
-    #[must_use]
-    pub fn and(mut self, other: Self) -> Self {
-        if self.reason == NAME_TAKEN
-            && let Some(more) = other.message.strip_prefix(NAMES_TAKEN)
-        {
-            if !self.message.contains(more) {
-                self.message = format!("{}; {more}", self.message);
-            }
-            return self;
-        }
-        if other.stalled && !self.stalled { other } else { self }
-    }
-}
+use crate::quantity::{bytes, count};
 
 /// Message of `Reconciling=False` if `Stalled` is true.
 pub const WAITING_FOR_USER: &str = "waiting for the user to fix the problem";
@@ -104,6 +60,8 @@ pub struct ReconcileReport {
     pub lost_node: Option<PhaseFailure>,
     /// A volume that is nearly full.
     pub nearly_full: Option<PhaseFailure>,
+    /// The condition of `spec.storage.autoGrow`, if the Cluster has that field.
+    pub auto_grow: Option<NewCondition>,
     /// The conditions of the HTTP services that the Cluster has.
     pub http_services: Vec<NewCondition>,
 }
@@ -172,8 +130,8 @@ pub fn status(cluster: &Cluster, valid: &ValidatedCluster, report: &ReconcileRep
         controller: view.and_then(|view| view.controller).map(|controller| controller.id),
         feature_level: view.map(|view| view.feature_level).or(previous.feature_level),
         listeners: listeners(valid, report, &previous.listeners),
-        schema_registry: replicated::status(ServiceKind::SchemaRegistry, valid, report, previous.schema_registry),
-        rest_proxy: replicated::status(ServiceKind::RestProxy, valid, report, previous.rest_proxy),
+        schema_registry: http_service::status(ServiceKind::SchemaRegistry, valid, report, previous.schema_registry),
+        rest_proxy: http_service::status(ServiceKind::RestProxy, valid, report, previous.rest_proxy),
         brokers: broker_list,
         rollout: Some(rollout),
         rebalance: report.scaling.rebalance.clone().or(previous.rebalance),
@@ -215,10 +173,6 @@ pub const COMPLETE: &str = "Complete";
 /// Reason while a pod mounts a volume that has to be deleted.
 pub const VOLUME_MOUNTED: &str = "VolumeMounted";
 
-pub(super) fn count(number: usize) -> i32 {
-    i32::try_from(number).unwrap_or(i32::MAX)
-}
-
 fn new_conditions(
     cluster: &Cluster,
     valid: &ValidatedCluster,
@@ -241,7 +195,9 @@ fn new_conditions(
     // During a pause, Ready says whether clients can use what there is.
     let of_clients = [&brokers_ready, &available, &reachable];
     let of_spec = [&storage, &configuration, &complete].into_iter().chain(of_clients).chain([&scaled_in]);
-    let of_spec = of_spec.chain(&listeners_ready).filter(|_| !is_paused);
+    // It is the cause if a new broker has neither a pod nor a bound volume.
+    let cause = listeners_ready.iter().filter(|_| valid.brokers.iter().any(|broker| external.awaits_route(broker.id)));
+    let of_spec = cause.chain(of_spec).chain(&listeners_ready).filter(|_| !is_paused);
     let phases = of_spec.chain(of_clients.into_iter().filter(|_| is_paused));
     let pending = phases.into_iter().find(|phase| phase.status != ConditionStatus::True);
 
@@ -283,6 +239,7 @@ fn new_conditions(
     all.extend(paused(cluster, valid));
     all.extend(listeners_ready);
     all.extend(report.http_services.clone());
+    all.extend(report.auto_grow.clone());
     all.extend(balanced);
     all.extend(scaling::blocked(valid, report));
     all.extend(placement::warnings(valid, &report.observed));
@@ -441,6 +398,7 @@ fn listeners(valid: &ValidatedCluster, report: &ReconcileReport, previous: &[Lis
             bootstrap_servers: bootstrap_servers(listener),
             blocked_by: external
                 .missing(listener, brokers().map(|broker| broker.id))
+                .map(|obstacle| obstacle.message)
                 .or_else(|| awaits_rollout(listener).then(|| client_access::AWAITS_ROLLOUT.into())),
             addresses: brokers().filter_map(|broker| address(broker, listener)).collect(),
             certificates: if listener.tls == Some(true) { trusted(listener) } else { Vec::new() },

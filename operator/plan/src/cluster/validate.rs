@@ -3,218 +3,36 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, ResourceRequirements};
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube_core::{Resource, ResourceExt};
-use odradek_crds::cluster::{Listener, ListenerAddress, StorageType};
-use odradek_crds::network::NetworkPolicyPeer;
-use odradek_crds::security::{Authorization, CertificateAuthority};
-use odradek_crds::template::{HostSpread, Resources, Template};
+use odradek_crds::cluster::Listener;
+use odradek_crds::security::CertificateAuthority;
+use odradek_crds::storage::StorageType;
 use odradek_crds::{Cluster, names};
 use uuid::Uuid;
 
+use super::authority_source::AuthoritySource;
 use super::broker_settings::BrokerSettings;
 use super::brokers::BrokerSet;
 use super::build::VERSION_SOURCE;
-use super::certificates::AuthoritySource;
 use super::external::ExternalAddresses;
-use super::http_service::{self, HttpServices};
-use super::omitted::OmittedKinds;
+use super::operator_settings::OperatorSettings;
 use super::pod_additions::Additions;
-use super::status::PhaseFailure;
+use super::resolved::{Broker, Image, Storage};
+use super::validated::{Pause, ValidatedCluster};
 use super::version::{self, TargetVersion};
-use super::{ObservedCluster, brokers, build, pod, volume};
+use super::volume_growth::size_of_new;
+use super::{ObservedCluster, brokers, build, http_service, pod, volume};
+use crate::failure::ValidationError;
 use crate::fingerprint;
 use crate::kafka::wire::kafka_id;
+use crate::quantity::{bytes, requirements};
 
 /// Label of the nodes with their zone, unless the spec names another one.
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 /// Maximum length of `status.rollout.restart`.
 const MAX_RESTART_LENGTH: usize = 1024;
-
-/// What the operator itself is configured with.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OperatorSettings {
-    /// Version of the operator: the newest one that brokers can have.
-    pub version: String,
-    /// Repository of the brokers' image, without a tag.
-    pub repository: String,
-    /// Repository of the image with the command `odradek`, which runs the HTTP services, without a tag.
-    pub console_repository: String,
-    /// Pull policy of new images; `None` for the default of Kubernetes.
-    pub pull_policy: Option<String>,
-    /// Namespace of the operator, from which the private listener is reachable.
-    pub namespace: String,
-    /// Whether the API server assigns the user ids of pods, and refuses others, as OpenShift does.
-    pub assigns_users: bool,
-    /// The kinds of objects that the operator does not write.
-    pub omitted: OmittedKinds,
-}
-
-/// Validated storage.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Storage {
-    /// A PersistentVolumeClaim for each broker, which outlives the pod and the Cluster.
-    PersistentClaim {
-        /// Size in the spec.
-        size: String,
-        /// StorageClass; `None` for the default one.
-        class: Option<String>,
-    },
-    /// An emptyDir.
-    Ephemeral {
-        /// Size limit.
-        size: Option<String>,
-    },
-}
-
-/// The image of a broker.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Image {
-    /// Name and tag.
-    pub name: String,
-    /// The field that determined it.
-    pub source: String,
-    pub pull_policy: String,
-}
-
-/// A broker with the values that its objects need. A refused field of the spec keeps its present value.
-#[derive(Clone, Debug)]
-pub struct Broker {
-    /// Broker id.
-    pub id: i32,
-    pub zone: Option<String>,
-    /// Version of the image that it has now, or gets first.
-    pub version: Option<String>,
-    /// The image; `None` if the version was refused and no broker has one yet.
-    pub image: Option<Image>,
-    /// Kafka's broker settings in its configuration file: those that need a restart.
-    pub config: BTreeMap<String, String>,
-    /// Size to request for the volume: the larger one of the spec and the existing claim.
-    pub volume_size: Option<String>,
-    /// The class in the spec when its volume was created; empty for the default one.
-    pub requested_class: String,
-    /// The class and the access modes of its existing volume.
-    pub volume_kind: Option<(Option<String>, Option<Vec<String>>)>,
-    /// A problem with the volume. Until it is fixed, the broker is neither started nor restarted.
-    pub volume_fault: Option<PhaseFailure>,
-    /// The value of [`names::CLAIM_UID_ANNOTATION`].
-    pub replacement_claim: Option<String>,
-    /// The last requests to give up its volume that have had their effect ([`volume::with_request`]).
-    pub released: Option<String>,
-    /// The same, and the request with which its missing volume is given up now. It has had its effect once the new claim exists.
-    pub releasing: Option<String>,
-    /// Whether to scale the StatefulSet to zero: the volume has a problem, and no scheduled pod uses it.
-    pub held_back: bool,
-    /// What it advertises to clients outside of Kubernetes, by listener, as far as it is known.
-    pub advertised: BTreeMap<String, ListenerAddress>,
-    /// Names and IP addresses outside of Kubernetes that its certificate needs.
-    pub external_hosts: BTreeSet<String>,
-}
-
-/// What the operator must not change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pause {
-    /// Nothing is paused.
-    Nothing,
-    /// `spec.rollout.paused`: existing brokers.
-    Rollout,
-    /// `spec.paused`: everything except for certificates and the disruption budget.
-    Everything,
-}
-
-/// A Cluster with all values that its objects need.
-#[derive(Clone, Debug)]
-pub struct ValidatedCluster {
-    /// Name of the Cluster.
-    pub name: String,
-    /// Namespace of the Cluster.
-    pub namespace: String,
-    /// Owner reference for dependent objects.
-    pub owner: OwnerReference,
-    /// Kafka cluster id.
-    pub cluster_id: String,
-    /// Name of the Secret that authenticates the brokers to each other.
-    pub secret: String,
-    /// Version of the brokers.
-    pub version: String,
-    /// Whether the version was accepted. Otherwise the brokers keep theirs.
-    pub version_accepted: bool,
-    /// The newest version, if it is a later one.
-    pub newer_version: Option<String>,
-    /// Listeners for clients.
-    pub listeners: Vec<Listener>,
-    /// Ports that pods still have and the spec has not, each with the name of its listener.
-    pub former_ports: BTreeMap<i32, String>,
-    /// The sources that may connect to the HTTP port; empty for all.
-    pub metrics_peers: Vec<NetworkPolicyPeer>,
-    /// Names and IP addresses outside of Kubernetes that the certificates of all brokers need.
-    pub external_hosts: BTreeSet<String>,
-    /// `spec.config` and `spec.logging`.
-    pub settings: BrokerSettings,
-    /// The keys of `spec.config` that the configuration file of an existing broker does not have yet, or still has.
-    pub changed_settings: BTreeSet<String>,
-    /// What clients may do; `None` for everything.
-    pub authorization: Option<Authorization>,
-    /// The CA of the brokers' certificates.
-    pub cluster_ca: AuthoritySource,
-    /// The CA of the clients' certificates.
-    pub clients_ca: AuthoritySource,
-    /// Storage of the brokers.
-    pub storage: Storage,
-    /// Label of the nodes with their zone; `None` if the brokers are not distributed over zones.
-    pub zone_label: Option<String>,
-    /// Whether two brokers may share a node.
-    pub host_spread: HostSpread,
-    /// The fields of `template.pod` that have the types of Kubernetes.
-    pub pod_additions: Additions,
-    /// The brokers by id; none if it is not clear whether the found volumes are meant.
-    pub brokers: Vec<Broker>,
-    /// Those of them that leave.
-    pub leaving: BTreeSet<i32>,
-    /// The claim and the image with which a pod finds out to which Kafka cluster the volumes belong. There are no brokers
-    /// until then.
-    pub volume_to_read: Option<(String, Image)>,
-    /// Whether brokers may be created. If not, the errors say why.
-    pub may_create: bool,
-    /// Compute resources of the container.
-    pub resources: Option<ResourceRequirements>,
-    /// User-defined additions.
-    pub template: Template,
-    /// Console, schema registry and REST proxy. A refused one does not affect the brokers.
-    pub http_services: HttpServices,
-    /// Value of the annotation that requests a restart.
-    pub restart: Option<String>,
-    /// What the operator must not change.
-    pub pause: Pause,
-    /// Namespace of the operator.
-    pub operator_namespace: String,
-    /// See [`OperatorSettings::assigns_users`].
-    pub assigns_users: bool,
-    /// See [`OperatorSettings::omitted`].
-    pub omitted: OmittedKinds,
-    /// The refused fields. All others are applied.
-    pub errors: Vec<ValidationError>,
-}
-
-impl ValidatedCluster {
-    /// The ids of the brokers that do not leave.
-    pub fn staying(&self) -> BTreeSet<i32> {
-        self.brokers.iter().map(|broker| broker.id).filter(|id| !self.leaving.contains(id)).collect()
-    }
-}
-
-/// Why a field is refused. Only a change of the spec or of other objects fixes it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ValidationError {
-    /// Reason for the condition.
-    pub reason: &'static str,
-    /// Message for the condition: the path of the field, the valid values, and the fix.
-    pub message: String,
-}
 
 fn invalid(reason: &'static str, message: impl Into<String>) -> ValidationError {
     ValidationError { reason, message: message.into() }
@@ -250,7 +68,7 @@ pub fn validate(cluster: &Cluster, observed: &ObservedCluster, operator: &Operat
     errors.extend(operator.omitted.refuse_peers(spec).map(|message| invalid("NoNetworkPolicy", message)));
     let pod_additions = Additions::resolve(cluster, observed, &mut errors);
     may_create &= set.zones.keys().all(|id| pod_additions.of(*id).is_some());
-    let storage = storage(cluster).unwrap_or_else(|error| {
+    let storage = storage(cluster, &set, observed).unwrap_or_else(|error| {
         errors.push(error);
         may_create = false;
         Storage::Ephemeral { size: None }
@@ -428,7 +246,7 @@ fn cluster_id_from_uid(uid: Uuid) -> String {
     text
 }
 
-fn storage(cluster: &Cluster) -> Result<Storage, ValidationError> {
+fn storage(cluster: &Cluster, set: &BrokerSet, observed: &ObservedCluster) -> Result<Storage, ValidationError> {
     let spec = &cluster.spec.storage;
     let volume = spec.volumes.first();
     let size = volume.and_then(|volume| volume.size.clone());
@@ -440,7 +258,9 @@ fn storage(cluster: &Cluster) -> Result<Storage, ValidationError> {
         return Err(invalid("InvalidStorage", message));
     };
     let class = volume.and_then(|volume| volume.class.clone()).filter(|class| !class.is_empty());
-    Ok(Storage::PersistentClaim { size, class })
+    let claims: Vec<_> = set.zones.keys().filter_map(|id| observed.volume_claims.get(id)).collect();
+    let max_size = spec.auto_grow.as_ref().map_or(&size, |auto_grow| &auto_grow.max_size);
+    Ok(Storage::PersistentClaim { size_of_new: size_of_new(&size, max_size, &claims), size, class })
 }
 
 fn requested_class(storage: &Storage, claim: Option<&PersistentVolumeClaim>) -> String {
@@ -452,39 +272,11 @@ fn requested_class(storage: &Storage, claim: Option<&PersistentVolumeClaim>) -> 
 /// The size that a claim has to request. A volume cannot shrink, so a larger one keeps its size. But a growth that does not
 /// end can be replaced by a smaller one.
 fn volume_size(storage: &Storage, observed: &ObservedCluster, id: i32) -> Option<String> {
-    let Storage::PersistentClaim { size, .. } = storage else { return None };
-    let claim = observed.volume_claims.get(&id);
-    let requested = claim.and_then(volume::requested_size).filter(|requested| bytes(requested) > bytes(size));
-    let is_growing = || claim.and_then(volume::capacity).is_some_and(|capacity| bytes(capacity) < bytes(size));
+    let Storage::PersistentClaim { size, size_of_new, .. } = storage else { return None };
+    let Some(claim) = observed.volume_claims.get(&id) else { return Some(size_of_new.clone()) };
+    let requested = volume::requested_size(claim).filter(|requested| bytes(requested) > bytes(size));
+    let is_growing = || volume::capacity(claim).is_some_and(|capacity| bytes(capacity) < bytes(size));
     Some(requested.filter(|_| !is_growing()).unwrap_or(size).to_owned())
-}
-
-/// The value of a quantity, for comparisons; 0 for an invalid quantity, which the API server refuses.
-pub fn bytes(quantity: &str) -> f64 {
-    let split =
-        quantity.find(|c: char| !(c.is_ascii_digit() || matches!(c, '.' | '+' | '-'))).unwrap_or(quantity.len());
-    let (number, suffix) = quantity.split_at(split);
-    let number: f64 = number.parse().unwrap_or(0.0);
-    let factor = match suffix {
-        "" => 1.0,
-        "n" => 1e-9,
-        "u" => 1e-6,
-        "m" => 1e-3,
-        "k" => 1e3,
-        "M" => 1e6,
-        "G" => 1e9,
-        "T" => 1e12,
-        "P" => 1e15,
-        "E" => 1e18,
-        "Ki" => 1024.0,
-        "Mi" => 1024.0_f64.powi(2),
-        "Gi" => 1024.0_f64.powi(3),
-        "Ti" => 1024.0_f64.powi(4),
-        "Pi" => 1024.0_f64.powi(5),
-        "Ei" => 1024.0_f64.powi(6),
-        _ => return quantity.parse().unwrap_or(0.0),
-    };
-    number * factor
 }
 
 /// Determines the images of the brokers.
@@ -531,28 +323,6 @@ fn default_pull_policy(image: &str) -> &'static str {
     if is_latest { "Always" } else { "IfNotPresent" }
 }
 
-pub(super) fn requirements(resources: &Resources) -> ResourceRequirements {
-    let quantities = |given: &BTreeMap<String, IntOrString>| {
-        (!given.is_empty()).then(|| {
-            given
-                .iter()
-                .map(|(name, quantity)| {
-                    let text = match quantity {
-                        IntOrString::Int(number) => number.to_string(),
-                        IntOrString::String(text) => text.clone(),
-                    };
-                    (name.clone(), Quantity(text))
-                })
-                .collect()
-        })
-    };
-    ResourceRequirements {
-        requests: quantities(&resources.requests),
-        limits: quantities(&resources.limits),
-        ..ResourceRequirements::default()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -564,12 +334,5 @@ mod tests {
         assert!(cluster_id_from_uid(Uuid::from_u128(u128::MAX << 122)).starts_with('_'));
         let dash = Uuid::parse_str("fb000000-0000-4000-8000-000000000000").unwrap();
         assert!(!cluster_id_from_uid(dash).starts_with('-'));
-    }
-
-    #[test]
-    fn sizes_compare_across_units() {
-        assert!(bytes("10Gi") > bytes("10G"));
-        assert!((bytes("1.5Gi") - 1_610_612_736.0).abs() < 1.0);
-        assert!((bytes("1e3") - 1000.0).abs() < 1e-9);
     }
 }

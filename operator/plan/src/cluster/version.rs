@@ -9,7 +9,7 @@ use kube_core::ResourceExt;
 use odradek_crds::{Cluster, names};
 
 use super::ObservedCluster;
-use super::validate::ValidationError;
+use crate::failure::ValidationError;
 
 /// The highest feature level that brokers support, by the first minor version that has it.
 const FEATURE_LEVELS: [([u64; 2], i32); 1] = [([0, 1], 7)];

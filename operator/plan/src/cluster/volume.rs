@@ -9,11 +9,12 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube_core::ResourceExt;
 use odradek_crds::{Cluster, names};
 
-use super::status::{NAME_TAKEN, PhaseFailure};
-use super::validate::{Broker, Storage, bytes};
+use super::resolved::{Broker, Storage};
 use super::{ObservedCluster, pod, volume_reader};
+use crate::failure::{NAME_TAKEN, PhaseFailure};
 use crate::kafka::{KafkaError, StopBlocker, StopCheck};
 use crate::ownership::{Ownership, OwnershipError, check_owner};
+use crate::quantity::bytes;
 
 /// Maximum length of `status.clusterId`. Kafka's ids have 22 characters.
 const MAX_CLUSTER_ID_LENGTH: usize = 64;
@@ -84,18 +85,20 @@ pub fn is_restored(claim: &PersistentVolumeClaim) -> bool {
 /// change of such a claim. Then it has to be created again, together with the StatefulSet of its broker, which has never
 /// started.
 pub fn has_to_be_recreated(storage: &Storage, claim: &PersistentVolumeClaim, pod: Option<&Pod>) -> bool {
-    let Storage::PersistentClaim { size, class } = storage else { return false };
+    let Storage::PersistentClaim { size, size_of_new, class } = storage else { return false };
     let Some(requested) = claim.annotations().get(names::CLASS_ANNOTATION).filter(|_| !is_restored(claim)) else {
         return false;
     };
-    let is_same = requested == class.as_deref().unwrap_or_default()
-        && requested_size(claim).is_some_and(|requested| (bytes(requested) - bytes(size)).abs() < 1.0);
+    // Other volumes may have grown since the claim was created. The API server rounds fractions of a byte.
+    let is_wanted = |requested: f64| bytes(size) - 1.0 < requested && requested < bytes(size_of_new) + 1.0;
+    let is_same =
+        requested == class.as_deref().unwrap_or_default() && requested_size(claim).map(bytes).is_some_and(is_wanted);
     !is_bound(claim) && !is_same && claim.metadata.deletion_timestamp.is_none() && !pod.is_some_and(pod::is_scheduled)
 }
 
 /// What existing volumes do not have of the spec, and what helps; `None` if they have all.
 pub fn difference(cluster: &str, storage: &Storage, brokers: &[Broker], observed: &ObservedCluster) -> Option<String> {
-    let Storage::PersistentClaim { size, class } = storage else { return None };
+    let Storage::PersistentClaim { size_of_new: size, class, .. } = storage else { return None };
     let (mut named, mut others) = (Vec::new(), 0);
     for broker in brokers {
         let Some(claim) = observed.volume_claims.get(&broker.id) else { continue };
@@ -309,7 +312,7 @@ mod tests {
     }
 
     fn storage(size: &str, class: Option<&str>) -> Storage {
-        Storage::PersistentClaim { size: size.into(), class: class.map(str::to_owned) }
+        Storage::PersistentClaim { size: size.into(), size_of_new: size.into(), class: class.map(str::to_owned) }
     }
 
     #[test]

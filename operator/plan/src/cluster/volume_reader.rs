@@ -7,7 +7,7 @@ use kube_core::ResourceExt;
 use serde::Deserialize;
 
 use super::pod::truncated;
-use super::status::PhaseFailure;
+use crate::failure::PhaseFailure;
 
 /// Reason while the pod has not ended.
 const READING: &str = "ReadingVolume";

@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::ObservedCluster;
 use super::rebalance::size;
-use super::status::PhaseFailure;
+use crate::failure::PhaseFailure;
 use crate::placement::{Layout, LayoutPartition, Space};
 
 /// Seconds after the end of its grace period until a pod that still exists counts as stuck. A kubelet that runs needs

@@ -10,7 +10,7 @@ use odradek_model::DEAD_LETTER_TOPIC;
 
 use crate::cluster::reference::{self, ClusterState, NameKind};
 use crate::cluster::settings;
-use crate::cluster::validate::ValidationError;
+use crate::failure::ValidationError;
 use crate::kafka::ClusterKey;
 use crate::managed::resource::{check_owner, cluster_key};
 

@@ -5,6 +5,8 @@
 //! calls of the next moment fail at once, so that the Topics of an unavailable Cluster do not wait for one timeout
 //! after another.
 
+mod connect;
+mod first_answer;
 mod groups;
 mod users;
 
@@ -14,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use odradek_model::{OPERATOR_RESOURCE, TopicId};
+pub use odradek_wire::client::ClientStream;
 pub use odradek_wire::client::TlsFiles;
 pub use odradek_wire::client::tls::TlsClient;
 use odradek_wire::client::{ClientError, Connection};
@@ -23,7 +26,7 @@ use odradek_wire::messages::{
 };
 use odradek_wire::{ErrorCode, Request, requests};
 
-use super::connect::{LoadedCertificate, NOT_FOUND, unreachable};
+use self::connect::{LoadedCertificate, NOT_FOUND, unreachable};
 use super::{ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, NewTopic, StopCheck, TopicView};
 use crate::placement::{Layout, Move, Space};
 
@@ -392,8 +395,8 @@ fn uuid_of(id: &str) -> Option<uuid::Uuid> {
 mod tests {
     use std::sync::Arc;
 
+    use super::connect::CONNECT_TIMEOUT;
     use super::*;
-    use crate::kafka::connect::CONNECT_TIMEOUT;
 
     #[test]
     fn formatting_and_parsing_an_id_are_inverse() {

@@ -5,8 +5,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::resource::{ManagedResource, is_reconciled};
 use crate::cluster::reference::CLUSTER_NOT_AVAILABLE;
-use crate::cluster::validate::ValidationError;
 use crate::conditions::NewCondition;
+use crate::failure::ValidationError;
 use crate::kafka::KafkaError;
 use crate::summary::{self, BROKERS_REJECTED, BROKERS_UNREACHABLE};
 

@@ -13,7 +13,7 @@ use odradek_crds::{DeletionPolicy, Group, Kind, Topic, names};
 use serde::de::DeserializeOwned;
 
 use crate::cluster::reference::{self, Claim, ClusterState, NameKind};
-use crate::cluster::validate::ValidationError;
+use crate::failure::ValidationError;
 use crate::kafka::{ClusterKey, Kafka, KafkaFuture};
 use crate::{conditions, summary};
 

@@ -5,8 +5,6 @@
 //! [`plan`] computes all moves that are left. [`next_step`] selects those that may start now, so that few partitions
 //! are copied at a time. Both count a reassignment in progress as done.
 
-mod balance;
-mod leaders;
 mod plan;
 mod step;
 

@@ -5,9 +5,12 @@
 //! volume that is nearly full. Goals, in this order: the replicas of a partition are in as many racks as before; few
 //! bytes are copied; the brokers are loaded evenly, half by bytes and half by the number of replicas.
 
+mod balance;
+mod leaders;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Layout, LayoutPartition, Move, balance, leaders};
+use super::{Layout, LayoutPartition, Move};
 
 /// What the placement has to achieve.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -82,32 +85,32 @@ pub fn plan(layout: &Layout, wish: &Wish) -> Plan {
 }
 
 /// Position of a broker in [`Planner::brokers`].
-pub(super) type Broker = usize;
+type Broker = usize;
 
 /// A broker, as the planner sees it.
-pub(super) struct PlannedBroker {
+struct PlannedBroker {
     id: i32,
     /// Position of its rack. Brokers without a rack are in one rack together.
-    pub(super) rack: usize,
+    rack: usize,
     /// Whether it keeps its replicas: it does not leave.
-    pub(super) is_staying: bool,
+    is_staying: bool,
     /// Whether it gets no further replica.
     is_avoided: bool,
     /// Whether it is registered and not fenced.
     is_alive: bool,
     /// The sum of the weights of its replicas.
-    pub(super) load: u64,
+    load: u64,
     /// Bytes that reassignments may still add; `None` if unknown.
     room: Option<u64>,
 }
 
 /// The placement while it is planned.
-pub(super) struct Planner<'a> {
+struct Planner<'a> {
     layout: &'a Layout,
-    pub(super) brokers: Vec<PlannedBroker>,
-    pub(super) rack_count: usize,
+    brokers: Vec<PlannedBroker>,
+    rack_count: usize,
     /// The replicas by partition.
-    pub(super) replicas: Vec<Vec<Broker>>,
+    replicas: Vec<Vec<Broker>>,
     /// Added to the size of each partition, so that half of the load is the number of replicas.
     base_weight: u64,
     obstacles: Vec<Obstacle>,
@@ -161,17 +164,17 @@ impl<'a> Planner<'a> {
         planner
     }
 
-    pub(super) fn topic(&self, partition: usize) -> &'a str {
+    fn topic(&self, partition: usize) -> &'a str {
         &self.layout.partitions[partition].topic
     }
 
     /// The share of a replica of this partition in the load of its broker.
-    pub(super) fn weight(&self, partition: usize) -> u64 {
+    fn weight(&self, partition: usize) -> u64 {
         self.layout.partitions[partition].bytes + self.base_weight
     }
 
     /// Number of replicas of the partition in a rack.
-    pub(super) fn count_in_rack(&self, partition: usize, rack: usize) -> usize {
+    fn count_in_rack(&self, partition: usize, rack: usize) -> usize {
         self.replicas[partition].iter().filter(|broker| self.brokers[**broker].rack == rack).count()
     }
 
@@ -188,7 +191,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Whether the broker may get a replica of the partition.
-    pub(super) fn may_add(&self, partition: usize, broker: Broker) -> bool {
+    fn may_add(&self, partition: usize, broker: Broker) -> bool {
         let to = &self.brokers[broker];
         let has_room = || to.room.is_none_or(|room| room >= self.layout.partitions[partition].bytes);
         to.is_staying
@@ -218,7 +221,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Moves a replica to another broker. It keeps its position in the list.
-    pub(super) fn relocate(&mut self, partition: usize, from: Broker, to: Broker) {
+    fn relocate(&mut self, partition: usize, from: Broker, to: Broker) {
         if let Some(at) = self.replicas[partition].iter().position(|broker| *broker == from) {
             self.remove(partition, at);
             self.add(partition, at, to);
@@ -321,13 +324,13 @@ impl<'a> Planner<'a> {
     }
 
     /// Whether the plan changes the partition.
-    pub(super) fn is_changed(&self, partition: usize) -> bool {
+    fn is_changed(&self, partition: usize) -> bool {
         let before = &self.layout.partitions[partition].replicas;
         !before.iter().eq(self.replicas[partition].iter().map(|broker| &self.brokers[*broker].id))
     }
 
     /// Whether a reassignment of the partition is in progress.
-    pub(super) fn is_moving(&self, partition: usize) -> bool {
+    fn is_moving(&self, partition: usize) -> bool {
         self.layout.partitions[partition].is_moving()
     }
 

@@ -11,8 +11,8 @@ use odradek_crds::access::AccessLimits;
 use super::plan::default_replicas;
 use super::validate::ValidatedTopic;
 use crate::cluster::reference::{Claim, ClusterState, LIMIT_EXCEEDED};
-use crate::cluster::validate::ValidationError;
 use crate::conditions;
+use crate::failure::ValidationError;
 use crate::managed::resource::{check_access, claim};
 
 /// What the Topics of a namespace have, or are about to get.

@@ -9,7 +9,7 @@ use odradek_model::TopicName;
 
 use crate::cluster::reference::ClusterState;
 use crate::cluster::settings;
-use crate::cluster::validate::ValidationError;
+use crate::failure::ValidationError;
 use crate::kafka::{ClusterKey, NewTopic};
 use crate::managed::resource::{check_owner, cluster_key};
 

@@ -32,9 +32,9 @@ const REGISTRY_LOGIN: &str = "basic.auth.user.info";
 pub const PROXY_URL: &str = "rest-proxy-url";
 const PROXY_CA: &str = "rest-proxy-ca.crt";
 const CURL: &str = "curl.conf";
-const BOOTSTRAP_SERVERS: &str = "bootstrap-servers";
+pub(crate) const BOOTSTRAP_SERVERS: &str = "bootstrap-servers";
 const LIBRDKAFKA: &str = "librdkafka.conf";
-const JAAS_CONFIG: &str = "sasl.jaas.config";
+pub(crate) const JAAS_CONFIG: &str = "sasl.jaas.config";
 /// The files that depend on the type of authentication or on the listener.
 pub(super) const OPTIONAL: [&str; 14] = [
     PASSWORD,

@@ -7,7 +7,7 @@ use super::acls;
 use super::client_files::Proof;
 use super::credential::Credential;
 use super::validate::DesiredUser;
-use crate::cluster::validate::ValidationError;
+use crate::failure::ValidationError;
 use crate::kafka::users::{ScramPassword, UserChanges, UserView};
 
 /// The changes after which the brokers have exactly the desired user. The password is always set, since brokers do not

@@ -6,8 +6,8 @@ use k8s_openapi::jiff::Timestamp;
 use odradek_crds::{User, UserStatus};
 
 use crate::cluster::reference::CLUSTER_NOT_AVAILABLE;
-use crate::cluster::validate::ValidationError;
 use crate::conditions;
+use crate::failure::ValidationError;
 use crate::kafka::KafkaError;
 use crate::summary::{self, BROKERS_REJECTED, BROKERS_UNREACHABLE};
 

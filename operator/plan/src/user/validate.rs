@@ -15,7 +15,7 @@ use odradek_security::sasl::ScramMechanism;
 use super::acls;
 use super::status::{self, USER_CONFLICT};
 use crate::cluster::reference::{self, Claim, ClusterState, LIMIT_EXCEEDED, NameKind, ReferencedCluster};
-use crate::cluster::validate::ValidationError;
+use crate::failure::ValidationError;
 use crate::kafka::ClusterKey;
 
 /// A valid User.

@@ -9,7 +9,8 @@ use odradek_crds::{Cluster, names};
 use odradek_harness::checkout;
 use odradek_plan::cluster::build::{self, BrokerObjects, Workload};
 use odradek_plan::cluster::omitted::OmittedKinds;
-use odradek_plan::cluster::validate::{OperatorSettings, ValidatedCluster};
+use odradek_plan::cluster::operator_settings::OperatorSettings;
+use odradek_plan::cluster::validated::ValidatedCluster;
 use odradek_plan::cluster::{ObservedCluster, validate};
 use serde::Serialize;
 

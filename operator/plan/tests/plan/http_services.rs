@@ -6,7 +6,8 @@ use k8s_openapi::api::core::v1::PodSpec;
 use odradek_crds::Cluster;
 use odradek_plan::cluster::ObservedCluster;
 use odradek_plan::cluster::build::{self, ServiceObjects};
-use odradek_plan::cluster::http_service::{self, ServiceKind, Step};
+use odradek_plan::cluster::http_service::ServiceKind;
+use odradek_plan::cluster::service_step::{self, Step};
 use odradek_plan::cluster::status::ReconcileReport;
 use odradek_plan::conditions::NewCondition;
 
@@ -45,7 +46,7 @@ pub(crate) fn text(condition: &NewCondition) -> String {
 
 /// The next step as text.
 pub(crate) fn step(kind: ServiceKind, cluster: &Cluster, observed: &ObservedCluster) -> String {
-    match http_service::step(kind, cluster, &validated(cluster, observed), observed) {
+    match service_step::step(kind, cluster, &validated(cluster, observed), observed) {
         Step::Write(_, listeners) => format!("Write {}", listeners.callers.name),
         Step::Report(condition) => text(&condition),
         other => format!("{other:?}"),
@@ -66,7 +67,7 @@ impl Built {
     pub(crate) fn of(kind: ServiceKind, cluster: &Cluster) -> Self {
         let observed = created(cluster);
         let valid = validated(cluster, &observed);
-        match http_service::step(kind, cluster, &valid, &observed) {
+        match service_step::step(kind, cluster, &valid, &observed) {
             Step::Write(service, listeners) => Self {
                 objects: build::http_service(&valid, service, &listeners),
                 deployment: build::deployment(&valid, service, &listeners, None),

@@ -4,6 +4,9 @@
 #![allow(clippy::unwrap_used)]
 
 mod build_expected;
+mod connect;
+mod connect_worker;
+mod connectors;
 mod console;
 mod encrypted_broker;
 mod http_services;
@@ -13,5 +16,7 @@ mod placement;
 mod planned;
 mod real_broker;
 mod rest_proxy;
+mod routes;
 mod schema_registry;
 mod users;
+mod volume_growth;

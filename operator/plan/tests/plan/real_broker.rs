@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use odradek_crds::Cluster;
 use odradek_harness::checkout;
 use odradek_plan::cluster::omitted::OmittedKinds;
-use odradek_plan::cluster::validate::OperatorSettings;
+use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::cluster::{ObservedCluster, build, validate};
 use odradek_plan::kafka::wire::{Addresses, TlsClient, TlsFiles, WireKafka};
 use odradek_plan::kafka::{ClusterKey, Kafka, KafkaError, NewTopic};

@@ -26,6 +26,7 @@ spec:
   storage:
     type: persistent-claim
     onScaleIn: Retain
+    autoGrow: {maxSize: 2048Mi}
     volumes: [{id: 0, size: 1024Mi, class: fast}]
   authorization: {type: simple, superUsers: [root, admin]}
   access:
@@ -58,6 +59,15 @@ spec:
       brokerCertChainAndKey: {secretName: public, certificate: tls.crt, key: tls.key}
       bootstrap: {alternativeNames: [kafka.example.com], annotations: {example.com/host: kafka}, nodePort: 30094}
       brokers: [{broker: 1, nodePort: 30096}, {broker: 0, nodePort: 30095, annotations: {example.com/address: first}}]
+  - name: routed
+    port: 9095
+    type: tlsroute
+    tls: true
+    configuration:
+      parentRefs: [{group: gateway.networking.k8s.io, kind: Gateway, namespace: edge, name: b, sectionName: tls, port: 8443}, {name: a}]
+      bootstrap: {host: bootstrap.example.com}
+      hostTemplate: "broker-{nodeId}.example.com"
+      advertisedPort: 443
   - {name: inner, port: 9092, type: internal, tls: false}
   console:
     allowAnonymous: false
@@ -175,3 +185,63 @@ metadata:
 spec:
   clusterRef: {name: all}
   authentication: {type: tls, validityDays: 90, renewalDays: 15}
+---
+apiVersion: odradek.dev/v1alpha1
+kind: Connect
+metadata:
+  name: all
+spec:
+  clusterRef: {name: all, namespace: all-fields-server-side}
+  listener: clients
+  replicas: 0
+  paused: false
+  image: registry.example.com/kafka:4.3.1
+  groupId: etl
+  topics: {configs: etl-configs, offsets: etl-offsets, status: etl-status}
+  config: {offset.flush.interval.ms: 5000, value.converter.schemas.enable: false}
+  mavenRepository: https://maven.example.com/releases/
+  plugins:
+  - name: second
+    artifacts:
+    - maven: com.example:second:1.0:tar.gz:plugin
+      sha256: ABABABABABABABABABABABABABABABABABABABABABABABABABABABABABABABAB
+  - name: first
+    artifacts:
+    - url: https://example.com/first.jar
+      sha512: abababababababababababababababababababababababababababababababababababababababababababababababababababababababababababababababab
+  secrets: [second, first]
+  acls:
+  - {type: deny, host: "*", resource: {type: topic, name: orders-, patternType: prefix}, operations: [Write, Read]}
+  resources:
+    requests: {cpu: "0.5", memory: 1024Mi}
+    limits: {cpu: 2, memory: 1.5Gi}
+  logging:
+    level: info
+    loggers: [{name: org.apache.kafka, level: warn}, {name: io.debezium, level: debug}]
+  template:
+    pod:
+      metadata: {labels: {team: a}, annotations: {example.com/owner: a}}
+      nodeSelector: {pool: etl}
+      tolerations: [{key: pool, operator: Equal, value: etl, effect: NoExecute, tolerationSeconds: 0}]
+      priorityClassName: low
+      affinity: {nodeAffinity: {}}
+      topologySpreadConstraints: [{maxSkew: 1, topologyKey: example.com/zone, whenUnsatisfiable: ScheduleAnyway}]
+      imagePullSecrets: [{name: registry}]
+      securityContext: {fsGroup: 2000}
+      env: [{name: TZ, value: UTC}]
+---
+apiVersion: odradek.dev/v1alpha1
+kind: Connector
+metadata:
+  name: all
+spec:
+  connectRef: {name: all}
+  connectorName: old->new.Source
+  class: com.example.Source
+  version: "1.0"
+  tasksMax: 1
+  state: Running
+  autoRestart: false
+  paused: false
+  clientPrefixes: [history.producer., history.consumer.]
+  config: {port: 3306, snapshot: false, password: "${secret:/secrets/first:password}"}

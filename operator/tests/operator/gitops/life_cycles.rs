@@ -1,18 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Argo CD's health script and kstatus judge the life cycles of `life_cycles.yaml`. The operator, the API server and the
+//! Argo CD's health script and kstatus judge the life cycles of `life_cycles.yaml` and `connect_life_cycle.yaml`.
+//! The operator, the API server and the
 //! controllers for StatefulSets, disruption budgets and garbage are real; nodes, volumes and brokers are fake.
 
 use std::collections::BTreeMap;
 
 use futures::StreamExt as _;
 use kube::Client;
+use odradek_crds::Kind;
 use odradek_e2e::control_plane::ControlPlane;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::evaluation::{ArgoSettings, evaluate};
 use super::kubectl::{elements, objects};
-use super::recording::{Expectation, Kind, Manifests, Recording, Step, Versions, describe, is_observed};
+use super::recording::{Expectation, Manifests, Recording, Step, Versions, describe, is_observed};
 use super::scripts;
 use crate::scenario;
 use crate::support::{install_definitions, nodes};
@@ -37,12 +39,12 @@ struct Table {
     cycles: BTreeMap<String, Vec<Step>>,
 }
 
-fn table() -> Table {
+fn table(yaml: &str) -> Table {
     let version = |later: u64| {
         let minor: u64 = env!("CARGO_PKG_VERSION_MINOR").parse().unwrap();
         format!("{}.{}.0", env!("CARGO_PKG_VERSION_MAJOR"), minor + later)
     };
-    let yaml = include_str!("life_cycles.yaml").replace("$VERSION", env!("CARGO_PKG_VERSION"));
+    let yaml = yaml.replace("$VERSION", env!("CARGO_PKG_VERSION"));
     let yaml = yaml.replace("$NEXT_MINOR", &version(1)).replace("$SECOND_NEXT_MINOR", &version(2));
     serde_json::from_value(objects(&yaml).remove(0)).unwrap()
 }
@@ -50,12 +52,24 @@ fn table() -> Table {
 #[tokio::test]
 #[ignore = "needs the libraries of Argo CD and Flux; make check-gitops runs it"]
 async fn argo_cd_and_kstatus_report_the_expected_results_in_ten_life_cycles() {
-    let table = table();
+    let table = table(include_str!("life_cycles.yaml"));
     assert_eq!(table.cycles.len(), 10);
+    scripts::check_health_testdata(&judge(&table).await);
+}
+
+// The operator and the nodes share a thread of their own, since the start of the worker blocks.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs the libraries of Argo CD and Flux; make check-gitops runs it"]
+async fn argo_cd_and_kstatus_report_the_expected_results_for_connect_and_connector() {
+    judge(&table(include_str!("connect_life_cycle.yaml"))).await;
+}
+
+/// Runs and checks the life cycles. Returns the test data for the health script.
+async fn judge(table: &Table) -> BTreeMap<String, Value> {
     let plane = ControlPlane::start_with(nodes::control_plane_options()).await.unwrap();
     let client = plane.client().await.unwrap();
     install_definitions(&client).await;
-    let cycles = table.cycles.keys().map(|name| scenario::run(name, Box::pin(record(&client, &table, name))));
+    let cycles = table.cycles.keys().map(|name| scenario::run(name, Box::pin(record(&client, table, name))));
     let recorded: Vec<_> = futures::stream::iter(cycles).buffer_unordered(CONCURRENT).collect().await;
 
     let settings = ArgoSettings::read("argocd-cm.yaml");
@@ -79,7 +93,7 @@ async fn argo_cd_and_kstatus_report_the_expected_results_in_ten_life_cycles() {
         }
     }
     assert!(faults.is_empty(), "{}", faults.join("\n\n"));
-    scripts::check_health_testdata(&testdata);
+    testdata
 }
 
 async fn record<'a>(client: &Client, table: &'a Table, name: &'a str) -> (&'a str, Vec<(&'a Step, Versions)>) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use odradek_operator::context::Context;
 use odradek_operator::controllers::{self, Scope};
 use odradek_operator::metrics::Metrics;
-use odradek_plan::cluster::validate::OperatorSettings;
+use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::kafka::Kafka;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -16,7 +16,7 @@ use crate::support::nodes::{self, Fault};
 use crate::support::{FakeKafka, TestEnvironment, until};
 
 /// Interval of the fake nodes. Each round makes three calls.
-const NODES_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const NODES_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Starts an operator of this version for the namespace. It stops when the result is dropped.
 pub(crate) fn start_operator(test: &TestEnvironment, version: &str) -> JoinSet<()> {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Takes the steps of a life cycle, and records each version of its Cluster, Topic and User with a watch.
+//! Takes the steps of a life cycle, and records each version of its resources with a watch.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -9,9 +9,9 @@ use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::Client;
-use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::runtime::{WatchStreamExt as _, watcher};
-use odradek_crds::{Cluster, Topic, User, names};
+use odradek_crds::{Kind, names};
 use odradek_e2e::cluster_history::ClusterHistory;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -19,20 +19,14 @@ use tokio::task::JoinSet;
 
 use super::kubectl::elements;
 use super::operator::{Nodes, start_operator};
+use super::workers;
 use crate::support::nodes::{self, Fault};
-use crate::support::{PATIENCE, TestEnvironment, until};
+use crate::support::{PATIENCE, TestEnvironment, api_of, until};
 
 /// Name of the Cluster of each life cycle.
 const CLUSTER: &str = "events";
 /// How long the end of a step has to last. The operator reacts to a change within 50 ms.
 const OBSERVATION: Duration = Duration::from_secs(1);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-pub(crate) enum Kind {
-    Cluster,
-    Topic,
-    User,
-}
 
 /// The resources of a life cycle, as Git has them.
 pub(crate) type Manifests = BTreeMap<Kind, Value>;
@@ -66,6 +60,8 @@ enum Action {
     Fault(Fault),
     EndFault,
     FormCluster,
+    /// From now on the pods of the Connect start.
+    StartWorkers,
     Create(Vec<Kind>),
     /// Merges these fields into the specs.
     Change(BTreeMap<Kind, Value>),
@@ -92,7 +88,8 @@ pub(crate) struct Recording {
     /// The last version of each resource that has existed.
     backup: BTreeMap<Kind, Value>,
     pub(crate) history: ClusterHistory,
-    _watches: JoinSet<()>,
+    /// The watches, and the workers of the Connect.
+    tasks: JoinSet<()>,
 }
 
 impl Recording {
@@ -122,7 +119,7 @@ impl Recording {
         }
         let history = ClusterHistory::start(client, namespace, CLUSTER).await.unwrap();
         let nodes = Nodes::start(&test, CLUSTER);
-        Self { test, manifests, nodes, operator: None, versions, backup: BTreeMap::new(), history, _watches: watches }
+        Self { test, manifests, nodes, operator: None, versions, backup: BTreeMap::new(), history, tasks: watches }
     }
 
     /// Takes a step and waits for its end. Returns the versions, which begin with the last ones of the previous step.
@@ -182,6 +179,9 @@ impl Recording {
             Action::Fault(fault) => self.nodes.set_fault(Some(*fault)).await,
             Action::EndFault => self.nodes.set_fault(None).await,
             Action::FormCluster => nodes::form_cluster(&test, CLUSTER).await,
+            Action::StartWorkers => {
+                self.tasks.spawn(Box::pin(workers::start(test)).await);
+            }
             Action::Create(kinds) => {
                 for kind in kinds {
                     self.create(*kind, self.manifests[kind].clone()).await;
@@ -248,10 +248,5 @@ pub(crate) fn describe(object: &Value) -> String {
 }
 
 fn api(test: &TestEnvironment, kind: Kind) -> Api<DynamicObject> {
-    let resource = match kind {
-        Kind::Cluster => ApiResource::erase::<Cluster>(&()),
-        Kind::Topic => ApiResource::erase::<Topic>(&()),
-        Kind::User => ApiResource::erase::<User>(&()),
-    };
-    Api::namespaced_with(test.client.clone(), &test.namespace, &resource)
+    api_of(&test.client, &test.namespace, kind)
 }

@@ -53,7 +53,7 @@ pub(crate) async fn play(test: &TestEnvironment, cluster: &str, fault: Option<Fa
         }
     }
     let pods = test.api::<Pod>();
-    let present = pods.list(&ListParams::default()).await?;
+    let present = pods.list(&ListParams::default().labels(&format!("!{}", names::CONNECT_LABEL))).await?;
     // Read after the pods, so that it has the evictions of all pods that are being deleted.
     let budget = test.api::<PodDisruptionBudget>().get_opt(&names::disruption_budget(cluster)).await?;
     let evicted = budget.and_then(|budget| budget.status?.disrupted_pods).unwrap_or_default();

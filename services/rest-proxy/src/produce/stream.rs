@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::StatusCode;
 use bytes::{Buf as _, Bytes};
-use odradek_client::{Delivery, Sasl};
+use odradek_client::Delivery;
 use odradek_service::{BodyStream, Permit};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -129,7 +129,7 @@ impl Writer {
             let place = self.replies.reserve().await;
             let Some(text) = (if first.is_some() { first.take() } else { input.next(call).await? }) else { break };
             if call.caller.has_ended() {
-                return Err(login_ended(call));
+                return Err(call.session_ended());
             }
             let target = Target { now: odradek_admin::position::now_ms(), ..self.target.clone() };
             let prepared = match prepare_record(call, target, text.clone()).await {
@@ -203,7 +203,7 @@ impl Input {
         let Some(rest) = &mut self.rest else { return Ok(false) };
         let chunk = tokio::select! {
             biased;
-            () = call.caller.ended() => return Err(login_ended(call)),
+            () = call.caller.ended() => return Err(call.session_ended()),
             () = stopped(call, &mut self.deadline) => return Err(ApiError::unavailable("this proxy stops; retry")),
             chunk = rest.next() => chunk?,
         };
@@ -213,14 +213,6 @@ impl Input {
         }
         Ok(self.rest.is_some())
     }
-}
-
-/// A session with valid credentials also ends: by its age, or if its account has too many.
-fn login_ended(call: &Call) -> ApiError {
-    if call.caller.sasl().is_some_and(Sasl::is_refused) {
-        return ApiError::new(40101, "the login is no longer valid");
-    }
-    ApiError::unavailable("the session has ended; retry")
 }
 
 /// Completes [`STOP_TIMEOUT`] after the stream has noticed the stop. Cancel safe.

@@ -251,8 +251,7 @@ impl Stream {
             let outcome = tokio::select! {
                 biased;
                 () = call.interrupted() => {
-                    let reason = "the credentials have expired or are revoked; continue with new ones";
-                    self.end(call.caller.has_ended().then(|| ApiError::new(40101, reason)));
+                    self.end(call.caller.has_ended().then(|| call.session_ended()));
                     continue;
                 }
                 outcome = self.read() => outcome,

@@ -2,15 +2,15 @@
 //! The REST proxy with plain requests and with real clients: `make check-rest-proxy`.
 
 mod administration;
+mod clients;
 mod cluster;
 mod consumers;
-mod takeover;
-mod clients;
 mod faults;
 mod flood;
 mod permissions;
 mod queues;
 mod reading;
 mod schemas;
-mod writing;
 mod service;
+mod takeover;
+mod writing;

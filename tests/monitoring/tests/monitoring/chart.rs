@@ -58,7 +58,8 @@ fn namespaces_and_the_address_of_the_instructions_come_from_the_values() -> Resu
     let brokers = objects.iter().find(|object| object["metadata"]["name"] == "odradek-operator-brokers");
     assert_eq!(brokers.context("no PodMonitor")?["spec"]["namespaceSelector"], json!({"matchNames": ["a", "b"]}));
     let rules = objects.iter().find(|object| object["kind"] == "PrometheusRule").context("no rules")?;
-    for rule in elements(&rules["spec"]["groups"]).flat_map(|group| elements(&group["rules"])) {
+    let rules = elements(&rules["spec"]["groups"]).flat_map(|group| elements(&group["rules"]));
+    for rule in rules.filter(|rule| rule["record"].is_null()) {
         let heading = text(&rule["alert"]).to_lowercase();
         assert_eq!(rule["annotations"]["runbook_url"], format!("https://example.com/alerts#{heading}"));
     }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::prometheus::Prometheus;
 use crate::sources::{self, elements, text};
 use crate::strimzi::{self, Panel};
-use crate::{PATIENCE, brokers, load, series};
+use crate::{PATIENCE, autoscaling, brokers, load, series};
 
 /// Groups without members, whose names have the characters that the text format escapes. Prometheus 2 matches no line
 /// feed with `.`, so the dashboards show only the first.
@@ -56,7 +56,7 @@ fn show_load(bootstrap: &str, replicas: i32, job: &Value) -> Result<(Prometheus,
         load::create_idle_group(bootstrap, group)?;
     }
     load::create_idle_queue(bootstrap)?;
-    let prometheus = Prometheus::start(job, &sources::read(&sources::rules_path())?)?;
+    let prometheus = Prometheus::start(job, &autoscaling::rules()?)?;
     eventually(PATIENCE, || expect_data(&prometheus, "cluster"))?;
     eventually(PATIENCE, || expect_data(&prometheus, "topics"))?;
     Ok((prometheus, clients))
@@ -75,6 +75,7 @@ fn our_dashboards_and_those_of_strimzi_show_three_brokers() -> Result<()> {
         ensure!(groups.iter().eq([IDLE_GROUPS[0], IDLE_GROUPS[1], load::GROUP]), "groups with lag: {groups:?}");
         Ok(())
     })?;
+    eventually(PATIENCE, || autoscaling::expect_signal(&prometheus))?;
     prometheus.check_rules()?;
     series::compare_brokers_with_the_page(&brokers::http_addresses(&brokers)?)
 }

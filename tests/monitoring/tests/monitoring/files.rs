@@ -8,24 +8,26 @@ use crate::sources::{self, CHART_FILES, dashboard_path, elements, text};
 
 const RULE_CASES: &str = "tests/monitoring/tests/rules.yaml";
 
-fn rules() -> Result<Vec<Value>> {
+fn alerts() -> Result<Vec<Value>> {
     let file: Value = serde_yaml::from_str(&sources::read(&sources::rules_path())?)?;
-    let rules: Vec<Value> = elements(&file["groups"]).flat_map(|group| elements(&group["rules"])).cloned().collect();
-    ensure!(!rules.is_empty(), "no rules");
+    let mut rules: Vec<Value> =
+        elements(&file["groups"]).flat_map(|group| elements(&group["rules"])).cloned().collect();
+    rules.retain(|rule| rule["record"].is_null());
+    ensure!(!rules.is_empty(), "no alerts");
     Ok(rules)
 }
 
 #[test]
 fn promtool_accepts_the_rules_and_their_cases_pass() -> Result<()> {
     sources::run("promtool", &["check", "rules", "--lint-fatal", &sources::rules_path()])?;
-    sources::run("promtool", &["test", "rules", RULE_CASES]).map(drop)
+    sources::run("promtool", &["test", "rules", RULE_CASES, "tests/monitoring/tests/autoscaling.yaml"]).map(drop)
 }
 
 #[test]
 fn each_alert_has_a_case_that_fires_and_one_that_does_not() -> Result<()> {
     let file: Value = serde_yaml::from_str(&sources::read(RULE_CASES)?)?;
     let cases: Vec<&Value> = elements(&file["tests"]).flat_map(|test| elements(&test["alert_rule_test"])).collect();
-    for rule in rules()? {
+    for rule in alerts()? {
         for fires in [true, false] {
             let is_found = |case: &&Value| {
                 case["alertname"] == rule["alert"] && elements(&case["exp_alerts"]).next().is_some() == fires
@@ -40,7 +42,7 @@ fn each_alert_has_a_case_that_fires_and_one_that_does_not() -> Result<()> {
 fn each_alert_links_to_its_instructions() -> Result<()> {
     let page = sources::read("docs/guides/alerts.md")?;
     let sections: Vec<(&str, &str)> = page.split("\n## ").skip(1).filter_map(|text| text.split_once("\n\n")).collect();
-    let rules = rules()?;
+    let rules = alerts()?;
     ensure!(sections.len() == rules.len(), "{} headings for {} alerts", sections.len(), rules.len());
     for rule in rules {
         let alert = text(&rule["alert"]);

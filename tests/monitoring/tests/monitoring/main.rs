@@ -20,6 +20,7 @@ mod strimzi;
 const PATIENCE: std::time::Duration = std::time::Duration::from_mins(2);
 
 // The checks.
+mod autoscaling;
 mod chart;
 mod dashboards;
 mod faults;

@@ -13,6 +13,12 @@ use crate::prometheus::{Pod, Prometheus, pod_monitor_job};
 use crate::scrape::Scrape;
 use crate::{PATIENCE, chart, dashboards, series, sources};
 
+const CONNECTOR: &str = "apiVersion: odradek.dev/v1alpha1
+kind: Connector
+metadata: {name: copy, namespace: shop}
+spec: {connectRef: {name: etl}, class: MirrorSource}
+";
+
 /// An API server with the plain install. No pod runs.
 struct Kubernetes {
     // Dropped before the runtime.
@@ -75,11 +81,14 @@ fn check_series(kubernetes: &mut Kubernetes, address: SocketAddr) -> Result<()> 
     expect_conditions(&prometheus, r#"type="Stalled",status="True",kind="Topic""#, &["orders"])?;
     expect_conditions(&prometheus, r#"type="Stalled",status="False""#, &["demo", "orders-app"])?;
     eventually(PATIENCE, || prometheus.expect_data(r#"ALERTS{alertname="OdradekResourceStalled",namespace="shop"}"#))?;
+    let connector = tempfile::NamedTempFile::new()?;
+    std::fs::write(&connector, CONNECTOR)?;
+    kubernetes.apply(&connector.path().display().to_string())?;
     eventually(PATIENCE, || dashboards::expect_data(&prometheus, "operator"))?;
     prometheus.check_rules()?;
     series::compare_operator_with_the_page(address)?;
 
-    kubernetes.kubectl(&["delete", "-n", "shop", "odt/orders", "odc/demo"])?;
+    kubernetes.kubectl(&["delete", "-n", "shop", "odt/orders", "odc/demo", "odctr/copy"])?;
     expect_conditions(&prometheus, r#"kind!="""#, &["orders-app"])?;
 
     // The operator loses its Lease, and no longer knows which resources exist.

@@ -16,7 +16,15 @@ const OPERATOR_PREFIX: &str = "odradek_operator_";
 pub(crate) const REGISTRY_PREFIX: &str = "odradek_registry_";
 pub(crate) const PROXY_PREFIX: &str = "odradek_rest_proxy_";
 /// Words that look like series.
-const OTHER_WORDS: [&str; 4] = ["kafka_exporter", "kafka_protocol_differential", "odradek_cluster", "odradek_replicas"];
+const OTHER_WORDS: [&str; 7] = [
+    "kafka_exporter",
+    "kafka_offset",
+    "kafka_partition",
+    "kafka_protocol_differential",
+    "kafka_topic",
+    "odradek_cluster",
+    "odradek_replicas",
+];
 
 /// The series in the first column of the page's tables, each with whether it is a histogram.
 fn listed() -> Result<Vec<(String, bool)>> {

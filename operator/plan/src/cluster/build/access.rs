@@ -9,13 +9,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use odradek_crds::names;
 
 use super::owned_metadata;
-use crate::cluster::validate::ValidatedCluster;
+use crate::cluster::validated::ValidatedCluster;
 
 /// Name of the file in the Secret.
 pub(super) const SECRET_FILE: &str = "secret";
 
 /// A ServiceAccount whose pods mount their token explicitly.
-pub(super) fn service_account(metadata: ObjectMeta) -> ServiceAccount {
+pub(crate) fn service_account(metadata: ObjectMeta) -> ServiceAccount {
     ServiceAccount { metadata, automount_service_account_token: Some(false), ..ServiceAccount::default() }
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::ConfigMap;
-use odradek_crds::cluster::{Listener, ListenerAddress, ListenerType};
+use odradek_crds::cluster::{Listener, ListenerType};
 use odradek_crds::names;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -12,21 +12,13 @@ use serde_json::{Value, json};
 use super::access::SECRET_FILE;
 use super::listener_security::{self, Sasl, Tls};
 use super::owned_metadata;
-use crate::cluster::external::{parse_address, to_text};
-use crate::cluster::validate::{Broker, ValidatedCluster};
+use crate::cluster::external::to_text;
+use crate::cluster::pod_layout::{CONFIG_FOLDER, DATA_FOLDER, FILE, SECRET_FOLDER, file_of};
+use crate::cluster::resolved::Broker;
+use crate::cluster::validated::ValidatedCluster;
 
-/// Name of the file in the ConfigMap.
-pub(super) const FILE: &str = "broker.yaml";
 /// Name of the file with the log levels, which the broker reads again when it changes.
 const LOG_LEVEL_FILE: &str = "log-level";
-/// Mount path of the ConfigMap.
-pub(super) const CONFIG_FOLDER: &str = "/etc/odradek";
-/// Mount path of the Secret that authenticates the brokers to each other.
-pub(super) const SECRET_FOLDER: &str = "/etc/odradek-secret";
-/// Mount path of the certificates.
-pub(super) const CERTIFICATES_FOLDER: &str = "/etc/odradek-certificates";
-/// Mount path of the data volume.
-pub(super) const DATA_FOLDER: &str = "/var/lib/odradek";
 /// Name of the private listener. Users' listeners have lower-case names, so there is no conflict.
 const PRIVATE_LISTENER: &str = "PRIVATE";
 
@@ -97,7 +89,9 @@ pub(super) fn client_listeners<'a>(
             || format!("{}:{}", names::advertised_host(&valid.name, &valid.namespace, broker.id), listener.port);
         let advertised = match listener.type_ {
             ListenerType::Internal => internal(),
-            ListenerType::NodePort | ListenerType::LoadBalancer => to_text(broker.advertised.get(&listener.name)?),
+            ListenerType::NodePort | ListenerType::LoadBalancer | ListenerType::TlsRoute => {
+                to_text(broker.advertised.get(&listener.name)?)
+            }
         };
         Some((listener, advertised))
     })
@@ -140,11 +134,6 @@ pub(super) fn config_map(valid: &ValidatedCluster, broker: &Broker) -> ConfigMap
     }
 }
 
-/// The configuration file in a ConfigMap: the part whose change needs a restart.
-pub fn file_of(config_map: &ConfigMap) -> Option<&str> {
-    config_map.data.as_ref()?.get(FILE).map(String::as_str)
-}
-
 /// Kafka's settings in an existing ConfigMap.
 pub fn settings_of(config_map: &ConfigMap) -> Option<BTreeMap<String, String>> {
     #[derive(Deserialize)]
@@ -153,21 +142,6 @@ pub fn settings_of(config_map: &ConfigMap) -> Option<BTreeMap<String, String>> {
         config: BTreeMap<String, String>,
     }
     serde_yaml::from_str::<Settings>(file_of(config_map)?).ok().map(|file| file.config)
-}
-
-/// The address that a broker advertises on a listener according to an existing ConfigMap.
-pub fn advertised_of(config_map: &ConfigMap, listener: &str) -> Option<ListenerAddress> {
-    #[derive(Deserialize)]
-    struct Listeners {
-        listeners: Vec<Advertised>,
-    }
-    #[derive(Deserialize)]
-    struct Advertised {
-        name: String,
-        advertised: String,
-    }
-    let file: Listeners = serde_yaml::from_str(file_of(config_map)?).ok()?;
-    parse_address(&file.listeners.iter().find(|present| present.name == listener)?.advertised)
 }
 
 /// Whether a client with the settings for this listener can log in to a broker with an existing ConfigMap. Another port is no

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment};
 use k8s_openapi::api::core::v1::{ConfigMap, PodTemplateSpec, Secret, Service, ServiceAccount, ServiceSpec};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
-use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -17,12 +17,13 @@ use odradek_crds::topic::ClusterRef;
 use odradek_crds::user::{Authentication, Authorization, AuthorizationType};
 use odradek_crds::{User, UserSpec, names};
 
+use super::disruption_budget::one_at_a_time;
 use super::{access, label_selector, network_policy, owned_metadata, service_selector, services};
 use crate::cluster::certificates::text_of;
 use crate::cluster::client_access::ClientListener;
 use crate::cluster::client_properties::{self, PROPERTIES};
 use crate::cluster::http_service::{Account, HttpService, ServiceKind, ServiceListeners};
-use crate::cluster::validate::ValidatedCluster;
+use crate::cluster::validated::ValidatedCluster;
 use crate::{OPERATOR, fingerprint};
 
 /// Annotation of the pod template with the addresses and the security of the listeners, so that a change restarts the pods.
@@ -79,7 +80,8 @@ pub fn http_service(valid: &ValidatedCluster, service: &HttpService, listeners: 
         service_account: access::service_account(own()),
         role: kind.reads_resources().then(role),
         network_policy: peers.map(|peers| network_policy::of_service(valid, kind, peers, own())),
-        disruption_budget: (kind.is_replicated() && !valid.omitted.disruption_budgets).then(|| budget(valid, kind)),
+        disruption_budget: (kind.is_replicated() && !valid.omitted.disruption_budgets)
+            .then(|| one_at_a_time(own(), service_selector(valid, kind))),
         user: service.account.as_ref().map(|account| user(valid, account, own())),
         config_map: has_config_map(service).then(|| ConfigMap {
             metadata: own(),
@@ -160,20 +162,6 @@ fn metadata(valid: &ValidatedCluster, kind: ServiceKind, additions: Option<&Temp
     let mut metadata = owned_metadata(valid, kind.name(&valid.name), additions);
     metadata.labels.get_or_insert_default().extend(own_labels(valid, kind));
     metadata
-}
-
-/// One pod may go at a time, also the only one. Pods that do not serve never block a drain.
-fn budget(valid: &ValidatedCluster, kind: ServiceKind) -> PodDisruptionBudget {
-    PodDisruptionBudget {
-        metadata: metadata(valid, kind, None),
-        spec: Some(PodDisruptionBudgetSpec {
-            max_unavailable: Some(IntOrString::Int(1)),
-            selector: Some(label_selector(service_selector(valid, kind))),
-            unhealthy_pod_eviction_policy: Some("AlwaysAllow".into()),
-            ..PodDisruptionBudgetSpec::default()
-        }),
-        status: None,
-    }
 }
 
 fn user(valid: &ValidatedCluster, account: &Account, mut metadata: ObjectMeta) -> User {

@@ -8,9 +8,9 @@ use odradek_crds::cluster::Listener;
 use odradek_crds::security::AuthenticationType;
 use serde::Serialize;
 
-use super::broker_config::CERTIFICATES_FOLDER;
 use crate::cluster::certificates::{OPERATOR_KEYS_FILE, listener_files};
-use crate::cluster::validate::ValidatedCluster;
+use crate::cluster::pod_layout::CERTIFICATES_FOLDER;
+use crate::cluster::validated::ValidatedCluster;
 
 /// File with the broker's certificate.
 pub(super) const CERTIFICATE_FILE: &str = "tls.crt";

@@ -1,15 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Builds the Kubernetes objects of a valid Cluster. Does no I/O; the same input yields the same objects.
 
-mod access;
+pub(crate) mod access;
 mod broker_config;
-mod disruption_budget;
+pub(crate) mod disruption_budget;
 mod http_service;
 mod listener_security;
-mod network_policy;
-mod scheduling;
-mod services;
-mod stateful_set;
+pub(crate) mod network_policy;
+mod routes;
+pub(crate) mod scheduling;
+pub(crate) mod services;
+pub(crate) mod stateful_set;
 mod volume_claim;
 mod volume_reader;
 
@@ -20,23 +21,24 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use odradek_crds::names;
-use odradek_crds::template::TemplateMetadata;
 
 pub use access::secret;
-pub use broker_config::{advertised_of, file_of, serves, settings_of};
+pub use broker_config::{serves, settings_of};
 pub use disruption_budget::disruption_budget;
 pub use http_service::{ServiceObjects, deployment, http_service};
 pub use network_policy::keep_former_ports;
+pub use routes::{outdated_routes, routes};
 pub use services::external_services;
-pub(super) use stateful_set::{DATA_VOLUME, RESERVED_PATHS, RESERVED_VARIABLES, RESERVED_VOLUMES, has_config};
+pub(super) use stateful_set::has_config;
 pub use stateful_set::{VERSION_SOURCE, image_of, restart_of, secret_of, spec_hash, version_of};
 pub use volume_reader::volume_reader;
 
 use super::http_service::ServiceKind;
-use super::validate::{Broker, ValidatedCluster};
-use crate::OPERATOR;
+use super::metadata::{labels, owned_metadata};
+use super::resolved::Broker;
+use super::validated::ValidatedCluster;
 
 /// The objects of the whole Cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -101,20 +103,6 @@ pub fn broker(valid: &ValidatedCluster, broker: &Broker) -> BrokerObjects {
     }
 }
 
-/// Labels of all objects of a Cluster. The version is not among them, since a changed pod label restarts the pod.
-fn labels(valid: &ValidatedCluster) -> BTreeMap<String, String> {
-    [
-        ("app.kubernetes.io/name", "odradek"),
-        ("app.kubernetes.io/component", "broker"),
-        ("app.kubernetes.io/instance", valid.name.as_str()),
-        ("app.kubernetes.io/managed-by", OPERATOR),
-        (names::CLUSTER_LABEL, valid.name.as_str()),
-    ]
-    .into_iter()
-    .map(|(name, value)| (name.to_owned(), value.to_owned()))
-    .collect()
-}
-
 /// Selects the pods of all brokers.
 fn cluster_selector(valid: &ValidatedCluster) -> BTreeMap<String, String> {
     [(names::CLUSTER_LABEL.to_owned(), valid.name.clone()), ("app.kubernetes.io/component".into(), "broker".into())]
@@ -137,26 +125,6 @@ fn service_selector(valid: &ValidatedCluster, kind: ServiceKind) -> BTreeMap<Str
     [(kind.label().to_owned(), valid.name.clone())].into()
 }
 
-fn label_selector(labels: BTreeMap<String, String>) -> LabelSelector {
+pub(crate) fn label_selector(labels: BTreeMap<String, String>) -> LabelSelector {
     LabelSelector { match_labels: Some(labels), ..LabelSelector::default() }
-}
-
-/// Metadata of an owned object. The operator's labels take precedence over the user's.
-pub(super) fn owned_metadata(
-    valid: &ValidatedCluster,
-    name: String,
-    additions: Option<&TemplateMetadata>,
-) -> ObjectMeta {
-    let mut all_labels = additions.map(|given| given.labels.clone()).unwrap_or_default();
-    all_labels.extend(labels(valid));
-    let mut annotations = additions.map(|given| given.annotations.clone()).unwrap_or_default();
-    annotations.insert(names::CLUSTER_ID_ANNOTATION.to_owned(), valid.cluster_id.clone());
-    ObjectMeta {
-        name: Some(name),
-        namespace: Some(valid.namespace.clone()),
-        labels: Some(all_labels),
-        annotations: Some(annotations),
-        owner_references: Some(vec![valid.owner.clone()]),
-        ..ObjectMeta::default()
-    }
 }

@@ -13,17 +13,13 @@ use odradek_crds::{names, network};
 use super::{cluster_selector, label_selector, owned_metadata, service_selector};
 use crate::OPERATOR;
 use crate::cluster::http_service::ServiceKind;
-use crate::cluster::validate::ValidatedCluster;
+use crate::cluster::validated::ValidatedCluster;
 
 /// Only the brokers and the operator reach the private port. The other ports are open, unless the spec has peers for them.
 /// Each HTTP service is a peer of its listeners.
 pub(super) fn network_policy(valid: &ValidatedCluster) -> NetworkPolicy {
-    let label = |name: &str, value: &str| [(name.to_owned(), value.to_owned())].into();
     let brokers = pods(cluster_selector(valid));
-    let operator = NetworkPolicyPeer {
-        namespace_selector: Some(label_selector(label("kubernetes.io/metadata.name", &valid.operator_namespace))),
-        ..pods(label("app.kubernetes.io/name", OPERATOR))
-    };
+    let operator = operator(&valid.operator_namespace);
     let mut http = peers(&valid.metrics_peers);
     if !http.is_empty() {
         // It asks starting brokers what they wait for.
@@ -65,7 +61,7 @@ pub(super) fn of_service(
 }
 
 /// A policy for the pods with these labels. A port without peers is open.
-fn policy(
+pub(crate) fn policy(
     metadata: ObjectMeta,
     labels: BTreeMap<String, String>,
     ports: Vec<(i32, Vec<NetworkPolicyPeer>)>,
@@ -99,7 +95,16 @@ pub fn keep_former_ports(policy: &mut NetworkPolicy, live: &NetworkPolicy, valid
     policy.spec.get_or_insert_default().ingress.get_or_insert_default().extend(kept);
 }
 
-fn pods(labels: BTreeMap<String, String>) -> NetworkPolicyPeer {
+/// The pods of the operator in this namespace.
+pub(crate) fn operator(namespace: &str) -> NetworkPolicyPeer {
+    let label = |name: &str, value: &str| [(name.to_owned(), value.to_owned())].into();
+    NetworkPolicyPeer {
+        namespace_selector: Some(label_selector(label("kubernetes.io/metadata.name", namespace))),
+        ..pods(label("app.kubernetes.io/name", OPERATOR))
+    }
+}
+
+pub(crate) fn pods(labels: BTreeMap<String, String>) -> NetworkPolicyPeer {
     NetworkPolicyPeer { pod_selector: Some(label_selector(labels)), ..NetworkPolicyPeer::default() }
 }
 

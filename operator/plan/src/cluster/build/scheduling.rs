@@ -11,7 +11,8 @@ use odradek_crds::template::HostSpread;
 
 use super::{cluster_selector, label_selector};
 use crate::cluster::pod_additions::PodAdditions;
-use crate::cluster::validate::{Broker, ValidatedCluster};
+use crate::cluster::resolved::Broker;
+use crate::cluster::validated::ValidatedCluster;
 
 /// Label of the pods that require a node of their own.
 const HOST_SPREAD_LABEL: &str = "odradek.dev/host-spread";
@@ -48,14 +49,14 @@ pub(super) fn affinity(valid: &ValidatedCluster, broker: &Broker, additions: &Po
 }
 
 /// Avoids the nodes of the pods with these labels, if there are other nodes.
-pub(super) fn prefer_other_nodes(affinity: &mut Affinity, labels: BTreeMap<String, String>) {
+pub(crate) fn prefer_other_nodes(affinity: &mut Affinity, labels: BTreeMap<String, String>) {
     let avoided = affinity.pod_anti_affinity.get_or_insert_default();
     let preferred = WeightedPodAffinityTerm { weight: 100, pod_affinity_term: on_same_node(labels) };
     avoided.preferred_during_scheduling_ignored_during_execution.get_or_insert_default().push(preferred);
 }
 
 /// The user's constraints. One without a selector would count no pod, so it gets that of these labels.
-pub(super) fn spread_constraints(
+pub(crate) fn spread_constraints(
     labels: &BTreeMap<String, String>,
     additions: &PodAdditions,
 ) -> Option<Vec<TopologySpreadConstraint>> {

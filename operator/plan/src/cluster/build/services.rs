@@ -11,10 +11,10 @@ use odradek_crds::names;
 use odradek_crds::template::TemplateMetadata;
 
 use super::stateful_set::has_config;
-use super::{advertised_of, broker_selector, cluster_selector, owned_metadata};
+use super::{broker_selector, cluster_selector, owned_metadata};
 use crate::cluster::ObservedCluster;
-use crate::cluster::external::{is_external, node_port};
-use crate::cluster::validate::ValidatedCluster;
+use crate::cluster::external::{advertised_of, is_external, node_port};
+use crate::cluster::validated::ValidatedCluster;
 
 /// Name of the port of a Service that [`former_port`] keeps.
 const FORMER_PORT: &str = "former-port";
@@ -72,7 +72,7 @@ pub fn external_services(valid: &ValidatedCluster, observed: &ObservedCluster) -
             ..ServiceSpec::default()
         };
         let name = names::external_bootstrap_service(&valid.name, &listener.name);
-        let mut all = vec![external_service(valid, observed, listener, name, spec, bootstrap.annotations)];
+        let mut all = vec![external_service(valid, observed, listener, name, spec, None)];
         for id in valid.brokers.iter().map(|broker| broker.id) {
             let name = names::external_service(&valid.name, &listener.name, id);
             let own = given.brokers.iter().find(|own| own.broker == id).cloned().unwrap_or_default();
@@ -84,10 +84,7 @@ pub fn external_services(valid: &ValidatedCluster, observed: &ObservedCluster) -
                 ports: Some(std::iter::once(current).chain(former).collect()),
                 ..ServiceSpec::default()
             };
-            let template = given.per_broker_annotations_template.iter();
-            let annotations = template.map(|(name, value)| (name.clone(), value.replace("{nodeId}", &id.to_string())));
-            let annotations = annotations.chain(own.annotations).collect();
-            all.push(external_service(valid, observed, listener, name, spec, annotations));
+            all.push(external_service(valid, observed, listener, name, spec, Some(id)));
         }
         all
     };
@@ -119,34 +116,47 @@ fn former_port(
     Some(ServicePort { node_port: Some(former), port: names::PRIVATE_PORT, ..port(FORMER_PORT, listener.port) })
 }
 
-/// `annotations` take precedence over those for all Services, but not over the operator's.
+/// A listener's annotations for the objects of a broker, or with `None` for those of the bootstrap address.
+pub(super) fn listener_annotations(listener: &Listener, broker: Option<i32>) -> BTreeMap<String, String> {
+    let Some(given) = &listener.configuration else { return BTreeMap::new() };
+    let Some(id) = broker else { return given.bootstrap.clone().unwrap_or_default().annotations };
+    let template = given.per_broker_annotations_template.iter();
+    let of_all = template.map(|(name, value)| (name.clone(), value.replace("{nodeId}", &id.to_string())));
+    of_all.chain(given.brokers.iter().filter(|own| own.broker == id).flat_map(|own| own.annotations.clone())).collect()
+}
+
+/// The listener's annotations take precedence over those for all Services, but not over the operator's.
 fn external_service(
     valid: &ValidatedCluster,
     observed: &ObservedCluster,
     listener: &Listener,
     name: String,
     mut spec: ServiceSpec,
-    annotations: BTreeMap<String, String>,
+    broker: Option<i32>,
 ) -> Service {
     // With `Local`, a load balancer finds a restarted broker only by its health checks, which take up to a minute. The
     // rollout would go on in the meantime, and clients would miss two brokers. The price: brokers do not see the
     // addresses of clients.
-    spec.external_traffic_policy = Some("Cluster".into());
+    spec.external_traffic_policy = (listener.type_ != ListenerType::TlsRoute).then(|| "Cluster".into());
+    if listener.type_ != ListenerType::NodePort {
+        let former = valid.former_ports.iter().filter(|(_, name)| **name == listener.name);
+        spec.ports.get_or_insert_default().extend(former.map(kept_port));
+    }
     if listener.type_ == ListenerType::LoadBalancer {
         let given = listener.configuration.clone().unwrap_or_default();
         let present = observed.services.get(&name).and_then(|live| live.spec.as_ref()?.load_balancer_class.clone());
         spec.type_ = Some("LoadBalancer".into());
-        let former = valid.former_ports.iter().filter(|(_, name)| **name == listener.name);
-        spec.ports.get_or_insert_default().extend(former.map(kept_port));
         // The API server refuses to remove a class. It may also come from a webhook of the cloud.
         spec.load_balancer_class = given.class.or(present);
         let ranges = given.load_balancer_source_ranges;
         spec.load_balancer_source_ranges = (!ranges.is_empty()).then_some(ranges);
+    } else if listener.type_ == ListenerType::TlsRoute {
+        spec.type_ = Some("ClusterIP".into());
     } else {
         spec.type_ = Some("NodePort".into());
     }
     let mut additions = common_additions(valid).cloned().unwrap_or_default();
-    additions.annotations.extend(annotations);
+    additions.annotations.extend(listener_annotations(listener, broker));
     Service { metadata: owned_metadata(valid, name, Some(&additions)), spec: Some(spec), status: None }
 }
 
@@ -193,7 +203,7 @@ fn all_ports(valid: &ValidatedCluster) -> Vec<ServicePort> {
 }
 
 /// A port with an explicit protocol, which is a part of the merge key of ports.
-pub(super) fn port(name: &str, number: i32) -> ServicePort {
+pub(crate) fn port(name: &str, number: i32) -> ServicePort {
     ServicePort {
         name: Some(name.to_owned()),
         port: number,

@@ -18,48 +18,21 @@ use kube_core::ResourceExt;
 use odradek_crds::names;
 use odradek_crds::template::PodTemplate;
 
-use super::broker_config::{
-    CERTIFICATES_FOLDER, CONFIG_FOLDER, DATA_FOLDER, FILE, SECRET_FOLDER, client_listeners, file_of,
-};
+use super::broker_config::client_listeners;
 use super::listener_security::{AUTHORITY_FILE, CERTIFICATE_FILE, CLIENTS_AUTHORITY_FILE, KEY_FILE};
 use super::{broker_selector, cluster_selector, labels, owned_metadata, scheduling};
 use crate::cluster::certificates::{OPERATOR_KEYS_FILE, listener_files};
-use crate::cluster::external::{NODE_IP_VARIABLE, advertises_node};
+use crate::cluster::external::advertises_node;
 use crate::cluster::pod::CONTAINER;
 use crate::cluster::pod_additions::{ADDITIONS_ANNOTATION, PodAdditions};
-use crate::cluster::validate::{Broker, Image, Storage, ValidatedCluster};
+use crate::cluster::pod_layout::{
+    CERTIFICATES_FOLDER, CERTIFICATES_VOLUME, CONFIG_FOLDER, DATA_FOLDER, DATA_VOLUME, FILE, IDENTITY_FOLDER,
+    NODE_IP_VARIABLE, SECRET_FOLDER, SECRET_VOLUME, file_of,
+};
+use crate::cluster::resolved::{Broker, Image, Storage};
+use crate::cluster::validated::ValidatedCluster;
 use crate::fingerprint;
 
-/// Name of the volume with the broker's records.
-pub(crate) const DATA_VOLUME: &str = "data";
-/// The volumes that the operator gives to each pod.
-pub(crate) const RESERVED_VOLUMES: [&str; 5] = [DATA_VOLUME, "config", SECRET_VOLUME, CERTIFICATES_VOLUME, "identity"];
-/// The variables that the operator sets, and those by which a broker finds its Leases.
-pub(crate) const RESERVED_VARIABLES: [&str; 7] = [
-    "POD_NAME",
-    "POD_UID",
-    "POD_NAMESPACE",
-    "NODE_NAME",
-    NODE_IP_VARIABLE,
-    "KUBERNETES_SERVICE_HOST",
-    "KUBERNETES_SERVICE_PORT",
-];
-/// The files and folders that a broker needs: its mounts, its program, and those of the kernel.
-pub(crate) const RESERVED_PATHS: [&str; 9] = [
-    DATA_FOLDER,
-    CONFIG_FOLDER,
-    SECRET_FOLDER,
-    CERTIFICATES_FOLDER,
-    IDENTITY_FOLDER,
-    "/usr/bin/odradek-broker",
-    "/dev/termination-log",
-    "/proc",
-    "/sys",
-];
-/// Name of the volume with the secret that the brokers share.
-const SECRET_VOLUME: &str = "secret";
-/// Name of the volume with the broker's certificate and what it trusts.
-const CERTIFICATES_VOLUME: &str = "certificates";
 /// Annotation of the pod template with a hash of the configuration, so that a change creates a new revision.
 const CONFIG_ANNOTATION: &str = "odradek.dev/config";
 /// Annotation of the StatefulSet with a hash of its pod template as the operator built it.
@@ -68,8 +41,6 @@ const SPEC_ANNOTATION: &str = "odradek.dev/spec";
 const IMAGE_SOURCE_ANNOTATION: &str = "odradek.dev/image-source";
 /// Begins the source of an image that a version determined.
 pub const VERSION_SOURCE: &str = "version ";
-/// Where Kubernetes clients find the pod's identity.
-pub(super) const IDENTITY_FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Lifetime of the pod's token. The kubelet replaces it in time.
 const TOKEN_SECONDS: i64 = 3600;
 /// Uid and gid of the image's non-root user.
@@ -214,7 +185,7 @@ fn pod_spec(valid: &ValidatedCluster, broker: &Broker, image: &Image, given: &Po
             certificates_volume(valid, broker),
             identity_volume(),
         ]),
-        ..restricted_pod(valid, given)
+        ..restricted_pod(valid.assigns_users, given)
     }
 }
 
@@ -230,9 +201,9 @@ fn add_to_pod(pod: &mut PodSpec, valid: &ValidatedCluster, broker: &Broker, addi
     pod.containers.extend(additions.sidecars.iter().map(sidecar));
 }
 
-/// What all pods of a Cluster have in common: where they may run, and as which user.
-pub(super) fn restricted_pod(valid: &ValidatedCluster, given: &PodTemplate) -> PodSpec {
-    let user = (!valid.assigns_users).then_some(USER);
+/// What all pods have in common: where they may run, and as which user.
+pub(crate) fn restricted_pod(assigns_users: bool, given: &PodTemplate) -> PodSpec {
+    let user = (!assigns_users).then_some(USER);
     PodSpec {
         // The identity is mounted explicitly, with a short-lived token.
         automount_service_account_token: Some(false),
@@ -259,7 +230,7 @@ pub(super) fn restricted_pod(valid: &ValidatedCluster, given: &PodTemplate) -> P
 }
 
 /// The permissions of a container that needs none.
-pub(super) fn restricted_container() -> SecurityContext {
+pub(crate) fn restricted_container() -> SecurityContext {
     SecurityContext {
         allow_privilege_escalation: Some(false),
         read_only_root_filesystem: Some(true),
@@ -306,7 +277,7 @@ fn certificates_volume(valid: &ValidatedCluster, broker: &Broker) -> Volume {
     }
 }
 
-pub(super) fn key_to_path(key: &str, path: &str) -> KeyToPath {
+pub(crate) fn key_to_path(key: &str, path: &str) -> KeyToPath {
     KeyToPath { key: key.into(), path: path.into(), ..KeyToPath::default() }
 }
 
@@ -390,7 +361,7 @@ fn container(valid: &ValidatedCluster, broker: &Broker, image: &Image) -> Contai
     }
 }
 
-pub(super) fn read_only(volume: &str, path: &str) -> VolumeMount {
+pub(crate) fn read_only(volume: &str, path: &str) -> VolumeMount {
     VolumeMount { name: volume.into(), mount_path: path.into(), read_only: Some(true), ..VolumeMount::default() }
 }
 
@@ -414,7 +385,7 @@ fn data_volume(valid: &ValidatedCluster, broker: &Broker) -> Volume {
     }
 }
 
-pub(super) fn container_port(name: &str, port: i32) -> ContainerPort {
+pub(crate) fn container_port(name: &str, port: i32) -> ContainerPort {
     ContainerPort {
         name: Some(name.to_owned()),
         container_port: port,
@@ -423,7 +394,7 @@ pub(super) fn container_port(name: &str, port: i32) -> ContainerPort {
     }
 }
 
-pub(super) fn from_field(name: &str, path: &str) -> EnvVar {
+pub(crate) fn from_field(name: &str, path: &str) -> EnvVar {
     EnvVar {
         name: name.into(),
         value_from: Some(EnvVarSource { field_ref: Some(field(path)), ..EnvVarSource::default() }),
@@ -431,7 +402,7 @@ pub(super) fn from_field(name: &str, path: &str) -> EnvVar {
     }
 }
 
-fn field(path: &str) -> ObjectFieldSelector {
+pub(crate) fn field(path: &str) -> ObjectFieldSelector {
     ObjectFieldSelector { field_path: path.into(), ..ObjectFieldSelector::default() }
 }
 

@@ -7,7 +7,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use odradek_crds::names;
 
 use super::labels;
-use crate::cluster::validate::{Broker, Storage, ValidatedCluster};
+use crate::cluster::resolved::{Broker, Storage};
+use crate::cluster::validated::ValidatedCluster;
 
 pub(super) fn volume_claim(valid: &ValidatedCluster, broker: &Broker) -> Option<PersistentVolumeClaim> {
     let Storage::PersistentClaim { class, .. } = &valid.storage else { return None };

@@ -7,11 +7,12 @@ use k8s_openapi::api::core::v1::{
 };
 use odradek_crds::names;
 
-use super::broker_config::DATA_FOLDER;
 use super::owned_metadata;
 use super::stateful_set::{restricted_container, restricted_pod};
 use crate::cluster::pod::CONTAINER;
-use crate::cluster::validate::{Image, ValidatedCluster};
+use crate::cluster::pod_layout::DATA_FOLDER;
+use crate::cluster::resolved::Image;
+use crate::cluster::validated::ValidatedCluster;
 
 /// The file whose content Kubernetes copies into the pod's status.
 const TERMINATION_LOG: &str = "/dev/termination-log";
@@ -22,7 +23,7 @@ pub fn volume_reader(valid: &ValidatedCluster, claim: &str, image: &Image) -> Po
     let component = ("app.kubernetes.io/component".to_owned(), "volume-reader".to_owned());
     metadata.labels.get_or_insert_default().extend([component]);
     let given = valid.template.pod.clone().unwrap_or_default();
-    let mut restricted = restricted_pod(valid, &given);
+    let mut restricted = restricted_pod(valid.assigns_users, &given);
     // There are no brokers yet, so all ids have the same additions.
     if let Some(additions) = valid.pod_additions.of(0) {
         restricted.security_context.merge_from(Some(additions.security_context.clone()));

@@ -5,7 +5,7 @@
 use super::secrets::{KEY_FILE, read_identity};
 use super::{Planner, service_hosts};
 use crate::certificates::{CertificateRequest, Identity};
-use crate::cluster::http_service::{self, ServiceKind};
+use crate::cluster::http_service::ServiceKind;
 
 impl Planner<'_> {
     /// Signs the certificates that are due. An existing one is renewed whatever the spec says, since its service goes on while
@@ -15,7 +15,7 @@ impl Planner<'_> {
         for kind in ServiceKind::ALL {
             let secret = kind.certificate(&valid.name);
             let live = secrets.get(&secret);
-            let is_needed = live.is_some() || http_service::with_tls(valid).contains(&kind);
+            let is_needed = live.is_some() || valid.services_with_tls().contains(&kind);
             // The condition of the service reports a Secret of another owner.
             if !is_needed || self.writer.check_owned(live).is_err() {
                 continue;

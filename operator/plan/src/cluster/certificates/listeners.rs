@@ -17,18 +17,10 @@ use rustls::crypto::aws_lc_rs;
 use rustls::sign::CertifiedKey;
 
 use super::Planner;
-use super::secrets::{AUTHORITY_FILE, KEY_FILE, read_identity, text_of};
+use super::secrets::{AUTHORITY_FILE, KEY_FILE, PREFIX, listener_files, read_identity, text_of};
 use super::state::ListenerCertificate;
 use crate::certificates::{Certificate, Identity, check_key};
-use crate::cluster::status::PhaseFailure;
-
-/// Begins the names of the copies in a broker's Secret.
-pub(super) const PREFIX: &str = "listener-";
-
-/// The files with the certificate and the key of a listener, in a broker's Secret and in its pod.
-pub fn listener_files(listener: &str) -> [String; 2] {
-    ["crt", "key"].map(|ending| format!("{PREFIX}{listener}.{ending}"))
-}
+use crate::failure::PhaseFailure;
 
 /// The file with the certificates that the clients of a listener have to trust.
 fn authority_file(listener: &str) -> String {

@@ -14,28 +14,26 @@ mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use odradek_crds::names;
-use odradek_crds::security::CertificateAuthority;
 
 use self::listeners::OwnCertificate;
-pub use self::listeners::listener_files;
 pub use self::private_trust::OPERATOR_KEYS_FILE;
 use self::secrets::{AUTHORITY_FILE, KEY_FILE, SecretWriter, annotation, read_identity};
-pub use self::secrets::{VOLUMES_NOT_RESTORED, text_of};
+pub use self::secrets::{VOLUMES_NOT_RESTORED, listener_files, text_of};
 pub use self::state::{CertificateState, ListenerCertificate};
 use super::ObservedCluster;
+use super::authority_source::AuthoritySource;
 use super::external::is_external_with_tls;
 use super::http_service::ServiceKind;
-use super::status::PhaseFailure;
-use super::validate::ValidatedCluster;
+use super::validated::ValidatedCluster;
 use crate::certificates::{
     AuthoritySettings, Certificate, CertificateError, CertificateRequest, GeneratedAuthority, Identity, KeyReplacement,
     TrustBundle, has_other_issuer, sign, why_due,
 };
+use crate::failure::PhaseFailure;
 
 /// Annotation of a Secret with certificates to trust: when one of another CA, or another key of the operator, was last
 /// added.
@@ -57,47 +55,6 @@ const BROKERS: &str = "brokers";
 
 /// Maximum number of addresses in a certificate that are not in use any more.
 const MAX_FORMER_ADDRESSES: usize = 64;
-
-const DEFAULT_VALIDITY_DAYS: i32 = 365;
-const DEFAULT_RENEWAL_DAYS: i32 = 30;
-
-/// Where a CA comes from, and how long its certificates are valid.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AuthoritySource {
-    /// The user's Secret with the CA; `None` if the operator generates it.
-    pub secret: Option<String>,
-    /// Validity of the certificates.
-    pub validity: Duration,
-    /// How long before their end they are renewed.
-    pub renewal: Duration,
-    /// The requested step of a replacement of the key.
-    pub replacement: KeyReplacement,
-}
-
-impl AuthoritySource {
-    /// From the spec, and the value of the annotation that requests another key. Returns that value if it is invalid.
-    pub fn new(spec: Option<&CertificateAuthority>, replacement: Option<&str>) -> (Self, Option<String>) {
-        let given = spec.cloned().unwrap_or_default();
-        let days = |days: Option<i32>, default: i32| {
-            Duration::from_hours(24 * u64::from(days.unwrap_or(default).unsigned_abs()))
-        };
-        let (step, invalid) = match replacement {
-            None => (KeyReplacement::Hold, None),
-            Some("finish") => (KeyReplacement::Finish, None),
-            Some("cancel") => (KeyReplacement::Cancel, None),
-            Some("publish") => (KeyReplacement::Publish, None),
-            Some("use") => (KeyReplacement::Use, None),
-            Some(other) => (KeyReplacement::Hold, Some(other.to_owned())),
-        };
-        let source = Self {
-            secret: given.secret_name,
-            validity: days(given.validity_days, DEFAULT_VALIDITY_DAYS),
-            renewal: days(given.renewal_days, DEFAULT_RENEWAL_DAYS),
-            replacement: step,
-        };
-        (source, invalid)
-    }
-}
 
 /// The names of a CA's Secrets.
 struct AuthorityNames {

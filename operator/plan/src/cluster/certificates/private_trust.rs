@@ -19,7 +19,7 @@ use crate::OPERATOR;
 use crate::certificates::{
     Certificate, CertificateRequest, Identity, TrustBundle, generate_key, public_key, sign_key, why_due,
 };
-use crate::cluster::status::PhaseFailure;
+use crate::failure::PhaseFailure;
 
 /// File with the public keys of the operator.
 pub const OPERATOR_KEYS_FILE: &str = "operator.pub";

@@ -12,9 +12,10 @@ use odradek_crds::names;
 use crate::OPERATOR;
 use crate::certificates::{Certificate, Identity};
 use crate::cluster::ObservedCluster;
-use crate::cluster::build::owned_metadata;
-use crate::cluster::status::PhaseFailure;
-use crate::cluster::validate::{Storage, ValidatedCluster};
+use crate::cluster::metadata::owned_metadata;
+use crate::cluster::resolved::Storage;
+use crate::cluster::validated::ValidatedCluster;
+use crate::failure::PhaseFailure;
 use crate::ownership::{Ownership, check_owner, is_controlled_by};
 
 /// Reason while restored keys wait for the claims. No empty volumes may take their names meanwhile.
@@ -24,6 +25,14 @@ pub const VOLUMES_NOT_RESTORED: &str = "VolumesNotRestored";
 pub(super) const AUTHORITY_FILE: &str = "ca.crt";
 /// File with the key of a certificate.
 pub(super) const KEY_FILE: &str = "tls.key";
+
+/// Begins the names of the copies of listeners' certificates in a broker's Secret.
+pub(super) const PREFIX: &str = "listener-";
+
+/// The files with the certificate and the key of a listener, in a broker's Secret and in its pod.
+pub fn listener_files(listener: &str) -> [String; 2] {
+    ["crt", "key"].map(|ending| format!("{PREFIX}{listener}.{ending}"))
+}
 
 /// Label that GitOps tools use to find the objects of an application.
 const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";

@@ -8,12 +8,12 @@ use k8s_openapi::jiff::Timestamp;
 use kube_core::ResourceExt;
 use odradek_crds::names;
 
-use super::listeners::{PREFIX, listener_files};
+use super::secrets::{PREFIX, listener_files};
 use crate::certificates::GeneratedAuthority;
 use crate::cluster::http_service::ServiceKind;
-use crate::cluster::status::PhaseFailure;
-use crate::cluster::validate::ValidatedCluster;
+use crate::cluster::validated::ValidatedCluster;
 use crate::conditions::{ConditionStatus, NewCondition, new_condition};
+use crate::failure::PhaseFailure;
 
 /// The state of the certificates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

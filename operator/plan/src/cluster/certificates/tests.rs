@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Tests of the Secrets of a Cluster over time. `Store` stands for the API server.
 
+use std::time::Duration;
+
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use odradek_crds::Cluster;
@@ -11,7 +13,8 @@ use serde_json::{Value, json};
 use super::*;
 use crate::certificates::{PROPAGATION, public_key};
 use crate::cluster::omitted::OmittedKinds;
-use crate::cluster::validate::{self, OperatorSettings};
+use crate::cluster::operator_settings::OperatorSettings;
+use crate::cluster::validate;
 
 /// The Secrets that exist, and the time.
 struct Store {

@@ -6,10 +6,12 @@ use odradek_crds::Cluster;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::build::Workload;
+use crate::cluster::build::{self, Workload};
 use crate::cluster::omitted::OmittedKinds;
+use crate::cluster::operator_settings::OperatorSettings;
 use crate::cluster::status::{ReconcileReport, status};
-use crate::cluster::validate::{self, OperatorSettings, ValidatedCluster};
+use crate::cluster::validate;
+use crate::cluster::validated::ValidatedCluster;
 use crate::conditions;
 
 fn cluster(listeners: &Value) -> Cluster {

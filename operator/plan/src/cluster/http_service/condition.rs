@@ -9,14 +9,14 @@ use odradek_crds::user::SecretKeyRef;
 
 use super::{HttpService, SecretFile, ServiceKind};
 use crate::cluster::pod;
-use crate::cluster::status::PhaseFailure;
 use crate::conditions::{self, NewCondition, new_condition};
+use crate::failure::PhaseFailure;
 use crate::ownership::OwnershipError;
 
 /// Reason while the objects are new, and nothing has failed.
 pub const STARTING: &str = "Starting";
-pub(super) const PAUSED: &str = "Paused";
-pub(super) const WAITING_FOR_BROKERS: &str = "WaitingForBrokers";
+pub(in crate::cluster) const PAUSED: &str = "Paused";
+pub(in crate::cluster) const WAITING_FOR_BROKERS: &str = "WaitingForBrokers";
 const WAITING_FOR_USER: &str = "WaitingForUser";
 
 /// Whether conditions of this type belong to a service.

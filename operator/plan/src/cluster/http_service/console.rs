@@ -10,7 +10,8 @@ use odradek_crds::{Cluster, GROUP};
 
 use super::fields::{self, allow, refusal};
 use super::{Access, HttpService, SecretFile, ServiceKind};
-use crate::cluster::validate::{OperatorSettings, ValidationError};
+use crate::cluster::operator_settings::OperatorSettings;
+use crate::failure::ValidationError;
 
 const KIND: ServiceKind = ServiceKind::Console;
 
@@ -87,7 +88,7 @@ fn acls() -> Vec<AclRule> {
         .into()
 }
 
-/// The pod reads its Cluster, and the Topics and Users of its namespace.
+/// The pod reads its Cluster, and the Topics, Users, Connects and Connectors of its namespace.
 fn rules(cluster: &str) -> Vec<PolicyRule> {
     let rule = |verb: &str, resources: &[&str], resource_names| PolicyRule {
         api_groups: Some(vec![GROUP.into()]),
@@ -96,7 +97,10 @@ fn rules(cluster: &str) -> Vec<PolicyRule> {
         verbs: vec![verb.into()],
         ..PolicyRule::default()
     };
-    vec![rule("get", &["clusters"], Some(vec![cluster.to_owned()])), rule("list", &["topics", "users"], None)]
+    vec![
+        rule("get", &["clusters"], Some(vec![cluster.to_owned()])),
+        rule("list", &["topics", "users", "connects", "connectors"], None),
+    ]
 }
 
 fn usage(service: &HttpService, name: &str, namespace: &str) -> String {

@@ -9,8 +9,10 @@ use odradek_crds::template::PodTemplate;
 use odradek_crds::user::{self, AclOperation, AclResource, AclResourceType, AclRule};
 
 use super::{Access, Account, HttpService, ServiceKind};
+use crate::cluster::operator_settings::OperatorSettings;
 use crate::cluster::pod_additions;
-use crate::cluster::validate::{OperatorSettings, ValidationError, requirements};
+use crate::failure::ValidationError;
+use crate::quantity::requirements;
 
 /// A service with one pod for the callers of this listener, without TLS, account and options of its own.
 pub(super) fn validate(

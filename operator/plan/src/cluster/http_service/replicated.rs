@@ -1,18 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Validates the fields of the services with several instances, and derives their status, from which the Secrets of Users get
-//! their addresses.
+//! Validates the fields of the services with several instances.
 
 use kube_core::ResourceExt;
 use odradek_crds::Cluster;
 use odradek_crds::cluster::Listener;
-use odradek_crds::http_service::{ReplicatedService, ServiceStatus};
+use odradek_crds::http_service::ReplicatedService;
 use odradek_crds::security::AuthenticationType;
 use odradek_crds::user::AclRule;
 
 use super::fields::{self, refusal};
 use super::{Access, Account, HttpService, ServiceKind};
-use crate::cluster::status::{NAME_TAKEN, ReconcileReport};
-use crate::cluster::validate::{OperatorSettings, Pause, ValidatedCluster, ValidationError};
+use crate::cluster::operator_settings::OperatorSettings;
+use crate::failure::ValidationError;
 
 /// One instance serves while the node of the other one fails or is drained.
 const DEFAULT_REPLICAS: i32 = 2;
@@ -59,34 +58,4 @@ fn account(
         );
         refusal(kind, "NoAccount", &problem)
     })
-}
-
-/// Has the address before the service runs, so that the first Secret of a User is complete.
-pub(in crate::cluster) fn status(
-    kind: ServiceKind,
-    valid: &ValidatedCluster,
-    report: &ReconcileReport,
-    previous: Option<ServiceStatus>,
-) -> Option<ServiceStatus> {
-    // Clients must not send their passwords to the Service of another owner.
-    let is_taken = report.http_services.iter().any(|of| of.type_ == kind.condition() && of.reason == NAME_TAKEN);
-    if is_taken && !report.observed.services.contains_key(&kind.name(&valid.name)) {
-        return None;
-    }
-    let mut status = match valid.http_services.get(&kind) {
-        _ if valid.pause == Pause::Everything => previous?,
-        None => return None,
-        Some(Err(_)) => previous?,
-        Some(Ok(service)) => ServiceStatus {
-            url: kind.url(&kind.host(&valid.name, &valid.namespace), service.has_tls),
-            public_url: service.public_url.clone(),
-            listener: service.listener.clone(),
-            certificates: previous.filter(|_| service.has_tls).unwrap_or_default().certificates,
-        },
-    };
-    // While the certificates cannot be read, those of the previous status stay.
-    if status.url.starts_with("https:") && !report.certificates.authority.is_empty() {
-        status.certificates.clone_from(&report.certificates.authority);
-    }
-    Some(status)
 }

@@ -8,7 +8,8 @@ use odradek_crds::user::AclResourceType;
 
 use super::fields::allow;
 use super::{HttpService, ServiceKind, replicated};
-use crate::cluster::validate::{OperatorSettings, ValidationError};
+use crate::cluster::operator_settings::OperatorSettings;
+use crate::failure::ValidationError;
 
 const KIND: ServiceKind = ServiceKind::SchemaRegistry;
 /// The default of `odradek registry --topic`.

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::cluster::omitted::OmittedKinds;
-use crate::cluster::validate::{self, OperatorSettings};
+use crate::cluster::operator_settings::OperatorSettings;
+use crate::cluster::validate;
 
 fn valid(storage: &str, observed: &ObservedCluster) -> ValidatedCluster {
     let cluster: Cluster = serde_json::from_value(json!({

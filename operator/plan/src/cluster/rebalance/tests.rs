@@ -5,9 +5,9 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::cluster::ObservedCluster;
 use crate::cluster::omitted::OmittedKinds;
-use crate::cluster::validate::{self, OperatorSettings};
+use crate::cluster::operator_settings::OperatorSettings;
+use crate::cluster::{ObservedCluster, validate};
 use crate::placement::{LayoutBroker, LayoutPartition};
 
 const MIB: u64 = 1024 * 1024;

@@ -6,13 +6,15 @@ use kube_core::ResourceExt;
 use odradek_crds::cluster::BrokerStatus;
 use odradek_crds::{Cluster, ClusterStatus, names};
 
+use super::ReconcileReport;
 use super::rollout::BROKERS_NOT_READY;
-use super::{ReconcileReport, count};
 use crate::cluster::crash::describe_kill;
 use crate::cluster::pod::{self, truncated};
-use crate::cluster::validate::{Broker, Pause, ValidatedCluster};
+use crate::cluster::resolved::Broker;
+use crate::cluster::validated::{Pause, ValidatedCluster};
 use crate::cluster::volume;
 use crate::conditions::{NewCondition, new_condition};
+use crate::quantity::count;
 
 pub(super) fn status(
     previous: &ClusterStatus,

@@ -9,7 +9,7 @@ use odradek_crds::cluster::RolloutStatus;
 use super::ReconcileReport;
 use crate::cluster::broker_settings::DynamicSetting;
 use crate::cluster::build;
-use crate::cluster::validate::{Pause, ValidatedCluster};
+use crate::cluster::validated::{Pause, ValidatedCluster};
 use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
 use crate::kafka::ClusterView;
 

@@ -8,7 +8,7 @@ use odradek_crds::template::HostSpread;
 
 use crate::cluster::ObservedCluster;
 use crate::cluster::pod::CONTAINER;
-use crate::cluster::validate::ValidatedCluster;
+use crate::cluster::validated::ValidatedCluster;
 use crate::conditions::{NewCondition, new_condition};
 
 /// Maximum number of nodes in a message.

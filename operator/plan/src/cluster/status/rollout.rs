@@ -5,12 +5,13 @@ use odradek_crds::ClusterStatus;
 use odradek_crds::cluster::RolloutStatus;
 use odradek_crds::names;
 
-use super::{COMPLETE, ReconcileReport, count};
+use super::{COMPLETE, ReconcileReport};
 use crate::cluster::pod::{self, PodState};
 use crate::cluster::rollout::{BrokerState, WorkloadState, is_done};
-use crate::cluster::validate::{Pause, ValidatedCluster};
+use crate::cluster::validated::{Pause, ValidatedCluster};
 use crate::cluster::version::order;
 use crate::conditions::{NewCondition, new_condition};
+use crate::quantity::count;
 
 pub(super) fn status(previous: &ClusterStatus, valid: &ValidatedCluster, report: &ReconcileReport) -> RolloutStatus {
     let updated = report.brokers.iter().filter(|broker| is_done(broker)).count();

@@ -3,7 +3,7 @@
 
 use super::ReconcileReport;
 use crate::cluster::rebalance::state;
-use crate::cluster::validate::ValidatedCluster;
+use crate::cluster::validated::ValidatedCluster;
 use crate::conditions::{NewCondition, new_condition};
 
 /// The condition `Balanced`; `None` before the brokers have answered. It does not affect `Ready`: clients can use the

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::cluster::omitted::OmittedKinds;
-use crate::cluster::validate::{self, OperatorSettings};
-use crate::cluster::{build, rollout as planner};
+use crate::cluster::operator_settings::OperatorSettings;
+use crate::cluster::{build, rollout as planner, validate};
 use crate::kafka::BrokerView;
 
 fn cluster(replicas: i32) -> Cluster {

@@ -9,8 +9,8 @@ use odradek_wire::messages::{
     FindCoordinatorRequest,
 };
 
+use super::connect::unreachable;
 use super::{WireKafka, check_error, only};
-use crate::kafka::connect::unreachable;
 use crate::kafka::{ClusterKey, KafkaError, KafkaFuture, KafkaGroups};
 
 impl KafkaGroups for WireKafka {

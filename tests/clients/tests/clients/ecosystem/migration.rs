@@ -3,14 +3,16 @@
 //! The commands are those of docs/guides/migrate.md; a command on the page that does not run here is an error.
 
 mod clients;
+mod mirror;
 mod schemas;
 mod shell;
 
 use anyhow::{Context, Result, ensure};
 use clients::{Run, Stopped, connection};
+use mirror::Mirror;
 use odradek_harness::{Broker, Flavor, Process, StartOptions, TLS_AND_SCRAM};
 use serde::Deserialize;
-use shell::{Page, Shell, TIMEOUT, wait};
+use shell::{Page, Shell, wait};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -80,8 +82,10 @@ impl Migration {
         self.shell.run(self.page.block(part)?)
     }
 
-    fn start_mirror_maker(&self, name: &str) -> Result<Process> {
-        self.shell.start(self.page.block(&format!("connect-mirror-maker.sh {name}"))?, "shell.log")
+    /// Runs the block that applies a file with Connectors.
+    fn apply(&self, mirror: &Mirror<'_>, file: &str) -> Result<()> {
+        self.follow(&format!("apply --namespace events -f {file}"))?;
+        mirror.apply(file)
     }
 
     /// Step 1. Returns the lines on the standard error.
@@ -109,7 +113,8 @@ impl Migration {
 
     /// Step 2.
     fn start_odradek(&self) -> Result<Process> {
-        self.follow("kubectl apply")?;
+        self.follow("kubectl apply -f resources")?;
+        self.shell.write("applied/mirror.yaml", &mirror::user(&self.shell)?.to_string())?;
         let command = "odradek dev --file applied --users-dir users --data-dir data --listen localhost:0 --no-console";
         let odradek = self.shell.start(command, "odradek.log")?;
         self.shell.repeat("cat odradek.log", |log| log.contains("odradek dev is ready"))?;
@@ -120,30 +125,29 @@ impl Migration {
     }
 
     /// Steps 3 and 4.
-    fn copy(&self) -> Result<Process> {
-        // MirrorMaker starts some seconds earlier if it does not search all jars for connectors.
-        let faster = "kafka.plugin.discovery = service_load\nodradek.plugin.discovery = service_load\n";
-        self.shell.write("mirror-maker.properties", &format!("{}{faster}", self.page.block("clusters = ")?))?;
-        self.follow("sed 's/^/kafka./'")?;
+    fn copy(&self) -> Result<Mirror<'_>> {
+        self.follow("kubectl create secret")?;
+        let mirror = Mirror::start(&self.shell)?;
+        self.apply(&mirror, "mirror-maker.yaml")?;
         self.shell.write("remaining.sh", self.page.block("usage: sh remaining.sh")?)?;
-        let mirror_maker = self.start_mirror_maker("mirror-maker.properties")?;
         let has_caught_up = |output: &str| {
             serde_json::from_str::<[i64; 3]>(output).is_ok_and(|remaining| remaining.iter().all(|count| *count < 100))
         };
-        self.shell.repeat(self.page.block("remaining.sh kafka odradek orders")?, has_caught_up)?;
-        Ok(mirror_maker)
+        self.shell.repeat(self.page.block("remaining.sh kafka mirror-records orders")?, has_caught_up)?;
+        Ok(mirror)
     }
 
-    /// The first three steps of the return. Returns both MirrorMakers.
-    fn copy_back(&self, mut first: Process) -> Result<[Process; 2]> {
-        self.follow("topics.exclude")?;
-        first.terminate(TIMEOUT)?;
-        self.shell.run("mv mirror-maker.log mirror-maker.first.log")?;
-        let first = self.start_mirror_maker("mirror-maker.properties")?;
-        self.shell.repeat(self.page.block("grep 'replicating")?, |line| !line.contains("orders-"))?;
-        self.follow("MirrorSourceConnector")?;
-        self.follow("cp mirror-maker.properties")?;
-        Ok([first, self.start_mirror_maker("return.properties")?])
+    /// The first three steps of the return.
+    fn copy_back(&self, mirror: &Mirror<'_>) -> Result<()> {
+        for change in [",orders", "Running/' mirror-maker.yaml"] {
+            self.follow(change)?;
+            self.apply(mirror, "mirror-maker.yaml")?;
+        }
+        self.follow("> return.yaml")?;
+        self.apply(mirror, "return.yaml")?;
+        self.follow("--set position.json")?;
+        self.follow("Running/' return.yaml")?;
+        self.apply(mirror, "return.yaml")
     }
 
     /// Step 5, to the cluster of this name.
@@ -176,7 +180,7 @@ impl Migration {
         for command in [
             "topic describe orders -o json $A | jq -c '[.settings, (.partitions | length)]'",
             "topic describe Audit_Log -o json $A | jq -c '[.settings, (.partitions | length)]'",
-            "acl list $A",
+            &format!("acl list $A | grep -v {} | tr -s ' '", mirror::USER),
             "user quotas $A",
         ] {
             let run = |cluster| self.shell.run(&format!("A='{}'; odradek {command}", account(cluster)));
@@ -220,6 +224,7 @@ fn start_kafka() -> Result<(Broker, Migration)> {
     let security = TLS_AND_SCRAM.map(str::to_owned).into();
     let options = StartOptions { has_small_jvm: true, security, settings: &KAFKA_SETTINGS, ..StartOptions::default() };
     let (shell, kafka) = (Shell::new()?, Broker::start_with(Flavor::ApacheKafka, options)?);
+    std::fs::copy(kafka.apache_kafka_certificate(), shell.path("kafka-ca.crt"))?;
     let login = std::fs::read_to_string(kafka.client_properties())?;
     shell.write("admin.properties", &format!("bootstrap.servers={}\n{login}", kafka.bootstrap()))?;
     shell.repeat("odradek topic list --command-config admin.properties", |_| true)?;
@@ -274,14 +279,14 @@ fn clients_move_from_kafka_and_back_as_documented() -> Result<()> {
     // Each of the three commands has printed the same lines.
     println!("{}", findings.split_inclusive('\n').take(findings.lines().count() / 3).collect::<String>());
     let _odradek = migration.start_odradek()?;
-    let mirror_maker = migration.copy()?;
+    let mirror = migration.copy()?;
 
     // Steps 5 and 6. The consumer keeps its password, the producer gets a new one.
     let billing = "users/billing/client.properties";
     ensure!(shell.read(billing)?.contains("password=\"billing-secret\""), "billing has a new password");
     let (first_consumer, consumer) = migration.move_consumer(consumer, "odradek", billing, 2)?;
     let first_producer = producer.stop()?;
-    shell.repeat(page.block("remaining.sh kafka odradek orders")?, |output| output == NOTHING_REMAINS)?;
+    shell.repeat(page.block("remaining.sh kafka mirror-records orders")?, |output| output == NOTHING_REMAINS)?;
     migration.follow("> orders.moved.json")?;
     let producer = Run::producer(shell, "users/shop/client.properties", 2)?;
     migration.check_access()?;
@@ -290,14 +295,15 @@ fn clients_move_from_kafka_and_back_as_documented() -> Result<()> {
     println!("ACLs and quotas are the same and apply; importer was throttled for up to {throttle_ms} ms");
 
     // The return.
-    let [mut forward, mut back] = migration.copy_back(mirror_maker)?;
+    migration.copy_back(&mirror)?;
     let (second_consumer, consumer) = migration.move_consumer(consumer, "kafka", "billing.kafka.properties", 3)?;
     let second_producer = producer.stop()?;
-    shell.repeat(page.block("remaining.sh odradek kafka")?, |output| output == NOTHING_REMAINS)?;
+    shell.repeat(page.block("remaining.sh odradek return-records")?, |output| output == NOTHING_REMAINS)?;
     let returned = migration.orders("kafka")?;
     let producer = Run::producer(shell, "shop.kafka.properties", 3)?;
-    back.terminate(TIMEOUT)?;
-    // The first MirrorMaker still copies the other topics, so it would have copied `orders` by then.
+    migration.follow("delete --namespace events -f return.yaml")?;
+    mirror.delete("return.yaml")?;
+    // The first Connectors still copy the other topics, so they would have copied `orders` by then.
     shell.run("echo after:2 | odradek produce Audit_Log --key-separator : --command-config kafka.properties")?;
     shell
         .repeat("odradek consume Audit_Log --exit-at-end --command-config odradek.properties", |all| all == "1\n2\n")?;
@@ -310,11 +316,10 @@ fn clients_move_from_kafka_and_back_as_documented() -> Result<()> {
     let consumers = [first_consumer, second_consumer, consumer.stop()?];
 
     // Step 7.
-    forward.terminate(TIMEOUT)?;
+    migration.follow("--cascade")?;
+    mirror.stop()?;
     migration.follow("topic delete")?;
     let topics = shell.run("odradek topic list -o json --command-config odradek.properties | jq -r '.[].name'")?;
-    // The page names this topic, which a return leaves.
-    let topics = topics.replace("kafka.heartbeats\n", "");
     ensure!(topics == "Audit_Log\nimports\nimports-archive\norders\n", "Odradek has the topics {topics}");
     let is_elsewhere = |block: &&str| block.contains("convert strimzi") || schemas::is_about_schemas(block);
     ensure!(page.unused().iter().all(is_elsewhere), "not run: {:#?}", page.unused());

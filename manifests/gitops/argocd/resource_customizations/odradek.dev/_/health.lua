@@ -1,5 +1,5 @@
 -- SPDX-License-Identifier: Apache-2.0
--- The health of a Cluster, Topic, Group or User of odradek.dev. Needs none of Lua's standard libraries.
+-- The health of any resource of odradek.dev. Needs none of Lua's standard libraries.
 local function health(status, message)
   return { status = status, message = message }
 end

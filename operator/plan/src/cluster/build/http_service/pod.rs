@@ -10,13 +10,13 @@ use odradek_crds::names;
 
 use super::{has_config_map, port_name};
 use crate::cluster::build::stateful_set::{
-    IDENTITY_FOLDER, container_port, from_field, identity_volume, key_to_path, probe, read_only, restricted_container,
-    restricted_pod,
+    container_port, from_field, identity_volume, key_to_path, probe, read_only, restricted_container, restricted_pod,
 };
 use crate::cluster::build::{scheduling, service_selector};
 use crate::cluster::client_properties::PROPERTIES;
 use crate::cluster::http_service::{Access, HttpService, ServiceKind};
-use crate::cluster::validate::ValidatedCluster;
+use crate::cluster::pod_layout::IDENTITY_FOLDER;
+use crate::cluster::validated::ValidatedCluster;
 
 /// Each volume is a folder in this one.
 const FOLDER: &str = "/etc/odradek";
@@ -62,7 +62,7 @@ pub(super) fn pod(valid: &ValidatedCluster, service: &HttpService) -> PodSpec {
         volumes: Some(volumes),
         affinity: (affinity != Affinity::default()).then_some(affinity),
         topology_spread_constraints: scheduling::spread_constraints(&service_selector(valid, kind), &service.additions),
-        ..restricted_pod(valid, &service.pod)
+        ..restricted_pod(valid.assigns_users, &service.pod)
     }
 }
 

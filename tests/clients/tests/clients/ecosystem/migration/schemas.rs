@@ -4,7 +4,7 @@
 use anyhow::{Result, ensure};
 use odradek_harness::{DevBuilder, RegistryProcess};
 
-use super::shell::TIMEOUT;
+use super::shell::wait;
 use super::{Migration, start_kafka};
 
 /// The record has a soft-deleted schema, whose id is not the first one.
@@ -37,15 +37,17 @@ fn schemas_move_in_both_documented_ways() -> Result<()> {
     };
     migration.convert()?;
     let _odradek = migration.start_odradek()?;
-    let mut mirror_maker = migration.copy()?;
+    let mirror = migration.copy()?;
     follow("READONLY", "")?;
-    shell.repeat(page.block("odradek _schemas")?, |output| output == "[0]\n")?;
+    shell.repeat(page.block("mirror-records _schemas")?, |output| output == "[0]\n")?;
 
-    mirror_maker.terminate(TIMEOUT)?;
-    migration.follow("(?!_schemas$)")?;
-    shell.run("mv mirror-maker.log mirror-maker.first.log")?;
-    let _mirror_maker = migration.start_mirror_maker("mirror-maker.properties")?;
-    shell.repeat(page.block("grep 'replicating")?, |line| line.contains("orders-") && !line.contains("_schemas"))?;
+    migration.follow(",_schemas")?;
+    migration.apply(&mirror, "mirror-maker.yaml")?;
+    wait("the topic is excluded", || {
+        let tasks = mirror.tasks("mirror-records")?;
+        ensure!(tasks.contains("orders-0") && !tasks.contains("_schemas-0"), "{tasks}");
+        Ok(())
+    })?;
     let copied = start_registry("odradek.properties")?;
     follow("READWRITE", &copied.api.url())?;
     let empty = DevBuilder::default().start()?;

@@ -2,7 +2,6 @@
 //! The code blocks of docs/guides/migrate.md, and a shell with the programs that they call.
 
 use anyhow::{Context, Result, bail, ensure};
-use odradek_client_tests::connect;
 use odradek_harness::{Process, checkout, eventually, program, programs, tools};
 use std::cell::Cell;
 use std::os::unix::fs::symlink;
@@ -62,9 +61,11 @@ impl Shell {
         for (name, main_class) in SCRIPTS {
             programs::write_tool_script(&bin.join(name), main_class)?;
         }
-        connect::write_mirror_maker_script(&bin.join("connect-mirror-maker.sh"))?;
-        symlink(program("odradek", "ODRADEK_BIN")?.canonicalize()?, bin.join("odradek"))?;
-        symlink(checkout().join("tests/clients/tests/clients/ecosystem/migration/kubectl"), bin.join("kubectl"))?;
+        symlink(program("odradek", "ODRADEK_BIN")?.canonicalize()?, bin.join("real-odradek"))?;
+        for name in ["kubectl", "odradek"] {
+            symlink(checkout().join("tests/clients/tests/clients/ecosystem/migration").join(name), bin.join(name))?;
+        }
+        symlink(checkout().join("manifests"), shell.path("manifests"))?;
         Ok(shell)
     }
 

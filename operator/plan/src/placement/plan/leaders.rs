@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Spreads the preferred leaders evenly over the brokers, by the order of the replicas. That copies nothing.
 
-use super::plan::{Broker, Planner};
+use super::{Broker, Planner};
 
 /// Maximum number of passes over the partitions. Each halves what is left, roughly.
 const MAX_PASSES: usize = 10;

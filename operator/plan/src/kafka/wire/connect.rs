@@ -11,9 +11,9 @@ use odradek_wire::client::{ClientOptions, Connection};
 use odradek_wire::private::{ClusterStatusRequest, ClusterStatusResponse};
 use serde::de::DeserializeOwned;
 
+use super::WireKafka;
 use super::first_answer::first_answer;
-use super::wire::WireKafka;
-use super::{ClusterKey, KafkaError};
+use crate::kafka::{ClusterKey, KafkaError};
 
 /// Timeout for connecting.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -7,7 +7,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::timeout;
 
-use super::KafkaError;
+use crate::kafka::KafkaError;
 
 /// Time for an answer of any broker. A broker waits up to 3 s for the controller.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use super::plan::{Broker, Planner};
+use super::{Broker, Planner};
 
 /// Loads within this part of the mean count as even: 1/20. New records and topics change the loads all the time.
 const TOLERANCE: u64 = 20;

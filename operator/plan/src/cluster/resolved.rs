@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The values of one broker, as the validation resolves them. Must not import a phase.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use odradek_crds::cluster::ListenerAddress;
+
+use crate::failure::PhaseFailure;
+
+/// Validated storage.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Storage {
+    /// A PersistentVolumeClaim for each broker, which outlives the pod and the Cluster.
+    PersistentClaim {
+        /// Size in the spec.
+        size: String,
+        /// Size of a new volume: that in the spec, or with `autoGrow` that of the largest volume.
+        size_of_new: String,
+        /// StorageClass; `None` for the default one.
+        class: Option<String>,
+    },
+    /// An emptyDir.
+    Ephemeral {
+        /// Size limit.
+        size: Option<String>,
+    },
+}
+
+/// The image of a broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Image {
+    /// Name and tag.
+    pub name: String,
+    /// The field that determined it.
+    pub source: String,
+    pub pull_policy: String,
+}
+
+/// A broker with the values that its objects need. A refused field of the spec keeps its present value.
+#[derive(Clone, Debug)]
+pub struct Broker {
+    /// Broker id.
+    pub id: i32,
+    pub zone: Option<String>,
+    /// Version of the image that it has now, or gets first.
+    pub version: Option<String>,
+    /// The image; `None` if the version was refused and no broker has one yet.
+    pub image: Option<Image>,
+    /// Kafka's broker settings in its configuration file: those that need a restart.
+    pub config: BTreeMap<String, String>,
+    /// Size to request for the volume: the larger one of the spec and the existing claim.
+    pub volume_size: Option<String>,
+    /// The class in the spec when its volume was created; empty for the default one.
+    pub requested_class: String,
+    /// The class and the access modes of its existing volume.
+    pub volume_kind: Option<(Option<String>, Option<Vec<String>>)>,
+    /// A problem with the volume. Until it is fixed, the broker is neither started nor restarted.
+    pub volume_fault: Option<PhaseFailure>,
+    /// The value of [`odradek_crds::names::CLAIM_UID_ANNOTATION`].
+    pub replacement_claim: Option<String>,
+    /// The last requests to give up its volume that have had their effect ([`super::volume::with_request`]).
+    pub released: Option<String>,
+    /// The same, and the request with which its missing volume is given up now. It has had its effect once the new claim exists.
+    pub releasing: Option<String>,
+    /// Whether to scale the StatefulSet to zero: the volume has a problem, and no scheduled pod uses it.
+    pub held_back: bool,
+    /// What it advertises to clients outside of Kubernetes, by listener, as far as it is known.
+    pub advertised: BTreeMap<String, ListenerAddress>,
+    /// Names and IP addresses outside of Kubernetes that its certificate needs.
+    pub external_hosts: BTreeSet<String>,
+}

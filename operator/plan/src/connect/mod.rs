@@ -1,0 +1,13 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Decisions about a `Connect`: validate -> revision -> rollout -> status. Does no I/O.
+
+pub mod account;
+pub mod build;
+pub mod certificates;
+pub mod config;
+mod diagnosis;
+mod pod;
+pub mod revision;
+pub mod rollout;
+pub mod status;
+pub mod validate;

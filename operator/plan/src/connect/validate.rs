@@ -1,0 +1,211 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Validates a Connect against its Cluster and against the other Connects, and chooses its listener.
+
+use std::sync::Arc;
+
+use kube_core::ResourceExt;
+use odradek_crds::cluster::{Listener, ListenerType};
+use odradek_crds::connect::{GROUP_CONFLICT, SECRET_MISSING, WorkerPod};
+use odradek_crds::security::AuthenticationType;
+use odradek_crds::{Cluster, Connect, User};
+use serde_json::json;
+
+use super::{account, build, config};
+use crate::cluster::client_access::ClientListener;
+use crate::cluster::pod_additions::{self, PodAdditions};
+use crate::cluster::reference::{self, CLUSTER_NOT_AVAILABLE, Claim, ClusterState, NameKind, ReferencedCluster};
+use crate::cluster::settings::text;
+use crate::failure::{PhaseFailure, ValidationError};
+use crate::kafka::ClusterKey;
+
+/// Maximum size of settings and plugins as JSON. Linux allows 128 KiB for an argument, Kubernetes 256 KiB for annotations.
+const MAX_CONTENT_BYTES: usize = 64 * 1024;
+
+/// What follows from a valid Connect and its Cluster.
+#[derive(Clone, Debug)]
+pub struct ValidatedConnect {
+    /// The listener that the workers use.
+    pub listener: ClientListener,
+    /// Their account; `None` if the listener has no authentication.
+    pub user: Option<User>,
+    pub(super) additions: PodAdditions,
+}
+
+/// The Cluster of a Connect.
+pub fn cluster_key(connect: &Connect) -> ClusterKey {
+    reference::key(&connect.spec.cluster_ref, &connect.namespace().unwrap_or_default())
+}
+
+/// Validates a Connect. `siblings` are the Connects of the same Cluster, and `present_listener` is that of existing workers.
+pub fn validate(
+    connect: &Connect,
+    cluster: Option<&Cluster>,
+    siblings: &[Arc<Connect>],
+    present_listener: Option<&str>,
+) -> Result<ValidatedConnect, PhaseFailure> {
+    let errors = check_fields(connect);
+    if !errors.is_empty() {
+        return Err(refusal(&errors));
+    }
+    let refuse = |error| refusal(&[error]);
+    let wait = |(reason, cause)| PhaseFailure { reason, message: format!("spec.clusterRef: {cause}"), stalled: false };
+    let (key, state) = (cluster_key(connect), cluster.map_or(ClusterState::NotFound, ClusterState::of));
+    let referenced = state.reachable(&key).map_err(wait)?;
+    check_access(connect, referenced).map_err(refuse)?;
+    check_conflicts(connect, siblings, referenced).map_err(refuse)?;
+    let listeners = cluster.map(|cluster| cluster.spec.listeners.as_slice()).unwrap_or_default();
+    let name = choose_listener(connect, listeners, referenced.has_authorization, present_listener).map_err(refuse)?;
+    // The workers create their topics with replicas on the brokers that have registered by then.
+    let is_served = referenced.has_started && !referenced.pending_listeners.contains(name);
+    let Some(listener) = referenced.listeners.iter().find(|listener| is_served && listener.name == *name) else {
+        let cause = format!("not all brokers of Cluster {} serve listener {name} yet; see its conditions", key.name);
+        return Err(wait((CLUSTER_NOT_AVAILABLE, cause)));
+    };
+    let user = account::user(connect, listener, referenced.has_authorization);
+    if let Some(Err(errors)) = user.as_ref().map(|user| crate::user::validate::validate(user, &[], &state)) {
+        let failure = refusal(&errors);
+        let cause = failure.message.replace("spec.authorization.acls", "spec.acls");
+        let context =
+            if cause.starts_with("spec.") { "" } else { "metadata.name and spec.acls define the workers' User: " };
+        return Err(PhaseFailure { message: format!("{context}{cause}"), ..failure });
+    }
+    Ok(ValidatedConnect { listener: listener.clone(), user, additions: additions(connect).map_err(refuse)? })
+}
+
+/// The errors that depend on no other object.
+pub fn check_fields(connect: &Connect) -> Vec<ValidationError> {
+    let spec = &connect.spec;
+    let mut errors = Vec::new();
+    let mut refuse = |reason, message| errors.push(ValidationError { reason, message });
+    for (key, value) in &spec.config {
+        let problem = if key.is_empty() || !key.chars().all(|of| of.is_ascii_alphanumeric() || "._-".contains(of)) {
+            "a name has only letters, digits, '.', '_' and '-'; correct it".to_owned()
+        } else if let Some(next) = config::alternative(key) {
+            format!("the operator manages this setting; {next}")
+        } else if text(value).is_none() {
+            "use a string, a number or a boolean".to_owned()
+        } else {
+            continue;
+        };
+        refuse("InvalidConfig", format!("spec.config[{key}]: {problem}"));
+    }
+    if json!([spec.config, spec.plugins]).to_string().len() > MAX_CONTENT_BYTES {
+        refuse(
+            "InvalidConfig",
+            format!("spec.config and spec.plugins: more than {MAX_CONTENT_BYTES} bytes; shorten them"),
+        );
+    }
+    let [configs, offsets, status] = connect.topic_names();
+    if configs == offsets || configs == status || offsets == status {
+        refuse(
+            "InvalidTopics",
+            "spec.topics: configs, offsets and status cannot share a topic; use three names".into(),
+        );
+    }
+    let own = build::own_secrets(connect);
+    for (index, secret) in spec.secrets.iter().enumerate().filter(|(_, secret)| own.contains(secret)) {
+        refuse(
+            "InvalidSecret",
+            format!("spec.secrets[{index}]: the operator mounts {secret} itself; remove the entry"),
+        );
+    }
+    errors.extend(additions(connect).err());
+    errors
+}
+
+/// The failure if the Secret at this index of `spec.secrets` does not exist.
+pub fn missing_secret(index: usize, name: &str) -> PhaseFailure {
+    let message = format!("spec.secrets[{index}]: this namespace has no Secret {name}; create it, or remove the entry");
+    PhaseFailure { reason: SECRET_MISSING, message, stalled: true }
+}
+
+/// `spec.template.pod`, or its defaults.
+pub(super) fn given_pod(connect: &Connect) -> WorkerPod {
+    connect.spec.template.as_ref().and_then(|template| template.pod.clone()).unwrap_or_default()
+}
+
+fn additions(connect: &Connect) -> Result<PodAdditions, ValidationError> {
+    pod_additions::of_workers(&given_pod(connect))
+}
+
+fn refusal(errors: &[ValidationError]) -> PhaseFailure {
+    let messages: Vec<&str> = errors.iter().map(|error| error.message.as_str()).collect();
+    let reason = errors.first().map_or("Invalid", |first| first.reason);
+    PhaseFailure { reason, message: messages.join("; "), stalled: true }
+}
+
+/// The User does not cover these names if the Cluster has no authentication or no authorization.
+fn check_access(connect: &Connect, cluster: &ReferencedCluster) -> Result<(), ValidationError> {
+    let (key, namespace) = (cluster_key(connect), connect.namespace().unwrap_or_default());
+    reference::check_access(cluster, &key, &namespace, &[])?;
+    let (group, topics) = (connect.group_id(), connect.topic_names());
+    let mut used = vec![(NameKind::Group, group.as_str())];
+    used.extend(topics.iter().map(|topic| (NameKind::Topic, topic.as_str())));
+    let checked = reference::check_access(cluster, &key, &namespace, &used).map(drop);
+    checked
+        .map_err(|error| ValidationError { message: format!("spec.groupId, spec.topics: {}", error.message), ..error })
+}
+
+/// Workers that share a group or a topic would run each other's connectors.
+fn check_conflicts(
+    connect: &Connect,
+    siblings: &[Arc<Connect>],
+    cluster: &ReferencedCluster,
+) -> Result<(), ValidationError> {
+    let (group, topics) = (connect.group_id(), connect.topic_names());
+    let shared = |other: &Connect| {
+        if other.group_id() == group {
+            return Some(format!("spec.groupId: group {group}"));
+        }
+        let topic = other.topic_names().into_iter().find(|topic| topics.contains(topic))?;
+        Some(format!("spec.topics: topic {topic}"))
+    };
+    // A Connect that the Cluster does not admit must not keep the names from others.
+    let rivals = siblings.iter().filter(|other| shared(other).is_some() && check_access(other, cluster).is_ok());
+    let Some(owner) = reference::other_owner(connect, rivals, claim) else { return Ok(()) };
+    let (shared, owner) = (shared(owner).unwrap_or_default(), reference::name_from(owner.as_ref(), connect));
+    let message = format!("{shared} belongs to Connect {owner}; choose another name, or delete one of the two");
+    Err(ValidationError { reason: GROUP_CONFLICT, message })
+}
+
+fn claim(connect: &Connect) -> Claim {
+    if connect.status.as_ref().is_some_and(|status| status.group_id.is_some()) {
+        Claim::Owner
+    } else {
+        Claim::Candidate
+    }
+}
+
+/// A new listener of the Cluster does not move the workers, as long as theirs works.
+fn choose_listener<'a>(
+    connect: &Connect,
+    listeners: &'a [Listener],
+    has_authorization: bool,
+    present: Option<&str>,
+) -> Result<&'a String, ValidationError> {
+    let login = |listener: &Listener| listener.authentication.as_ref().map(|authentication| authentication.type_);
+    let usable = || listeners.iter().filter(|listener| login(listener) != Some(AuthenticationType::OAuth));
+    let rank = |listener: &&Listener| {
+        [
+            has_authorization && login(listener).is_none(),
+            present != Some(listener.name.as_str()),
+            listener.type_ != ListenerType::Internal,
+            login(listener).is_none(),
+            login(listener) == Some(AuthenticationType::Tls),
+            listener.tls != Some(true),
+        ]
+    };
+    let given = connect.spec.listener.as_ref();
+    let chosen = usable().filter(|listener| given.is_none_or(|name| *name == listener.name)).min_by_key(rank);
+    chosen.map(|listener| &listener.name).ok_or_else(|| {
+        let known: Vec<&str> = usable().map(|listener| listener.name.as_str()).collect();
+        let problem = match given {
+            Some(name) if !known.is_empty() => {
+                format!("has no listener {name} without oauth; use one of {}", known.join(", "))
+            }
+            _ => "has only listeners with oauth, for which the workers have no tokens; add another one".to_owned(),
+        };
+        let message = format!("spec.listener: Cluster {} {problem}", connect.spec.cluster_ref.name);
+        ValidationError { reason: "UnknownListener", message }
+    })
+}

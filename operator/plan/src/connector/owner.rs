@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Which resource manages a connector, and which connectors the operator may delete.
+//!
+//! A setting marks the connectors of the operator. It has no uid, so that a restored or renamed resource keeps its connector.
+
+use std::sync::Arc;
+
+use kube_core::ResourceExt;
+use odradek_crds::{Connect, Connector};
+
+use super::workers::ObservedConnector;
+use crate::cluster::reference::{self, Claim};
+use crate::conditions;
+use crate::failure::{NAME_TAKEN, PhaseFailure};
+
+/// The setting that marks a connector.
+pub(super) const MARKER: &str = "odradek.owner";
+/// With the value `true`, a resource takes over a connector that the operator has not created.
+const ADOPT_ANNOTATION: &str = "odradek.dev/adopt";
+/// Reason if another resource manages the connector.
+pub(super) const CONFLICT: &str = "ConnectorConflict";
+
+/// The value of [`MARKER`]. It has the connector's name, so that a manual copy of the settings is not marked.
+pub(super) fn marker(connect: &Connect, connector: &str) -> String {
+    format!("{}/{}/{connector}", connect.namespace().unwrap_or_default(), connect.name_any())
+}
+
+/// Whether the resource refers to this Connect.
+pub fn belongs_to(resource: &Connector, connect: &Connect) -> bool {
+    resource.metadata.namespace == connect.metadata.namespace
+        && Some(&resource.spec.connect_ref.name) == connect.metadata.name.as_ref()
+}
+
+/// Why the operator changes no connector of this Connect; `None` if it may.
+pub fn pause(connect: &Connect) -> Option<String> {
+    let reported = connect.status.as_ref().and_then(|status| conditions::find(&status.conditions, "Paused"));
+    let is_paused = connect.spec.paused == Some(true) || reported.is_some_and(|paused| paused.status == "True");
+    is_paused.then(|| format!("Connect {} is paused", connect.name_any()))
+}
+
+/// Checks that none of the resources for the same connector has a stronger claim.
+pub fn check_rivals(resource: &Connector, rivals: &[Arc<Connector>]) -> Result<(), PhaseFailure> {
+    let Some(owner) = reference::other_owner(resource, rivals.iter(), claim) else { return Ok(()) };
+    let message = format!(
+        "spec.connectorName: connector {} is managed by Connector {}; choose another name, or delete one of the two, \
+         which keeps the connector for the other",
+        resource.connector_name(),
+        owner.name_any()
+    );
+    Err(PhaseFailure { reason: CONFLICT, message, stalled: true })
+}
+
+fn claim(resource: &Connector) -> Claim {
+    match resource.metadata.deletion_timestamp {
+        Some(_) => Claim::Released,
+        None if is_established(resource) => Claim::Owner,
+        None => Claim::Candidate,
+    }
+}
+
+/// Whether the status says that the resource manages the connector of its spec.
+pub(super) fn is_established(resource: &Connector) -> bool {
+    resource.status.as_ref().and_then(|status| status.connector_name.as_deref()) == Some(resource.connector_name())
+}
+
+/// Checks that the resource may change an existing connector. The marker of any Connect counts, since a renamed Connect
+/// keeps its topics. The status counts too, since a manual change of the settings can remove the marker.
+pub fn check_existing(resource: &Connector, observed: &ObservedConnector) -> Result<(), PhaseFailure> {
+    let name = resource.connector_name();
+    let is_marked = observed.setting(MARKER).and_then(|marker| marker.rsplit('/').next()) == Some(name);
+    let adopts = resource.annotations().get(ADOPT_ANNOTATION).is_some_and(|value| value == "true");
+    if is_marked || adopts || is_established(resource) {
+        return Ok(());
+    }
+    let message = format!(
+        "spec.connectorName: connector {name} exists, and the operator has not created it; choose another name, or set \
+         the annotation {ADOPT_ANNOTATION}=true to replace its settings and to delete it with this resource"
+    );
+    Err(PhaseFailure { reason: NAME_TAKEN, message, stalled: true })
+}
+
+/// Whether a connector is deleted once no resource names it.
+pub fn is_deletable(name: &str, observed: &ObservedConnector, connect: &Connect) -> bool {
+    // Only a name that a resource can have: the path of the request must not become that of the offsets.
+    let is_plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._>-".contains(letter));
+    is_plain
+        && observed.setting(MARKER) == Some(marker(connect, name).as_str())
+        && pause(connect).is_none()
+        && connect.metadata.deletion_timestamp.is_none()
+}

@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Why a field is refused, or a phase of a reconciliation fails. Must not import a module of a kind.
+
+use crate::ownership::OwnershipError;
+
+/// Why a field is refused. Only a change of the spec or of other objects fixes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ValidationError {
+    /// Reason for the condition.
+    pub reason: &'static str,
+    /// Message for the condition: the path of the field, the valid values, and the fix.
+    pub message: String,
+}
+
+/// Why a phase of the reconciliation failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PhaseFailure {
+    /// Reason for the condition.
+    pub reason: &'static str,
+    /// Message for the condition.
+    pub message: String,
+    /// Whether retries are useless until the user changes something.
+    pub stalled: bool,
+}
+
+/// Reason if other objects have names that a resource needs.
+pub const NAME_TAKEN: &str = "NameTaken";
+/// Begins the message about such objects, which then lists all of them.
+const NAMES_TAKEN: &str = "choose another name for this resource, since others have the names of its objects: ";
+
+impl From<&OwnershipError> for PhaseFailure {
+    fn from(error: &OwnershipError) -> Self {
+        match error {
+            OwnershipError::NameTaken { .. } => {
+                Self { reason: NAME_TAKEN, message: format!("{NAMES_TAKEN}{error}"), stalled: true }
+            }
+            OwnershipError::Deleting { .. } => {
+                Self { reason: "WaitingForDeletion", message: error.to_string(), stalled: false }
+            }
+        }
+    }
+}
+
+impl PhaseFailure {
+    /// Combines two failures of a phase. One that only the user can fix takes precedence, otherwise the first one. If
+    /// names are taken, one message lists all objects.
+    #[must_use]
+    pub fn and(mut self, other: Self) -> Self {
+        if self.reason == NAME_TAKEN
+            && let Some(more) = other.message.strip_prefix(NAMES_TAKEN)
+        {
+            if !self.message.contains(more) {
+                self.message = format!("{}; {more}", self.message);
+            }
+            return self;
+        }
+        if other.stalled && !self.stalled { other } else { self }
+    }
+}

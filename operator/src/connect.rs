@@ -1,0 +1,252 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Reconciles a Connect: its certificates, its User and its workers. `odradek_plan::connect` decides.
+//!
+//! Calls only the API server, so a worker that does not respond delays nothing. Garbage collection deletes the objects; the
+//! topics with settings and offsets stay.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use k8s_openapi::NamespaceResourceScope;
+use k8s_openapi::api::core::v1::{Pod, Secret};
+use kube::api::{Api, ListParams, PostParams};
+use kube::runtime::controller::Action;
+use kube::runtime::events::EventType;
+use kube::{Resource, ResourceExt};
+use odradek_crds::{Cluster, Connect, User, names};
+use odradek_plan::connect::revision::{MountedSecrets, Revision, given_secrets};
+use odradek_plan::connect::rollout::{self, Workers};
+use odradek_plan::connect::status::{self, Outcome};
+use odradek_plan::connect::validate::{self, cluster_key};
+use odradek_plan::connect::{account, build, certificates};
+use odradek_plan::failure::PhaseFailure;
+use odradek_plan::ownership::{OwnershipError, check_owner};
+use odradek_plan::{OPERATOR, summary};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::apply::{ApplyOutcome, apply, phase_failure};
+use crate::calls::{CallError, with_timeout};
+use crate::cluster::deletion::delete;
+use crate::context::Context;
+use crate::random;
+use crate::reconcile_error::ReconcileError;
+use crate::resource_writes::update_status;
+
+/// The kind in metrics, logs and the back-off.
+pub const KIND: &str = "Connect";
+
+/// Interval for a ready Connect: renews certificates, and repairs the objects that have no watch.
+const RESYNC: Duration = Duration::from_mins(5);
+/// Maximum number of pods that are read. There are up to 65.
+const MAX_PODS: u32 = 128;
+
+/// Reconciles a Connect. `cluster` is the one that it refers to.
+pub async fn reconcile(
+    cached: &Connect,
+    cluster: Option<&Cluster>,
+    context: &Context,
+) -> Result<Action, ReconcileError> {
+    let (namespace, name) = (cached.namespace().unwrap_or_default(), cached.name_any());
+    // The cache may lack the last status, or still have a Connect whose objects are being deleted.
+    let live: Option<Connect> = Reconciler { connect: cached, context }.get(&name).await?;
+    let is_current =
+        |live: &Connect| live.metadata.deletion_timestamp.is_none() && cluster_key(live) == cluster_key(cached);
+    let Some(connect) = &live.filter(is_current) else { return Ok(Action::await_change()) };
+    let reconciler = Reconciler { connect, context };
+    let mut workers = Box::pin(reconciler.fetch_workers()).await?;
+    let outcome = Box::pin(reconciler.converge(cluster, &mut workers)).await.unwrap_or_else(Outcome::Failed);
+
+    let mut status = status::status(connect, &outcome, &workers, &Context::now());
+    if let Some(reported) = context.connect_workers.summary(connect) {
+        (status.plugins, status.unmanaged_connectors) = (reported.plugins, reported.unmanaged_connectors);
+    }
+    let status = status.truncated();
+    if update_status(connect, connect.status.as_ref(), &status, |status| &status.conditions, context).await? {
+        context.backoff.reset(KIND, &namespace, &name);
+    }
+    let is_ready = summary::is_reconciled(&status.conditions);
+    Ok(Action::requeue(if is_ready { RESYNC } else { context.backoff.next(KIND, &namespace, &name) }))
+}
+
+struct Reconciler<'a> {
+    connect: &'a Connect,
+    context: &'a Context,
+}
+
+impl Reconciler<'_> {
+    async fn fetch_workers(&self) -> Result<Box<Workers>, CallError> {
+        let name = self.connect.name_any();
+        let stateful_set = self.get(&names::connect(&name)).await?;
+        let params = ListParams::default().labels(&format!("{}={name}", names::CONNECT_LABEL)).limit(MAX_PODS);
+        let pods = with_timeout("list the pods of the workers", self.api::<Pod>().list(&params)).await?;
+        Ok(Box::new(Workers::new(self.connect, stateful_set, pods.items)))
+    }
+
+    /// Stops at an object of another owner: later objects refer to earlier ones by name.
+    async fn converge(&self, cluster: Option<&Cluster>, workers: &mut Workers) -> Result<Outcome, PhaseFailure> {
+        let (connect, settings) = (self.connect, &self.context.settings);
+        if connect.spec.paused.unwrap_or_default() {
+            if workers.stateful_set.is_some() {
+                self.write_certificates().await?;
+            }
+            return Ok(Outcome::Paused);
+        }
+        let rest = self.write_certificates().await?;
+        self.write(&build::service(connect)).await?;
+        self.write(&build::service_account(connect)).await?;
+        if !settings.omitted.network_policies {
+            self.write(&build::policy(connect, &settings.namespace)).await?;
+        }
+        if !settings.omitted.disruption_budgets {
+            self.write(&build::budget(connect)).await?;
+        }
+        let wanted = Box::pin(self.prepare_revision(cluster, &rest, workers.revision().as_ref())).await;
+        Box::pin(self.roll_out(wanted.as_deref(), workers)).await?;
+        let wanted = wanted?;
+        if workers.revision().is_some_and(|present| present.inputs == wanted.inputs) {
+            if workers.pods.len() < connect.spec.replicas as usize {
+                // A StatefulSet reports the refusal of its pods only in events.
+                Box::pin(self.create_pod(&wanted.canary(connect), true)).await?;
+            } else if !wanted.has_user && workers.is_settled(connect.spec.replicas) {
+                self.delete_user().await.map_err(failed)?;
+            }
+        }
+        Ok(Outcome::Applied(wanted))
+    }
+
+    async fn write_certificates(&self) -> Result<Secret, PhaseFailure> {
+        let name = names::connect_rest_secret(&self.connect.name_any());
+        let present: Option<Secret> = self.get(&name).await.map_err(failed)?;
+        let own = present.as_ref().filter(|live| check_owner(*live, &build::ownership(self.connect)).is_ok());
+        let desired = certificates::secret(self.connect, own, &random::bytes(), Context::now().0).map_err(|error| {
+            let message = format!("Secret {name}: {error}; delete it, and the workers restart with new certificates");
+            PhaseFailure { reason: "InvalidCertificate", message, stalled: true }
+        })?;
+        self.write_over(&desired, present.as_ref()).await
+    }
+
+    /// Validates the spec, writes the User, and reads the Secrets.
+    async fn prepare_revision(
+        &self,
+        cluster: Option<&Cluster>,
+        rest: &Secret,
+        present: Option<&Revision>,
+    ) -> Result<Box<Revision>, PhaseFailure> {
+        let (connect, key) = (self.connect, cluster_key(self.connect));
+        let siblings = self.context.connects.select(|other| cluster_key(other) == key);
+        let valid = validate::validate(connect, cluster, &siblings, present.map(|present| present.listener.as_str()))?;
+        // Before `spec.secrets`, so that a missing Secret does not delay the removal of a permission.
+        let user = match &valid.user {
+            Some(desired) => Some(self.write(desired).await?),
+            None => None,
+        };
+        let mut listed = Vec::new();
+        for (index, name) in given_secrets(connect).iter().enumerate() {
+            match self.get(name).await.map_err(failed)? {
+                Some(secret) => listed.push(secret),
+                None if index < connect.spec.secrets.len() => return Err(validate::missing_secret(index, name)),
+                // That of a variable may be optional. Otherwise the kubelet reports it.
+                None => {}
+            }
+        }
+        let mut of_user = None;
+        if let Some(user) = &user {
+            of_user = self.get(&user.name_any()).await.map_err(failed)?;
+            account::check(user, of_user.as_ref(), &valid.listener)?;
+        }
+        let secrets = MountedSecrets { rest, user: of_user.as_ref(), listed: &listed };
+        Ok(Box::new(Revision::wanted(connect, &valid, secrets, present, &self.context.settings)))
+    }
+
+    async fn roll_out(
+        &self,
+        wanted: Result<&Revision, &PhaseFailure>,
+        workers: &mut Workers,
+    ) -> Result<(), PhaseFailure> {
+        let step = rollout::step(self.connect, wanted, workers);
+        let Some(desired) = &step.stateful_set else { return Ok(()) };
+        let live = self.write_over(desired, workers.stateful_set.as_ref()).await?;
+        for pod in step.obsolete {
+            delete(&self.api::<Pod>(), &pod.metadata).await.map_err(failed)?;
+            self.publish("Deleted", pod).await;
+        }
+        if let Some(canary) = &step.canary {
+            self.create_pod(canary, false).await?;
+            self.publish("Created", canary).await;
+        }
+        workers.stateful_set = Some(live);
+        Ok(())
+    }
+
+    async fn create_pod(&self, pod: &Pod, dry_run: bool) -> Result<(), PhaseFailure> {
+        let params = PostParams { dry_run, field_manager: Some(OPERATOR.into()) };
+        let Err(error) = with_timeout("create a worker's pod", self.api().create(&params, pod)).await else {
+            return Ok(());
+        };
+        match error.code() {
+            Some(409) if dry_run => Ok(()),
+            Some(409) => {
+                let reason = "does not belong to this Connect".into();
+                Err((&OwnershipError::NameTaken { kind: "Pod".into(), name: pod.name_any(), reason }).into())
+            }
+            Some(400 | 403 | 422) => Err(status::refused_pod(&error.to_string(), !dry_run)),
+            _ => Err(failed(error)),
+        }
+    }
+
+    /// Deletes the User of a former listener.
+    async fn delete_user(&self) -> Result<(), CallError> {
+        let live: Option<User> = self.get(&names::connect(&self.connect.name_any())).await?;
+        if let Some(live) = live.filter(|live| check_owner(live, &build::ownership(self.connect)).is_ok()) {
+            delete(&self.api::<User>(), &live.metadata).await?;
+            self.publish("Deleted", &live).await;
+        }
+        Ok(())
+    }
+
+    async fn write<K: Object>(&self, desired: &K) -> Result<K, PhaseFailure> {
+        let present = self.get(&desired.name_any()).await.map_err(failed)?;
+        self.write_over(desired, present.as_ref()).await
+    }
+
+    async fn write_over<K: Object>(&self, desired: &K, present: Option<&K>) -> Result<K, PhaseFailure> {
+        let applied = Box::pin(apply(&self.context.client, desired, &build::ownership(self.connect), present)).await;
+        let (outcome, live) = applied.map_err(|error| phase_failure(&error))?;
+        match outcome {
+            ApplyOutcome::Created => self.publish("Created", &live).await,
+            ApplyOutcome::Updated => self.publish("Updated", &live).await,
+            ApplyOutcome::Unchanged => {}
+        }
+        Ok(live)
+    }
+
+    async fn publish<K: Object>(&self, reason: &str, object: &K) {
+        let (about, related) = (self.connect.object_ref(&()), Some(object.object_ref(&())));
+        let note = format!("{} {} {}", reason.to_lowercase(), K::kind(&()), object.name_any());
+        self.context.publish_event(&about, related, EventType::Normal, reason, "Reconcile", note).await;
+    }
+
+    async fn get<K: Object>(&self, name: &str) -> Result<Option<K>, CallError> {
+        with_timeout(format!("get {} {name}", K::kind(&())), self.api().get_opt(name)).await
+    }
+
+    fn api<K: Object>(&self) -> Api<K> {
+        Api::namespaced(self.context.client.clone(), &self.connect.namespace().unwrap_or_default())
+    }
+}
+
+/// An object in the namespace of a Connect.
+trait Object:
+    Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned
+{
+}
+
+impl<K> Object for K where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + Serialize + DeserializeOwned
+{
+}
+
+fn failed(error: CallError) -> PhaseFailure {
+    phase_failure(&error.into())
+}

@@ -1,0 +1,234 @@
+// SPDX-License-Identifier: Apache-2.0
+//! How the operator reaches the workers of Connects. All Connectors of a Connect share each poll. Connects share nothing
+//! that is held during a request to a worker, so one that does not respond delays no other.
+
+mod rest;
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{select_ok, try_join, try_join_all};
+use k8s_openapi::api::core::v1::{Pod, Secret};
+use kube::api::{Api, ListParams};
+use kube::{Client, ResourceExt};
+use odradek_crds::connect::PluginStatus;
+use odradek_crds::{Connect, names};
+use odradek_plan::cluster::pod;
+use odradek_plan::connect::build::own_secrets;
+use odradek_plan::connect::certificates::{CA, OPERATOR_CERTIFICATE, OPERATOR_KEY};
+use odradek_plan::connect::revision::{given_secrets, has_secrets};
+use odradek_plan::connector::redaction::Redactor;
+use odradek_plan::connector::requests::Request;
+use odradek_plan::connector::workers::{ObservedConnector, Summary};
+use odradek_plan::failure::PhaseFailure;
+use odradek_plan::kafka::wire::{TlsClient, TlsFiles};
+use tokio::sync::{OnceCell, Semaphore};
+use tokio::time::{Instant, sleep, timeout};
+
+use self::rest::{Connection, RestError, WORKERS_UNAVAILABLE, Worker};
+use crate::calls::{CallError, with_timeout};
+
+/// A poll waits this long for more reconciliations that need one. So a Connect gets at most four in a second.
+const POLL_DELAY: Duration = Duration::from_millis(250);
+/// Time after which the next worker is asked as well.
+const NEXT_WORKER_DELAY: Duration = Duration::from_millis(500);
+/// Maximum number of workers that a poll asks. One that hangs soon fails its readiness probe, and makes room for another.
+const MAX_ASKED_WORKERS: u32 = 8;
+/// Time of a poll for the topics of all connectors. Each request takes a few milliseconds.
+const TOPICS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Memory after which a poll asks for no more topics: 50,000 names of 60 bytes.
+const MAX_TOPICS_BYTES: usize = 4 << 20;
+/// Maximum number of concurrent changes in a Connect: a third of the 200 threads of a worker's HTTP server.
+const MAX_CHANGES: usize = 64;
+/// Time after a response in which failed polls are not reported. It covers two regular polls with their timeouts.
+const SILENCE_TOLERANCE: Duration = Duration::from_secs(30);
+
+/// The workers of all Connects.
+#[derive(Default)]
+pub struct ConnectWorkers {
+    /// By the uid of the Connect, until [`Self::retain`].
+    groups: Mutex<HashMap<Option<String>, Arc<WorkerGroup>>>,
+}
+
+type Polled = Result<Arc<Poll>, PhaseFailure>;
+
+/// The workers of one Connect.
+struct WorkerGroup {
+    /// The last poll and its start. Locked during a poll.
+    last: tokio::sync::Mutex<Option<(Instant, Polled)>>,
+    changes: Arc<Semaphore>,
+    summary: Mutex<Option<Summary>>,
+    last_response: Mutex<Option<Instant>>,
+}
+
+/// What a worker has reported.
+pub(crate) struct Poll {
+    pub(crate) connectors: BTreeMap<String, ObservedConnector>,
+    pub(crate) plugins: Vec<PluginStatus>,
+    worker: Worker,
+    pods: Vec<Pod>,
+    changes: Arc<Semaphore>,
+    secrets: OnceCell<MountedSecrets>,
+}
+
+/// The existing Secrets that the workers mount.
+pub(crate) struct MountedSecrets {
+    pub(crate) secrets: Vec<Secret>,
+    pub(crate) redactor: Redactor,
+}
+
+impl ConnectWorkers {
+    /// What the workers have reported last; `None` if this process has not reached them yet.
+    pub fn summary(&self, connect: &Connect) -> Option<Summary> {
+        lock(&lock(&self.groups).get(&connect.metadata.uid)?.summary).clone()
+    }
+
+    /// Stores the summary; true if it has changed.
+    pub(crate) fn set_summary(&self, connect: &Connect, summary: &Summary) -> bool {
+        lock(&self.group(connect).summary).replace(summary.clone()).as_ref() != Some(summary)
+    }
+
+    /// Whether a failed poll may be only a pause of the workers, as for a garbage collection.
+    pub(crate) fn tolerates_silence(&self, connect: &Connect) -> bool {
+        connect.status.as_ref().is_some_and(|status| !status.ready_pods.is_empty())
+            && lock(&self.group(connect).last_response).is_some_and(|time| time.elapsed() < SILENCE_TOLERANCE)
+    }
+
+    /// Forgets all other Connects.
+    pub(crate) fn retain(&self, existing: &[Arc<Connect>]) {
+        lock(&self.groups).retain(|uid, _| existing.iter().any(|connect| connect.metadata.uid == *uid));
+    }
+
+    /// Returns a poll that began after this call. Waits for at most two polls, since the lock is fair.
+    pub(crate) async fn poll(&self, connect: &Connect, client: &Client) -> Result<Polled, CallError> {
+        let (asked, group) = (Instant::now(), self.group(connect));
+        let mut last = group.last.lock().await;
+        if let Some((_, polled)) = last.as_ref().filter(|(begun, _)| *begun >= asked) {
+            return Ok(polled.clone());
+        }
+        sleep(POLL_DELAY).await;
+        let (begun, name) = (Instant::now(), connect.name_any());
+        let api: Api<Pod> = Api::namespaced(client.clone(), &connect.namespace().unwrap_or_default());
+        let labelled = ListParams::default().labels(&format!("{}={name}", names::CONNECT_LABEL)).match_any();
+        let pods = with_timeout(format!("list the pods of Connect {name}"), api.list(&labelled));
+        let (pods, secret) = try_join(pods, read_secret(names::connect_rest_secret(&name), connect, client)).await?;
+        let polled = ask_workers(connect, pods.items, secret.as_ref().and_then(tls), Arc::clone(&group.changes)).await;
+        if polled.is_ok() {
+            *lock(&group.last_response) = Some(Instant::now());
+        }
+        *last = Some((begun, polled.clone()));
+        Ok(polled)
+    }
+
+    fn group(&self, connect: &Connect) -> Arc<WorkerGroup> {
+        let new = || WorkerGroup {
+            last: tokio::sync::Mutex::default(),
+            changes: Arc::new(Semaphore::new(MAX_CHANGES)),
+            summary: Mutex::default(),
+            last_response: Mutex::default(),
+        };
+        Arc::clone(lock(&self.groups).entry(connect.uid()).or_insert_with(|| Arc::new(new())))
+    }
+}
+
+/// Uses the addresses of pods, since their names in DNS lag behind a restart, and a Service could point anywhere.
+async fn ask_workers(
+    connect: &Connect,
+    pods: Vec<Pod>,
+    tls: Option<Arc<TlsClient>>,
+    changes: Arc<Semaphore>,
+) -> Polled {
+    let port = u16::try_from(names::CONNECT_PORT).unwrap_or_default();
+    let worker = |pod: &Pod| {
+        let address = SocketAddr::new(pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?, port);
+        let host = names::connect_worker_host(&connect.name_any(), &connect.namespace()?, &pod.name_any());
+        Some(Worker { pod: pod.name_any(), address, host, tls: tls.clone()? })
+    };
+    let workers: Vec<Worker> = pods.iter().filter(|pod| pod::is_ready(pod)).filter_map(worker).collect();
+    if workers.is_empty() {
+        let message = format!("no worker of Connect {} is ready; see its conditions", connect.name_any());
+        return Err(PhaseFailure { reason: WORKERS_UNAVAILABLE, message, stalled: false });
+    }
+    let attempts = (0..MAX_ASKED_WORKERS).zip(workers).map(|(position, worker)| {
+        let mut connection = Connection::new(worker);
+        let attempt = async move {
+            sleep(NEXT_WORKER_DELAY * position).await;
+            Ok::<_, RestError>((connection.connectors().await?, connection.plugins().await?, connection))
+        };
+        attempt.boxed()
+    });
+    let first = select_ok(attempts).await.map(|(first, _)| first);
+    let (mut connectors, plugins, mut connection) =
+        first.map_err(|error| error.explain(false, &Redactor::default()))?;
+    let topics = async {
+        let mut bytes = 0;
+        for (name, connector) in &mut connectors {
+            connector.topics = connection.topics(name).await;
+            bytes += connector.topics.iter().flatten().map(|topic| size_of::<String>() + topic.len()).sum::<usize>();
+            if bytes > MAX_TOPICS_BYTES {
+                break;
+            }
+        }
+    };
+    // After the timeout, the remaining connectors keep the topics in their status.
+    let _ = timeout(TOPICS_TIMEOUT, topics).await;
+    Ok(Arc::new(Poll { connectors, plugins, worker: connection.worker, pods, changes, secrets: OnceCell::new() }))
+}
+
+/// Names do not matter: the CA signs only for the workers of this Connect, and for the operator as their client.
+fn tls(secret: &Secret) -> Option<Arc<TlsClient>> {
+    let file = |name: &str| Some(secret.data.as_ref()?.get(name)?.0.clone());
+    let files = TlsFiles { certificate: file(OPERATOR_CERTIFICATE)?, key: file(OPERATOR_KEY)?, client_ca: file(CA) };
+    TlsClient::new(&files, false).ok().map(Arc::new)
+}
+
+impl Poll {
+    /// Sends a request to the worker that has responded. The failure has no value of a Secret.
+    pub(crate) async fn change(
+        &self,
+        connector: &str,
+        request: Request<'_>,
+        connect: &Connect,
+        client: &Client,
+    ) -> Result<(), PhaseFailure> {
+        let Ok(_permit) = self.changes.try_acquire() else {
+            let message = format!("the workers are busy with changes of {MAX_CHANGES} other connectors");
+            return Err(PhaseFailure { reason: WORKERS_UNAVAILABLE, message, stalled: false });
+        };
+        let Err(error) = Connection::new(self.worker.clone()).change(connector, request).await else { return Ok(()) };
+        // Read again, since the kubelet may have updated a file during the request.
+        let redactor = self.read_secrets(connect, client).await.map(|mounted| mounted.redactor).unwrap_or_default();
+        Err(error.explain(request.has_settings(), &redactor))
+    }
+
+    /// Reads the Secrets at the first call. Most polls need none.
+    pub(crate) async fn secrets(&self, connect: &Connect, client: &Client) -> Result<&MountedSecrets, CallError> {
+        self.secrets.get_or_try_init(|| self.read_secrets(connect, client)).await
+    }
+
+    async fn read_secrets(&self, connect: &Connect, client: &Client) -> Result<MountedSecrets, CallError> {
+        let given = given_secrets(connect);
+        let mounted = [&given[..], &own_secrets(connect)].concat();
+        let found = try_join_all(mounted.into_iter().map(|name| read_secret(name, connect, client))).await?;
+        let listed = found.iter().take(given.len()).flatten().count();
+        let rest = found.last().cloned().flatten();
+        let secrets: Vec<Secret> = found.into_iter().flatten().collect();
+        // Until its restart, a worker can quote a former value, which the operator does not know.
+        let are_current =
+            rest.is_some_and(|rest| self.pods.iter().all(|pod| has_secrets(pod, &rest, &secrets[..listed])));
+        let redactor = if are_current { Redactor::new(connect, &secrets) } else { Redactor::default() };
+        Ok(MountedSecrets { secrets, redactor })
+    }
+}
+
+async fn read_secret(name: String, connect: &Connect, client: &Client) -> Result<Option<Secret>, CallError> {
+    let api: Api<Secret> = Api::namespaced(client.clone(), &connect.namespace().unwrap_or_default());
+    with_timeout(format!("get Secret {name}"), api.get_opt(&name)).await
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

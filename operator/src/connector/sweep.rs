@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Finds the connectors that have no resource: deletes those of the operator, and lists the others for the status of their
+//! Connect. So Connectors need no finalizer, and their deletion never waits for workers.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{Api, ListParams};
+use kube::runtime::events::EventType;
+use kube::{Resource, ResourceExt};
+use odradek_crds::{Connect, Connector, Kind};
+use odradek_plan::connector::owner;
+use odradek_plan::connector::requests::Request;
+use odradek_plan::connector::workers::Summary;
+use odradek_plan::summary::DELETION_FAILED;
+use tokio::task::{AbortHandle, JoinSet};
+use tracing::{info, warn};
+
+use crate::calls::{CallError, with_timeout};
+use crate::connect_workers::Poll;
+use crate::context::Context;
+
+/// Interval of the polls: the workers have no watch.
+const POLL_INTERVAL_MS: u64 = 10_000;
+/// Maximum number of deletions in a sweep: half of the changes that a Connect gets at a time.
+const MAX_DELETIONS: usize = 32;
+
+/// The time until the next regular poll. It ends at the same moment for all callers, so that they share the poll.
+pub(super) fn until_next_poll() -> Duration {
+    Duration::from_millis(POLL_INTERVAL_MS - Timestamp::now().as_millisecond().unsigned_abs() % POLL_INTERVAL_MS)
+}
+
+/// Sweeps each Connect of a namespace, or of all, in a task of its own. Never returns.
+pub(crate) async fn run(namespace: Option<String>, context: Arc<Context>) {
+    let (mut tasks, mut running) = (JoinSet::new(), HashMap::<_, AbortHandle>::new());
+    loop {
+        tokio::time::sleep(until_next_poll()).await;
+        context.connectors.wait_until_ready().await;
+        while tasks.try_join_next().is_some() {}
+        running.retain(|_, task| !task.is_finished());
+        let connects = context.connects.select(|_| true);
+        context.connect_workers.retain(&connects);
+        for connect in connects.into_iter().filter(|of| namespace.is_none() || of.metadata.namespace == namespace) {
+            let (uid, context) = (connect.uid(), Arc::clone(&context));
+            let task = async move {
+                if let Err(error) = Box::pin(sweep(&connect, &context)).await {
+                    let (name, namespace) = (connect.name_any(), connect.namespace());
+                    warn!(connect = name, namespace, %error, "cannot look for connectors without a resource; retrying");
+                }
+            };
+            running.entry(uid).or_insert_with(|| tasks.spawn(task));
+        }
+    }
+}
+
+async fn sweep(connect: &Connect, context: &Context) -> Result<(), CallError> {
+    // The statuses say why the workers do not respond.
+    let Ok(poll) = context.connect_workers.poll(connect, &context.client).await? else { return Ok(()) };
+    let resources = context.connectors.select(|resource| owner::belongs_to(resource, connect));
+    let named: BTreeSet<&str> = resources.iter().map(|resource| resource.connector_name()).collect();
+    let unnamed = poll.connectors.keys().filter(|name| !named.contains(name.as_str())).cloned();
+    let (mut orphans, unmanaged_connectors): (Vec<String>, _) =
+        unnamed.partition(|name| owner::is_deletable(name, &poll.connectors[name], connect));
+    if context.connect_workers.set_summary(connect, &Summary { plugins: poll.plugins.clone(), unmanaged_connectors }) {
+        context.connects.trigger(|other| other.metadata.uid == connect.metadata.uid);
+    }
+    if orphans.is_empty() {
+        return Ok(());
+    }
+    // The caches may lag. The list fails if a resource cannot be deserialized, which might name any connector.
+    let (name, namespace) = (connect.name_any(), connect.namespace().unwrap_or_default());
+    let connects: Api<Connect> = Api::namespaced(context.client.clone(), &namespace);
+    let live = with_timeout(format!("get Connect {name}"), connects.get_opt(&name)).await?;
+    let Some(live) = live.filter(|live| live.uid() == connect.uid()) else { return Ok(()) };
+    let connectors: Api<Connector> = Api::namespaced(context.client.clone(), &namespace);
+    let resources = with_timeout("list the Connectors", connectors.list(&ListParams::default())).await?;
+    orphans.retain(|name| {
+        owner::is_deletable(name, &poll.connectors[name], &live)
+            && !resources.iter().any(|resource| owner::belongs_to(resource, &live) && resource.connector_name() == name)
+    });
+    join_all(orphans.into_iter().take(MAX_DELETIONS).map(|name| delete(name, connect, &poll, context))).await;
+    Ok(())
+}
+
+async fn delete(connector: String, connect: &Connect, poll: &Poll, context: &Context) {
+    let (name, namespace) = (connect.name_any(), connect.namespace());
+    let (type_, reason, note) = match poll.change(&connector, Request::Delete, connect, &context.client).await {
+        Ok(()) => {
+            context.metrics.count_write(Kind::Connector.name());
+            let (reason, note) = Request::Delete.event();
+            (EventType::Normal, reason, note.to_owned())
+        }
+        Err(failure) => {
+            (EventType::Warning, DELETION_FAILED, format!("cannot delete the connector; retrying: {}", failure.message))
+        }
+    };
+    info!(connector, connect = name, namespace, "{note}");
+    let (about, note) = (connect.object_ref(&()), format!("{connector} has no resource any more: {note}"));
+    let related = ObjectReference { name: Some(connector), ..ObjectReference::default() };
+    context.publish_event(&about, Some(related), type_, reason, "Delete", note).await;
+}
