@@ -34,7 +34,7 @@ const EXAMPLES: &str = "\
 Examples:
   odradek status orders
   odradek status orders --namespace shop --watch
-  odradek status connector/shop
+  odradek status topic/payments
 
   The brokers that are not ready, with jq:
     odradek status orders -o json | jq '.brokers[] | select(.ready | not)'
