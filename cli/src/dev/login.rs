@@ -141,7 +141,9 @@ mod tests {
             (Some("alice"), Some(&*long), None, "4096 bytes"),
         ] {
             let error = login(user, file, variable).unwrap_err();
-            assert!(error.contains(expected) && !error.contains("secret") && !error.contains("xx"), "{error}");
+            // More letters than the random part of the temporary path has.
+            let shows_password = error.contains("secret") || error.contains(&long[..16]);
+            assert!(error.contains(expected) && !shows_password, "{error}");
         }
         let missing = LoginOptions { user: None, password_file: Some("/no/such/file".into()) };
         let error = format!("{:#}", missing.login(None).unwrap_err());
