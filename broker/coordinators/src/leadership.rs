@@ -140,6 +140,10 @@ impl<M: CoordinatorMachine> Coordinators<M> {
     /// above the high watermark. They become committed unless this broker loses the leadership.
     async fn load_in_background(self: Arc<Self>, hosted: Arc<HostedCoordinator<M>>) {
         let replica = &hosted.replica;
+        // Another thread may still write the last batches of a coordinator that has panicked.
+        if replica.has_unwritten_batches() {
+            return self.retry_load_later(&hosted);
+        }
         let outcome = match replica.wait_committed(replica.log_end()) {
             Ok(Ok(outcome)) => Some(outcome),
             Ok(Err(mut pending)) => Some(pending.outcome().await),

@@ -8,7 +8,7 @@
 //! [`Gate::pause`] and [`GatedDisk::close`] wait for calls in progress: after they return, the disk does not
 //! change.
 
-use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, OpenMode};
+use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, DiskVolume, OpenMode};
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -153,6 +153,28 @@ struct GatedFile {
 }
 
 #[derive(Debug)]
+struct GatedVolume {
+    inner: Box<dyn DiskVolume>,
+    gate: Arc<Gate>,
+    path: PathBuf,
+}
+
+impl DiskVolume for GatedVolume {
+    fn contains(&self, dir: &Path) -> bool {
+        self.gate.pass().is_ok_and(|_guard| self.inner.contains(dir))
+    }
+
+    fn unwritten_bytes(&self) -> Option<u64> {
+        self.inner.unwritten_bytes()
+    }
+
+    fn sync(&self) -> Result<(), DiskError> {
+        let _guard = self.gate.pass().map_err(gate_error(DiskOperation::Sync, &self.path))?;
+        self.inner.sync()
+    }
+}
+
+#[derive(Debug)]
 struct GatedLock {
     locks: Arc<Locks>,
     number: u64,
@@ -235,6 +257,12 @@ impl Disk for GatedDisk {
     fn sync_dir(&self, dir: &Path) -> Result<(), DiskError> {
         let _guard = self.pass(DiskOperation::SyncDir, dir)?;
         self.inner.sync_dir(dir)
+    }
+
+    fn open_volume(&self, dir: &Path) -> Option<Box<dyn DiskVolume>> {
+        let _guard = self.gate.pass().ok()?;
+        let inner = self.inner.open_volume(dir)?;
+        Some(Box::new(GatedVolume { inner, gate: Arc::clone(&self.gate), path: dir.to_path_buf() }))
     }
 
     fn file_len(&self, path: &Path) -> Result<Option<u64>, DiskError> {

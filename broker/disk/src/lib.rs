@@ -10,6 +10,8 @@
 //! - Bytes written with [`DiskFile::write_at`] survive a process crash. They survive a power loss only after a
 //!   successful [`DiskFile::sync`] of the file.
 //! - Creating, renaming or deleting a file survives a power loss only after [`Disk::sync_dir`] of its directory.
+//! - The kernel may forget a failed background write of a file that is not open, together with the bytes. A later
+//!   [`DiskFile::sync`] then succeeds; [`DiskVolume::sync`] does not.
 //! - A failed sync is final: the kernel may have dropped the dirty pages and marked them clean, so a second sync
 //!   can succeed without writing the data. Callers must never retry it; they must stop using the file, and usually
 //!   exit the process.
@@ -65,6 +67,19 @@ pub struct DirEntry {
 /// A file lock, released when it is dropped or the process ends.
 pub trait DiskLock: Send + Sync + Debug {}
 
+/// A handle that syncs a whole file system, from [`Disk::open_volume`].
+pub trait DiskVolume: Send + Sync + Debug {
+    /// Whether the directory exists, and lies in this file system. A link or a mount point may lead to another one.
+    fn contains(&self, dir: &Path) -> bool;
+
+    /// An upper bound of the bytes that [`Self::sync`] would wait for, also those of other processes. `None` if unknown.
+    fn unwritten_bytes(&self) -> Option<u64>;
+
+    /// Makes all files and names durable (`syncfs`). Fails if any write to the device has failed since the handle was
+    /// opened, but only once: never retry it.
+    fn sync(&self) -> Result<(), DiskError>;
+}
+
 /// A file system. All methods may block on the device.
 pub trait Disk: Send + Sync + Debug {
     /// Creates a directory and its missing parents, if it does not exist, closed to other users. Durable after a sync of
@@ -95,6 +110,11 @@ pub trait Disk: Send + Sync + Debug {
 
     /// Makes the entries of a directory durable: created, renamed and deleted names.
     fn sync_dir(&self, dir: &Path) -> Result<(), DiskError>;
+
+    /// The file system of a directory. `None` unless its sync is known to be as reliable as that of each file.
+    fn open_volume(&self, _dir: &Path) -> Option<Box<dyn DiskVolume>> {
+        None
+    }
 
     /// Size of a file in bytes; `None` if it does not exist or is a directory.
     fn file_len(&self, path: &Path) -> Result<Option<u64>, DiskError>;

@@ -2,6 +2,9 @@
 //! The real file system: the only module that calls `std::fs` or the file functions of rustix.
 
 #[cfg(target_os = "linux")]
+mod volume;
+
+#[cfg(target_os = "linux")]
 use rustix::io::{Errno, ReadWriteFlags};
 
 use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, OpenMode};
@@ -157,6 +160,11 @@ impl Disk for RealDisk {
     fn sync_dir(&self, dir: &Path) -> Result<(), DiskError> {
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
         File::open(dir).and_then(|opened| opened.sync_all()).map_err(at(DiskOperation::SyncDir, dir))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn open_volume(&self, dir: &Path) -> Option<Box<dyn crate::DiskVolume>> {
+        Some(Box::new(volume::RealVolume::open(dir)?))
     }
 
     fn file_len(&self, path: &Path) -> Result<Option<u64>, DiskError> {

@@ -18,7 +18,7 @@ mod state;
 
 pub use shortage::{Resource, Shortage};
 
-use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, OpenMode};
+use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, DiskVolume, OpenMode};
 use state::{Hook, Node, State};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -66,6 +66,7 @@ pub struct OperationCounts {
     pub writes: u64,
     pub file_syncs: u64,
     pub dir_syncs: u64,
+    pub volume_syncs: u64,
     pub opens: u64,
     /// Calls that change the disk, as counted by [`SimulatedDisk::crash_at`].
     pub mutations: u64,
@@ -93,6 +94,36 @@ struct SimulatedLock {
     state: Arc<Mutex<State>>,
     path: PathBuf,
     boot: u64,
+}
+
+#[derive(Debug)]
+struct SimulatedVolume {
+    state: Arc<Mutex<State>>,
+    path: PathBuf,
+    boot: u64,
+}
+
+impl DiskVolume for SimulatedVolume {
+    fn contains(&self, dir: &Path) -> bool {
+        lock(&self.state).is_dir(dir)
+    }
+
+    fn unwritten_bytes(&self) -> Option<u64> {
+        Some(lock(&self.state).unsynced_bytes())
+    }
+
+    fn sync(&self) -> Result<(), DiskError> {
+        let mut state = lock(&self.state);
+        state.counts.volume_syncs += 1;
+        if state.boot != self.boot || std::mem::take(&mut state.has_failed_writeback) {
+            return Err(DiskError::new(DiskOperation::Sync, &self.path, io::Error::other("writes were lost")));
+        }
+        let mutation = state.mutate(DiskOperation::Sync, &self.path)?;
+        if mutation.apply {
+            state.sync_all();
+        }
+        mutation.outcome
+    }
 }
 
 impl DiskLock for SimulatedLock {}
@@ -170,6 +201,12 @@ impl SimulatedDisk {
     /// Flips the bits in `mask` at `offset`, as bit rot does. Does nothing beyond the end of the file.
     pub fn corrupt(&self, path: &Path, offset: u64, mask: u8) {
         lock(&self.state).corrupt(path, offset, mask);
+    }
+
+    /// Loses unsynced bytes of a file as a power loss does, and no sync of the file reports that. Linux does so if it evicts
+    /// the inode after a failed background write. Returns false, and does nothing, if the file is open or synced.
+    pub fn fail_writeback_if_closed(&self, path: &Path) -> bool {
+        lock(&self.state).fail_writeback_if_closed(path)
     }
 
     /// Calls `work` before each [`DiskCall`], in the calling thread, to act or block there. It may use the disk.
@@ -312,6 +349,11 @@ impl Disk for SimulatedDisk {
             state.sync_dir(dir);
         }
         mutation.outcome
+    }
+
+    fn open_volume(&self, dir: &Path) -> Option<Box<dyn DiskVolume>> {
+        let boot = lock(&self.state).boot;
+        Some(Box::new(SimulatedVolume { state: self.state.clone(), path: dir.to_path_buf(), boot }))
     }
 
     fn file_len(&self, path: &Path) -> Result<Option<u64>, DiskError> {

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! LRU cache of open files and indexes of sealed segments. All logs of a broker share it, so its size does not depend
-//! on the number of partitions. Must not depend on how a segment is loaded.
+//! The open files of all logs of a broker, whose number does not depend on that of the partitions: an LRU cache of sealed
+//! segments with their indexes, and the cache of `active_file`. Must not depend on how a segment is loaded.
 
+use crate::active_file::{ActiveFileCache, FileCounts};
+use crate::error::FlushError;
 use crate::index::SegmentIndexes;
 use odradek_disk::DiskFile;
 use std::collections::BTreeMap;
@@ -11,6 +13,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// Default limit of open sealed segments. Containers usually have 65,536 file descriptors; this leaves room for
 /// 60,000 active segments and connections.
 const MAX_SEGMENTS: usize = 1024;
+/// Default limit of open active segments. A broker derives its own from the limit of the process.
+const MAX_ACTIVE_FILES: usize = 1024;
 /// Default limit of index memory. A full 1-GiB segment has a 2-MiB offset index (8 bytes per 4 KiB) and a time
 /// index of at most 3 MiB, so a few readers of old data fit.
 const MAX_INDEX_BYTES: usize = 16 << 20;
@@ -25,9 +29,10 @@ pub(crate) struct LoadedSegment {
     pub(crate) indexes: SegmentIndexes,
 }
 
-/// Cache of open sealed segments, shared by all logs of a broker.
+/// Cache of open segments, shared by all logs of a broker.
 #[derive(Debug)]
 pub struct SegmentCache {
+    pub(crate) active_files: Arc<ActiveFileCache>,
     segments_max: usize,
     index_bytes_max: usize,
     next_id: AtomicU64,
@@ -41,6 +46,8 @@ struct CacheState {
     loaded: BTreeMap<u64, (Arc<LoadedSegment>, u64)>,
     by_use: BTreeMap<u64, u64>,
     uses: u64,
+    /// `uses` at the last call of `take_idle`.
+    idle_until: u64,
     index_bytes: usize,
 }
 
@@ -55,7 +62,31 @@ impl SegmentCache {
     /// many files stay open for a flush.
     pub fn new(segments_max: usize, index_bytes_max: usize) -> Self {
         let (next_id, unflushed, state) = (AtomicU64::new(0), Arc::new(()), Mutex::default());
-        Self { segments_max, index_bytes_max, next_id, unflushed, state }
+        let active_files = Arc::new(ActiveFileCache::new(MAX_ACTIVE_FILES));
+        Self { active_files, segments_max, index_bytes_max, next_id, unflushed, state }
+    }
+
+    /// Limits the files of active and unflushed segments that stay open, including those that responses send from. Each
+    /// running operation may have one more. With more busy logs, an append costs three further system calls.
+    #[must_use]
+    pub fn with_active_files(self, files: usize) -> Self {
+        Self { active_files: Arc::new(ActiveFileCache::new(files)), ..self }
+    }
+
+    /// Closes the files that were not used since the previous call, and fsyncs those with many unsynced bytes. To be called
+    /// periodically. Visits no idle log. Blocks, but starts no fsync once `is_stopping` returns true.
+    ///
+    /// # Errors
+    /// An fsync has failed, and its log is read-only.
+    pub fn close_idle_files(&self, is_stopping: &dyn Fn() -> bool) -> Result<(), FlushError> {
+        let idle = self.state.lock().unwrap_or_else(PoisonError::into_inner).take_idle();
+        drop(idle);
+        self.active_files.close_idle(is_stopping)
+    }
+
+    /// The files of active segments, for the metrics.
+    pub fn file_counts(&self) -> FileCounts {
+        self.active_files.counts()
     }
 
     /// Number of open sealed segments.
@@ -101,6 +132,12 @@ impl SegmentCache {
 }
 
 impl CacheState {
+    fn take_idle(&mut self) -> Vec<Arc<LoadedSegment>> {
+        let ids: Vec<u64> = self.by_use.range(..=self.idle_until).map(|(_, id)| *id).collect();
+        self.idle_until = self.uses;
+        ids.into_iter().filter_map(|id| self.remove(id)).collect()
+    }
+
     fn touch(&mut self, id: u64) -> Option<Arc<LoadedSegment>> {
         let (loaded, used) = self.loaded.get_mut(&id)?;
         self.by_use.remove(used);
@@ -118,11 +155,11 @@ impl CacheState {
         self.loaded.insert(id, (loaded, self.uses));
     }
 
-    fn remove(&mut self, id: u64) {
-        if let Some((loaded, used)) = self.loaded.remove(&id) {
-            self.by_use.remove(&used);
-            self.index_bytes -= loaded.indexes.memory_bytes();
-        }
+    fn remove(&mut self, id: u64) -> Option<Arc<LoadedSegment>> {
+        let (loaded, used) = self.loaded.remove(&id)?;
+        self.by_use.remove(&used);
+        self.index_bytes -= loaded.indexes.memory_bytes();
+        Some(loaded)
     }
 
     fn evict(&mut self, segments_max: usize, index_bytes_max: usize) {

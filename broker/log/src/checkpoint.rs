@@ -57,10 +57,14 @@ pub fn read_offset_checkpoint(disk: &dyn Disk, path: &Path) -> Result<(Partition
 }
 
 fn parse(bytes: &[u8]) -> Option<PartitionOffsets> {
+    // Consecutive entries of a topic share its name.
+    let mut last: Option<TopicName> = None;
     checkpoint_lines(bytes)?
         .map(|line| {
             let mut fields = line.split(' ');
-            let topic = TopicName::new(fields.next()?).ok()?;
+            let name = fields.next()?;
+            last = last.take().filter(|last| last.as_str() == name).or_else(|| TopicName::new(name).ok());
+            let topic = last.clone()?;
             let partition: i32 = fields.next()?.parse().ok()?;
             let offset: Offset = fields.next()?.parse().ok()?;
             let sane = partition >= 0 && offset >= 0 && fields.next().is_none();

@@ -13,7 +13,7 @@ use odradek_records::{Batch, BatchHeader, HEADER_BYTES};
 use std::path::Path;
 
 /// Name of the marker. Kafka ignores files with unknown suffixes.
-const MARKER: &str = "damaged";
+pub(crate) const MARKER: &str = "damaged";
 
 /// Read size of the search for a later batch.
 const SEARCH_BYTES: usize = 1 << 20;
@@ -57,11 +57,6 @@ impl ExpectedLog {
 pub(crate) fn write_marker(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
     disk.open(&dir.join(MARKER), OpenMode::Create)?;
     disk.sync_dir(dir)
-}
-
-/// Whether an earlier start found the log damaged.
-pub(crate) fn has_marker(disk: &dyn Disk, dir: &Path) -> Result<bool, DiskError> {
-    disk.exists(&dir.join(MARKER))
 }
 
 /// Removes the marker once the controller knows that the log is damaged, so that later starts do not report it

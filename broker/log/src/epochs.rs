@@ -4,7 +4,7 @@
 //! Epochs increase strictly, and start offsets never decrease. The file has Kafka's checkpoint format, one `epoch
 //! start_offset` line per epoch.
 //!
-//! A failover adds an epoch to thousands of logs before their next append. So a short file is appended to in
+//! A failover adds an epoch to thousands of logs before their next append. So a short file is created or appended to in
 //! place, and the log's next flush syncs it. Until then all batches of the new epoch are above the recovery point,
 //! where recovery finds them. A power loss leaves the old content, the new one, or one whose entry count does
 //! not match its lines. The last is detected as corruption, and the epochs are rebuilt from all batches.
@@ -78,13 +78,13 @@ impl LeaderEpochs {
 
 /// The leader epochs of one log. [`truncate_from_start`](Self::truncate_from_start) removes those that retention
 /// has deleted.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) struct LeaderEpochCache {
     path: PathBuf,
     epochs: LeaderEpochs,
-    /// Whether the file may be wrong because a write failed. It must be written before the next append.
+    /// Whether the file lacks the latest epoch, or a write failed. It must be written before the next append.
     needs_store: bool,
-    /// Content of the file, if it is short and known to be complete.
+    /// Content of the file, if it is short and known to be complete. Empty if the log has needed no file yet.
     stored: Option<String>,
 }
 
@@ -96,6 +96,11 @@ impl LeaderEpochCache {
             needs_store: false,
             stored: None,
         }
+    }
+
+    /// The epochs of a log that has neither batches nor the file.
+    pub(crate) fn without_file(dir: &Path) -> Self {
+        Self { stored: Some(String::new()), ..Self::empty(dir) }
     }
 
     /// Loads the file; `None` if it is missing or corrupt, so that epochs must be rebuilt from the batches.
@@ -126,15 +131,20 @@ impl LeaderEpochCache {
         sane.then_some(entries)
     }
 
-    /// Writes the file. Appended lines become durable with [`sync`](Self::sync), other changes at once.
+    /// Writes the file. A first file and appended lines become durable with [`sync`](Self::sync), other changes at once.
     pub(crate) fn store(&mut self, disk: &dyn Disk) -> Result<(), DiskError> {
         let lines = self.entries().iter().map(|entry| format!("{} {}", entry.epoch, entry.start_offset));
         let text = checkpoint_text(lines);
         self.needs_store = true;
-        if self.stored.take().is_some_and(|stored| only_appends_lines(&stored, &text)) {
-            disk.open(&self.path, OpenMode::ReadWrite)?.write_at(text.as_bytes(), 0)?;
-        } else {
-            write_file_durably(disk, &self.path, text.as_bytes())?;
+        match self.stored.take() {
+            Some(stored) if stored == text => {}
+            Some(stored) if stored.is_empty() => {
+                disk.open(&self.path, OpenMode::Create)?.write_at(text.as_bytes(), 0)?;
+            }
+            Some(stored) if only_appends_lines(&stored, &text) => {
+                disk.open(&self.path, OpenMode::ReadWrite)?.write_at(text.as_bytes(), 0)?;
+            }
+            _ => write_file_durably(disk, &self.path, text.as_bytes())?,
         }
         self.needs_store = false;
         self.stored = Some(text).filter(|text| text.len() <= MAX_IN_PLACE_BYTES);
@@ -168,9 +178,14 @@ impl LeaderEpochCache {
         }
     }
 
-    /// Whether the last write of the file failed.
+    /// Whether the file has to be written before the next append.
     pub(crate) fn needs_store(&self) -> bool {
         self.needs_store
+    }
+
+    /// The space that the next append needs for a first file: one block. Later writes reuse or free as much.
+    pub(crate) fn bytes_to_allocate(&self) -> u64 {
+        if self.needs_store && self.stored.as_deref() == Some("") { MAX_IN_PLACE_BYTES as u64 } else { 0 }
     }
 
     /// Records that `epoch` starts at `start_offset`, and removes contradicting entries. Returns whether anything
@@ -189,6 +204,12 @@ impl LeaderEpochCache {
         entries.push(EpochEntry { epoch, start_offset });
         self.epochs = LeaderEpochs::new(entries);
         true
+    }
+
+    /// Assigns an epoch that has no batch yet, and leaves the write to the next append.
+    pub(crate) fn assign_before_append(&mut self, epoch: LeaderEpoch, start_offset: Offset) {
+        assert!(epoch >= 0 && start_offset >= 0, "epochs and offsets of a log are not negative");
+        self.needs_store |= self.assign(epoch, start_offset);
     }
 
     /// Removes epochs that start above the log end offset. An epoch that starts there stays: it was assigned

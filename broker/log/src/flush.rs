@@ -1,21 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Fsync of a log without blocking its writer. A [`FlushHandle`] has the open files and runs on any thread; the
+//! Fsync of a log without blocking its writer. A [`FlushHandle`] has the files and runs on any thread; the
 //! log then records the result. One run covers all earlier appends (group commit).
 
+use crate::active_file::ActiveFile;
 use crate::cache::SegmentCache;
+use crate::directory::LogDirectory;
 use crate::epochs::LeaderEpochCache;
 use crate::error::FlushError;
-use odradek_disk::{Disk, DiskError, DiskFile, DiskOperation, OpenMode, mark_failed_sync};
+use odradek_disk::{Disk, DiskError, DiskFile, OpenMode};
 use odradek_model::Offset;
-use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// A file that a flush has to fsync.
 #[derive(Debug, Clone)]
 pub(crate) enum FileToSync {
-    /// Preferred: the kernel may forget a failed write of a closed file.
+    /// The batches of a segment.
+    Segment(Arc<ActiveFile>),
+    /// An index or a snapshot. Preferred: the kernel may forget a failed write of a closed file.
     Open { file: Arc<dyn DiskFile>, _permit: Option<Arc<()>> },
     /// Too many files of the broker wait for a flush.
     Closed(PathBuf),
@@ -29,13 +31,14 @@ impl FileToSync {
         }
     }
 
-    fn sync(&self, disk: &dyn Disk) -> Result<(), DiskError> {
+    /// Returns false if the file was deleted meanwhile, which an fsync of the directory makes durable.
+    fn sync(&self, disk: &dyn Disk) -> Result<bool, DiskError> {
         match self {
-            Self::Open { file, .. } => file.sync(),
+            Self::Segment(file) => file.sync(),
+            Self::Open { file, .. } => file.sync().map(|()| true),
             Self::Closed(path) => match disk.open(path, OpenMode::ReadWrite) {
-                // It was deleted meanwhile, which the fsync of the directory makes durable.
-                Err(error) if error.is_not_found() => Ok(()),
-                opened => opened?.sync(),
+                Err(error) if error.is_not_found() => Ok(false),
+                opened => opened?.sync().map(|()| true),
             },
         }
     }
@@ -45,17 +48,12 @@ impl FileToSync {
 #[derive(Debug)]
 #[must_use = "call `run` to fsync the files"]
 pub struct FlushHandle {
-    pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) dir: PathBuf,
+    pub(crate) directory: Arc<LogDirectory>,
     pub(crate) files: Vec<FileToSync>,
     pub(crate) sync_dir: bool,
     pub(crate) dir_version: u64,
     pub(crate) up_to: Offset,
     pub(crate) truncations: u64,
-    pub(crate) failed: Arc<AtomicBool>,
-    /// Whether a flush of the log has failed. Locked during a flush: the writer and a background thread may flush the same
-    /// file, and the kernel reports an error to only one of them.
-    pub(crate) sync_failed: Arc<Mutex<bool>>,
 }
 
 /// Result of a flush, for [`crate::Log::record_flush`].
@@ -79,39 +77,26 @@ impl FlushHandle {
     /// # Errors
     /// The log is read-only after an error. Never retry, unless it [is retriable](FlushError::is_retriable).
     pub fn run(self) -> Result<CompletedFlush, FlushError> {
-        let mut sync_failed = self.sync_failed.lock().unwrap_or_else(PoisonError::into_inner);
-        if *sync_failed {
-            let cause = io::Error::other("an earlier fsync of the log has failed");
-            return Err(FlushError(DiskError::new(DiskOperation::Sync, &self.dir, cause)));
-        }
-        let synced = self
-            .files
-            .iter()
-            .try_for_each(|file| file.sync(&*self.disk))
-            .and_then(|()| if self.sync_dir { self.sync_dir() } else { Ok(()) });
-        match synced.map_err(FlushError) {
-            Ok(()) => {
-                let Self { up_to, truncations, dir_version, .. } = self;
-                Ok(CompletedFlush { up_to, truncations, dir_version })
-            }
-            Err(error) if error.is_retriable() => Err(error),
-            Err(FlushError(error)) => {
-                *sync_failed = true;
-                self.failed.store(true, Ordering::Release);
-                if let Err(error) = mark_failed_sync(&*self.disk, &self.dir) {
-                    tracing::error!(%error, dir = %self.dir.display(), "cannot mark the failed fsync for the next start");
-                }
-                tracing::error!(
-                    %error, dir = %self.dir.display(),
-                    "fsync failed; log is read-only until the broker restarts"
-                );
-                Err(FlushError(error))
-            }
-        }
+        let flushed = self.directory.run_background_sync(|| self.sync())?;
+        // The flush of a deleted log covers nothing.
+        Ok(flushed.unwrap_or(CompletedFlush { up_to: 0, dir_version: 0, truncations: self.truncations }))
     }
 
-    fn sync_dir(&self) -> Result<(), DiskError> {
-        LeaderEpochCache::sync(&*self.disk, &self.dir)?;
-        self.disk.sync_dir(&self.dir)
+    /// To be called within [`LogDirectory::run_sync`].
+    pub(crate) fn sync(&self) -> Result<CompletedFlush, DiskError> {
+        let LogDirectory { disk, path, .. } = &*self.directory;
+        let mut sync_dir = self.sync_dir;
+        for file in &self.files {
+            sync_dir |= !file.sync(&**disk)?;
+        }
+        if sync_dir {
+            LeaderEpochCache::sync(&**disk, path)?;
+            disk.sync_dir(path)?;
+        }
+        Ok(self.completed())
+    }
+
+    pub(crate) fn completed(&self) -> CompletedFlush {
+        CompletedFlush { up_to: self.up_to, truncations: self.truncations, dir_version: self.dir_version }
     }
 }

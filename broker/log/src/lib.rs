@@ -7,6 +7,8 @@
 //! `.snapshot` files, `leader-epoch-checkpoint` and `partition.metadata`. Kafka's DumpLogSegments can read them. A compacted
 //! log also has `removal-offset-checkpoint` ([`LogReader::removal_offset`]).
 //!
+//! An idle log has no open file ([`SegmentCache`]). [`LogVolume`] creates and flushes many logs together.
+//!
 //! Compaction ([`CleaningPass`]) runs beside the writer.
 //!
 //! [`Log`] is the single writer; successive batches are appended with one positional write. [`LogReader`]s read
@@ -18,11 +20,13 @@
 //! protocol, or threads.
 
 mod aborted;
+mod active_file;
 mod batch_order;
 mod cache;
 mod checkpoint;
 mod cleaner;
 mod damage;
+mod directory;
 mod epochs;
 mod error;
 mod file_names;
@@ -47,9 +51,11 @@ mod segment_replacement;
 mod settings;
 mod truncation_marker;
 mod unread;
+mod volume;
 mod volume_reserve;
 
 pub use aborted::AbortedTransaction;
+pub use active_file::FileCounts;
 pub use cache::SegmentCache;
 pub use checkpoint::{
     CLEANER_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, PartitionOffsets, RECOVERY_POINT_CHECKPOINT,
@@ -60,7 +66,7 @@ pub use damage::{ExpectedLog, remove_damage_marker};
 pub use epochs::{EpochEntry, LeaderEpochs};
 pub use error::{AppendError, FlushError, LogError, ReadError};
 pub use flush::{CompletedFlush, FlushHandle};
-pub use log::{DeletedFiles, DeletedSegments, Log, LogAppendInfo, LogOptions, LogState};
+pub use log::{AppendResults, DeletedFiles, DeletedSegments, Log, LogAppendInfo, LogOptions, LogState};
 pub use odradek_disk::FileRegion;
 pub use partition_metadata::read_topic_id;
 #[cfg(any(test, feature = "planted-bugs"))]
@@ -69,4 +75,5 @@ pub use producers::{ProducerDescription, UnstableTransactions};
 pub use reader::{HOT_BYTES, LogReader, LogSlice, TimestampAndOffset};
 pub use recovery_report::{LogRecoveryReport, RecoveryProgress};
 pub use settings::{CompactionSettings, LogSettings};
+pub use volume::LogVolume;
 pub use volume_reserve::VolumeReserve;

@@ -10,16 +10,19 @@ mod properties;
 mod removals;
 mod shorten;
 
-pub use self::append::LogAppendInfo;
+pub use self::append::{AppendResults, LogAppendInfo};
 pub use self::maintenance::{DeletedFiles, DeletedSegments};
 
 use self::removals::Removals;
+use crate::active_file::{ActiveFile, BatchEnd};
 use crate::cache::SegmentCache;
 use crate::damage::ExpectedLog;
+use crate::directory::LogDirectory;
 use crate::epochs::{LeaderEpochCache, LeaderEpochs};
 use crate::error::{FlushError, LogError};
 use crate::file_names::{INDEX_CHECKSUM, PARTITION_METADATA};
 use crate::flush::{CompletedFlush, FileToSync, FlushHandle};
+use crate::index::SegmentIndexes;
 use crate::partition_files::{write_aborted_index, write_indexes};
 use crate::partition_metadata;
 use crate::planted::Planted;
@@ -36,7 +39,7 @@ use odradek_model::{Offset, ProducerIdAndEpoch, Timestamp, TopicId, TopicSetting
 use odradek_records::ValidatedBatch;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
 /// Parameters of [`Log::open`].
@@ -104,7 +107,7 @@ pub struct Log {
     pub(crate) shared: Arc<SharedState>,
     /// The same segments as in `shared`, for access without the lock.
     pub(crate) segments: Vec<Arc<Segment>>,
-    pub(crate) active_file: Arc<dyn DiskFile>,
+    pub(crate) active_file: Arc<ActiveFile>,
     /// Largest timestamp of the first batch of the active segment.
     pub(crate) active_first_timestamp: Option<Timestamp>,
     pub(crate) end: Offset,
@@ -127,19 +130,34 @@ pub struct Log {
     pub(crate) truncations: u64,
     /// See [`Log::take_deleted_files`].
     pub(crate) deleted_files: DeletedFiles,
-    pub(crate) failed: Arc<AtomicBool>,
-    /// See `FlushHandle::sync_failed`.
-    pub(crate) sync_failed: Arc<Mutex<bool>>,
     pub(crate) planted: Planted,
 }
 
 impl Drop for Log {
     fn drop(&mut self) {
         self.shared.guard.close();
+        self.shared.directory.close();
         // Open files would keep the space of a deleted log.
         for segment in &self.segments {
             segment.mark_deleted(&self.cache);
         }
+    }
+}
+
+/// Recovery has fsynced the sealed segments above the recovery point, but only a flush raises it. The last one stands for all
+/// of them, since there may be thousands.
+fn last_unflushed_segment(
+    disk: &dyn Disk,
+    cache: &SegmentCache,
+    segments: &[Arc<Segment>],
+    recovery_point: Offset,
+) -> Result<Vec<UnflushedFile>, LogError> {
+    match segments {
+        [.., sealed, active] if active.base_offset > recovery_point => {
+            let file = FileToSync::new(disk.open(&sealed.path, OpenMode::ReadWrite)?, sealed.path.clone(), cache);
+            Ok(vec![UnflushedFile { base_offset: sealed.base_offset, dir_version: 1, file }])
+        }
+        _ => Ok(Vec::new()),
     }
 }
 
@@ -160,7 +178,19 @@ impl Log {
         now_ms: Timestamp,
         progress: &mut dyn FnMut(RecoveryProgress),
     ) -> Result<(Self, LogRecoveryReport), LogError> {
-        Self::recover(disk, cache, options, now_ms, progress, Planted::default())
+        Self::recover(disk, cache, options, now_ms, progress, false, Planted::default())
+    }
+
+    /// Like [`Self::open`], if the directory is known to have the topic id durably: from
+    /// [`read_topic_id`](crate::read_topic_id) at the start, or from [`LogVolume::create_logs`](crate::LogVolume::create_logs).
+    pub fn open_identified(
+        disk: Arc<dyn Disk>,
+        cache: Arc<SegmentCache>,
+        options: LogOptions,
+        now_ms: Timestamp,
+        progress: &mut dyn FnMut(RecoveryProgress),
+    ) -> Result<(Self, LogRecoveryReport), LogError> {
+        Self::recover(disk, cache, options, now_ms, progress, true, Planted::default())
     }
 
     /// Like [`Self::open`], with a bug that recovery has too. For tests of checks.
@@ -172,7 +202,7 @@ impl Log {
         now_ms: Timestamp,
         bug: crate::PlantedBug,
     ) -> Result<(Self, LogRecoveryReport), LogError> {
-        Self::recover(disk, cache, options, now_ms, &mut |_| {}, Planted { bug: Some(bug) })
+        Self::recover(disk, cache, options, now_ms, &mut |_| {}, false, Planted { bug: Some(bug) })
     }
 
     fn recover(
@@ -181,6 +211,7 @@ impl Log {
         options: LogOptions,
         now_ms: Timestamp,
         progress: &mut dyn FnMut(RecoveryProgress),
+        is_identified: bool,
         planted: Planted,
     ) -> Result<(Self, LogRecoveryReport), LogError> {
         let LogOptions {
@@ -193,15 +224,17 @@ impl Log {
             expected,
             reserve,
         } = options;
-        disk.create_dir_all(&dir)?;
-        let has_topic_id = partition_metadata::has_topic_id(&*disk, &dir, topic_id)?;
+        let has_topic_id = is_identified || partition_metadata::has_topic_id(&*disk, &dir, topic_id)?;
         if !has_topic_id {
+            disk.create_dir_all(&dir)?;
             disk.sync_dir(dir.parent().unwrap_or(Path::new(".")))?;
         }
+        let directory = Arc::new(LogDirectory::new(Arc::clone(&disk), dir.clone(), planted));
         let recovered = LogLoader {
             disk: &*disk,
             cache: &cache,
             dir: &dir,
+            directory: &directory,
             had_clean_shutdown,
             expected,
             recovery_point: recovery_point.max(0),
@@ -215,7 +248,7 @@ impl Log {
             // Last: if the id exists, later starts assume that the names of the directory and of the first segment are
             // durable. Otherwise a log that a loss of power removed would count as damaged.
             partition_metadata::write_topic_id(&*disk, &dir, topic_id)?;
-        } else if expected.is_some_and(|expected| !expected.existed) {
+        } else if expected.map_or(!is_identified, |expected| !expected.existed) {
             // An earlier attempt may have ended between the id and the fsync of the directory.
             disk.sync_dir(&dir)?;
         }
@@ -224,19 +257,13 @@ impl Log {
         let report = recovered.report;
         let end = recovered.log_end;
         let recovery_point = if had_clean_shutdown { end } else { recovery_point.clamp(0, end) };
-        // Recovery has fsynced the sealed segments above the recovery point, but only a flush raises it. The last one stands
-        // for all of them, since there may be thousands.
-        let mut unflushed_files = Vec::new();
-        if let [.., sealed, active] = &recovered.segments[..]
-            && active.base_offset > recovery_point
-        {
-            let file = FileToSync::new(disk.open(&sealed.path, OpenMode::ReadWrite)?, sealed.path.clone(), &cache);
-            unflushed_files.push(UnflushedFile { base_offset: sealed.base_offset, dir_version: 1, file });
-        }
-        let removals = Removals::load(&*disk, &dir)?;
+        let unflushed_files = last_unflushed_segment(&*disk, &cache, &recovered.segments, recovery_point)?;
+        let removals =
+            if recovered.has_removal_checkpoint { Removals::load(&*disk, &dir)? } else { Removals::default() };
         let shared = Arc::new(SharedState {
             disk: disk.clone(),
             cache: cache.clone(),
+            directory,
             reserve,
             segments: Mutex::new(Arc::from(&*recovered.segments)),
             start: AtomicI64::new(report.log_start_offset),
@@ -267,8 +294,6 @@ impl Log {
             synced_dir_version: u64::from(recovered.is_as_closed),
             truncations: 0,
             deleted_files: DeletedFiles::default(),
-            failed: Arc::new(AtomicBool::new(false)),
-            sync_failed: Arc::default(),
             planted,
         };
         Ok((log, report))
@@ -394,7 +419,19 @@ impl Log {
 
     /// Whether the log is read-only after a storage failure, until it is opened again.
     pub fn has_failed(&self) -> bool {
-        self.failed.load(Ordering::Acquire)
+        self.shared.directory.has_failed()
+    }
+
+    /// Whether an append needs neither to open the active segment nor to store a leader epoch.
+    pub fn is_ready_to_append(&self) -> bool {
+        !self.epochs.needs_store() && self.active_file.is_open()
+    }
+
+    /// The file of a new active segment, which is empty or fsynced up to its end.
+    pub(crate) fn adopt_file(&self, handle: &Arc<dyn DiskFile>, base_offset: Offset, end: BatchEnd) -> Arc<ActiveFile> {
+        let file = ActiveFile::new(&self.shared.directory, &self.cache.active_files, base_offset, end);
+        file.keep_open(handle);
+        file
     }
 
     pub(crate) fn active(&self) -> &Arc<Segment> {
@@ -436,17 +473,14 @@ impl Log {
     /// A handle that flushes all records appended so far. Pass its result to [`record_flush`](Self::record_flush).
     pub fn flush_handle(&self) -> FlushHandle {
         let mut files: Vec<_> = self.unflushed_files.iter().map(|unflushed| unflushed.file.clone()).collect();
-        files.push(FileToSync::Open { file: self.active_file.clone(), _permit: None });
+        files.push(FileToSync::Segment(Arc::clone(&self.active_file)));
         FlushHandle {
-            disk: self.disk.clone(),
-            dir: self.dir.clone(),
+            directory: Arc::clone(&self.shared.directory),
             files,
             sync_dir: self.dir_version != self.synced_dir_version,
             dir_version: self.dir_version,
             up_to: self.end,
             truncations: self.truncations,
-            failed: self.failed.clone(),
-            sync_failed: self.sync_failed.clone(),
         }
     }
 
@@ -465,9 +499,14 @@ impl Log {
     /// # Errors
     /// The log is read-only after a failed fsync.
     pub fn flush(&mut self) -> Result<(), FlushError> {
-        let flushed = self.flush_handle().run()?;
+        let flushed = self.shared.directory.run_sync(|| self.flush_handle().sync())?;
         self.record_flush(flushed);
         Ok(())
+    }
+
+    /// Whether [`Self::close_clean`] has to flush the log.
+    pub fn needs_flush_to_close(&self) -> bool {
+        self.recovery_point < self.end || self.has_unflushed_segments() || self.dir_version > self.synced_dir_version
     }
 
     /// Flushes the log, and writes indexes and producer state. The next start may then skip recovery.
@@ -477,8 +516,7 @@ impl Log {
     /// a loss of power destroys them, the next start rebuilds them from the batch headers of the active segment.
     pub fn close_clean(&mut self) -> Result<(), LogError> {
         self.check_writable()?;
-        if self.recovery_point < self.end || self.has_unflushed_segments() || self.dir_version > self.synced_dir_version
-        {
+        if self.needs_flush_to_close() {
             self.flush().map_err(|error| LogError::Disk(error.0))?;
         }
         let active = self.active().clone();
@@ -486,13 +524,18 @@ impl Log {
             return Ok(());
         }
         self.write_snapshot()?;
-        let indexes = active.with_active(|parts| parts.builder.clone().seal()).expect("the last segment is active");
+        let mut indexes = active.with_active(|parts| parts.builder.clone().seal()).expect("the last segment is active");
         if let Some(aborted) = write_aborted_index(&*self.disk, &self.dir, active.base_offset, &indexes)? {
             // Earlier versions do not notice a missing file.
             aborted.sync()?;
             self.disk.sync_dir(&self.dir)?;
         }
-        write_indexes(&*self.disk, &self.dir, active.base_offset, &indexes)?;
+        if self.segments.len() == 1 && indexes.last_position() == 0 && indexes.aborted.is_empty() {
+            // Without an index entry the next start reads all headers anyway. The checksum shows that no file is lost.
+            indexes = SegmentIndexes::new(active.base_offset);
+        } else {
+            write_indexes(&*self.disk, &self.dir, active.base_offset, &indexes)?;
+        }
         let checksum = self.disk.open(&self.dir.join(INDEX_CHECKSUM), OpenMode::Create)?;
         checksum.write_at(&indexes.checksum(active.size()), 0)?;
         Ok(())

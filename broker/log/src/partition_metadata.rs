@@ -49,6 +49,10 @@ pub(crate) fn has_topic_id(disk: &dyn Disk, dir: &Path, topic_id: TopicId) -> Re
 
 /// Writes the topic id, and makes all names in the directory durable.
 pub(crate) fn write_topic_id(disk: &dyn Disk, dir: &Path, topic_id: TopicId) -> Result<(), DiskError> {
-    let text = format!("version: 0\ntopic_id: {topic_id}");
-    write_file_durably(disk, &dir.join(PARTITION_METADATA), text.as_bytes())
+    write_file_durably(disk, &dir.join(PARTITION_METADATA), encode_topic_id(topic_id).as_bytes())
+}
+
+/// The content of the file.
+pub(crate) fn encode_topic_id(topic_id: TopicId) -> String {
+    format!("version: 0\ntopic_id: {topic_id}")
 }

@@ -41,6 +41,12 @@ pub enum PlantedBug {
     ProducersExpireByTimestamp,
     /// A roll never waits for a flush, so the files of all unflushed segments stay open.
     UnflushedFilesUnbounded,
+    /// A flush skips a file that the cache has closed.
+    ClosedFileNotSynced,
+    /// A flush trusts the fsync of a file that was closed with unsynced batches.
+    ClosedFileNotReadBack,
+    /// A closed file is opened by its name after a truncation or a replacement.
+    RetiredFileReopened,
 }
 
 /// The planted bug, if any.

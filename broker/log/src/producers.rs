@@ -52,14 +52,15 @@ pub struct ProducerDescription {
 /// in Kafka there is no other limit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ProducerStateManager {
-    states: BTreeMap<ProducerId, ProducerStateEntry>,
+    /// Boxed, since a node has room for eleven values: 1.7 KB for a log with one producer.
+    states: BTreeMap<ProducerId, Box<ProducerStateEntry>>,
     /// The producers with an open transaction by its first offset.
     open: BTreeMap<Offset, ProducerId>,
     unstable: UnstableTransactions,
 }
 
 impl ProducerStateManager {
-    fn from_states(states: BTreeMap<ProducerId, ProducerStateEntry>) -> Self {
+    fn from_states(states: BTreeMap<ProducerId, Box<ProducerStateEntry>>) -> Self {
         let mut producers = Self { states, ..Self::default() };
         producers.find_open_transactions();
         producers
@@ -197,7 +198,7 @@ impl ProducerStateManager {
             // Compaction has emptied a marker, and kept it because its epoch fences the producer.
             None if header.is_control() => {
                 let state = self.states.entry(header.producer_id);
-                let state = state.or_insert_with(|| ProducerStateEntry::new(header.producer_epoch));
+                let state = state.or_insert_with(|| Box::new(ProducerStateEntry::new(header.producer_epoch)));
                 state.set_epoch(header.producer_epoch);
                 state.last_append_ms = appended_ms;
                 return None;
@@ -210,7 +211,7 @@ impl ProducerStateManager {
             }
         };
         let state = self.states.entry(header.producer_id);
-        let state = state.or_insert_with(|| ProducerStateEntry::new(header.producer_epoch));
+        let state = state.or_insert_with(|| Box::new(ProducerStateEntry::new(header.producer_epoch)));
         state.set_epoch(header.producer_epoch);
         state.last_append_ms = appended_ms;
         state.coordinator_epoch = coordinator_epoch;
@@ -232,7 +233,7 @@ impl ProducerStateManager {
 
     fn add_data(&mut self, header: &BatchHeader, appended_ms: Timestamp) {
         let state = self.states.entry(header.producer_id);
-        let state = state.or_insert_with(|| ProducerStateEntry::new(header.producer_epoch));
+        let state = state.or_insert_with(|| Box::new(ProducerStateEntry::new(header.producer_epoch)));
         state.set_epoch(header.producer_epoch);
         state.last_append_ms = appended_ms;
         if header.base_sequence != NO_SEQUENCE {
@@ -257,8 +258,9 @@ impl ProducerStateManager {
         control: Option<ControlRecord>,
         appended_ms: Timestamp,
     ) -> (Option<ReplacedProducer>, Option<AbortedTransaction>) {
-        let replaced =
-            header.has_producer_id().then(|| (header.producer_id, self.states.get(&header.producer_id).cloned()));
+        let replaced = header
+            .has_producer_id()
+            .then(|| (header.producer_id, self.states.get(&header.producer_id).map(Box::as_ref).cloned()));
         (replaced, self.update(header, control, appended_ms))
     }
 
@@ -269,7 +271,7 @@ impl ProducerStateManager {
         }
         for (producer_id, state) in replaced.into_iter().rev() {
             match state {
-                Some(state) => self.states.insert(producer_id, state),
+                Some(state) => self.states.insert(producer_id, Box::new(state)),
                 None => self.states.remove(&producer_id),
             };
         }
@@ -285,6 +287,11 @@ impl ProducerStateManager {
             state.has_open_transaction() || now_ms.saturating_sub(state.last_append_ms) < expiration_ms
         });
         before - self.states.len()
+    }
+
+    /// When the producer that expires first has last written.
+    pub(crate) fn oldest_append_ms(&self) -> Option<Timestamp> {
+        self.states.values().map(|state| state.last_append_ms).min()
     }
 
     /// The last batch of each producer.

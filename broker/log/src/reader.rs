@@ -6,10 +6,11 @@
 use crate::aborted::AbortedTransaction;
 use crate::batch_order::BatchOrder;
 use crate::cache::SegmentCache;
+use crate::directory::LogDirectory;
 use crate::error::ReadError;
 use crate::read_guard::ReadGuard;
 use crate::scan::{BatchScanner, ScanError};
-use crate::segment::Segment;
+use crate::segment::{ActiveParts, Segment};
 use crate::volume_reserve::VolumeReserve;
 use bytes::Bytes;
 use odradek_disk::{Disk, DiskError, DiskErrorKind, DiskFile};
@@ -30,6 +31,7 @@ pub const HOT_BYTES: u64 = 8 << 20;
 pub(crate) struct SharedState {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) cache: Arc<SegmentCache>,
+    pub(crate) directory: Arc<LogDirectory>,
     pub(crate) reserve: Option<Arc<VolumeReserve>>,
     pub(crate) segments: Mutex<Arc<[Arc<Segment>]>>,
     pub(crate) start: AtomicI64,
@@ -145,6 +147,7 @@ impl LogReader {
     /// deletion of the log's directory. File regions stay valid.
     pub fn close(&self) {
         self.shared.guard.close();
+        self.shared.directory.close();
     }
 
     /// Runs a read on one list of segments. Its result, also an error, counts only if no truncation has overlapped.
@@ -203,14 +206,15 @@ impl LogReader {
     }
 
     /// Whether a read from `from` is likely served from the page cache, because it starts within the last
-    /// [`HOT_BYTES`] of the active segment. Does no I/O.
+    /// [`HOT_BYTES`] of the active segment, whose file is open. Does no I/O.
     pub fn is_hot(&self, from: Offset) -> bool {
         let segments = self.shared.segments();
         let Some(last) = segments.last() else { return true };
-        let position = || last.with_active(|active| u64::from(active.builder.indexes.position_of(from)));
-        // `position` returns `None` if the segment has just been sealed.
-        from >= last.base_offset
-            && (last.size() <= HOT_BYTES || position().is_some_and(|at| last.size().saturating_sub(at) <= HOT_BYTES))
+        let is_hot = |active: &mut ActiveParts| {
+            let position = || u64::from(active.builder.indexes.position_of(from));
+            active.file.is_open() && (last.size() <= HOT_BYTES || last.size().saturating_sub(position()) <= HOT_BYTES)
+        };
+        from >= last.base_offset && last.with_active(is_hot) == Some(true)
     }
 
     /// The aborted transactions with records in `from..to`, in the order of their markers. May block on the disk.

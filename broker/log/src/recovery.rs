@@ -13,9 +13,11 @@ mod replay;
 
 use self::listing::ListedFiles;
 use self::replay::ReplayedState;
+use crate::active_file::{ActiveFile, BatchEnd};
 use crate::batch_order::BatchOrder;
 use crate::cache::SegmentCache;
 use crate::damage::{self, ExpectedLog};
+use crate::directory::LogDirectory;
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
 use crate::file_names::FileKind;
@@ -42,6 +44,7 @@ pub(crate) struct LogLoader<'a> {
     pub(crate) disk: &'a dyn Disk,
     pub(crate) cache: &'a SegmentCache,
     pub(crate) dir: &'a Path,
+    pub(crate) directory: &'a Arc<LogDirectory>,
     pub(crate) had_clean_shutdown: bool,
     pub(crate) expected: Option<ExpectedLog>,
     /// Batches below it were fsynced.
@@ -55,7 +58,7 @@ pub(crate) struct LogLoader<'a> {
 /// The recovered log.
 pub(crate) struct RecoveredLog {
     pub(crate) segments: Vec<Arc<Segment>>,
-    pub(crate) active_file: Arc<dyn DiskFile>,
+    pub(crate) active_file: Arc<ActiveFile>,
     /// Largest timestamp of the first batch in the active segment, if there is one.
     pub(crate) active_first_timestamp: Option<Timestamp>,
     pub(crate) log_end: Offset,
@@ -64,6 +67,7 @@ pub(crate) struct RecoveredLog {
     pub(crate) snapshots: BTreeSet<Offset>,
     /// Whether all files are as a clean shutdown has left them.
     pub(crate) is_as_closed: bool,
+    pub(crate) has_removal_checkpoint: bool,
     pub(crate) report: LogRecoveryReport,
 }
 
@@ -123,8 +127,8 @@ impl LogLoader<'_> {
         if bases.is_empty() {
             let is_missing = self.expected.is_some_and(|expected| expected.existed);
             report.damage = is_missing.then(|| "the log is missing".to_owned());
-            self.update_damage_marker(&mut report)?;
-            return self.create_empty_log(&files.snapshots, report);
+            self.update_damage_marker(&files, &mut report)?;
+            return self.create_empty_log(&files, report);
         }
 
         let check_from = self.first_segment_to_check(&bases);
@@ -132,7 +136,7 @@ impl LogLoader<'_> {
         // Only a replay finds the aborted transactions of a segment without valid indexes. After an unclean shutdown, later
         // snapshots may also cover lost batches.
         let usable = bases[0]..=if closed.is_some() { Offset::MAX } else { check_from };
-        let mut state = self.load_state(usable, &mut files.snapshots, &mut report)?;
+        let mut state = self.load_state(usable, &mut files, &mut report)?;
         state.producers.set_times(files.modified.values().copied().max().unwrap_or(self.now_ms), self.now_ms);
         let replay_from = state.first_segment_to_replay(&bases).min(check_from);
         let unindexed = self.unindexed_segments(&files, check_from);
@@ -152,7 +156,7 @@ impl LogLoader<'_> {
         report.log_end_offset = log_end.max(self.log_start);
         report.damage = self.expected.and_then(|expected| expected.damage(self.had_clean_shutdown, &report));
         // Write the marker before truncating: the remaining log may look intact.
-        self.update_damage_marker(&mut report)?;
+        self.update_damage_marker(&files, &mut report)?;
         self.truncate_tail(&files, &valid, &mut report)?;
         progress.set_done(total);
         if let Some(truncation) = &report.truncation {
@@ -176,7 +180,7 @@ impl LogLoader<'_> {
         if log_end < self.log_start {
             // All records above the log start are lost. Start there again: offsets must not be reused.
             // The new segment comes first: after a crash, the next start must not take the log for missing.
-            let log = self.create_empty_log(&files.snapshots, report)?;
+            let log = self.create_empty_log(&files, report)?;
             self.disk.sync_dir(self.dir)?;
             for (base, _) in files.sizes.range(..=valid.active_base) {
                 self.remove_segment(*base)?;
@@ -335,8 +339,8 @@ impl LogLoader<'_> {
         valid: ValidLog,
         mut report: LogRecoveryReport,
     ) -> Result<RecoveredLog, LogError> {
-        let ListedFiles { modified, mut snapshots, had_failed_sync, .. } = files;
-        let ValidLog { sealed, active_base, active_file, active } = valid;
+        let ListedFiles { modified, mut snapshots, had_failed_sync, has_removal_checkpoint, .. } = files;
+        let ValidLog { sealed, active_base, active_file: handle, active } = valid;
         let log_end = active.end_offset;
         for stale in snapshots.range(log_end + 1..).copied().collect::<Vec<_>>() {
             self.remove_snapshot(stale, &mut snapshots)?;
@@ -350,6 +354,11 @@ impl LogLoader<'_> {
                 Arc::new(segment.with_aborted(*has_aborted))
             })
             .collect();
+        let active_file = ActiveFile::new(self.directory, &self.cache.active_files, active_base, active.synced);
+        if active.synced.position < active.valid_bytes {
+            active_file.record_write(BatchEnd { position: active.valid_bytes, next_offset: log_end });
+            active_file.keep_open(&handle);
+        }
         let parts = ActiveParts { file: active_file.clone(), builder: active.indexes };
         let max = parts.builder.max.timestamp;
         segments.push(Arc::new(Segment::active(
@@ -375,6 +384,7 @@ impl LogLoader<'_> {
         let has_snapshot = active.valid_bytes == 0 || snapshots.contains(&log_end);
         Ok(RecoveredLog {
             is_as_closed: self.had_clean_shutdown && !is_repaired && has_snapshot,
+            has_removal_checkpoint,
             segments,
             active_file,
             active_first_timestamp: active.first_timestamp,
@@ -391,13 +401,13 @@ impl LogLoader<'_> {
 
 impl LogLoader<'_> {
     /// Writes the damage marker if the log is damaged, or reports the marker of an earlier start.
-    fn update_damage_marker(&self, report: &mut LogRecoveryReport) -> Result<(), LogError> {
+    fn update_damage_marker(&self, files: &ListedFiles, report: &mut LogRecoveryReport) -> Result<(), LogError> {
         if self.expected.is_none() {
             return Ok(());
         }
         if report.damage.is_some() {
             damage::write_marker(self.disk, self.dir)?;
-        } else if damage::has_marker(self.disk, self.dir)? {
+        } else if files.was_damaged {
             report.damage = Some("an earlier start found it damaged".to_owned());
         }
         Ok(())
@@ -418,18 +428,13 @@ impl LogLoader<'_> {
     }
 
     /// Creates a log that starts and ends at the log start offset.
-    fn create_empty_log(
-        &self,
-        snapshots: &BTreeSet<Offset>,
-        mut report: LogRecoveryReport,
-    ) -> Result<RecoveredLog, LogError> {
+    fn create_empty_log(&self, files: &ListedFiles, mut report: LogRecoveryReport) -> Result<RecoveredLog, LogError> {
         let base = self.log_start;
-        let mut left = snapshots.clone();
-        for snapshot in snapshots {
+        let mut left = files.snapshots.clone();
+        for snapshot in &files.snapshots {
             self.remove_snapshot(*snapshot, &mut left)?;
         }
-        let mut epochs =
-            LeaderEpochCache::load(self.disk, self.dir)?.unwrap_or_else(|| LeaderEpochCache::empty(self.dir));
+        let mut epochs = self.load_epochs(files)?.unwrap_or_else(|| LeaderEpochCache::empty(self.dir));
         let is_truncated = epochs.truncate_from_end(base);
         epochs.truncate_from_start(base);
         if is_truncated {
@@ -437,12 +442,15 @@ impl LogLoader<'_> {
         }
         let file = self.disk.open(&FileKind::Log.path(self.dir, base), OpenMode::Create)?;
         file.truncate(0)?;
+        let start = BatchEnd { position: 0, next_offset: base };
+        let file = ActiveFile::new(self.directory, &self.cache.active_files, base, start);
         let parts = ActiveParts { file: file.clone(), builder: IndexBuilder::new(base) };
         let segment = Segment::active(self.dir, base, 0, self.cache.next_id(), self.now_ms, -1, parts);
         report.log_start_offset = base;
         report.log_end_offset = base;
         Ok(RecoveredLog {
             is_as_closed: false,
+            has_removal_checkpoint: files.has_removal_checkpoint,
             segments: vec![Arc::new(segment)],
             active_file: file,
             active_first_timestamp: None,

@@ -5,6 +5,7 @@
 //! [`SegmentCache`].
 
 use crate::aborted::AbortedTransaction;
+use crate::active_file::ActiveFile;
 use crate::batch_order::BatchOrder;
 use crate::cache::{LoadedSegment, SegmentCache};
 use crate::error::ReadError;
@@ -19,7 +20,7 @@ use odradek_records::BatchHeader;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 /// Cached positions of recent reads: a consumer's next read starts where its previous one ended. Four entries
 /// serve four consumers at different offsets; without an entry a read uses the index.
@@ -31,7 +32,7 @@ const UNKNOWN_TIMESTAMP: i64 = i64::MIN;
 /// Parts that only the active segment has.
 #[derive(Debug)]
 pub(crate) struct ActiveParts {
-    pub(crate) file: Arc<dyn DiskFile>,
+    pub(crate) file: Arc<ActiveFile>,
     pub(crate) builder: IndexBuilder,
 }
 
@@ -48,6 +49,8 @@ pub(crate) struct Segment {
     size: AtomicU64,
     max_timestamp: AtomicI64,
     active: Mutex<Option<ActiveParts>>,
+    /// The file of the active parts, which flushes and readers may have for longer.
+    active_file: Weak<ActiveFile>,
     /// Whether its files have been deleted or truncated. The cache must not keep the segment then.
     deleted: AtomicBool,
     /// Whether it is sealed and has an index of aborted transactions.
@@ -77,6 +80,7 @@ impl Segment {
             size: AtomicU64::new(size),
             max_timestamp: AtomicI64::new(UNKNOWN_TIMESTAMP),
             active: Mutex::new(None),
+            active_file: Weak::new(),
             deleted: AtomicBool::new(false),
             has_aborted: AtomicBool::new(false),
             replaced: OnceLock::new(),
@@ -98,6 +102,7 @@ impl Segment {
     ) -> Self {
         let mut segment = Self::sealed(dir, base_offset, size, id, created_ms);
         segment.max_timestamp = AtomicI64::new(max);
+        segment.active_file = Arc::downgrade(&parts.file);
         segment.active = Mutex::new(Some(parts));
         segment
     }
@@ -142,12 +147,25 @@ impl Segment {
     pub(crate) fn mark_deleted(&self, cache: &SegmentCache) {
         self.deleted.store(true, Ordering::Release);
         cache.remove(self.id);
+        self.retire_active_file();
+    }
+
+    /// The file that the writer has used, until the sealed segment is flushed.
+    pub(crate) fn active_file(&self) -> Option<Arc<ActiveFile>> {
+        self.active_file.upgrade()
+    }
+
+    fn retire_active_file(&self) {
+        if let Some(file) = self.active_file() {
+            file.retire();
+        }
     }
 
     /// Keeps the file open for readers, since another one gets its name.
     pub(crate) fn keep_replaced(&self, loaded: Arc<LoadedSegment>) {
         // After a failed attempt it is there already.
         let _ = self.replaced.set(loaded);
+        self.retire_active_file();
     }
 
     /// The file and the indexes of the sealed segment, which the cache keeps.
@@ -203,8 +221,13 @@ impl Segment {
         look_up: impl Fn(&SegmentIndexes) -> u32,
     ) -> Result<(Arc<dyn DiskFile>, u64), ReadError> {
         let found = self.with_active(|active| (active.file.clone(), u64::from(look_up(&active.builder.indexes))));
-        if let Some(found) = found {
-            return Ok(found);
+        if let Some((file, position)) = found {
+            match file.open()? {
+                Some(file) => return Ok((file, position)),
+                None if lock(&self.active).is_some() => return Err(ReadError::Outdated),
+                // The segment was sealed meanwhile, and deleted or replaced.
+                None => {}
+            }
         }
         let LoadedSegment { file, indexes } = &*self.get_or_load(disk, cache)?;
         Ok((file.clone(), u64::from(look_up(indexes))))
@@ -247,8 +270,9 @@ impl Segment {
         cache: &SegmentCache,
         look_up: impl Fn(&SegmentIndexes) -> u32,
     ) -> Option<(Arc<dyn DiskFile>, u64)> {
-        let found = self.with_active(|active| (active.file.clone(), u64::from(look_up(&active.builder.indexes))));
-        found.or_else(|| {
+        let found =
+            self.with_active(|active| Some((active.file.handle()?, u64::from(look_up(&active.builder.indexes)))));
+        found.unwrap_or_else(|| {
             let loaded = cache.get(self.id)?;
             Some((loaded.file.clone(), u64::from(look_up(&loaded.indexes))))
         })

@@ -5,6 +5,7 @@
 //! against the neighbouring batches.
 
 use crate::aborted::AbortedTransaction;
+use crate::active_file::BatchEnd;
 use crate::batch_order::BatchOrder;
 use crate::error::LogError;
 use crate::index::{IndexBuilder, SegmentIndexes};
@@ -16,6 +17,8 @@ use odradek_records::{BatchError, BatchHeader, ControlRecord};
 /// A segment and its valid prefix.
 pub(crate) struct CheckedSegment {
     pub(crate) indexes: IndexBuilder,
+    /// The end of the batches that are known to be fsynced.
+    pub(crate) synced: BatchEnd,
     pub(crate) valid_bytes: u64,
     pub(crate) end_offset: Offset,
     pub(crate) first_timestamp: Option<Timestamp>,
@@ -98,6 +101,7 @@ pub(crate) fn check_segment(
 ) -> Result<CheckedSegment, LogError> {
     let mut checked = CheckedSegment {
         indexes: IndexBuilder::new(base),
+        synced: BatchEnd { position: 0, next_offset: base },
         valid_bytes: 0,
         end_offset: base,
         first_timestamp: None,
@@ -137,6 +141,9 @@ pub(crate) fn check_segment(
             checked.indexes.add(&header, position as u32, index_interval);
             checked.valid_bytes = position + header.size_bytes() as u64;
             checked.end_offset = header.next_offset();
+            if checked.end_offset <= context.recovery_point {
+                checked.synced = BatchEnd { position: checked.valid_bytes, next_offset: checked.end_offset };
+            }
             count(header.size_bytes() as u64);
             if let Some((next, _)) = next.as_ref().filter(|_| wrong.is_some()) {
                 checked.invalid = Some(misplaced_batch(next));

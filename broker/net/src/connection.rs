@@ -8,8 +8,10 @@
 //! connection whose client does not read a response is closed after a deadline. It does not delay other connections:
 //! they share only the memory budgets, and its started requests continue during the write.
 //!
-//! A throttled connection ([`super::throttle`]) reads no further frame, so it holds no memory for requests.
+//! A throttled connection ([`super::throttle`]) reads no further frame, so it holds no memory for requests. Neither
+//! does a busy one that waits for its turn ([`super::fair_queue`]).
 mod held_responses;
+mod rare_events;
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -26,8 +28,11 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::held_responses::HeldResponses;
+use self::rare_events::{Interruption, Interruptions, RareEvents};
 use super::budget::Budget;
 use super::connection_quota::ConnectionPermit;
+use super::direct_wake::{is_guest, on_own_runtime};
+use super::fair_queue::FairQueue;
 use super::frame::{FrameError, FrameReader};
 use super::outgoing::{ResponseWriter, Stalled};
 use super::transport::Transport;
@@ -47,9 +52,14 @@ const SLOWEST_BYTES_PER_SECOND: u64 = 256 * 1024;
 const THROTTLED_CHECK: Duration = Duration::from_secs(1);
 /// Responses up to this size are part of the memory of each connection (docs/design/memory.md, "A broker").
 const UNCHARGED_RESPONSE: usize = 64 * 1024;
-/// Number of requests after which a connection lets others run. A client can send thousands of short ones at once; each takes
+/// Number of pipelined requests after which a connection lets others run. A client can send thousands of short ones at once; each takes
 /// less than a millisecond, or is handled on another thread.
 const REQUESTS_IN_A_ROW: usize = 16;
+/// Acknowledgements wait for further received requests, to share a write, until their requests have this size. Appending
+/// as much takes 0.2 ms, and a write 0.01 ms.
+const JOINED_BYTES: usize = 256 * 1024;
+/// Or until there are this many, which saves seven eighths of the writes.
+const JOINED_RESPONSES: usize = 8;
 /// Time for unanswered requests when the broker stops or the client has to connect again.
 const DRAIN_TIME: Duration = Duration::from_secs(10);
 
@@ -69,6 +79,8 @@ pub struct ConnectionLimits {
     pub responses: Arc<Budget>,
     /// The one for requests of clients that have to authenticate themselves first.
     pub unauthenticated_requests: Arc<Budget>,
+    /// Shares the threads among the connections.
+    pub fair_queue: FairQueue,
     /// `socket.request.max.bytes`.
     pub max_request_bytes: usize,
     /// `connections.max.idle.ms`.
@@ -80,7 +92,7 @@ pub struct ConnectionLimits {
 }
 
 impl ConnectionLimits {
-    /// Kafka's defaults: 100 MiB requests, 10 minutes idle. Responses may take any memory.
+    /// Kafka's defaults: 100 MiB requests, 10 minutes idle. Responses may take any memory. For one thread.
     pub fn new(requests: Arc<Budget>) -> Self {
         // 64 requests of maximum size, or tens of thousands of the usual ones: a token of SCRAM has 200 bytes.
         let unauthenticated_requests = Budget::new(64 * UNAUTHENTICATED_FRAME_BYTES);
@@ -88,6 +100,7 @@ impl ConnectionLimits {
             requests,
             responses: Budget::new(usize::MAX),
             unauthenticated_requests,
+            fair_queue: FairQueue::new(1),
             max_request_bytes: 100 * 1024 * 1024,
             idle: Duration::from_mins(10),
             write_time: WRITE_TIME,
@@ -176,17 +189,25 @@ impl<'a> Pipeline<'a> {
             && (self.requests.is_empty() || (self.requests.len() < IN_FLIGHT_REQUESTS && self.bytes < IN_FLIGHT_BYTES))
     }
 
+    /// Whether all unanswered requests are acknowledged appends, whose responses may wait for one more.
+    fn may_join_more(&self) -> bool {
+        let is_acknowledged = |request: &InFlight| {
+            request.effect == RequestEffect::Appends
+                && matches!(request.state, State::Complete(RequestOutcome::Reply(_)))
+        };
+        (1..JOINED_RESPONSES).contains(&self.requests.len())
+            && self.bytes < JOINED_BYTES
+            && self.requests.iter().all(is_acknowledged)
+    }
+
     /// Whether the received request can start now.
     fn may_start(&self) -> bool {
         let Some((effect, _)) = &self.received else { return false };
         self.requests.iter().all(|earlier| earlier.state.lets_start(earlier.effect, *effect))
     }
 
-    /// Starts the received request if it may start.
+    /// Starts the received request. Requires [`Self::may_start`].
     fn start(&mut self, service: &impl Service, connection: &ConnectionContext) {
-        if !self.may_start() {
-            return;
-        }
         let Some((effect, frame)) = self.received.take() else { return };
         let mut bytes = frame.len();
         let state = State::from(service.start(frame, connection));
@@ -197,9 +218,21 @@ impl<'a> Pipeline<'a> {
         self.requests.push_back(InFlight { bytes, effect, state });
     }
 
+    /// Whether a guest finds only the kind of request that has woken it. Otherwise a client could make the threads that serve
+    /// brokers answer its fetches, by sending a Produce request behind them.
+    fn admits_guest(&self) -> bool {
+        self.requests.iter().all(|request| {
+            !matches!(request.state, State::Starting(_))
+                && (request.effect == RequestEffect::Appends || self.requests.len() == 1)
+        })
+    }
+
     /// Polls all pending requests. Takes at most [`IN_FLIGHT_REQUESTS`] polls per wake-up, usually one or two: clients
     /// rarely have several pending requests.
     fn advance(&mut self, context: &mut Context<'_>) {
+        if is_guest() && !self.admits_guest() {
+            return context.waker().wake_by_ref();
+        }
         for request in &mut self.requests {
             let was_complete = matches!(request.state, State::Complete(_));
             request.state.advance(context);
@@ -258,7 +291,7 @@ impl<'a> Pipeline<'a> {
         std::future::poll_fn(|context| self.poll_next(context)).await
     }
 
-    /// Continues the started requests until a write is complete. A request that is not polled keeps what it is given
+    /// Continues the started requests during a write or another wait. A request that is not polled keeps what it is given
     /// meanwhile, such as the turn on a thread that all clients share.
     async fn advance_during<T>(&mut self, mut write: Pin<&mut impl Future<Output = T>>) -> T {
         std::future::poll_fn(|context| {
@@ -336,16 +369,21 @@ async fn serve_requests<S: Service>(
     // After a TLS handshake.
     permit.wait_for_client();
     let mut pipeline = Pipeline::new(limits, connection);
-    let mut last_request = Instant::now();
-    let mut alarm = pin!(sleep_until(last_request + if must_authenticate { AUTHENTICATION_TIME } else { limits.idle }));
-    // Registered once per connection: all connections share the token's list of waiters.
-    let mut stopping = pin!(connection.stopping.cancelled());
-    let mut reconnect = pin!(service.must_reconnect(connection));
+    let mut last_response = Instant::now();
+    let alarm = pin!(sleep_until(last_response + if must_authenticate { AUTHENTICATION_TIME } else { limits.idle }));
+    let (stopping, reconnect) = (pin!(connection.stopping.cancelled()), pin!(service.must_reconnect(connection)));
+    let mut interruptions = Interruptions { events: RareEvents::default(), alarm, reconnect, stopping };
+    // Whether the next frame was found incomplete since the last write.
+    let mut must_write = false;
     let mut in_a_row = 0;
+    // Whether the connection has waited for its turn since the last frame, and may have missed the end of the socket.
+    let mut has_waited = false;
     // Why no further request is read. The connection is closed after the last response.
     let mut read_end: Option<CloseReason> = None;
     loop {
-        pipeline.start(service, connection);
+        if pipeline.may_start() {
+            on_own_runtime(async { pipeline.start(service, connection) }).await;
+        }
         if permit.is_new() && must_authenticate && !connection.must_authenticate() {
             permit.establish();
             reader.charge_to(charged(&limits.requests));
@@ -356,30 +394,48 @@ async fn serve_requests<S: Service>(
         }
         let throttled = connection.throttle.remaining();
         // A frame that has begun is completed, since it already holds memory.
-        let reading = read_end.is_none() && pipeline.has_room() && (throttled.is_none() || reader.in_frame());
+        let may_read = read_end.is_none() && pipeline.has_room() && (throttled.is_none() || reader.in_frame());
+        let needs_turn = may_read && !reader.in_frame() && connection.work.has_used_quantum();
+        let reading = may_read && !needs_turn;
         reader.set_read(reading);
         let sizes = frame_sizes(connection, limits);
+        let joins = reading && !must_write && reader.has_received() && pipeline.may_join_more();
         tokio::select! {
             biased;
-            outcome = pipeline.next(), if has_unanswered => {
+            outcome = pipeline.next(), if has_unanswered && !joins => {
                 let Some(outcome) = outcome else { continue };
-                let write = pin!(write_or_note_loss(transport, outcome, limits, connection, reading));
+                let write = pin!(write_or_note_loss(transport, outcome, limits, connection, reading && !has_waited));
                 if let Some(reason) = pipeline.advance_during(write).await {
                     return reason;
                 }
-                last_request = Instant::now();
+                (last_response, must_write) = (Instant::now(), false);
                 if permit.is_new() && pipeline.requests.is_empty() {
                     permit.wait_for_client();
                 }
             }
+            // Before the next frame: a busy connection always has one.
+            interruption = std::future::poll_fn(|context| interruptions.poll(context, read_end)), if !joins => {
+                // Frames have their own deadline. A connection with a pending request is not idle.
+                let idle_since = if has_unanswered || reader.in_frame() { Instant::now() } else { last_response };
+                match next_alarm(interruption, &mut read_end, idle_since + limits.idle, connection) {
+                    Ok(at) => interruptions.alarm.as_mut().reset(at),
+                    Err(reason) => return reason,
+                }
+            }
+            () = std::future::ready(()), if needs_turn => {
+                pipeline.advance_during(pin!(on_own_runtime(limits.fair_queue.wait_for_turn(&connection.work)))).await;
+                (has_waited, in_a_row) = (true, 0);
+            }
             frame = reader.next(transport, sizes), if reading => match frame {
                 Ok(frame) => {
-                    last_request = Instant::now();
                     note_request(permit, must_authenticate);
+                    limits.fair_queue.count_request(&connection.work, frame.len());
+                    has_waited = false;
                     pipeline.received = Some((service.effect(&frame), frame));
-                    in_a_row = (in_a_row + 1) % REQUESTS_IN_A_ROW;
-                    if in_a_row == 0 {
-                        yield_now().await;
+                    in_a_row += usize::from(reader.has_received());
+                    if in_a_row == REQUESTS_IN_A_ROW {
+                        in_a_row = 0;
+                        on_own_runtime(yield_now()).await;
                     }
                 }
                 Err(error) => match failed_read(&error) {
@@ -387,38 +443,33 @@ async fn serve_requests<S: Service>(
                     FailedRead::Refused(reason) => read_end = Some(reason),
                 },
             },
+            () = std::future::ready(()), if joins => must_write = true,
             reason = connection.eviction.requested(), if permit.is_new() || reader.in_frame() => return reason,
             () = wait(throttled), if throttled.is_some() => {
                 if !reader.has_received() && transport.is_closed_by_client().await {
                     return CloseReason::Client;
                 }
             }
-            () = alarm.as_mut() => {
-                if let Some(reason) = read_end {
-                    return reason;
-                }
-                if connection.must_authenticate() {
-                    return CloseReason::NotAuthenticated;
-                }
-                // Frames have their own deadline. A connection with a pending request is not idle.
-                let is_busy = has_unanswered || reader.in_frame();
-                let until = if is_busy { Instant::now() } else { last_request } + limits.idle;
-                if until <= Instant::now() {
-                    return CloseReason::Idle;
-                }
-                alarm.as_mut().reset(until);
-            }
-            reason = reconnect.as_mut(), if read_end.is_none() => {
-                if reason == CloseReason::Isolated {
-                    return reason;
-                }
-                read_end = Some(reason);
-                alarm.as_mut().reset(Instant::now() + DRAIN_TIME);
-            }
-            () = stopping.as_mut(), if read_end != Some(CloseReason::Stopping) => {
-                read_end = Some(CloseReason::Stopping);
-                alarm.as_mut().reset(Instant::now() + DRAIN_TIME);
-            }
+        }
+    }
+}
+
+/// The time of the next alarm after an interruption, or why the connection is closed now. Sets `read_end` if only the
+/// unanswered requests are still served.
+fn next_alarm(
+    interruption: Interruption,
+    read_end: &mut Option<CloseReason>,
+    idle_end: Instant,
+    connection: &ConnectionContext,
+) -> Result<Instant, CloseReason> {
+    match (interruption, *read_end) {
+        (Interruption::Alarm, Some(reason)) | (Interruption::Close(reason @ CloseReason::Isolated), _) => Err(reason),
+        (Interruption::Alarm, None) if connection.must_authenticate() => Err(CloseReason::NotAuthenticated),
+        (Interruption::Alarm, None) if idle_end <= Instant::now() => Err(CloseReason::Idle),
+        (Interruption::Alarm, None) => Ok(idle_end),
+        (Interruption::Close(reason), _) => {
+            *read_end = Some(reason);
+            Ok(Instant::now() + DRAIN_TIME)
         }
     }
 }
@@ -460,6 +511,7 @@ async fn write_response(
     };
     let EncodedResponse { parts, charge } = response;
     let mut writer = ResponseWriter::new(parts);
+    connection.work.add(writer.len() as u64);
     // The response usually fits into the socket's buffer, and no timer is needed.
     match writer.try_write(transport) {
         Ok(true) => return close,

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reads Kafka's frames (a four-byte size, then that many bytes) from a socket.
 //!
-//! The size of a frame is checked first. Its buffer and memory charge grow with the *received* bytes: the buffer is
-//! four times as large as these, and at least [`FIRST_BUFFER`]. So a client that announces 90 MB and sends 1 KB costs
-//! 16 KiB. Only a frame that is at most twice as long as the one before gets its whole buffer at once, up to
-//! [`KNOWN_BUFFER`]: producers send one batch after another. Small frames that arrive together share a buffer and are
-//! not copied. A frame that fits into its first buffer is not copied either; of a larger one at most a third is, and at
-//! most 1 MiB (`large_frame.rs`).
+//! The size of a frame is checked first. Its buffer and memory charge grow with the *received* bytes, also those that
+//! are still in the socket: the buffer is up to four times as large as these, and at least [`FIRST_BUFFER`]. So a
+//! client that announces 90 MB and sends 1 KB costs 16 KiB. Only a frame that is at most twice as long as the one
+//! before gets its whole buffer at once, up to [`KNOWN_BUFFER`]: producers send one batch after another. Small frames
+//! that arrive together share a buffer and are not copied. A frame that fits into its first buffer is not copied
+//! either; a larger one is copied when its buffer grows, but not after 1 MiB (`large_frame.rs`).
 //!
 //! The client must go on sending: the time for a frame depends on what was received, not on the announced size. While
 //! others wait for memory, the budget asks for more progress (`budget.rs`).
@@ -19,6 +19,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::time::{Instant, timeout_at};
 
 use super::budget::{BudgetConnection, Charge};
+use super::direct_wake::on_own_runtime;
 use super::large_frame::LargeFrame;
 use super::transport::Transport;
 
@@ -27,6 +28,7 @@ use super::transport::Transport;
 pub const FIRST_BUFFER: usize = 16 * 1024;
 /// Maximum buffer of a frame because of the one before: 200 malicious connections cost 26 MB, all of it charged.
 pub const KNOWN_BUFFER: usize = 128 * 1024;
+const SIZE_PREFIX: usize = 4;
 /// Buffer for the first read of an idle connection.
 const IDLE_BUFFER: usize = 4 * 1024;
 /// Maximum step by which a charge grows: two of the usual socket buffers. A frame with such a charge becomes a
@@ -112,6 +114,8 @@ pub struct FrameReader {
 #[derive(Debug)]
 struct Current {
     size: usize,
+    /// The part of `size` that has memory.
+    capacity: usize,
     charge: Option<Charge>,
     /// What is received of a large frame. Otherwise that is in [`FrameReader::buffer`].
     large: Option<LargeFrame>,
@@ -121,6 +125,18 @@ struct Current {
 }
 
 impl Current {
+    /// The capacity for the next read, at least `minimum`. `unread` returns what else has arrived.
+    fn next_capacity(&self, received: usize, minimum: usize, unread: impl FnOnce() -> usize) -> usize {
+        let minimum = minimum.max(self.capacity);
+        if minimum >= self.size {
+            return self.size;
+        }
+        let allowed = (received + unread()).saturating_mul(4).min(received + LARGEST_STEP).clamp(minimum, self.size);
+        // Each step copies the received bytes.
+        let is_worth_a_copy = allowed >= (2 * self.capacity).min(self.size).min(LARGEST_STEP);
+        if is_worth_a_copy { allowed } else { self.capacity }
+    }
+
     /// Extends the deadline if the client has sent enough.
     fn record_progress(&mut self, received: usize) {
         if received >= self.progress {
@@ -167,21 +183,24 @@ impl FrameReader {
         sizes: RangeInclusive<usize>,
     ) -> Result<Bytes, FrameError> {
         loop {
-            if self.current.is_none() {
-                self.begin_frame(&sizes)?;
+            if self.current.is_none()
+                && let Some(frame) = self.begin_frame(&sizes)?
+            {
+                return Ok(frame);
             }
             let Some(current) = &mut self.current else {
                 if self.buffer.is_empty() {
                     // An idle connection has no buffer.
                     self.buffer = BytesMut::new();
                     transport.readable().await?;
+                    self.buffer = BytesMut::with_capacity(IDLE_BUFFER);
                 }
                 self.buffer.reserve(IDLE_BUFFER);
                 let received = self.buffer.len();
                 // After a partial read tokio knows that the socket is empty, and waits without another system call.
                 match transport.read(&mut self.buffer).await? {
                     0 if received == 0 => return Err(FrameError::Closed),
-                    0 => return Err(FrameError::Truncated { received, size: 4 }),
+                    0 => return Err(FrameError::Truncated { received, size: SIZE_PREFIX }),
                     _ => continue,
                 }
             };
@@ -189,17 +208,18 @@ impl FrameReader {
             if received >= current.size {
                 return Ok(self.complete_frame());
             }
+            // A guest would copy and decrypt megabytes.
+            on_own_runtime(std::future::ready(())).await;
             // The memory is charged before it is allocated.
-            let capacity = (received.saturating_mul(4))
-                .clamp(FIRST_BUFFER, received.saturating_add(LARGEST_STEP))
-                .max((2 * self.last_size).min(KNOWN_BUFFER))
-                .min(current.size);
+            let minimum = (2 * self.last_size).clamp(FIRST_BUFFER, KNOWN_BUFFER);
+            let capacity = current.next_capacity(received, minimum, || transport.unread_bytes());
             let size = current.size;
             if let Some(charge) = current.charge.as_mut().filter(|charge| charge.bytes() < capacity) {
                 // The client cannot go on meanwhile, so the time does not count.
                 charge.grow(capacity - charge.bytes()).await;
                 current.deadline = Instant::now() + PROGRESS_TIME;
             }
+            current.capacity = capacity;
             if capacity >= LARGEST_STEP && current.large.is_none() {
                 current.large = Some(LargeFrame::new(size, &self.buffer)?);
                 self.buffer = BytesMut::new();
@@ -214,8 +234,8 @@ impl FrameReader {
             } else {
                 if self.buffer.capacity() < capacity {
                     // As large as its charge; `reserve` would at least double the buffer. The frame does not fill it, so
-                    // tokio knows after the last read that the socket is empty.
-                    let mut larger = BytesMut::with_capacity(capacity + 1);
+                    // tokio knows after the last read that the socket is empty. Otherwise that read brings the next size.
+                    let mut larger = BytesMut::with_capacity((capacity + SIZE_PREFIX).max(IDLE_BUFFER));
                     larger.extend_from_slice(&self.buffer);
                     self.buffer = larger;
                 }
@@ -240,7 +260,7 @@ impl FrameReader {
         }
         let bytes = self.buffer.split_to(size);
         if size > FIRST_BUFFER {
-            // At most one byte, which must not keep the memory of the frame.
+            // At most the next size, which must not keep the memory of the frame.
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
         match charge {
@@ -249,18 +269,48 @@ impl FrameReader {
         }
     }
 
-    /// Starts the next frame if its size prefix is received.
-    fn begin_frame(&mut self, sizes: &RangeInclusive<usize>) -> Result<(), FrameError> {
-        if self.buffer.len() < 4 {
-            return Ok(());
+    /// Starts the next frame if its size prefix is received. Returns it if it is complete, and so needs no deadline.
+    fn begin_frame(&mut self, sizes: &RangeInclusive<usize>) -> Result<Option<Bytes>, FrameError> {
+        if self.buffer.len() < SIZE_PREFIX {
+            return Ok(None);
         }
         let size = self.buffer.get_i32();
         let Some(valid) = usize::try_from(size).ok().filter(|size| sizes.contains(size)) else {
             return Err(FrameError::Size { size, min: *sizes.start(), max: *sizes.end() });
         };
-        let charge = (valid > FREE_FRAME.max(self.buffer.len())).then(|| self.connection.start_charge());
+        if valid <= self.buffer.len() {
+            self.last_size = valid;
+            return Ok(Some(self.buffer.split_to(valid).freeze()));
+        }
+        let charge = (valid > FREE_FRAME).then(|| self.connection.start_charge());
         let deadline = Instant::now() + PROGRESS_TIME;
-        self.current = Some(Current { size: valid, charge, large: None, deadline, progress: PROGRESS_BYTES });
-        Ok(())
+        self.current =
+            Some(Current { size: valid, capacity: 0, charge, large: None, deadline, progress: PROGRESS_BYTES });
+        Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The sizes of the buffers of a frame of 1 MB that is read in packets, while the socket has `unread` further bytes.
+    fn buffers(unread: usize) -> Vec<usize> {
+        let mut frame =
+            Current { size: 1_000_000, capacity: 0, charge: None, large: None, deadline: Instant::now(), progress: 0 };
+        let mut buffers = Vec::new();
+        for received in (0..frame.size).step_by(1_460) {
+            frame.capacity = frame.next_capacity(received, FIRST_BUFFER, || unread);
+            assert!(received < frame.capacity && frame.capacity <= FIRST_BUFFER.max(4 * (received + unread)));
+            buffers.push(frame.capacity);
+        }
+        buffers.dedup();
+        buffers
+    }
+
+    #[test]
+    fn a_frame_is_not_copied_for_each_packet() {
+        assert_eq!(buffers(0).len(), 7);
+        assert_eq!(buffers(250_000), [1_000_000]);
     }
 }

@@ -5,7 +5,9 @@ pub mod budget;
 pub mod connection;
 pub mod connection_end;
 pub mod connection_quota;
+pub mod direct_wake;
 pub mod eviction;
+pub mod fair_queue;
 mod flow;
 pub mod frame;
 mod large_frame;
@@ -32,6 +34,7 @@ use budget::Charge;
 use bytes::Bytes;
 use connection_end::ConnectionEnd;
 use eviction::Eviction;
+use fair_queue::ConnectionWork;
 use odradek_model::Principal;
 use odradek_wire::RequestEffect;
 use tokio_util::sync::CancellationToken;
@@ -63,6 +66,8 @@ pub struct ConnectionContext {
     pub eviction: Arc<Eviction>,
     /// Reports that the connection is closed.
     pub end: Arc<ConnectionEnd>,
+    /// Decides when the connection lets others go first.
+    pub work: Arc<ConnectionWork>,
     /// Why the client was refused, for the log.
     refusal: Arc<OnceLock<String>>,
     /// See [`Self::reconnects_when_broker_silent`].
@@ -87,6 +92,7 @@ impl ConnectionContext {
             throttle: Arc::default(),
             eviction: Arc::default(),
             end: Arc::default(),
+            work: Arc::default(),
             refusal: Arc::default(),
             reconnects_when_broker_silent: Arc::default(),
             principal: Arc::default(),

@@ -14,6 +14,7 @@ use tokio_util::task::TaskTracker;
 
 use super::connection::{ConnectionLimits, serve};
 use super::connection_quota::{ConnectionPermit, ConnectionQuota};
+use super::direct_wake::run_connection;
 use super::limit_warnings::LimitWarnings;
 use super::log_rate_limiter::LogRateLimiter;
 use super::sasl_session::{SaslSession, SaslSettings};
@@ -71,6 +72,9 @@ const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 const TLS_HANDSHAKE: u8 = 22;
 /// Back-off after a failed accept. Usually the process has no free file descriptors until connections close.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+/// Tokio makes a system call and wakes a thread for each timer that is the earliest of its runtime. A periodic timer saves that
+/// for the deadlines of requests, which are usually 500 ms (`fetch.max.wait.ms`) or more.
+const EARLIEST_TIMER: Duration = Duration::from_millis(400);
 
 impl<S: Service> Listener<S> {
     /// Accepts until the broker stops.
@@ -80,6 +84,7 @@ impl<S: Service> Listener<S> {
         loop {
             let accepted = tokio::select! {
                 accepted = socket.accept() => accepted,
+                () = tokio::time::sleep(EARLIEST_TIMER) => continue,
                 () = this.stopping.cancelled() => return,
             };
             let (stream, address) = match accepted {
@@ -108,7 +113,7 @@ impl<S: Service> Listener<S> {
             let listener = Arc::clone(&this);
             let log_limiter = Arc::clone(&log_limiter);
             #[expect(clippy::disallowed_methods, reason = "a panic ends only this connection")]
-            this.tasks.spawn(async move {
+            this.tasks.spawn(run_connection(Box::pin(async move {
                 let served = listener.serve(stream, &connection, &mut permit);
                 let reason = catch_panic(served).await.unwrap_or_else(|message| {
                     tracing::error!(listener = %listener.name, %address, message, "a request handler panicked");
@@ -116,7 +121,7 @@ impl<S: Service> Listener<S> {
                 });
                 drop(permit);
                 listener.connection_closed(&log_limiter, &connection, reason);
-            });
+            })));
         }
     }
 

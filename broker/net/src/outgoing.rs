@@ -96,10 +96,17 @@ impl ResponseWriter {
 
     /// Writes as much as possible without waiting; nothing if that needs TLS. Returns whether the response is complete.
     pub(super) fn try_write(&mut self, transport: &Transport) -> io::Result<bool> {
-        match transport {
-            Transport::Plain(socket) => self.advance(socket).map(|progress| progress == WriteProgress::Done),
-            Transport::Tls(_) => Ok(false),
+        let Transport::Plain(socket) = transport else { return Ok(false) };
+        // Most responses have one part, and need no vectored write.
+        if let ([ResponsePart::Bytes(bytes)], []) = self.parts.as_mut_slices() {
+            match socket.try_write(bytes) {
+                Ok(written) => bytes.advance(written),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) => return Err(error),
+            }
+            return Ok(bytes.is_empty());
         }
+        self.advance(socket).map(|progress| progress == WriteProgress::Done)
     }
 
     /// Writes the rest of the response.

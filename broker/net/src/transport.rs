@@ -30,7 +30,7 @@ impl Transport {
     /// Waits until a read returns something. Needs no buffer, unlike a read.
     pub(super) async fn readable(&mut self) -> io::Result<()> {
         match self {
-            Self::Plain(socket) => socket.readable().await,
+            Self::Plain(socket) => poll_fn(|context| socket.poll_read_ready(context)).await,
             Self::Tls(stream) => ignore_missing_end(stream.fill_buf().await.map(<[u8]>::len)).map(drop),
         }
     }
@@ -41,6 +41,11 @@ impl Transport {
             Self::Plain(socket) => socket.read_buf(buffer).await,
             Self::Tls(stream) => ignore_missing_end(stream.read_buf(buffer).await),
         }
+    }
+
+    /// Bytes that the kernel has received and the broker has not read; 0 if unknown.
+    pub(super) fn unread_bytes(&self) -> usize {
+        rustix::io::ioctl_fionread(self.socket()).map_or(0, |bytes| bytes as usize)
     }
 
     pub(super) fn socket(&self) -> &TcpStream {

@@ -2,7 +2,7 @@
 //! What consumers see of transactions.
 
 /// Isolation level of a consumer (KIP-98).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Isolation {
     /// Reads up to the high watermark.
     ReadUncommitted,

@@ -35,8 +35,8 @@ pub(crate) struct Leader {
     pub(crate) leadership: Leadership,
     /// Start offset of this leader epoch: the log end at the time of the election.
     pub(crate) epoch_start_offset: Offset,
-    /// All other replicas.
-    pub(crate) followers: BTreeMap<BrokerId, FollowerProgress>,
+    /// All other replicas. Boxed, since a node of the map has space for eleven.
+    pub(crate) followers: BTreeMap<BrokerId, Box<FollowerProgress>>,
     /// The ISR change without a known outcome.
     pub(crate) pending: Option<PendingChange>,
     /// ISR changes sent for the current partition epoch.
@@ -64,7 +64,7 @@ impl Leader {
         self.followers.retain(|broker, _| leadership.replicas.contains(broker));
         for broker in leadership.replicas.iter().filter(|broker| **broker != self.local) {
             let in_sync = leadership.in_sync.contains(broker);
-            self.followers.entry(*broker).or_insert_with(|| FollowerProgress::new(in_sync, now));
+            self.followers.entry(*broker).or_insert_with(|| Box::new(FollowerProgress::new(in_sync, now)));
         }
         self.leadership = leadership;
         self.pending = None;

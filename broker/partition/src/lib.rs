@@ -68,9 +68,9 @@ pub use isolation::Isolation;
 pub use leader::{IsrChange, IsrChangeOutcome, IsrMember, Leadership};
 pub use partition::{
     Acks, AppendOutcome, CheckVerdict, CheckpointTicket, CompletedCheck, CompletedResponse, CompletedWrite,
-    DeleteOutcome, FollowerFetch, FollowerFetchOutcome, FollowerJob, HeldProducer, MaintenanceJob, Partition,
-    PartitionEffect, PartitionSettings, ProduceOutcome, ProduceWait, ReadQuorum, RoleChange, TransactionCheck,
-    WriteJob,
+    DeleteOutcome, FetchedState, FollowerFetch, FollowerFetchOutcome, FollowerJob, HeldProducer, MaintenanceJob,
+    Partition, PartitionEffect, PartitionSettings, ProduceOutcome, ProduceWait, ReadQuorum, RoleChange,
+    TransactionCheck, WriteJob,
 };
 #[cfg(any(test, feature = "planted-bugs"))]
 pub use planted::PlantedBug;

@@ -27,7 +27,7 @@ pub use self::appends::{AppendOutcome, CompletedWrite, WriteJob};
 pub use self::checkpoints::CheckpointTicket;
 use self::checkpoints::StoredLogStart;
 pub use self::deletion::DeleteOutcome;
-pub use self::fetches::{FollowerFetch, FollowerFetchOutcome};
+pub use self::fetches::{FetchedState, FollowerFetch, FollowerFetchOutcome};
 pub use self::follower_job::{CompletedResponse, FollowerJob};
 pub use self::maintenance::MaintenanceJob;
 pub use self::read_quorum::ReadQuorum;
@@ -42,7 +42,7 @@ use crate::leader::{IsrChange, Leader};
 use crate::log_slot::LogSlot;
 use crate::planted::{Planted, PlantedBug};
 use crate::refusals::Refusals;
-use crate::view::{PartitionView, check_epoch};
+use crate::view::{LastBatch, PartitionView, check_epoch};
 use crate::waits::{WaitError, WaitToken, Waiting, Waits};
 use crate::{Log, LogReader};
 
@@ -150,8 +150,10 @@ pub struct Partition {
     transactions: Transactions,
     /// Refused batches, which later ones of their producers must not overtake.
     refusals: Refusals,
-    /// Size of the log after the running [`WriteJob`].
-    size_after_write: Option<u64>,
+    /// Size of the batches of the running [`WriteJob`].
+    writing_bytes: usize,
+    /// Kept until it is committed or the role changes.
+    last_batch: Option<LastBatch>,
     reader: LogReader,
     /// The generation of the log to which the watermarks belong. A running truncation has changed that of the log.
     generation: u64,
@@ -218,7 +220,8 @@ impl Partition {
             queue: Vec::new(),
             transactions: Transactions::default(),
             refusals: Refusals::default(),
-            size_after_write: None,
+            writing_bytes: 0,
+            last_batch: None,
         }
     }
 
@@ -297,7 +300,9 @@ impl Partition {
     /// Bytes in the log, including all batches that are not written yet.
     pub fn size_bytes(&self) -> u64 {
         let queued: usize = self.queue.iter().map(QueuedBatch::size_bytes).sum();
-        self.size_after_write.unwrap_or_else(|| self.reader.size_bytes()) + queued as u64
+        // The reader sees the batches of a job before the job is complete.
+        let is_written = self.reader.log_end_offset() > self.log.log_end_offset();
+        self.reader.size_bytes() + (queued + if is_written { 0 } else { self.writing_bytes }) as u64
     }
 
     /// Whether a failure left the log's files in doubt. It accepts no more writes before a restart.
@@ -438,6 +443,8 @@ impl Partition {
             log_end_offset: self.log.log_end_offset(),
             removal_offset: self.reader.removal_offset(),
             awaits_log_start: false,
+            is_follower_settled: false,
+            last_batch: None,
             planted: self.planted,
         }
     }
@@ -572,6 +579,7 @@ impl Partition {
         assert!(to > self.high_watermark, "the high watermark only rises");
         assert!(to <= self.log.log_end_offset(), "the high watermark is within the log");
         self.high_watermark = to;
+        self.last_batch.take_if(|batch| batch.offsets.end <= to);
         let mut woken = Vec::new();
         if let Some(log) = self.log.present() {
             log.forget_committed_transactions(to);
@@ -597,6 +605,7 @@ impl Partition {
     fn wake_all(&mut self, outcome: ProduceOutcome) -> Vec<PartitionEffect> {
         let mut effects = Vec::new();
         self.refuse_queue(outcome, &mut effects);
+        self.last_batch = None;
         let drained = self.waits.drain();
         let produces = drained.produces.into_iter().map(|token| PartitionEffect::WakeProduce { token, outcome });
         let deletion = DeleteOutcome::NotLeader;

@@ -74,6 +74,13 @@ impl FollowerProgress {
         self.last_fetch = Some(now);
     }
 
+    /// Records that a fetch session has repeated the last fetch at `time`, when the leader's log ended at `leader_end`.
+    pub(crate) fn record_idle_fetch(&mut self, broker_epoch: BrokerEpoch, leader_end: Offset, time: MonotonicTime) {
+        if self.broker_epoch == Some(broker_epoch) && self.log_end == Some(leader_end) {
+            self.last_caught_up = self.last_caught_up.max(Some(time));
+        }
+    }
+
     /// Records that the follower has fetched with an empty log. That holds also if the request is late.
     pub(crate) fn record_empty_log(&mut self, broker_epoch: BrokerEpoch) {
         self.empty_in = self.empty_in.max(Some(broker_epoch));
@@ -137,6 +144,16 @@ mod tests {
         assert_eq!(follower, before, "an earlier question, and one of an earlier incarnation");
         follower.record_fetch(3, 0, 3, 10, at(1_003));
         assert_eq!((follower.log_end, follower.broker_epoch), (Some(3), Some(3)), "a restart may have lost records");
+    }
+
+    #[test]
+    fn an_idle_fetch_counts_only_at_the_log_end_and_in_the_same_broker_epoch() {
+        let mut follower = FollowerProgress::new(true, at(0));
+        follower.record_fetch(10, 0, 2, 10, at(0));
+        follower.record_idle_fetch(2, 10, at(500));
+        follower.record_idle_fetch(2, 11, at(800));
+        follower.record_idle_fetch(1, 10, at(900));
+        assert_eq!(follower.lag_ms(at(1_000)), 500);
     }
 
     #[test]

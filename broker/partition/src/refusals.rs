@@ -169,6 +169,11 @@ impl Refusals {
         self.table.is_empty()
     }
 
+    /// Whether [`Self::expire`] may free memory.
+    pub(crate) fn has_batches(&self) -> bool {
+        !self.table.lowest.is_empty()
+    }
+
     /// Remembers a refused batch. Producers with state are included, since it may expire before their next batch.
     pub(crate) fn record(&mut self, batch: Option<BatchSequence>, now: MonotonicTime) {
         if let Some(batch) = batch {

@@ -3,8 +3,10 @@
 //! without it. All its reads come from one state of the log. They fail once the log was truncated or closed, since the
 //! watermarks no longer apply then. Must not depend on waiting requests or on writes.
 
+use std::ops::Range;
+
 use bytes::Bytes;
-use odradek_log::{AbortedTransaction, FileRegion, TimestampAndOffset};
+use odradek_log::{AbortedTransaction, FileRegion, LogSlice, TimestampAndOffset};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
 
 use crate::LogReader;
@@ -78,6 +80,15 @@ pub struct Located {
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
 }
 
+/// A copy of the batch at the end of a leader's log, for followers that keep up.
+#[derive(Clone, Debug)]
+pub(crate) struct LastBatch {
+    pub(crate) offsets: Range<Offset>,
+    pub(crate) bytes: Bytes,
+    /// The generation of the log that has the batch.
+    pub(crate) generation: u64,
+}
+
 /// A replica's watermarks at one moment, and a reader of its log.
 #[derive(Clone, Debug)]
 pub struct PartitionView {
@@ -92,6 +103,9 @@ pub struct PartitionView {
     /// The log's removal offset, against which a follower's fetch was validated.
     pub(crate) removal_offset: Offset,
     pub(crate) awaits_log_start: bool,
+    pub(crate) is_follower_settled: bool,
+    /// All that the follower lacks, if that is in memory.
+    pub(crate) last_batch: Option<LastBatch>,
     pub(crate) planted: Planted,
 }
 
@@ -127,6 +141,17 @@ impl PartitionView {
         self.awaits_log_start
     }
 
+    /// Whether the follower that this view is for is in sync and has both ends of the log, and no deletion waits.
+    pub fn is_follower_settled(&self) -> bool {
+        self.is_follower_settled
+    }
+
+    fn last_batch_at(&self, offset: Offset) -> Option<&LastBatch> {
+        self.last_batch
+            .as_ref()
+            .filter(|batch| batch.offsets.start == offset && batch.generation == self.reader.generation())
+    }
+
     /// The end offset for consumers.
     pub fn visible_end(&self, isolation: Isolation) -> Offset {
         match isolation {
@@ -147,7 +172,7 @@ impl PartitionView {
 
     /// As [`Self::may_block`], for [`Self::read_for_follower`].
     pub fn may_block_for_follower(&self, offset: Offset) -> bool {
-        offset < self.log_end_offset && !self.reader.is_hot(offset)
+        offset < self.log_end_offset && self.last_batch_at(offset).is_none() && !self.reader.is_hot(offset)
     }
 
     /// Reads batches from `offset` up to the end for this isolation level, at most `max_bytes`. With
@@ -220,7 +245,12 @@ impl PartitionView {
         first_batch_always: bool,
     ) -> Result<Fetched, ReadError> {
         let (records, next_offset) = if offset < up_to && (max_bytes > 0 || first_batch_always) {
-            let slice = if self.planted.has(PlantedBug::ViewOutlivesTruncation) {
+            let slice = if let Some(batch) = self.last_batch_at(offset).filter(|batch| batch.offsets.end <= up_to) {
+                let fits = first_batch_always || batch.bytes.len() <= max_bytes;
+                let (bytes, next_offset) =
+                    if fits { (batch.bytes.clone(), batch.offsets.end) } else { (Bytes::new(), offset) };
+                LogSlice { bytes, base_offset: offset, next_offset }
+            } else if self.planted.has(PlantedBug::ViewOutlivesTruncation) {
                 self.reader.snapshot(self.reader.generation()).read(offset, max_bytes, up_to, first_batch_always)?
             } else {
                 self.reader.read(offset, max_bytes, up_to, first_batch_always)?
@@ -243,6 +273,9 @@ impl PartitionView {
     /// bytes that are in the buffer of the socket. The follower detects this by the checksums, and because it refuses
     /// batches of a later epoch than its leader's and of an earlier epoch than the batch before.
     pub fn locate_for_follower(&self, offset: Offset, max_bytes: usize, least: usize) -> Option<(FileRegion, Offset)> {
+        if self.last_batch_at(offset).is_some_and(|batch| batch.bytes.len() < least) {
+            return None;
+        }
         self.reader
             .locate_for_follower(offset, max_bytes, self.log_end_offset, least)
             .filter(|_| !self.has_new_removals(offset))

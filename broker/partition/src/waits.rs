@@ -3,12 +3,16 @@
 //! holds. They are ordered by condition, so an event costs as much as it wakes, however many wait. Must not advance
 //! watermarks or answer requests.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Bound;
+mod wait_set;
+
+use std::collections::BTreeMap;
 
 use odradek_model::Offset;
+use smallvec::SmallVec;
 use thiserror::Error;
 
+use self::wait_set::WaitSet;
+pub use self::wait_set::WaitToken;
 use crate::isolation::Isolation;
 
 /// Most consumers' fetches that may wait for one partition, and most produces and deletions. An entry takes some 150
@@ -19,10 +23,6 @@ pub const MAX_WAITS: usize = 10_000;
 /// Most appends whose sizes are remembered between the visible end and the log end. Further appends are merged into
 /// the last one, and their bytes count as visible with it: a fetch may be woken early, but never late.
 const MAX_PENDING_APPENDS: usize = 1_024;
-
-/// Identifies a waiting request; unique within a partition.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct WaitToken(pub u64);
 
 /// Result of an attempt to wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,27 +41,7 @@ pub enum WaitError {
     TooMany,
 }
 
-/// Tokens ordered by the value that a counter has to reach.
-#[derive(Debug, Default)]
-struct WaitQueue {
-    ordered: BTreeSet<(i64, WaitToken)>,
-}
-
-impl WaitQueue {
-    fn len(&self) -> usize {
-        self.ordered.len()
-    }
-
-    /// Removes the tokens whose value is reached, lowest first.
-    fn take_reached(&mut self, value: i64, out: &mut Vec<WaitToken>) {
-        while let Some(entry) = self.ordered.first().copied().filter(|(needed, _)| *needed <= value) {
-            self.ordered.remove(&entry);
-            out.push(entry.1);
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Condition {
     /// Produce: the high watermark reaches this offset.
     Committed(i64),
@@ -78,22 +58,32 @@ enum Condition {
 /// The requests that wait for one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
-    conditions: BTreeMap<WaitToken, Condition>,
-    committed: WaitQueue,
-    /// Fetches up to the high watermark.
-    uncommitted_fetches: VisibleWaits,
-    /// Fetches up to the last stable offset.
-    committed_fetches: VisibleWaits,
-    appended: WaitQueue,
-    deleted: WaitQueue,
+    set: WaitSet<Condition>,
+    counts: WaitCounts,
+    /// Bytes up to the high watermark.
+    uncommitted_bytes: VisibleBytes,
+    /// Bytes up to the last stable offset.
+    committed_bytes: VisibleBytes,
 }
 
-/// The consumers' fetches of one isolation level.
+/// The number of waiting requests of each kind.
 #[derive(Debug, Default)]
-struct VisibleWaits {
-    offsets: WaitQueue,
-    byte_counts: WaitQueue,
-    bytes: VisibleBytes,
+struct WaitCounts {
+    produces: usize,
+    consumers: usize,
+    followers: usize,
+    deletions: usize,
+}
+
+impl WaitCounts {
+    fn of(&mut self, condition: Condition) -> &mut usize {
+        match condition {
+            Condition::Committed(_) => &mut self.produces,
+            Condition::Visible(..) | Condition::VisibleBytes(..) => &mut self.consumers,
+            Condition::Appended(_) => &mut self.followers,
+            Condition::Deleted(_) => &mut self.deletions,
+        }
+    }
 }
 
 /// All tokens, by kind of request.
@@ -122,15 +112,15 @@ impl Waits {
 
     /// Waits until `more` bytes have become visible.
     pub(crate) fn wait_bytes(&mut self, token: WaitToken, isolation: Isolation, more: u64) -> Result<(), WaitError> {
-        let visible = self.fetches(isolation).bytes.visible;
+        let visible = self.bytes(isolation).visible;
         let needed = visible.saturating_add(i64::try_from(more).unwrap_or(i64::MAX));
         self.insert(token, Condition::VisibleBytes(isolation, needed))
     }
 
-    fn fetches(&mut self, isolation: Isolation) -> &mut VisibleWaits {
+    fn bytes(&mut self, isolation: Isolation) -> &mut VisibleBytes {
         match isolation {
-            Isolation::ReadUncommitted => &mut self.uncommitted_fetches,
-            Isolation::ReadCommitted => &mut self.committed_fetches,
+            Isolation::ReadUncommitted => &mut self.uncommitted_bytes,
+            Isolation::ReadCommitted => &mut self.committed_bytes,
         }
     }
 
@@ -146,115 +136,93 @@ impl Waits {
 
     /// Whether a deletion waits. Otherwise the low watermark need not be computed.
     pub(crate) fn has_deletions(&self) -> bool {
-        !self.deleted.ordered.is_empty()
+        self.counts.deletions > 0
     }
 
     fn insert(&mut self, token: WaitToken, condition: Condition) -> Result<(), WaitError> {
         let waiting = match condition {
-            Condition::Visible(..) | Condition::VisibleBytes(..) => {
-                let fetches = [&self.uncommitted_fetches, &self.committed_fetches];
-                fetches.iter().map(|fetches| fetches.offsets.len() + fetches.byte_counts.len()).sum()
-            }
-            Condition::Committed(_) | Condition::Deleted(_) => self.committed.len() + self.deleted.len(),
+            Condition::Visible(..) | Condition::VisibleBytes(..) => self.counts.consumers,
+            Condition::Committed(_) | Condition::Deleted(_) => self.counts.produces + self.counts.deletions,
             Condition::Appended(_) => 0,
         };
         if waiting >= MAX_WAITS {
             return Err(WaitError::TooMany);
         }
-        let before = self.conditions.insert(token, condition);
-        assert!(before.is_none(), "a token waits for one thing at a time");
-        let (queue, needed) = self.queue(condition);
-        queue.ordered.insert((needed, token));
+        self.set.insert(token, condition);
+        *self.counts.of(condition) += 1;
         Ok(())
-    }
-
-    fn queue(&mut self, condition: Condition) -> (&mut WaitQueue, i64) {
-        match condition {
-            Condition::Committed(needed) => (&mut self.committed, needed),
-            Condition::Visible(isolation, needed) => (&mut self.fetches(isolation).offsets, needed),
-            Condition::VisibleBytes(isolation, needed) => (&mut self.fetches(isolation).byte_counts, needed),
-            Condition::Appended(needed) => (&mut self.appended, needed),
-            Condition::Deleted(needed) => (&mut self.deleted, needed),
-        }
     }
 
     /// Removes a token. Returns false if it does not wait.
     pub(crate) fn cancel(&mut self, token: WaitToken) -> bool {
-        let Some(condition) = self.conditions.remove(&token) else {
+        let Some(condition) = self.set.remove(token) else {
             return false;
         };
-        let (queue, needed) = self.queue(condition);
-        let removed = queue.ordered.remove(&(needed, token));
-        assert!(removed, "every waiting token is in order");
+        *self.counts.of(condition) -= 1;
         true
     }
 
     /// Records an append of `size` bytes up to `next_offset`.
     pub(crate) fn record_append(&mut self, next_offset: Offset, size: usize) {
-        self.uncommitted_fetches.bytes.record_append(next_offset, size as i64);
-        self.committed_fetches.bytes.record_append(next_offset, size as i64);
+        self.uncommitted_bytes.record_append(next_offset, size as i64);
+        self.committed_bytes.record_append(next_offset, size as i64);
     }
 
     /// Removes the fetches to wake when the visible end for an isolation level has risen to `offset`.
     pub(crate) fn take_visible(&mut self, isolation: Isolation, offset: Offset, woken: &mut Vec<WaitToken>) {
-        let start = woken.len();
-        let fetches = self.fetches(isolation);
-        fetches.offsets.take_reached(offset, woken);
-        let bytes = fetches.bytes.advance_to(offset);
-        fetches.byte_counts.take_reached(bytes, woken);
-        self.remove_conditions(&woken[start..]);
+        let bytes = self.bytes(isolation).advance_to(offset);
+        self.take_reached(|needed| Condition::Visible(isolation, needed), offset, woken);
+        self.take_reached(|needed| Condition::VisibleBytes(isolation, needed), bytes, woken);
     }
 
     /// Removes the produces to wake when the high watermark has risen to `offset`.
     pub(crate) fn take_committed(&mut self, offset: Offset, woken: &mut Vec<WaitToken>) {
-        let start = woken.len();
-        self.committed.take_reached(offset, woken);
-        self.remove_conditions(&woken[start..]);
+        self.take_reached(Condition::Committed, offset, woken);
     }
 
     /// Removes the followers' fetches to wake when the log end has risen to `offset`.
     pub(crate) fn take_appended(&mut self, offset: Offset, woken: &mut Vec<WaitToken>) {
-        let start = woken.len();
-        self.appended.take_reached(offset, woken);
-        self.remove_conditions(&woken[start..]);
+        self.take_reached(Condition::Appended, offset, woken);
     }
 
     /// Removes the deletions to wake when the low watermark has risen to `offset`.
     pub(crate) fn take_deleted(&mut self, offset: Offset, woken: &mut Vec<WaitToken>) {
-        let start = woken.len();
-        self.deleted.take_reached(offset, woken);
-        self.remove_conditions(&woken[start..]);
+        self.take_reached(Condition::Deleted, offset, woken);
     }
 
     /// The log was truncated to `end`: appended bytes above it will not become visible.
     pub(crate) fn truncate(&mut self, end: Offset) {
-        self.uncommitted_fetches.bytes.truncate(end);
-        self.committed_fetches.bytes.truncate(end);
+        self.uncommitted_bytes.truncate(end);
+        self.committed_bytes.truncate(end);
     }
 
-    fn remove_conditions(&mut self, woken: &[WaitToken]) {
-        for token in woken {
-            self.conditions.remove(token);
+    /// Removes the tokens with a kind of condition whose value is reached, lowest first.
+    fn take_reached(&mut self, kind: impl Fn(i64) -> Condition, value: i64, woken: &mut Vec<WaitToken>) {
+        while *self.counts.of(kind(value)) > 0
+            && let Some(token) = self.set.first_in(kind(i64::MIN), kind(value))
+        {
+            self.cancel(token);
+            woken.push(token);
         }
     }
 
     /// Removes all tokens, because the replica changes its role or is closed.
     pub(crate) fn drain(&mut self) -> Drained {
-        self.conditions.clear();
         let mut drained = Drained::default();
-        for fetches in [&mut self.uncommitted_fetches, &mut self.committed_fetches] {
-            fetches.offsets.take_reached(i64::MAX, &mut drained.fetches);
-            fetches.byte_counts.take_reached(i64::MAX, &mut drained.fetches);
+        for isolation in [Isolation::ReadUncommitted, Isolation::ReadCommitted] {
+            self.take_reached(|needed| Condition::Visible(isolation, needed), i64::MAX, &mut drained.fetches);
+            self.take_reached(|needed| Condition::VisibleBytes(isolation, needed), i64::MAX, &mut drained.fetches);
         }
-        self.appended.take_reached(i64::MAX, &mut drained.fetches);
-        self.committed.take_reached(i64::MAX, &mut drained.produces);
-        self.deleted.take_reached(i64::MAX, &mut drained.deletions);
+        self.take_reached(Condition::Appended, i64::MAX, &mut drained.fetches);
+        self.take_reached(Condition::Committed, i64::MAX, &mut drained.produces);
+        self.take_reached(Condition::Deleted, i64::MAX, &mut drained.deletions);
         drained
     }
 
     /// Number of waiting requests.
     pub(crate) fn len(&self) -> usize {
-        self.conditions.len()
+        let WaitCounts { produces, consumers, followers, deletions } = self.counts;
+        produces + consumers + followers + deletions
     }
 }
 
@@ -263,7 +231,7 @@ impl Waits {
 struct VisibleBytes {
     visible: i64,
     /// Appends that are not visible yet: the offset after each, and its bytes.
-    pending: VecDeque<(Offset, i64)>,
+    pending: SmallVec<[(Offset, i64); 1]>,
     /// Bytes of merged appends, by the start offset from which they count as visible. Empty unless the limit was
     /// reached.
     merged: BTreeMap<Offset, i64>,
@@ -272,31 +240,31 @@ struct VisibleBytes {
 impl VisibleBytes {
     fn record_append(&mut self, next_offset: Offset, size: i64) {
         if self.pending.len() < MAX_PENDING_APPENDS {
-            self.pending.push_back((next_offset, size));
+            self.pending.push((next_offset, size));
         } else {
             // Counts with the append before it: early, but never late.
-            let (before, _) = *self.pending.back().expect("the bound is above zero");
+            let (before, _) = *self.pending.last().expect("the bound is above zero");
             *self.merged.entry(before).or_default() += size;
         }
     }
 
     fn truncate(&mut self, end: Offset) {
-        while self.pending.back().is_some_and(|(next, _)| *next > end) {
-            self.pending.pop_back();
+        while self.pending.last().is_some_and(|(next, _)| *next > end) {
+            self.pending.pop();
         }
         // Merged appends at or above the new end are gone.
         self.merged.retain(|begins, _| *begins < end);
     }
 
     fn advance_to(&mut self, offset: Offset) -> i64 {
-        while let Some((_, size)) = self.pending.front().copied().filter(|(next, _)| *next <= offset) {
+        let mut reached = 0;
+        for (_, size) in self.pending.iter().take_while(|(next, _)| *next <= offset) {
             self.visible += size;
-            self.pending.pop_front();
+            reached += 1;
         }
-        while let Some((next, size)) = self.merged.range((Bound::Unbounded, Bound::Included(offset))).next() {
-            let next = *next;
-            self.visible += *size;
-            self.merged.remove(&next);
+        self.pending.drain(..reached);
+        while let Some(first) = self.merged.first_entry().filter(|first| *first.key() <= offset) {
+            self.visible += first.remove();
         }
         self.visible
     }
@@ -401,6 +369,21 @@ mod tests {
     }
 
     #[test]
+    fn requests_wake_in_the_order_of_their_offsets_however_many_wait() {
+        let mut waits = Waits::default();
+        for count in [2, 16, 18, 100, 2] {
+            for token in (0..count).rev() {
+                waits.wait_committed(WaitToken(token), token as i64 + 1).expect("room");
+            }
+            let mut woken = Vec::new();
+            for reached in [count / 2, count] {
+                waits.take_committed(reached as i64, &mut woken);
+                assert_eq!(woken, (0..reached).map(WaitToken).collect::<Vec<_>>());
+            }
+        }
+    }
+
+    #[test]
     fn the_bound_holds_and_frees_again() {
         let mut waits = Waits::default();
         for token in 0..MAX_WAITS as u64 {
@@ -422,7 +405,7 @@ mod tests {
         for offset in 1..=many {
             waits.record_append(offset, 10);
         }
-        let bytes = &waits.uncommitted_fetches.bytes;
+        let bytes = &waits.uncommitted_bytes;
         assert!(bytes.pending.len() <= MAX_PENDING_APPENDS && bytes.merged.len() <= 1);
         waits.wait_bytes(WaitToken(1), Isolation::ReadUncommitted, many as u64 * 10).expect("room");
         let mut woken = Vec::new();

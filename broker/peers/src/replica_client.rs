@@ -53,7 +53,7 @@ async fn call<R: PeerRequest>(
 ) -> Result<R::Response, ReplicaClientError> {
     let lane = match from.lane {
         Lane::Ordinary(lane) => PeerLane::Replication(lane),
-        // There are at most 64 fetchers of either kind.
+        // There are at most 128 ordinary lanes, with those for busy partitions.
         Lane::Supplementary(lane) => PeerLane::Replication(lane | 128),
         Lane::Reassignment => PeerLane::Reassignment(0),
     };

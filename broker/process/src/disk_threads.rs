@@ -6,11 +6,13 @@
 //! sockets append themselves, unless the disk is slow or too many of them are at it. See
 //! docs/decisions/0008-appends-run-without-the-lock.md.
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use odradek_model::MonotonicTime;
-use tokio::runtime::Handle;
+use tokio::runtime::{Handle, Id};
 use tokio::task::JoinHandle;
 
+use crate::clock::Clock;
 use crate::threads::ThreadPool;
 
 /// Maximum threads of each kind. Each partition has one append and one fsync at a time; more threads would only queue
@@ -19,18 +21,23 @@ pub const THREADS: usize = 16;
 
 /// An append that takes longer means that the disk is slow. A thread that the kernel preempts while the processors are
 /// overloaded loses 10 to 30 ms, and hand-overs would add to the load.
-const SLOW_MS: i64 = 50;
+const SLOW_APPEND: Duration = Duration::from_millis(50);
 
 /// How long after a slow append no thread that serves sockets appends.
 const SLOW_PERIOD_MS: i64 = 1_000;
+
+/// Stands for no slow append within [`SLOW_PERIOD_MS`], so that appends need not read the clock.
+const NOT_SLOW: i64 = i64::MIN;
 
 /// The threads of a broker that append and fsync.
 #[derive(Debug)]
 pub struct DiskThreads {
     appends: ThreadPool,
     fsyncs: ThreadPool,
-    /// Number of threads that serve sockets and append at the moment.
-    appending: AtomicUsize,
+    /// Number of threads that serve sockets and append at the moment: of other runtimes, and of `runtime`. Clients and
+    /// brokers have a runtime each, with as many threads.
+    appending: [AtomicUsize; 2],
+    runtime: Id,
     /// Limit of `appending`: one thread always serves, unless there is only one.
     appending_max: usize,
     /// When the last slow append ended, a [`MonotonicTime`].
@@ -43,9 +50,10 @@ impl DiskThreads {
         Self {
             appends: ThreadPool::new("append", THREADS),
             fsyncs: ThreadPool::new("fsync", THREADS),
-            appending: AtomicUsize::new(0),
+            appending: Default::default(),
+            runtime: runtime.id(),
             appending_max: runtime.metrics().num_workers().saturating_sub(1).max(1),
-            last_slow: AtomicI64::new(i64::MIN),
+            last_slow: AtomicI64::new(NOT_SLOW),
         }
     }
 
@@ -60,30 +68,40 @@ impl DiskThreads {
     }
 
     /// Whether the calling thread, which serves sockets, may append. `None` if it must use [`Self::append`].
-    pub fn append_in_place(&self, now: MonotonicTime) -> Option<InPlaceAppend<'_>> {
-        let last_slow = MonotonicTime(self.last_slow.load(Ordering::Relaxed));
-        if now.millis_since(last_slow) < SLOW_PERIOD_MS {
-            return None;
+    pub fn append_in_place(&self, clock: &dyn Clock) -> Option<InPlaceAppend<'_>> {
+        let last_slow = self.last_slow.load(Ordering::Relaxed);
+        if last_slow != NOT_SLOW {
+            if clock.monotonic().millis_since(MonotonicTime(last_slow)) < SLOW_PERIOD_MS {
+                return None;
+            }
+            self.last_slow.compare_exchange(last_slow, NOT_SLOW, Ordering::Relaxed, Ordering::Relaxed).ok()?;
         }
-        let before = self.appending.fetch_add(1, Ordering::Relaxed);
-        let append = InPlaceAppend(self);
+        let is_own = Handle::try_current().map_or(true, |current| current.id() == self.runtime);
+        let appending = &self.appending[usize::from(is_own)];
+        let before = appending.fetch_add(1, Ordering::Relaxed);
+        let append = InPlaceAppend(appending);
         (before < self.appending_max).then_some(append)
     }
 
+    /// How many threads of a runtime may append at the same time.
+    pub fn max_in_place(&self) -> usize {
+        self.appending_max
+    }
+
     /// Notes how long an append has taken.
-    pub fn record_append(&self, started: MonotonicTime, ended: MonotonicTime) {
-        if ended.millis_since(started) > SLOW_MS {
-            self.last_slow.fetch_max(ended.0, Ordering::Relaxed);
+    pub fn record_append(&self, duration: Duration, clock: &dyn Clock) {
+        if duration > SLOW_APPEND {
+            self.last_slow.fetch_max(clock.monotonic().0, Ordering::Relaxed);
         }
     }
 }
 
 /// An append of a thread that serves sockets.
 #[derive(Debug)]
-pub struct InPlaceAppend<'a>(&'a DiskThreads);
+pub struct InPlaceAppend<'a>(&'a AtomicUsize);
 
 impl Drop for InPlaceAppend<'_> {
     fn drop(&mut self) {
-        self.0.appending.fetch_sub(1, Ordering::Relaxed);
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -129,6 +129,10 @@ impl Health {
     /// Reports that a thread begins a step of its work.
     pub fn begin_step(&self, thread: VitalThread) {
         self.set_step(thread, Some(Instant::now()));
+        if thread == VitalThread::MetadataPublisher {
+            // During a start this thread recovers the logs.
+            self.touch();
+        }
     }
 
     /// Reports that a thread has nothing to do.
@@ -197,8 +201,11 @@ const STEP_BYTES: u64 = 1 << 20;
 
 impl LogRecovery<'_> {
     /// Reports that `done` bytes of the log were scanned in total. Bytes beyond the log's expected size are not
-    /// counted.
+    /// counted, but show that the start is not stuck.
     pub fn advance(&mut self, done: u64) {
+        if done > self.bytes {
+            self.health.touch();
+        }
         let done = done.min(self.bytes);
         if done >= self.counted + STEP_BYTES {
             self.count_to(done);

@@ -1,25 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The data folder with the logs: opens logs, detects damage, writes checkpoints of offsets and the clean-shutdown
 //! marker, removes deleted partitions. All operations block. Must not depend on the wire protocol.
-//!
-//! A deleted partition's folder is renamed to `<topic>-<partition>.<unique>-delete`, which frees the name at once;
-//! the files are removed after `log.segment.delete.delay.ms`. A folder whose topic id the metadata does not have, or
-//! whose partition has no replica on this broker, is a stray and is removed in the same way.
+mod checkpoint_updates;
+mod partition_dirs;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use odradek_disk::{Disk, DiskError, read_small_file, write_file_durably};
 use odradek_log::{
     CLEANER_CHECKPOINT, ExpectedLog, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, Log, LogError, LogOptions,
-    LogRecoveryReport, LogSettings, PartitionOffsets, RECOVERY_POINT_CHECKPOINT, RecoveryProgress, SegmentCache,
-    VolumeReserve, read_offset_checkpoint, read_topic_id, remove_damage_marker, write_offset_checkpoint,
+    LogRecoveryReport, LogSettings, LogVolume, PartitionOffsets, RECOVERY_POINT_CHECKPOINT, RecoveryProgress,
+    SegmentCache, VolumeReserve, read_offset_checkpoint, read_topic_id, remove_damage_marker, write_offset_checkpoint,
 };
 use odradek_model::{
     BrokerEpoch, NamedPartition, OFFSETS_TOPIC, Offset, Timestamp, TopicId, TopicName, TopicPartition, TopicSettings,
 };
 use odradek_partition::{LocalBroker, Partition, PartitionSettings};
 use odradek_process::health::LogRecovery;
-use uuid::Uuid;
+
+use self::partition_dirs::KnownDir;
 
 /// The clean-shutdown marker (`CleanShutdownFileHandler`).
 const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
@@ -31,12 +32,6 @@ const BOOT_ID_FILE: &str = "boot-id";
 const MAX_BOOT_ID_BYTES: usize = 256;
 /// The content of the marker before the broker epoch, which only a brace follows.
 const CLEAN_SHUTDOWN_PREFIX: &str = "{\"version\":0,\"brokerEpoch\":";
-/// Suffix of folders that are to be removed.
-const DELETED_SUFFIX: &str = "-delete";
-/// Space of a log without records: a block of 4 KiB each for its folder, its topic id and its leader epochs.
-const EMPTY_LOG_BYTES: u64 = 12 << 10;
-/// Maximum length of a file name in bytes.
-const MAX_FILE_NAME_BYTES: usize = 255;
 
 /// The data folder.
 #[derive(Debug)]
@@ -44,6 +39,7 @@ pub struct ReplicaFolder {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     cache: Arc<SegmentCache>,
+    volume: LogVolume,
     reserve: Arc<VolumeReserve>,
     /// That of `__consumer_offsets`.
     offsets_reserve: Arc<VolumeReserve>,
@@ -61,6 +57,8 @@ pub struct ReplicaFolder {
     written: Mutex<Checkpoints>,
     /// Held while the folder of a partition is created.
     creating: Mutex<()>,
+    /// The folders that this process has listed or created, until their logs are open.
+    known_dirs: Mutex<BTreeMap<TopicPartition, KnownDir>>,
 }
 
 /// The offset checkpoints, by topic name and partition.
@@ -179,6 +177,7 @@ impl ReplicaFolder {
         let previous = Mutex::new(previous);
         let (writes_survived, unstored_boot_id) = (had_clean_shutdown, Mutex::default());
         Ok(Self {
+            volume: LogVolume::open(Arc::clone(&disk), &path),
             disk,
             path,
             cache,
@@ -191,12 +190,22 @@ impl ReplicaFolder {
             previous,
             written,
             creating: Mutex::default(),
+            known_dirs: Mutex::default(),
         })
     }
 
-    /// Limits the sealed segments that stay open after a read. To be called before a log is opened.
-    pub fn limit_open_segments(&mut self, segments: usize) {
-        self.cache = Arc::new(SegmentCache::with_at_most(segments));
+    /// Limits the files of active and of sealed segments that stay open. To be called before a log is opened.
+    pub fn limit_open_segments(&mut self, active: usize, sealed: usize) {
+        self.cache = Arc::new(SegmentCache::with_at_most(sealed).with_active_files(active));
+    }
+
+    /// The open files of all logs.
+    pub fn cache(&self) -> &SegmentCache {
+        &self.cache
+    }
+
+    pub(crate) fn volume(&self) -> &LogVolume {
+        &self.volume
     }
 
     /// Sets the boot id of the running kernel (empty if unknown) and stores it for the next start. If the writes of
@@ -220,6 +229,16 @@ impl ReplicaFolder {
         Ok(())
     }
 
+    /// Frees the checkpoints of the last run after the recovery, except for the replicas that are still to be opened.
+    pub(crate) fn release_previous_offsets(&self, offline: Vec<TopicPartition>) {
+        let offline = BTreeSet::from_iter(offline);
+        let mut previous = self.previous.lock().unwrap_or_else(PoisonError::into_inner);
+        let Checkpoints { high_watermarks, recovery_points, log_starts, first_dirty } = &mut *previous;
+        for offsets in [high_watermarks, recovery_points, log_starts, first_dirty] {
+            offsets.retain(|at, _| offline.contains(at));
+        }
+    }
+
     /// Removes the marker of a damaged log after it was reported to the controller, so that the next start does not
     /// report it again.
     pub fn clear_damage_marker(&self, at: &TopicPartition) -> Result<(), DiskError> {
@@ -240,10 +259,14 @@ impl ReplicaFolder {
     ) -> Result<OpenedLog, LogError> {
         let at = TopicPartition { topic: spec.topic.clone(), partition: spec.index };
         let dir = self.dir(spec.topic, spec.index);
+        // After a failed attempt, only the name of the folder is still known.
+        let known = self.known_dirs().get_mut(&at).map(|known| std::mem::replace(known, KnownDir::Present));
+        let is_created = known == Some(KnownDir::Created(spec.topic_id));
+        let is_identified = is_created || (!spec.is_new && known == Some(KnownDir::Identified(spec.topic_id)));
         // The checkpoints identify partitions by name. If the topic was deleted and created again while this broker
         // was down, the old log start offset would hide new records, and the old high watermark would commit them.
-        let is_new = spec.is_new || read_topic_id(self.disk.as_ref(), &dir)? != Some(spec.topic_id);
-        if is_new {
+        let is_new = spec.is_new || (!is_identified && read_topic_id(self.disk.as_ref(), &dir)? != Some(spec.topic_id));
+        if is_new && !is_created {
             self.create_partition_dir(spec)?;
         }
         let (existed, first_dirty, (high_watermark, recovery_point, log_start_offset)) = {
@@ -270,7 +293,7 @@ impl ReplicaFolder {
                 producer_id_expiration_ms: spec.producer_id_expiration_ms,
                 ..LogSettings::new(spec.settings)
             },
-            had_clean_shutdown: self.had_clean_shutdown || spec.is_new,
+            had_clean_shutdown: self.had_clean_shutdown || spec.is_new || is_created,
             recovery_point,
             log_start_offset,
             expected: (!spec.is_new).then_some(expected),
@@ -281,8 +304,9 @@ impl ReplicaFolder {
             })),
         };
         let mut progress = |progress: RecoveryProgress| recovery.advance(progress.done);
-        let (mut log, report) =
-            Log::open(Arc::clone(&self.disk), Arc::clone(&self.cache), options, now_ms, &mut progress)?;
+        let open = if is_identified { Log::open_identified } else { Log::open };
+        let (mut log, report) = open(Arc::clone(&self.disk), Arc::clone(&self.cache), options, now_ms, &mut progress)?;
+        self.known_dirs().remove(&at);
         if is_new {
             // Not before the log is open: only this entry tells another attempt that a missing log has existed.
             self.previous.lock().unwrap_or_else(PoisonError::into_inner).remove(&at);
@@ -298,22 +322,6 @@ impl ReplicaFolder {
         Ok(OpenedLog { partition, report, has_stale_checkpoint })
     }
 
-    /// Checks that the volume has space for the folder of a partition, unless that exists. Empty logs may use as much of
-    /// the reserve as committed offsets, so a volume that records have filled still takes a new topic.
-    pub fn check_space_for_log(&self, spec: &ReplicaSpec<'_>) -> Result<(), DiskError> {
-        if spec.is_new {
-            // If the check fails, the offline replica must not keep the offsets of an earlier one with its name.
-            let at = TopicPartition { topic: spec.topic.clone(), partition: spec.index };
-            self.previous.lock().unwrap_or_else(PoisonError::into_inner).remove(&at);
-        }
-        let dir = self.dir(spec.topic, spec.index);
-        if self.disk.exists(&dir)? {
-            Ok(())
-        } else {
-            self.offsets_reserve.check(self.disk.as_ref(), &dir, EMPTY_LOG_BYTES)
-        }
-    }
-
     /// The path of the folder.
     pub fn path(&self) -> &Path {
         &self.path
@@ -325,77 +333,13 @@ impl ReplicaFolder {
         Ok(VolumeSpace { total_bytes: self.disk.total_bytes(&self.path)?, free_bytes })
     }
 
-    /// The size of a partition's folder in bytes, for the progress of recovery.
-    pub fn partition_size(&self, topic: &TopicName, index: i32) -> u64 {
+    /// The size of a partition's folder in bytes, for the progress of recovery. 0 after a clean stop.
+    pub fn bytes_to_recover(&self, topic: &TopicName, index: i32) -> u64 {
+        if self.had_clean_shutdown {
+            return 0;
+        }
         let dir = self.dir(topic, index);
         self.disk.list(&dir).map_or(0, |entries| entries.iter().map(|entry| entry.len).sum())
-    }
-
-    /// Whether the partition has a folder with exactly its name. On a file system that ignores case, the path of `Orders`
-    /// also leads to the folder of `orders`.
-    pub fn has_partition(&self, topic: &TopicName, index: i32) -> Result<bool, DiskError> {
-        let dir = self.dir(topic, index);
-        Ok(self.disk.exists(&dir)? && self.disk.list(&self.path)?.iter().any(|entry| dir.ends_with(&entry.name)))
-    }
-
-    /// Creates the folder of a partition, unless it has one. Fails if its path leads to the folder of another topic, which
-    /// may not have its topic id yet.
-    fn create_partition_dir(&self, spec: &ReplicaSpec<'_>) -> Result<(), LogError> {
-        let dir = self.dir(spec.topic, spec.index);
-        let _creating = self.creating.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.disk.exists(&dir)? && !self.has_partition(spec.topic, spec.index)? {
-            let found = "of a topic whose name differs only in case, which this file system ignores".to_owned();
-            return Err(LogError::TopicIdMismatch { dir, found, expected: spec.topic_id.to_string() });
-        }
-        Ok(self.disk.create_dir_all(&dir)?)
-    }
-
-    /// Renames the folder of a deleted partition. Returns the new path, which is to be removed later.
-    pub fn rename_deleted(&self, topic: &TopicName, index: i32, unique: Uuid) -> Result<PathBuf, DiskError> {
-        let suffix = format!(".{}{DELETED_SUFFIX}", unique.simple());
-        let mut name = format!("{topic}-{index}");
-        name.truncate(MAX_FILE_NAME_BYTES - suffix.len());
-        name.push_str(&suffix);
-        let to = self.path.join(name);
-        self.disk.rename(&self.dir(topic, index), &to)?;
-        self.disk.sync_dir(&self.path)?;
-        Ok(to)
-    }
-
-    /// Removes a renamed folder.
-    pub fn remove(&self, renamed: &Path) -> Result<(), DiskError> {
-        self.disk.remove_dir_all(renamed)
-    }
-
-    /// Renames the folders of partitions without a replica on this broker. Returns all folders that are to be
-    /// removed.
-    pub fn rename_strays(
-        &self,
-        is_wanted: impl Fn(&TopicName, TopicId, i32) -> bool,
-        mut unique: impl FnMut() -> Uuid,
-    ) -> Result<Vec<PathBuf>, DiskError> {
-        let (mut deleted, mut strays) = (Vec::new(), Vec::new());
-        for entry in self.disk.list(&self.path)?.iter().filter(|entry| entry.is_dir) {
-            if entry.name.ends_with(DELETED_SUFFIX) {
-                deleted.push(self.path.join(&entry.name));
-                continue;
-            }
-            let Some((topic, index)) = entry.name.rsplit_once('-') else { continue };
-            let (Ok(topic), Ok(index)) = (TopicName::new(topic), index.parse::<i32>()) else { continue };
-            let Some(id) = read_topic_id(self.disk.as_ref(), &self.path.join(&entry.name))? else { continue };
-            if !is_wanted(&topic, id, index) {
-                tracing::warn!(
-                    folder = %entry.name, topic_id = %id,
-                    "removing a folder without a replica on this broker"
-                );
-                strays.push(TopicPartition { topic, partition: index });
-            }
-        }
-        self.forget(&strays)?;
-        for stray in strays {
-            deleted.push(self.rename_deleted(&stray.topic, stray.partition, unique())?);
-        }
-        Ok(deleted)
     }
 
     /// Removes partitions from the checkpoints, before their folders are deleted: a start takes a log that is only in the

@@ -8,18 +8,23 @@
 //!
 //! Must not depend on sockets, nor on the requests of clients: other brokers are reached through traits.
 pub mod folder;
+mod follower_watch;
 mod log_cleaner;
 mod metadata_cache;
 pub mod metrics;
+mod parallel;
 mod replica;
 mod replica_manager;
 mod replicas;
 pub mod replication;
+mod worklists;
 
+pub use follower_watch::ChangeList;
 pub use metadata_cache::{APPLY_TIMEOUT, MetadataCache};
 pub use replica::{
     AppendFailure, ConsumerView, PendingAppend, PendingDeletion, PendingVerification, ProducerHold, Replica,
-    ReplicaContext, ReplicaParts, ReplicaStatus, Replicator, RequestWait, StartedResponse, VerificationQueue,
+    ReplicaContext, ReplicaParts, ReplicaStatus, ReplicaWatch, Replicator, RequestWait, StartedResponse,
+    VerificationQueue,
 };
 pub use replica_manager::{ReplicaManager, ReplicaManagerParts};
 pub use replicas::{Replicas, TopicReplicas};

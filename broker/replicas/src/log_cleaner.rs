@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::metrics::ReplicaMetrics;
 use crate::replica::Replica;
 use crate::replicas::Replicas;
+use crate::worklists::PeriodicTask;
 
 /// Time until a log is tried again after a failure. The disk may have space by then; a corrupt log stays corrupt.
 const RETRY_MS: i64 = 600_000;
@@ -213,8 +214,12 @@ fn start_dirtiest(
     let now_ms = replicas.clock.now_ms();
     let mut dirtiest: Option<(f64, Arc<Replica>)> = None;
     let mut survey = Survey::default();
-    for replica in replicas.all() {
-        if !replica.settings().cleanup.compact || failed.contains_key(&replica.key()) {
+    for replica in replicas.take_worklist(PeriodicTask::Compaction) {
+        if !replica.settings().cleanup.compact {
+            continue;
+        }
+        if failed.contains_key(&replica.key()) {
+            replica.worklists.join(PeriodicTask::Compaction);
             continue;
         }
         match replica.cleanable(now_ms) {

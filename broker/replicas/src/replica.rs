@@ -30,9 +30,11 @@ use odradek_replication::LeadershipCheck;
 use tokio::sync::{Notify, oneshot};
 
 use crate::folder::ReplicaOffsets;
+use crate::follower_watch::Watchers;
 use crate::metrics::{ReplicaMetrics, TopicMetrics};
+use crate::worklists::{Membership, PeriodicTask};
 
-pub use self::roles::{ConsumerView, PendingDeletion, StartedResponse};
+pub use self::roles::{ConsumerView, PendingDeletion, ReplicaWatch, StartedResponse};
 pub use self::status::ReplicaStatus;
 use self::status::{PartitionGuard, PublishedStatus};
 pub use self::transactions::{PendingVerification, ProducerHold, VerificationQueue};
@@ -55,7 +57,6 @@ pub enum AppendFailure {
 /// A task that waits for the partition.
 enum Waiter {
     Fetch(Arc<Notify>),
-    FollowerFetch(Box<dyn FnOnce() + Send>),
     /// With the offsets of the batch once it is written.
     Append(oneshot::Sender<Result<LogAppendInfo, AppendFailure>>, Option<LogAppendInfo>),
     Commit(oneshot::Sender<ProduceOutcome>),
@@ -66,7 +67,6 @@ impl fmt::Debug for Waiter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Fetch(_) => "Fetch",
-            Self::FollowerFetch(_) => "FollowerFetch",
             Self::Append(..) => "Append",
             Self::Commit(_) => "Commit",
             Self::Deletion(_) => "Deletion",
@@ -123,7 +123,7 @@ pub struct ReplicaParts {
     /// The partition index.
     pub index: i32,
     /// Settings of its topic.
-    pub settings: TopicSettings,
+    pub settings: Arc<TopicSettings>,
     /// Counters of its topic.
     pub metrics: TopicMetrics,
     /// The state machine with its log.
@@ -142,9 +142,11 @@ pub struct Replica {
     /// Counters of its topic.
     pub metrics: TopicMetrics,
     settings: RwLock<Arc<TopicSettings>>,
-    context: ReplicaContext,
+    context: Arc<ReplicaContext>,
     partition: Mutex<Partition>,
     status: PublishedStatus,
+    pub(crate) worklists: Membership,
+    watchers: Watchers,
     reader: LogReader,
     /// Whether an fsync is scheduled but has not started.
     is_flush_scheduled: AtomicBool,
@@ -164,7 +166,7 @@ pub struct Replica {
 
 impl Replica {
     /// Creates a replica of an opened partition.
-    pub fn new(parts: ReplicaParts, context: ReplicaContext) -> Arc<Self> {
+    pub fn new(parts: ReplicaParts, context: Arc<ReplicaContext>) -> Arc<Self> {
         let ReplicaParts { topic, topic_id, index, settings, metrics, partition } = parts;
         let status = PublishedStatus::default();
         status.store(&partition);
@@ -173,9 +175,11 @@ impl Replica {
             topic_id,
             index,
             metrics,
-            settings: RwLock::new(Arc::new(settings)),
+            settings: RwLock::new(settings),
             context,
             status,
+            worklists: Membership::new(TopicIdPartition { topic: topic_id, partition: index }),
+            watchers: Watchers::default(),
             reader: partition.reader(),
             partition: Mutex::new(partition),
             is_flush_scheduled: AtomicBool::new(false),
@@ -308,7 +312,6 @@ impl Replica {
                     let waiter = self.waiters().remove(&token);
                     match waiter {
                         Some(Waiter::Fetch(notify)) => notify.notify_one(),
-                        Some(Waiter::FollowerFetch(wake)) => wake(),
                         Some(Waiter::Append(..) | Waiter::Commit(_) | Waiter::Deletion(_)) | None => {}
                     }
                 }
@@ -320,7 +323,7 @@ impl Replica {
                             let _ = sender.send(writes::append_result(appended, outcome));
                         }
                         Some(Waiter::Commit(sender)) => drop(sender.send(outcome)),
-                        Some(Waiter::Fetch(_) | Waiter::FollowerFetch(_) | Waiter::Deletion(_)) | None => {}
+                        Some(Waiter::Fetch(_) | Waiter::Deletion(_)) | None => {}
                     }
                 }
                 PartitionEffect::WakeDeletion { token, outcome } => {
@@ -347,23 +350,36 @@ impl Replica {
         }
     }
 
+    fn new_token(&self) -> WaitToken {
+        WaitToken(self.next_token.fetch_add(1, Ordering::Relaxed))
+    }
+
     fn insert_waiter(self: &Arc<Self>, waiter: Waiter) -> RequestWait {
-        let token = WaitToken(self.next_token.fetch_add(1, Ordering::Relaxed));
+        self.insert_waiter_for(self.new_token(), waiter)
+    }
+
+    fn insert_waiter_for(self: &Arc<Self>, token: WaitToken, waiter: Waiter) -> RequestWait {
         self.waiters().insert(token, waiter);
         RequestWait { replica: Arc::downgrade(self), token }
     }
 
     fn lock(&self) -> PartitionGuard<'_> {
         match self.partition.lock() {
-            Ok(partition) => PartitionGuard::new(partition, &self.status),
+            Ok(partition) => PartitionGuard::new(partition, self),
             Err(poisoned) => {
-                let mut partition = PartitionGuard::new(poisoned.into_inner(), &self.status);
+                let mut partition = PartitionGuard::new(poisoned.into_inner(), self);
                 self.partition.clear_poison();
                 drop(partition.fail());
                 self.end_requests();
                 partition
             }
         }
+    }
+
+    /// To be called before a task visits a replica from its list.
+    pub(crate) fn leave_worklist(&self, task: PeriodicTask) {
+        let _partition = self.lock();
+        self.worklists.leave(task);
     }
 
     /// Ends the waiting requests after a panic, also those that the effects of [`Partition::fail`] do not name.

@@ -2,7 +2,6 @@
 //! Opens, changes and closes the replicas of this broker as the metadata requires (`ReplicaManager`), and runs their
 //! periodic tasks.
 mod metadata_applier;
-mod parallel;
 mod shortages;
 
 use std::collections::BTreeSet;
@@ -12,31 +11,36 @@ use std::time::Duration;
 
 use odradek_disk::DiskError;
 use odradek_metadata::{BrokerSettings, Image};
-use odradek_model::{BrokerId, TopicId, TopicIdPartition, TopicName, TopicPartition};
+use odradek_model::{BrokerId, TopicId, TopicIdPartition, TopicName, TopicPartition, TopicSettings};
 use odradek_partition::LocalBroker;
 use odradek_process::clock::{Clock, Random};
 use odradek_process::disk_threads::DiskThreads;
 use odradek_process::failure::FatalFailure;
-use odradek_process::health::Health;
+use odradek_process::health::{Health, VitalThread};
 use odradek_process::threads::{on_blocking_thread, run_periodically};
 use odradek_replication::MetadataDelta;
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::metadata_applier::Applier;
-use self::parallel::in_parallel;
 use self::shortages::Shortages;
-use crate::folder::ReplicaFolder;
+use crate::folder::{FolderReplicas as _, ReplicaFolder};
 use crate::log_cleaner::LogCleaner;
 use crate::metadata_cache::MetadataCache;
 use crate::metrics::ReplicaMetrics;
+use crate::parallel::in_parallel;
 use crate::replica::{ReplicaContext, VerificationQueue};
 use crate::replicas::Replicas;
 use crate::replication::{ControllerChannel, ReplicaClient, Replication, TaskContext};
+use crate::worklists::PeriodicTask;
 
 /// Interval of the checks for `flush.ms`.
 const FLUSH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A file is closed after one to two of these intervals without use. By then Linux has written its pages
+/// (`vm.dirty_expire_centisecs`).
+const IDLE_FILE_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub struct ReplicaManager {
@@ -50,7 +54,7 @@ pub struct ReplicaManager {
     runtime: Handle,
     /// Half of the memory for reads. The log cleaner may use as much.
     cleaner_bytes: usize,
-    replica_context: ReplicaContext,
+    replica_context: Arc<ReplicaContext>,
     local: LocalBroker,
     /// Replicas whose last role change failed; it is retried.
     failed_role_changes: Mutex<BTreeSet<TopicIdPartition>>,
@@ -58,6 +62,8 @@ pub struct ReplicaManager {
     damaged: Mutex<Vec<TopicIdPartition>>,
     /// Replicas that could not be opened for lack of resources.
     shortages: Mutex<Shortages>,
+    /// The settings of the replica that was last opened or changed.
+    last_settings: Mutex<Arc<TopicSettings>>,
 }
 
 /// The parts of a [`ReplicaManager`].
@@ -92,7 +98,7 @@ impl ReplicaManager {
                 replica_lag_time_max_ms: parts.settings.number("replica.lag.time.max.ms"),
                 brokers: Arc::clone(&metadata) as _,
             },
-            replica_context: ReplicaContext {
+            replica_context: Arc::new(ReplicaContext {
                 disk_threads: Arc::clone(&disk_threads),
                 failure: parts.failure,
                 replicator: Arc::clone(&replication) as _,
@@ -100,7 +106,7 @@ impl ReplicaManager {
                 clock: Arc::clone(&parts.clock),
                 metrics: Arc::clone(&parts.metrics),
                 decompressed_bytes_max: parts.decompressed_bytes_max,
-            },
+            }),
             replicas: Arc::new(Replicas::new(parts.id, parts.clock, metadata, parts.folder, disk_threads)),
             replication,
             settings: parts.settings,
@@ -112,6 +118,7 @@ impl ReplicaManager {
             failed_role_changes: Mutex::default(),
             damaged: Mutex::default(),
             shortages: Mutex::default(),
+            last_settings: Mutex::default(),
         }
     }
 
@@ -120,6 +127,8 @@ impl ReplicaManager {
     pub fn begin_recovery(&self, image: &Image) -> Result<(), DiskError> {
         let (id, folder) = (self.replicas.id, &self.replicas.folder);
         let is_wanted = |name: &TopicName, topic: TopicId, index: i32| {
+            // Shows that the start is not stuck: without the page cache, 100,000 folders take a while.
+            self.health.begin_step(VitalThread::MetadataPublisher);
             let topic = image.topic(name).filter(|known| known.id == topic);
             let partition = topic.zip(usize::try_from(index).ok()).and_then(|(topic, i)| topic.partitions.get(i));
             partition.is_some_and(|partition| partition.replicas.contains(&id))
@@ -127,8 +136,8 @@ impl ReplicaManager {
         let deleted = folder.rename_strays(is_wanted, || self.random.uuid())?;
         // The delay before their removal ended with the previous process.
         self.remove_folders_later(deleted, Duration::ZERO);
-        let logs = image.partitions_on(id);
-        let bytes = logs.map(|(key, topic, _)| folder.partition_size(&topic.name, key.partition));
+        let logs = image.partitions_on(id).inspect(|_| self.health.begin_step(VitalThread::MetadataPublisher));
+        let bytes = logs.map(|(key, topic, _)| folder.bytes_to_recover(&topic.name, key.partition));
         let (count, bytes) = bytes.fold((0, 0), |(count, sum), bytes| (count + 1, sum + bytes));
         self.health.expect(count, bytes);
         Ok(())
@@ -138,6 +147,7 @@ impl ReplicaManager {
     /// it elects this broker. Fails if the process lacks open files or memory for its logs. Blocks on the disk.
     pub fn complete_recovery(&self) -> Result<Vec<TopicIdPartition>, DiskError> {
         self.check_start()?;
+        self.replicas.folder.release_previous_offsets(self.replicas.offline_replicas());
         self.store_boot_id_if_recovered()?;
         Ok(std::mem::take(&mut self.damaged.lock().unwrap_or_else(PoisonError::into_inner)))
     }
@@ -146,15 +156,15 @@ impl ReplicaManager {
     /// not report them again. Must be called before these replicas can rejoin the ISR. Blocks on the disk.
     pub fn clear_damage_markers(&self, reported: &[TopicIdPartition]) {
         let image = self.replicas.image();
-        for key in reported {
+        in_parallel(reported, |key| {
             // The folder of a deleted topic is deleted too.
-            let Some(topic) = image.topic_by_id(key.topic) else { continue };
+            let Some(topic) = image.topic_by_id(key.topic) else { return };
             let at = TopicPartition { topic: topic.name.clone(), partition: key.partition };
             if let Err(error) = self.replicas.folder.clear_damage_marker(&at) {
                 // Otherwise the next start would report a replica as damaged that is in sync again.
                 self.replica_context.failure.fail(format!("cannot remove the marker of a damaged log: {error}"));
             }
-        }
+        });
     }
 
     /// Applies a new image to the replicas and publishes it. Images must be applied one after another. `is_new` is false
@@ -171,10 +181,16 @@ impl ReplicaManager {
     pub fn replaceable_offline_replicas(&self) -> Vec<TopicIdPartition> {
         let image = self.replicas.image();
         let mut offline = Vec::new();
-        for topic in self.replicas.topics() {
-            let closed = topic.partitions.iter().flatten().filter(|replica| replica.is_offline());
-            let indexes = topic.offline.iter().copied().chain(closed.map(|replica| replica.index));
-            offline.extend(indexes.map(|partition| TopicIdPartition { topic: topic.id, partition }));
+        for replica in self.replicas.take_worklist(PeriodicTask::OfflineCheck) {
+            if replica.is_offline() {
+                replica.worklists.join(PeriodicTask::OfflineCheck);
+                offline.push(replica.key());
+            }
+        }
+        if self.replicas.offline() > 0 {
+            for topic in self.replicas.topics() {
+                offline.extend(topic.offline.iter().map(|&partition| TopicIdPartition { topic: topic.id, partition }));
+            }
         }
         offline.retain(|key| !self.awaits_recovery(*key));
         let id = self.replicas.id;
@@ -192,6 +208,8 @@ impl ReplicaManager {
         stopping: &CancellationToken,
     ) {
         self.replication.start(&TaskContext {
+            replication: Arc::downgrade(&self.replication),
+            append_turns: Arc::new(Semaphore::new(self.replicas.disk_threads.max_in_place())),
             replicas: Arc::downgrade(&self.replicas),
             client,
             controller,
@@ -216,42 +234,43 @@ impl ReplicaManager {
         self.replica_context.failure.spawn(&self.runtime, "log cleaner", cleaner);
         let every = |name: &str| self.settings.time(name);
         self.schedule(tasks, stopping, every("replica.high.watermark.checkpoint.interval.ms"), |replicas| {
-            if let Err(error) = replicas.folder.checkpoint_high_watermarks(replicas) {
+            if let Err(error) = replicas.refresh_high_watermark_checkpoint() {
                 tracing::warn!(%error, "cannot write the high watermark checkpoint; retrying later");
             }
         });
         self.schedule(tasks, stopping, every("log.flush.offset.checkpoint.interval.ms"), |replicas| {
-            if let Err(error) = replicas.folder.checkpoint_logs(replicas) {
+            if let Err(error) = replicas.refresh_log_checkpoints() {
                 tracing::warn!(%error, "cannot write the recovery point checkpoint; retrying later");
             }
         });
-        self.schedule(tasks, stopping, FLUSH_CHECK_INTERVAL, |replicas| {
-            for replica in replicas.all() {
-                replica.flush_if_due(replicas.clock.monotonic());
-            }
-        });
+        self.schedule(tasks, stopping, FLUSH_CHECK_INTERVAL, Replicas::flush_due_logs);
         self.schedule(tasks, stopping, every("log.retention.check.interval.ms"), |replicas| {
-            for replica in replicas.all() {
-                if let Err(error) = replica.maintain(replicas.clock.now_ms()) {
-                    tracing::warn!(
-                        topic = %replica.topic, partition = replica.index, %error,
-                        "retention failed; retrying later"
-                    );
-                }
+            replicas.apply_retention(replicas.clock.now_ms());
+        });
+        let (failure, stop) = (Arc::clone(&self.replica_context.failure), stopping.clone());
+        self.schedule(tasks, stopping, IDLE_FILE_INTERVAL, move |replicas| {
+            if let Err(error) = replicas.folder.cache().close_idle_files(&|| stop.is_cancelled()) {
+                failure.fail(format!("cannot fsync an idle log: {error}"));
             }
         });
     }
 
     /// Runs blocking work periodically, with a pause after each run.
-    fn schedule(&self, tasks: &TaskTracker, stopping: &CancellationToken, pause: Duration, work: fn(&Replicas)) {
+    fn schedule(
+        &self,
+        tasks: &TaskTracker,
+        stopping: &CancellationToken,
+        pause: Duration,
+        work: impl Fn(&Replicas) + Clone + Send + 'static,
+    ) {
         let replicas = Arc::clone(&self.replicas);
         let periodic = run_periodically(pause, stopping.clone(), move || work(&replicas));
         self.replica_context.failure.spawn(&self.runtime, "periodic maintenance", tasks.track_future(periodic));
     }
 
-    /// Lets all leaders check their ISR.
+    /// Lets the leaders check their ISR.
     pub fn tick_leaders(&self) {
-        for replica in self.replicas.all() {
+        for replica in self.replicas.take_worklist(PeriodicTask::Tick) {
             replica.tick();
         }
     }
@@ -283,8 +302,17 @@ impl ReplicaManager {
     pub fn close(&self) {
         let replicas = self.replicas.all();
         for replica in &replicas {
+            replica.worklists.unregister();
             replica.close();
         }
+        let (unflushed, flushes): (Vec<_>, Vec<_>) =
+            replicas.iter().filter_map(|replica| Some((replica, replica.closing_flush()?))).unzip();
+        for (replica, flushed) in unflushed.into_iter().zip(self.replicas.folder.volume().flush_logs(&flushes)) {
+            if let Some(flushed) = flushed {
+                replica.complete_closing_flush(flushed);
+            }
+        }
+        drop(flushes);
         let closed = in_parallel(&replicas, |replica| {
             replica.close_log().map_err(|error| {
                 tracing::error!(

@@ -1,17 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The replicas of this broker, by topic.
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use odradek_disk::DiskError;
 use odradek_metadata::Image;
-use odradek_model::{BrokerId, TopicId, TopicIdPartition, TopicName, TopicPartition};
+use odradek_model::{BrokerId, Offset, Timestamp, TopicId, TopicIdPartition, TopicName, TopicPartition};
 use odradek_process::clock::Clock;
 use odradek_process::disk_threads::DiskThreads;
 
 use crate::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
 use crate::metadata_cache::MetadataCache;
 use crate::replica::Replica;
+use crate::worklists::{PeriodicTask, Worklists};
 
 /// The replicas of one topic on this broker.
 #[derive(Debug, Clone)]
@@ -70,12 +72,18 @@ pub struct Replicas {
     /// The threads that append and fsync.
     pub disk_threads: Arc<DiskThreads>,
     maps: RwLock<Maps>,
+    worklists: Arc<Worklists>,
+    /// A bit for each task whose next checkpoint has to read all replicas: they have come or gone, or a write has failed.
+    full_checkpoints: AtomicU8,
+    visits: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Maps {
     by_name: HashMap<TopicName, Arc<TopicReplicas>>,
     by_id: HashMap<TopicId, Arc<TopicReplicas>>,
+    /// Number of offline replicas in `by_id`.
+    offline: usize,
 }
 
 impl Replicas {
@@ -87,7 +95,17 @@ impl Replicas {
         folder: Arc<ReplicaFolder>,
         disk_threads: Arc<DiskThreads>,
     ) -> Self {
-        Self { id, clock, metadata, folder, disk_threads, maps: RwLock::default() }
+        Self {
+            id,
+            clock,
+            metadata,
+            folder,
+            disk_threads,
+            maps: RwLock::default(),
+            worklists: Arc::default(),
+            full_checkpoints: AtomicU8::new(u8::MAX),
+            visits: AtomicU64::new(0),
+        }
     }
 
     /// The newest applied metadata image.
@@ -112,14 +130,23 @@ impl Replicas {
     /// Adds or replaces a topic.
     pub fn insert(&self, topic: Arc<TopicReplicas>) {
         let mut maps = self.maps.write().unwrap_or_else(PoisonError::into_inner);
-        maps.by_id.insert(topic.id, Arc::clone(&topic));
+        let replaced = maps.by_id.insert(topic.id, Arc::clone(&topic));
+        maps.offline = maps.offline + topic.offline.len() - replaced.as_ref().map_or(0, |old| old.offline.len());
+        let replicas = Arc::clone(&topic);
         maps.by_name.insert(topic.name.clone(), topic);
+        drop(maps);
+        self.full_checkpoints.store(u8::MAX, Ordering::Release);
+        for replica in replicas.partitions.iter().flatten() {
+            replica.worklists.register(&self.worklists);
+        }
     }
 
     /// Removes a topic and returns it.
     pub fn remove(&self, id: TopicId) -> Option<Arc<TopicReplicas>> {
         let mut maps = self.maps.write().unwrap_or_else(PoisonError::into_inner);
         let topic = maps.by_id.remove(&id)?;
+        maps.offline -= topic.offline.len();
+        self.full_checkpoints.store(u8::MAX, Ordering::Release);
         // A topic that was created again may have replaced the entry already.
         if maps.by_name.get(&topic.name).is_some_and(|named| named.id == id) {
             maps.by_name.remove(&topic.name);
@@ -129,7 +156,7 @@ impl Replicas {
 
     /// Number of offline replicas.
     pub fn offline(&self) -> usize {
-        self.topics().iter().map(|topic| topic.offline.len()).sum()
+        self.maps.read().unwrap_or_else(PoisonError::into_inner).offline
     }
 
     /// All topics, in no particular order.
@@ -149,13 +176,98 @@ impl Replicas {
     }
 }
 
+// === impl Replicas: the periodic tasks, which visit no idle replica ===
+
+impl Replicas {
+    /// How many replicas the periodic tasks have taken from their lists.
+    pub fn periodic_visits(&self) -> u64 {
+        self.visits.load(Ordering::Relaxed)
+    }
+
+    /// The replicas that a task has to visit now.
+    pub(crate) fn take_worklist(&self, task: PeriodicTask) -> Vec<Arc<Replica>> {
+        let listed: Vec<_> = self.worklists.take(task).into_iter().filter_map(|key| self.replica(key)).collect();
+        for replica in &listed {
+            replica.leave_worklist(task);
+        }
+        self.visits.fetch_add(listed.len() as u64, Ordering::Relaxed);
+        listed
+    }
+
+    /// Writes the high watermarks if they have changed. Only for the periodic task: a concurrent call may return early.
+    /// Blocks.
+    pub fn refresh_high_watermark_checkpoint(&self) -> Result<(), DiskError> {
+        let task = PeriodicTask::HighWatermarkCheckpoint;
+        let update = || self.folder.update_high_watermarks(|| offsets_of(&self.take_worklist(task)));
+        self.refresh_checkpoint(task, || self.folder.checkpoint_high_watermarks(self), update)
+    }
+
+    /// The same for the other checkpoints.
+    pub fn refresh_log_checkpoints(&self) -> Result<(), DiskError> {
+        let task = PeriodicTask::LogCheckpoints;
+        let update = || self.folder.update_log_checkpoints(|| offsets_of(&self.take_worklist(task)));
+        self.refresh_checkpoint(task, || self.folder.checkpoint_logs(self), update)
+    }
+
+    fn refresh_checkpoint(
+        &self,
+        task: PeriodicTask,
+        write_all: impl FnOnce() -> Result<(), DiskError>,
+        update: impl FnOnce() -> Result<(), DiskError>,
+    ) -> Result<(), DiskError> {
+        let written = if self.full_checkpoints.fetch_and(!task.bit(), Ordering::AcqRel) & task.bit() == 0 {
+            update()
+        } else {
+            drop(self.take_worklist(task));
+            write_all()
+        };
+        written.inspect_err(|_| _ = self.full_checkpoints.fetch_or(task.bit(), Ordering::AcqRel))
+    }
+
+    /// Applies `flush.ms`, and retries postponed flushes. Blocks.
+    pub fn flush_due_logs(&self) {
+        for replica in self.take_worklist(PeriodicTask::Flush) {
+            replica.flush_if_due(self.clock.monotonic());
+        }
+    }
+
+    /// Deletes the records and the producers that have expired. Blocks.
+    pub fn apply_retention(&self, now_ms: Timestamp) {
+        self.worklists.list_due_retention(now_ms);
+        for replica in self.take_worklist(PeriodicTask::Retention) {
+            match replica.apply_retention(now_ms) {
+                Ok(Some(due_ms)) => self.worklists.schedule_retention(replica.key(), due_ms),
+                Ok(None) => {}
+                Err(error) => tracing::warn!(
+                    topic = %replica.topic, partition = replica.index, %error,
+                    "retention failed; retrying later"
+                ),
+            }
+        }
+    }
+
+    /// The leaders with an open transaction, and their last stable offsets. For one caller at a time.
+    pub fn open_transactions(&self) -> Vec<(Arc<Replica>, Offset)> {
+        let with_offset = |replica: Arc<Replica>| {
+            let offset = replica.open_transaction_offset()?;
+            replica.worklists.join(PeriodicTask::TransactionCheck);
+            Some((replica, offset))
+        };
+        self.take_worklist(PeriodicTask::TransactionCheck).into_iter().filter_map(with_offset).collect()
+    }
+}
+
+fn offsets_of(replicas: &[Arc<Replica>]) -> Vec<(TopicPartition, ReplicaOffsets)> {
+    let offsets = |replica: &Arc<Replica>| {
+        let at = TopicPartition { topic: replica.topic.clone(), partition: replica.index };
+        (at, replica.checkpointed_offsets())
+    };
+    replicas.iter().map(offsets).collect()
+}
+
 impl FolderReplicas for Replicas {
     fn open_replicas(&self) -> Vec<(TopicPartition, ReplicaOffsets)> {
-        let offsets = |replica: &Arc<Replica>| {
-            let at = TopicPartition { topic: replica.topic.clone(), partition: replica.index };
-            (at, replica.checkpointed_offsets())
-        };
-        self.all().iter().map(offsets).collect()
+        offsets_of(&self.all())
     }
 
     fn offline_replicas(&self) -> Vec<TopicPartition> {

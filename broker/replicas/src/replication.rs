@@ -20,10 +20,10 @@ use odradek_process::clock::Clock;
 use odradek_process::failure::FatalFailure;
 use odradek_replication::{
     AlterPartitionManager, FetchSettings, Fetcher, FetcherChange, FetcherId, FetcherManager, Lane, LeadershipCheck,
-    Throttle,
+    ResponseLoad, Throttle,
 };
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -63,8 +63,11 @@ pub struct Replication {
 pub(crate) struct TaskContext {
     /// Weak, since replicas own [`Replication`].
     pub(crate) replicas: Weak<Replicas>,
+    pub(crate) replication: Weak<Replication>,
     pub(crate) client: Arc<dyn ReplicaClient>,
     pub(crate) controller: Arc<dyn ControllerChannel>,
+    /// A permit for each fetcher that may append on its own thread at the same time.
+    pub(crate) append_turns: Arc<Semaphore>,
     pub(crate) tasks: TaskTracker,
     /// Fetchers are started by threads outside of the runtime, which apply metadata images.
     pub(crate) runtime: Handle,
@@ -101,7 +104,9 @@ impl SharedFetcher {
 
     fn wake(&self) {
         self.wake.notify_one();
-        self.wake_supplementary.notify_one();
+        if self.lock().has_request_in_flight() {
+            self.wake_supplementary.notify_one();
+        }
     }
 }
 
@@ -178,6 +183,12 @@ impl Replication {
         self.apply(&mut fetchers, changes, now);
     }
 
+    fn move_by_load(&self, load: ResponseLoad, now: MonotonicTime) {
+        let mut fetchers = self.fetchers();
+        let changes = fetchers.manager.move_by_load(load, now);
+        self.apply(&mut fetchers, changes, now);
+    }
+
     fn apply(&self, fetchers: &mut Fetchers, changes: Vec<FetcherChange>, now: MonotonicTime) {
         for change in changes {
             match change {
@@ -196,6 +207,7 @@ impl Replication {
                     }
                 }
                 FetcherChange::Add { id, key } => fetchers.update(id, |fetcher| fetcher.add(key)),
+                FetcherChange::ExpectMoves(id) => fetchers.update(id, Fetcher::expect_moves),
                 FetcherChange::Remove { id, key } => fetchers.update(id, |fetcher| fetcher.remove(key)),
                 FetcherChange::Throttle { id, rate } => fetchers.update(id, |fetcher| fetcher.set_throttle(rate, now)),
                 // The tasks of a fetcher end when it has no partitions.

@@ -58,6 +58,9 @@ const WAIT_MS_DURING_FLUSH: i64 = 10;
 /// connection soon becomes free.
 const SUPPLEMENTARY_WAIT_MS: i64 = 100;
 
+/// The same after [`Fetcher::expect_moves`]. The next partition that moves here has records whose commit waits for its fetch.
+const WAIT_MS_DURING_MOVES: i64 = 10;
+
 /// A throttled request asks for at most one second's bytes, but for at least this many: a batch or two.
 const MIN_THROTTLED_BYTES: usize = 64 << 10;
 
@@ -162,7 +165,8 @@ enum Scope {
 #[derive(Clone, Copy, Debug)]
 struct PartitionFetchState {
     state: State,
-    /// Key in [`Fetcher::order`].
+    /// Orders the partitions in a request. A partition that got records moves to the end, so that one with a large backlog
+    /// does not use up the bytes of the others.
     position: u64,
     /// The request that the leader's session has for the partition.
     in_session: Option<FetchPlan>,
@@ -185,18 +189,16 @@ pub struct Fetcher {
     settings: FetchSettings,
     throttle: Option<Throttle>,
     partitions: HashMap<TopicIdPartition, PartitionFetchState>,
-    /// Order of the partitions in a request. A partition that got records moves to the end, so that one with a
-    /// large backlog does not use up the bytes of the others.
-    order: BTreeMap<u64, TopicIdPartition>,
     next_position: u64,
-    /// Positions of partitions that the session does not cover. A request is built from these alone, so its cost
+    /// The partitions that the session does not cover, by position. A request is built from these alone, so its cost
     /// depends on what changed, not on the number of partitions.
-    dirty: BTreeSet<u64>,
+    dirty: BTreeMap<u64, TopicIdPartition>,
     session: Session,
     /// Partitions that are in the leader's session and have to leave it, because data was not applied. Bounded by
     /// the size of the session.
     to_forget: BTreeSet<TopicIdPartition>,
     is_paused: bool,
+    expects_moves: bool,
     /// When the last [`Fetcher::next_request`] was called, if it returned a request.
     in_flight_since: Option<MonotonicTime>,
     /// How often [`FetchSettings::request_bytes`] is halved, since responses were slow.
@@ -211,12 +213,12 @@ impl Fetcher {
             settings,
             throttle,
             partitions: HashMap::new(),
-            order: BTreeMap::new(),
             next_position: 0,
-            dirty: BTreeSet::new(),
+            dirty: BTreeMap::new(),
             session: Session::default(),
             to_forget: BTreeSet::new(),
             is_paused: false,
+            expects_moves: false,
             in_flight_since: None,
             halvings: 0,
         }
@@ -241,6 +243,11 @@ impl Fetcher {
         self.partitions.len()
     }
 
+    /// Whether the last [`Self::next_request`] has returned a request. Only then can there be a supplementary one.
+    pub fn has_request_in_flight(&self) -> bool {
+        self.in_flight_since.is_some()
+    }
+
     /// Sets or removes the limit of bytes per second.
     pub fn set_throttle(&mut self, bytes_per_second: Option<u64>, now: MonotonicTime) {
         let present = self.throttle.as_ref().map(Throttle::bytes_per_second);
@@ -253,21 +260,24 @@ impl Fetcher {
     pub fn add(&mut self, key: TopicIdPartition) {
         if let Some(partition) = self.partitions.get_mut(&key) {
             (partition.state, partition.not_served) = (State::Due, 0);
-            self.dirty.insert(partition.position);
+            self.dirty.insert(partition.position, key);
             return;
         }
         let position = self.next_position;
         self.next_position += 1;
-        self.order.insert(position, key);
-        self.dirty.insert(position);
+        self.dirty.insert(position, key);
         self.partitions
             .insert(key, PartitionFetchState { state: State::Due, position, in_session: None, not_served: 0 });
+    }
+
+    /// Partitions move here because of their load. Keeps supplementary requests short until the next ordinary one.
+    pub fn expect_moves(&mut self) {
+        self.expects_moves = true;
     }
 
     /// Removes a partition. A response that is still in flight for it is ignored.
     pub fn remove(&mut self, key: TopicIdPartition) {
         if let Some(partition) = self.partitions.remove(&key) {
-            self.order.remove(&partition.position);
             self.dirty.remove(&partition.position);
             if partition.in_session.is_some() {
                 self.to_forget.insert(key);
@@ -282,7 +292,7 @@ impl Fetcher {
         if partition.state == State::Blocked {
             partition.state = State::Due;
         }
-        self.dirty.insert(partition.position);
+        self.dirty.insert(partition.position, key);
     }
 
     /// Pauses or resumes the fetcher. A request in flight continues.
@@ -304,10 +314,8 @@ impl Fetcher {
         }
         match self.build_request(now, Scope::Supplementary, step) {
             FetcherStep::Send { offsets, fetch } => {
-                let shorter = |fetch: FetcherRequest| FetcherRequest {
-                    wait_ms: fetch.wait_ms.min(SUPPLEMENTARY_WAIT_MS),
-                    ..fetch
-                };
+                let longest = if self.expects_moves { WAIT_MS_DURING_MOVES } else { SUPPLEMENTARY_WAIT_MS };
+                let shorter = |fetch: FetcherRequest| FetcherRequest { wait_ms: fetch.wait_ms.min(longest), ..fetch };
                 FetcherStep::Send { offsets, fetch: fetch.map(shorter) }
             }
             wait @ FetcherStep::Wait(_) => wait,
@@ -326,6 +334,7 @@ impl Fetcher {
         if let Some(sent_at) = self.in_flight_since {
             self.adapt_size(now.millis_since(sent_at) - self.settings.wait_ms);
         }
+        self.expects_moves = false;
         let next = self.build_request(now, Scope::All, step);
         self.in_flight_since = matches!(next, FetcherStep::Send { .. }).then_some(now);
         next
@@ -358,15 +367,13 @@ impl Fetcher {
         {
             self.restart_session();
         }
-        let (mut offsets, mut named) = (Vec::new(), Vec::new());
+        let (mut offsets, mut named) = (Vec::new(), Vec::with_capacity(self.dirty.len()));
         let mut excluded = Vec::new();
         let (mut earliest, mut any_blocked) = (None::<MonotonicTime>, false);
-        let dirty: Vec<u64> = self.dirty.iter().copied().collect();
-        for position in dirty {
-            let key = &self.order[&position];
-            let partition = self.partitions.get_mut(key).expect("the order contains only present partitions");
+        self.dirty.retain(|_, key| {
+            let partition = self.partitions.get_mut(key).expect("dirty partitions are present");
             let is_due = match partition.state {
-                State::InFlight(_) if scope == Scope::Supplementary => continue,
+                State::InFlight(_) if scope == Scope::Supplementary => return true,
                 State::Idle => false,
                 State::Blocked => {
                     any_blocked = true;
@@ -400,12 +407,12 @@ impl Fetcher {
                     }
                 };
             }
-            if partition.is_covered_by_session() {
-                self.dirty.remove(&position);
-            } else if scope == Scope::All && partition.in_session.is_some() {
+            let is_dirty = !partition.is_covered_by_session();
+            if is_dirty && scope == Scope::All && partition.in_session.is_some() {
                 excluded.push(*key);
             }
-        }
+            is_dirty
+        });
         let any_covered = scope == Scope::All && self.dirty.len() < self.partitions.len();
         let fetch = (!named.is_empty() || any_covered).then(|| {
             let mut wait_ms = self.settings.wait_ms;
@@ -456,7 +463,7 @@ impl Fetcher {
         for partition in self.partitions.values_mut() {
             partition.in_session = None;
         }
-        self.dirty = self.order.keys().copied().collect();
+        self.dirty = self.partitions.iter().map(|(key, partition)| (partition.position, *key)).collect();
     }
 
     /// Partitions to remove from the session with its next request.
@@ -520,7 +527,7 @@ impl Fetcher {
         {
             partition.in_session = None;
             self.to_forget.insert(key);
-            self.dirty.insert(partition.position);
+            self.dirty.insert(partition.position, key);
         }
         if !is_in_flight {
             return;
@@ -535,13 +542,11 @@ impl Fetcher {
         partition.not_served =
             if outcome == PartitionFetchOutcome::NotServed { partition.not_served.saturating_add(1) } else { 0 };
         if bytes > 0 {
-            self.order.remove(&partition.position);
             self.dirty.remove(&partition.position);
             partition.position = self.next_position;
             self.next_position += 1;
-            self.order.insert(partition.position, key);
         }
-        self.dirty.insert(partition.position);
+        self.dirty.insert(partition.position, key);
     }
 }
 

@@ -2,12 +2,49 @@
 //! Assigns the partitions that this broker follows to fetchers (`ReplicaFetcherManager`). A fetcher starts with its
 //! first partition and stops with its last. The throttled fetchers share one rate. Must not depend on what a
 //! [`crate::Fetcher`] does.
+//!
+//! A record is committed only after the response in flight and its own are applied. So busy partitions move to a fetcher of
+//! their own, and the responses for the others stay small.
 
 use std::collections::{BTreeMap, HashMap};
 
-use odradek_model::TopicIdPartition;
+use odradek_model::{MonotonicTime, TopicIdPartition};
 
-use crate::{FetcherId, Lane};
+use crate::{FetchSettings, FetcherId, Lane, PartitionFetchOutcome};
+
+/// A response is large from this part of its maximum size on: by default 640 KiB, which take about a millisecond.
+const LARGE_RESPONSE_DIVISOR: usize = 16;
+/// A partition is busy with this part of the maximum size: by default 40 KiB.
+const BUSY_PARTITION_DIVISOR: usize = 256;
+/// A partition moves back when it has not been busy for this time. A move can delay a commit by 10 ms.
+const QUIET_AFTER_MS: i64 = 5_000;
+
+/// Which partitions of a response are busy, for [`FetcherManager::move_by_load`].
+#[derive(Debug)]
+pub struct ResponseLoad {
+    id: FetcherId,
+    is_busy: Vec<(TopicIdPartition, bool)>,
+}
+
+impl ResponseLoad {
+    /// From the outcomes of a response to [`crate::Fetcher::next_request`]. `None` for a small one, which delays
+    /// its partitions less than a move would.
+    pub fn new(
+        id: FetcherId,
+        settings: &FetchSettings,
+        outcomes: impl Iterator<Item = (TopicIdPartition, PartitionFetchOutcome)> + Clone,
+    ) -> Option<Self> {
+        // A move would end the back-off of a failed partition.
+        let sizes = outcomes.filter_map(|(key, outcome)| match outcome {
+            PartitionFetchOutcome::Applied { bytes: bytes @ 1.. } => Some((key, bytes)),
+            _ => None,
+        });
+        let total: usize = sizes.clone().map(|(_, bytes)| bytes).sum();
+        let is_large = total >= settings.request_bytes / LARGE_RESPONSE_DIVISOR;
+        let is_busy = sizes.map(|(key, bytes)| (key, bytes >= settings.request_bytes / BUSY_PARTITION_DIVISOR));
+        is_large.then(|| Self { id, is_busy: is_busy.collect() })
+    }
+}
 
 /// A change to carry out on a fetcher. Changes are carried out in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,6 +72,8 @@ pub enum FetcherChange {
         /// The partition.
         key: TopicIdPartition,
     },
+    /// [`crate::Fetcher::expect_moves`], if the fetcher runs.
+    ExpectMoves(FetcherId),
     /// Stop a fetcher without partitions. A new one with the same id may start later.
     Stop(FetcherId),
     /// [`crate::Fetcher::set_throttle`]
@@ -50,6 +89,8 @@ pub enum FetcherChange {
 #[derive(Debug, Default)]
 pub struct FetcherManager {
     assigned: HashMap<TopicIdPartition, FetcherId>,
+    /// When each partition of a fetcher for busy ones was last busy.
+    busy_at: HashMap<TopicIdPartition, MonotonicTime>,
     /// Partitions per fetcher; never 0.
     partition_counts: BTreeMap<FetcherId, usize>,
     /// Bytes per second of all throttled fetchers together.
@@ -66,6 +107,38 @@ impl FetcherManager {
         new: Option<FetcherId>,
         has_new_leader_epoch: bool,
     ) -> Vec<FetcherChange> {
+        let busy = self.fetcher(key).filter(|current| current.is_for_busy() && current.counterpart() == new);
+        self.move_to(key, busy.or(new), has_new_leader_epoch)
+    }
+
+    /// Moves partitions that have become busy or quiet. Call it before the fetcher's next request. The last partition of a
+    /// fetcher stays: it delays no other, and a stopped fetcher would leave its session at the leader.
+    #[must_use]
+    pub fn move_by_load(&mut self, load: ResponseLoad, now: MonotonicTime) -> Vec<FetcherChange> {
+        let (id, mut changes) = (load.id, Vec::new());
+        let Some(counterpart) = id.counterpart() else { return changes };
+        for (key, is_busy) in load.is_busy {
+            if self.fetcher(key) != Some(id) {
+                continue;
+            }
+            let stays_busy = self.busy_at.get(&key).is_some_and(|at| now.millis_since(*at) < QUIET_AFTER_MS);
+            if (is_busy || stays_busy) != id.is_for_busy() && self.partition_counts[&id] > 1 {
+                changes.push(FetcherChange::ExpectMoves(counterpart));
+                changes.extend(self.move_to(key, Some(counterpart), false));
+            }
+            if is_busy && self.fetcher(key).is_some_and(FetcherId::is_for_busy) {
+                self.busy_at.insert(key, now);
+            }
+        }
+        changes
+    }
+
+    fn move_to(
+        &mut self,
+        key: TopicIdPartition,
+        new: Option<FetcherId>,
+        has_new_leader_epoch: bool,
+    ) -> Vec<FetcherChange> {
         let current = self.assigned.get(&key).copied();
         let mut changes = Vec::new();
         if current == new {
@@ -74,6 +147,7 @@ impl FetcherManager {
         }
         if let Some(id) = current {
             self.assigned.remove(&key);
+            self.busy_at.remove(&key);
             changes.push(FetcherChange::Remove { id, key });
             let count = self.partition_counts.get_mut(&id).expect("a fetcher with a partition has a count");
             *count -= 1;
@@ -174,6 +248,33 @@ mod tests {
             "even if the metadata is unchanged"
         );
         assert_eq!(manager.fetcher(b), None);
+    }
+
+    #[test]
+    fn busy_partitions_share_no_fetcher_with_quiet_ones() {
+        const FULL: usize = 1 << 20;
+        let (mut manager, quiet) = (FetcherManager::default(), ordinary(1));
+        let busy = quiet.counterpart().unwrap();
+        let mut respond = |id, sizes: [usize; 3], now| {
+            let keys = [0, 1, 2].map(|partition| key(1, partition));
+            // New metadata moves no partition back.
+            for key in keys {
+                let _ = manager.assign(key, Some(quiet), false);
+            }
+            let outcomes = keys.into_iter().zip(sizes.map(|bytes| PartitionFetchOutcome::Applied { bytes }));
+            if let Some(load) = ResponseLoad::new(id, &FetchSettings::default(), outcomes) {
+                let _ = manager.move_by_load(load, MonotonicTime(now));
+            }
+            keys.map(|key| manager.fetcher(key).unwrap())
+        };
+        assert_eq!(respond(quiet, [100, 100_000, 100_000], 0), [quiet; 3], "the response is small");
+        assert_eq!(respond(quiet, [100, FULL, FULL], 0), [quiet, busy, busy]);
+        assert_eq!(respond(quiet, [FULL, 0, 0], 0), [quiet, busy, busy], "the last partition stays");
+        assert_eq!(respond(busy, [0, FULL, 100], QUIET_AFTER_MS - 1), [quiet, busy, busy]);
+        assert_eq!(respond(busy, [0, 100, 100], QUIET_AFTER_MS), [quiet, busy, busy], "the response is small");
+        assert_eq!(respond(busy, [0, FULL, 100], QUIET_AFTER_MS), [quiet, busy, quiet]);
+        let _ = manager.assign(key(1, 1), Some(ordinary(2)), true);
+        assert_eq!((manager.fetcher(key(1, 1)), manager.busy_at.len()), (Some(ordinary(2)), 0));
     }
 
     #[test]

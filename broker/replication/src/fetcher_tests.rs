@@ -236,6 +236,19 @@ fn added_partitions_do_not_wait_for_the_request_in_flight() {
 }
 
 #[test]
+fn a_moved_partition_keeps_the_second_connection_only_briefly() {
+    let mut world = World::new(1, None);
+    world.fetches();
+    world.fetcher.expect_moves();
+    for (partition, wait_ms) in [(1, 10), (2, 100)] {
+        world.steps.insert(key(1, partition), Step::Fetch);
+        world.fetcher.add(key(1, partition));
+        assert!(matches!(world.build(true), FetcherStep::Send { fetch: Some(fetch), .. } if fetch.wait_ms == wait_ms));
+        world.fetches();
+    }
+}
+
+#[test]
 fn a_throttled_fetcher_has_no_second_connection() {
     let mut world = World::new(1, Some(1 << 20));
     assert_eq!(world.build(true), FetcherStep::Wait(None));

@@ -7,7 +7,7 @@ use odradek_model::{BrokerId, TopicIdPartition};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Lane {
     /// For partitions that are or were in sync. Their lag delays acknowledgements, so large backlogs must not hold
-    /// them up. There are `num.replica.fetchers` such lanes.
+    /// them up. There are `num.replica.fetchers` such lanes, and as many for busy partitions.
     Ordinary(u8),
     /// Second connection of an ordinary lane, for partitions that become due while a request waits at the leader.
     /// The next ordinary request contains them again.
@@ -21,6 +21,22 @@ pub enum Lane {
 pub struct FetcherId {
     pub leader: BrokerId,
     pub lane: Lane,
+}
+
+/// Set in the number of an ordinary lane for busy partitions. `num.replica.fetchers` is at most this.
+const BUSY: u8 = 64;
+
+impl FetcherId {
+    /// Whether it has the busy partitions of another fetcher.
+    pub(crate) fn is_for_busy(self) -> bool {
+        matches!(self.lane, Lane::Ordinary(BUSY..))
+    }
+
+    /// The fetcher for the busy partitions of this one, and vice versa. Only ordinary lanes have one.
+    pub(crate) fn counterpart(self) -> Option<Self> {
+        let Lane::Ordinary(lane) = self.lane else { return None };
+        Some(Self { lane: Lane::Ordinary(lane ^ BUSY), ..self })
+    }
 }
 
 /// The fetcher of a partition. `is_added` says that a reassignment adds this broker's replica and that the replica

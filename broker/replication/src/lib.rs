@@ -43,7 +43,7 @@ pub use alter_partition_manager::{
     AlterPartitionBatch, AlterPartitionItem, AlterPartitionManager, MAX_BATCH_ITEMS, RETRY_BACKOFF_MS,
 };
 pub use fetcher::{FetchSettings, Fetcher, FetcherRequest, FetcherStep, PartitionFetchOutcome, PartitionRequest};
-pub use fetcher_manager::{FetcherChange, FetcherManager};
+pub use fetcher_manager::{FetcherChange, FetcherManager, ResponseLoad};
 pub use lane::{FetcherId, Lane, fetcher_of};
 pub use leadership_confirmations::{
     ConfirmationActions, ConfirmationRequest, LeadershipCheck, LeadershipConfirmations, READ_WAIT_MS, ReadToken,

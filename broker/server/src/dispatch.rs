@@ -355,7 +355,7 @@ fn close(reason: CloseReason) -> StartedRequest {
 }
 
 /// Inserts the file regions into the gaps of the encoded response.
-fn fill_gaps(segments: Vec<encode::Segment>, files: Vec<FileRegion>) -> Vec<ResponsePart> {
+fn fill_gaps(segments: impl Iterator<Item = encode::Segment>, files: Vec<FileRegion>) -> Vec<ResponsePart> {
     let mut files = files.into_iter();
     let fill = |segment| match segment {
         encode::Segment::Bytes(bytes) => ResponsePart::Bytes(bytes),
@@ -365,5 +365,5 @@ fn fill_gaps(segments: Vec<encode::Segment>, files: Vec<FileRegion>) -> Vec<Resp
             ResponsePart::File(file)
         }
     };
-    segments.into_iter().map(fill).collect()
+    segments.map(fill).collect()
 }

@@ -8,8 +8,7 @@
 //! [`FetchSessions::begin`] returns the partitions to read for a request, in order. [`FetchSessions::end`] takes the
 //! result of the read and selects the partitions for the response.
 //!
-//! Not every request of a follower reads all partitions of its session: in between, only those that may have new
-//! records are read ([`watch`]).
+//! The requests of a follower read only the partitions of its session that have changed ([`watch`]).
 //!
 //! Time and randomness are parameters. Must not depend on connections and logs.
 mod cache;
@@ -25,14 +24,15 @@ use std::collections::hash_map::Entry;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use odradek_model::{MonotonicTime, TopicName};
+use odradek_replicas::ChangeList;
 use odradek_wire::messages::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use odradek_wire::{ErrorCode, Text};
-use tokio::sync::Notify;
 use uuid::Uuid;
 
 use self::cache::SessionCache;
 use self::session::Session;
 use self::watch::PartitionWatch;
+pub(crate) use self::watch::Revisit;
 
 /// The id for no session (`FetchMetadata.INVALID_SESSION_ID`).
 const NO_SESSION: i32 = 0;
@@ -89,6 +89,8 @@ pub(crate) struct RequestedPartition {
     pub(crate) position: FetchPosition,
     /// The last known name of a topic that is requested by id. Set by the caller after it has resolved the id.
     pub(crate) resolved: Option<TopicName>,
+    /// Its number in the session, which a later partition may reuse; 0 in a full request.
+    pub(crate) slot: usize,
 }
 
 /// A Fetch request with the data that its session needs.
@@ -120,7 +122,7 @@ pub(crate) enum FetchContext {
 
 impl FetchContext {
     /// Calls `act` with the watch; `None` without one.
-    fn with_watch<R>(&self, act: impl FnOnce(&mut PartitionWatch) -> R) -> Option<R> {
+    pub(crate) fn with_watch<R>(&self, act: impl FnOnce(&mut PartitionWatch) -> R) -> Option<R> {
         let Self::Incremental { watch, .. } = self else { return None };
         watch.lock().unwrap_or_else(PoisonError::into_inner).as_mut().map(act)
     }
@@ -130,24 +132,9 @@ impl FetchContext {
         self.with_watch(|_| ()).is_some()
     }
 
-    /// Notified when a watched partition gets records.
-    pub(crate) fn notify(&self) -> Option<Arc<Notify>> {
-        self.with_watch(|watch| watch.notify())
-    }
-
-    /// Whether an earlier request has registered a waker for this partition that has not fired yet.
-    pub(crate) fn is_armed(&self, at: &RequestedPartition) -> bool {
-        self.with_watch(|watch| watch.is_armed(at)).unwrap_or_default()
-    }
-
-    /// A waker for a partition without new records, to be called once it has some.
-    pub(crate) fn waker(&self, at: &RequestedPartition) -> Option<impl FnOnce() + Send + use<>> {
-        self.with_watch(|watch| watch.waker(at))
-    }
-
-    /// Lets later requests skip the partition until its waker fires. Dropping `wait` must unregister the waker.
-    pub(crate) fn arm(&self, at: &RequestedPartition, wait: impl Send + 'static) {
-        self.with_watch(|watch| watch.arm(at, wait));
+    /// The changes of the watched partitions.
+    pub(crate) fn changes(&self) -> Option<Arc<ChangeList>> {
+        self.with_watch(|watch| Arc::clone(&watch.changes))
     }
 
     /// The error and the session id of a response without partitions, because the consumer is throttled
@@ -163,11 +150,14 @@ impl FetchContext {
         }
     }
 
-    /// Removes and returns the partitions whose wakers have fired.
-    pub(crate) fn take_fired(&self) -> Vec<RequestedPartition> {
+    /// The partitions that have changed since the last read, except for the slots that the request has already.
+    pub(crate) fn take_changed(&self, present: impl Iterator<Item = usize>) -> Vec<RequestedPartition> {
         let Self::Incremental { session, .. } = self else { return Vec::new() };
-        let fired = self.with_watch(PartitionWatch::take_fired).unwrap_or_default();
-        if fired.is_empty() { Vec::new() } else { lock(session).select(fired.iter()) }
+        let Some(mut changed) = self.with_watch(|watch| watch.changes.take()) else { return Vec::new() };
+        let mut present: Vec<usize> = present.collect();
+        present.sort_unstable();
+        changed.retain(|slot| present.binary_search(slot).is_err());
+        lock(session).select(changed.into_iter())
     }
 }
 
@@ -205,20 +195,20 @@ pub struct SessionCounts {
 #[derive(Debug)]
 pub struct FetchSessions {
     cache: Mutex<SessionCache>,
-    /// Interval between full scans of a follower's session.
-    full_scan_interval_ms: i64,
+    /// Interval between scans ([`Revisit::NextScan`]).
+    scan_interval_ms: i64,
 }
 
-/// Maximum interval between full scans of a follower's session. The requests of an idle follower have the same interval
+/// Maximum interval between scans ([`Revisit::NextScan`]). The requests of an idle follower have the same interval
 /// (`replica.fetch.wait.max.ms`).
-const MAX_FULL_SCAN_INTERVAL_MS: i64 = 500;
+const MAX_SCAN_INTERVAL_MS: i64 = 500;
 
 impl FetchSessions {
-    /// Creates an empty cache for at most `slots` sessions (`max.incremental.fetch.session.cache.slots`). Full scans
+    /// Creates an empty cache for at most `slots` sessions (`max.incremental.fetch.session.cache.slots`). Scans
     /// are frequent enough that no follower seems to lag for `lag_time_max_ms` (`replica.lag.time.max.ms`).
     pub fn new(slots: usize, lag_time_max_ms: i64) -> Self {
-        let full_scan_interval_ms = MAX_FULL_SCAN_INTERVAL_MS.min(lag_time_max_ms / 4);
-        Self { cache: Mutex::new(SessionCache::new(slots)), full_scan_interval_ms }
+        let scan_interval_ms = MAX_SCAN_INTERVAL_MS.min(lag_time_max_ms / 4);
+        Self { cache: Mutex::new(SessionCache::new(slots)), scan_interval_ms }
     }
 
     /// The number of sessions and of their partitions.
@@ -256,7 +246,7 @@ impl FetchSessions {
         if locked.by_id() != by_id {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
-        let mut watch = locked.update(&request.topics, &request.forgotten_topics_data);
+        let watch = locked.update(&request.topics, &request.forgotten_topics_data);
         // Also if the session ends here: a request that still waits must not select its partitions from the changed one.
         let epoch = locked.advance_epoch();
         if locked.is_empty() {
@@ -269,17 +259,13 @@ impl FetchSessions {
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
         drop(cache);
-        let is_full_scan = watch.as_mut().is_none_or(|watch| watch.start_full_scan(now, self.full_scan_interval_ms));
-        let requested = match &mut watch {
-            Some(watch) if !is_full_scan => {
-                watch.take_fired();
-                locked.select(watch.dirty())
+        let broker_epoch = request.replica_state.replica_epoch;
+        let (requested, watch) = match watch.filter(|watch| watch.broker_epoch == broker_epoch) {
+            Some(mut watch) => {
+                (locked.select(watch.start_request(now, self.scan_interval_ms).into_iter()), Some(watch))
             }
-            Some(_) | None => locked.requested(),
+            None => (locked.requested(), is_follower.then(|| PartitionWatch::new(broker_epoch, now))),
         };
-        if is_follower && watch.is_none() {
-            watch = Some(PartitionWatch::new(requested.iter().map(watch::watch_key), now));
-        }
         drop(locked);
         Ok((requested, FetchContext::Incremental { id, epoch, session, watch: Mutex::new(watch) }))
     }
@@ -298,6 +284,11 @@ impl FetchSessions {
             FetchContext::Sessionless => SessionOutcome { error, session_id: NO_SESSION, included, evicted: 0 },
             FetchContext::Full { by_id, is_follower } => {
                 let session = Session::from_first_response(*by_id, read);
+                if *is_follower {
+                    let abandoned = self.cache().take_abandoned(now);
+                    // Without the cache's lock, since this locks each watched partition.
+                    drop(abandoned);
+                }
                 let mut cache = self.cache();
                 let evicted = cache.evictions();
                 let session_id = cache.insert(session, *is_follower, now, random).unwrap_or(NO_SESSION);
@@ -310,7 +301,7 @@ impl FetchSessions {
                     let read = read.inspect(|(at, data)| {
                         let has_failed = data.error_code != ErrorCode::None.code() || data.diverging_epoch.epoch >= 0;
                         if let Some(watch) = watch.as_mut().filter(|_| has_failed) {
-                            watch.mark_dirty(watch::watch_key(at));
+                            watch.revisit(at.slot, Revisit::NextRequest);
                         }
                     });
                     let included = IncludedPartitions::Selected(
@@ -348,6 +339,7 @@ fn distinct_partitions(topics: &[FetchTopic]) -> Vec<RequestedPartition> {
             partition: partition.partition,
             position: FetchPosition::of(partition),
             resolved: None,
+            slot: 0,
         }));
     }
     let mut once: Vec<RequestedPartition> = Vec::with_capacity(requested.len());

@@ -15,7 +15,7 @@ mod zstd;
 pub(crate) use self::output_buffer::OutputBuffer;
 pub(crate) use self::recompress::{RecompressError, recompress};
 
-use std::cell::RefCell;
+use std::cell::Cell;
 
 use thiserror::Error;
 
@@ -91,7 +91,7 @@ pub(crate) struct DecompressorState {
 }
 
 impl DecompressorState {
-    pub(crate) fn new() -> Self {
+    fn new() -> Self {
         Self { gzip: None, snappy: snap::raw::Decoder::new(), zstd: None }
     }
 
@@ -104,7 +104,7 @@ impl DecompressorState {
     ) -> Result<Decompressor<'s, 'i>, DecompressError> {
         let kind = match codec {
             Compression::None => CodecState::Stored { input },
-            Compression::Gzip => CodecState::Gzip(gzip::Gzip::new(&mut self.gzip, input)),
+            Compression::Gzip => CodecState::Gzip(gzip::Gzip::new(&mut self.gzip, input)?),
             Compression::Snappy => CodecState::Snappy(snappy::Snappy::new(&mut self.snappy, input)),
             Compression::Lz4 => CodecState::Lz4(lz4::Lz4::new(input)?),
             Compression::Zstd => CodecState::Zstd(zstd::Zstd::new(&mut self.zstd, input)?),
@@ -113,7 +113,7 @@ impl DecompressorState {
     }
 
     /// Frees a context that has become large.
-    pub(crate) fn shrink(&mut self) {
+    fn shrink(&mut self) {
         if self.zstd.as_ref().is_some_and(|context| context.sizeof() > zstd::MAX_RETAINED_BYTES) {
             self.zstd = None;
         }
@@ -166,20 +166,29 @@ impl Decompressor<'_, '_> {
 }
 
 thread_local! {
-    /// Contexts for [`decompress`] and [`recompress`]. Validation has its own.
-    static STATE: RefCell<DecompressorState> = RefCell::new(DecompressorState::new());
+    static STATE: Cell<Option<Box<(DecompressorState, OutputBuffer)>>> = const { Cell::new(None) };
+}
+
+/// Runs `work` with the codec contexts of this thread and an empty buffer. Keeps both for the next batch unless they have
+/// become large, also after an error. A panic drops them.
+pub(crate) fn with_state<T>(work: impl FnOnce(&mut DecompressorState, &mut OutputBuffer) -> T) -> T {
+    let mut kept = STATE.take().unwrap_or_else(|| Box::new((DecompressorState::new(), OutputBuffer::new())));
+    let (state, buffer) = &mut *kept;
+    let result = work(state, buffer);
+    state.shrink();
+    buffer.clear();
+    buffer.shrink();
+    STATE.set(Some(kept));
+    result
 }
 
 /// Decompresses `input`, to at most `limit` bytes. Allocates at most twice that, while the buffer grows.
 pub fn decompress(codec: Compression, input: &[u8], limit: usize) -> Result<Vec<u8>, DecompressError> {
-    STATE.with_borrow_mut(|state| {
-        let mut buffer = OutputBuffer::new();
-        let result = state.start(codec, input, limit).and_then(|mut decompressor| {
-            while decompressor.fill(&mut buffer)? {}
-            Ok(())
-        });
-        state.shrink();
-        result.map(|()| buffer.into_vec())
+    with_state(|state, _| {
+        let mut output = OutputBuffer::new();
+        let mut decompressor = state.start(codec, input, limit)?;
+        while decompressor.fill(&mut output)? {}
+        Ok(output.into_vec())
     })
 }
 

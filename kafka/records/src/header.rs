@@ -309,7 +309,7 @@ pub(crate) fn checksum_of_parts(prefix: &[u8; HEADER_BYTES], payload: &[u8]) -> 
 
 /// CRC32C of a complete batch.
 pub(crate) fn checksum_of(batch: &[u8]) -> u32 {
-    crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &batch[ATTRIBUTES_AT..]) as u32
+    crc_fast::crc32_iscsi(&batch[ATTRIBUTES_AT..])
 }
 
 /// Sets base offset and leader epoch of a batch in place, and with `log_append_time_ms` also the timestamp, which

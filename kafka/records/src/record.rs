@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A record in a batch (`DefaultRecord` in Kafka): length, attributes, timestamp delta, offset delta, key, value,
 //! headers. Parsing does not copy.
+#![expect(clippy::inline_always, reason = "the loop that validates records must not call functions")]
 
 use thiserror::Error;
 
-use crate::varint::{Cursor, NextByte, read_varint, read_varlong, varlong_bytes, write_varlong};
+use crate::varint::{Cursor, NextByte, varlong_bytes, write_varlong};
 
 /// A record. Its slices refer to the decompressed batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,26 +64,26 @@ pub enum MalformedRecord {
 
 impl<'a> Record<'a> {
     /// Parses the record at the start of `bytes`, and returns the rest.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn parse(bytes: &'a [u8]) -> Result<(Self, &'a [u8]), MalformedRecord> {
         let mut cursor = Cursor::new(bytes);
-        let length = read_varint(&mut cursor).ok_or(MalformedRecord::Truncated)?;
-        let length = usize::try_from(length).map_err(|_| MalformedRecord::Number("length"))?;
+        let length = cursor.read_length().ok_or(MalformedRecord::Truncated)?;
+        let length = length.map_err(|_| MalformedRecord::Number("length"))?;
         let body = cursor.take(length).ok_or(MalformedRecord::Truncated)?;
         Ok((Self::parse_body(body)?, cursor.rest()))
     }
 
     /// Parses a record without its length. Must consume the whole slice.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn parse_body(body: &'a [u8]) -> Result<Self, MalformedRecord> {
         let mut cursor = Cursor::new(body);
         let attributes = cursor.next_byte().ok_or(MalformedRecord::Truncated)? as i8;
-        let timestamp_delta = read_varlong(&mut cursor).ok_or(MalformedRecord::Truncated)?;
-        let offset_delta = read_varint(&mut cursor).ok_or(MalformedRecord::Truncated)?;
+        let timestamp_delta = cursor.read_varlong().ok_or(MalformedRecord::Truncated)?;
+        let offset_delta = cursor.read_varint().ok_or(MalformedRecord::Truncated)?;
         let key = read_nullable(&mut cursor)?;
         let value = read_nullable(&mut cursor)?;
-        let count = read_varint(&mut cursor).ok_or(MalformedRecord::Truncated)?;
-        let count = u32::try_from(count).map_err(|_| MalformedRecord::Number("number of headers"))?;
+        let count = cursor.read_length().ok_or(MalformedRecord::Truncated)?;
+        let count = count.map_err(|_| MalformedRecord::Number("number of headers"))? as u32;
         let headers = RecordHeaders { count, bytes: cursor.rest() };
         for _ in 0..count {
             read_header(&mut cursor)?;
@@ -113,19 +114,19 @@ impl<'a> RecordHeaders<'a> {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn read_nullable<'a>(cursor: &mut Cursor<'a>) -> Result<Option<&'a [u8]>, MalformedRecord> {
     // As in Kafka, any negative length is null.
-    match usize::try_from(read_varint(cursor).ok_or(MalformedRecord::Truncated)?) {
+    match cursor.read_length().ok_or(MalformedRecord::Truncated)? {
         Ok(length) => cursor.take(length).map(Some).ok_or(MalformedRecord::Truncated),
         Err(_) => Ok(None),
     }
 }
 
-#[inline]
+#[inline(always)]
 fn read_header<'a>(cursor: &mut Cursor<'a>) -> Result<RecordHeader<'a>, MalformedRecord> {
-    let length = read_varint(cursor).ok_or(MalformedRecord::Truncated)?;
-    let length = usize::try_from(length).map_err(|_| MalformedRecord::Number("header key length"))?;
+    let length = cursor.read_length().ok_or(MalformedRecord::Truncated)?;
+    let length = length.map_err(|_| MalformedRecord::Number("header key length"))?;
     let key = cursor.take(length).ok_or(MalformedRecord::Truncated)?;
     Ok(RecordHeader { key, value: read_nullable(cursor)? })
 }

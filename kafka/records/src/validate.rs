@@ -489,7 +489,7 @@ impl<'a> RecordValidator<'a> {
         }
     }
 
-    /// Validates the next record.
+    /// Validates the next record. A new check also belongs into `scan::scan_ordinary_records`.
     #[inline]
     pub(crate) fn check_record(&mut self, timestamp_delta: i64, offset_delta: i32, has_key: bool) {
         let index = self.next_index;

@@ -3,9 +3,15 @@
 //!
 //! As in Kafka, an encoding may be longer than necessary, but at most 5 (32 bits) or 10 (64 bits) bytes, and
 //! excess bits are ignored.
+#![expect(clippy::inline_always, reason = "the loop that validates records must not call functions")]
 
 /// Maximum size of an encoded 32-bit integer.
 pub(crate) const MAX_VARINT_BYTES: usize = 5;
+/// Maximum size of an encoded 64-bit integer.
+const MAX_VARLONG_BYTES: usize = 10;
+
+/// A length or a count is below zero.
+pub(crate) struct Negative;
 
 /// A source of bytes; `None` at its end.
 pub(crate) trait NextByte {
@@ -35,6 +41,41 @@ impl<'a> Cursor<'a> {
         self.bytes = rest;
         Some(taken)
     }
+
+    /// Like [`read_varint`].
+    #[inline(always)]
+    pub(crate) fn read_varint(&mut self) -> Option<i32> {
+        let raw = self.read_zigzag::<MAX_VARINT_BYTES>()? as u32;
+        Some(decode_zigzag(raw.into()) as i32)
+    }
+
+    /// Like [`read_varlong`].
+    #[inline(always)]
+    pub(crate) fn read_varlong(&mut self) -> Option<i64> {
+        self.read_zigzag::<MAX_VARLONG_BYTES>().map(decode_zigzag)
+    }
+
+    /// Like [`read_varint`], for a length or a count.
+    #[inline(always)]
+    pub(crate) fn read_length(&mut self) -> Option<Result<usize, Negative>> {
+        let raw = self.read_zigzag::<MAX_VARINT_BYTES>()? as u32;
+        Some(if raw & 1 == 0 { Ok((raw >> 1) as usize) } else { Err(Negative) })
+    }
+
+    /// Like [`read_zigzag`], without a loop for numbers below 8,192, which small records have.
+    #[inline(always)]
+    fn read_zigzag<const MAX_BYTES: usize>(&mut self) -> Option<u64> {
+        let (raw, rest) = match *self.bytes {
+            [low @ ..0x80, ref rest @ ..] => (low.into(), rest),
+            [low, high @ ..0x80, ref rest @ ..] => (u64::from(low & 0x7f) | u64::from(high) << 7, rest),
+            _ => {
+                std::hint::cold_path();
+                return read_zigzag(self, MAX_BYTES);
+            }
+        };
+        self.bytes = rest;
+        Some(raw)
+    }
 }
 
 impl NextByte for Cursor<'_> {
@@ -47,47 +88,33 @@ impl NextByte for Cursor<'_> {
 }
 
 /// Decodes a 32-bit integer; `None` if it is truncated or longer than 5 bytes.
-#[inline]
 pub(crate) fn read_varint(source: &mut impl NextByte) -> Option<i32> {
-    let byte = source.next_byte()?;
-    // Fast path: most integers in records are below 64.
-    if byte & 0x80 == 0 {
-        return Some(i32::from(byte >> 1) ^ -i32::from(byte & 1));
-    }
-    read_long_varint(source, byte)
-}
-
-#[inline]
-fn read_long_varint(source: &mut impl NextByte, first: u8) -> Option<i32> {
-    let mut byte = first;
-    let mut raw = u32::from(byte & 0x7f);
-    let mut shift = 7;
-    while byte & 0x80 != 0 {
-        if shift > 28 {
-            return None;
-        }
-        byte = source.next_byte()?;
-        raw |= u32::from(byte & 0x7f) << shift;
-        shift += 7;
-    }
-    Some((raw >> 1) as i32 ^ -((raw & 1) as i32))
+    let raw = read_zigzag(source, MAX_VARINT_BYTES)? as u32;
+    Some(decode_zigzag(raw.into()) as i32)
 }
 
 /// Decodes a 64-bit integer; `None` if it is truncated or longer than 10 bytes.
-#[inline]
 pub(crate) fn read_varlong(source: &mut impl NextByte) -> Option<i64> {
-    let mut byte = source.next_byte()?;
-    let mut raw = u64::from(byte & 0x7f);
-    let mut shift = 7;
-    while byte & 0x80 != 0 {
-        if shift > 63 {
-            return None;
+    read_zigzag(source, MAX_VARLONG_BYTES).map(decode_zigzag)
+}
+
+/// Reads the bits of an integer, whose lowest one is the sign.
+#[inline(always)]
+fn read_zigzag(source: &mut impl NextByte, max_bytes: usize) -> Option<u64> {
+    let mut raw = 0;
+    for index in 0..max_bytes {
+        let byte = source.next_byte()?;
+        raw |= u64::from(byte & 0x7f) << (7 * index);
+        if byte < 0x80 {
+            return Some(raw);
         }
-        byte = source.next_byte()?;
-        raw |= u64::from(byte & 0x7f) << shift;
-        shift += 7;
     }
-    Some((raw >> 1) as i64 ^ -((raw & 1) as i64))
+    None
+}
+
+#[inline]
+fn decode_zigzag(raw: u64) -> i64 {
+    (raw >> 1) as i64 ^ -((raw & 1) as i64)
 }
 
 /// Encodes a 64-bit integer. 32-bit integers have the same encoding.
@@ -142,6 +169,15 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn slices_and_streams_decode_alike(bytes in proptest::collection::vec(0x60..=0xffu8, 0..12)) {
+            let [mut slice, mut length, mut stream] = [Cursor::new(&bytes); 3];
+            let value = read_varint(&mut stream);
+            prop_assert_eq!((slice.read_varint(), slice.rest()), (value, stream.rest()));
+            prop_assert_eq!(length.read_length().map(Result::ok), value.map(|value| usize::try_from(value).ok()));
+            prop_assert_eq!(Cursor::new(&bytes).read_varlong(), read_varlong(&mut Cursor::new(&bytes)));
+        }
+
         #[test]
         fn round_trip(value: i64) {
             let mut out = Vec::new();

@@ -1,10 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Encodes messages as segments: small values are collected in buffers, records are not copied.
+//! Encodes messages as segments: small values are collected in buffers, large records are not copied.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use thiserror::Error;
 
 use crate::records::Records;
+
+/// Records up to this size are copied: that costs less than two more segments, for the encoder and for the kernel.
+const MAX_COPIED_RECORDS: usize = 1024;
+/// Records are copied only into this first part of a message, which a connection may hold without a charge.
+const MAX_COPYING_LENGTH: usize = 64 << 10;
 
 /// Why a message cannot be encoded in a version: a programming error of the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -83,7 +88,7 @@ impl Encoder {
     /// An encoder for a frame, which starts with its size.
     pub fn framed() -> Self {
         let mut encoder = Self { framed: true, tail: BytesMut::with_capacity(256), ..Self::default() };
-        encoder.tail.put_i32(0);
+        encoder.put_i32(0);
         encoder
     }
 
@@ -118,38 +123,34 @@ impl Encoder {
         &self.error_counts
     }
 
-    /// The encoded message as segments for a vectored write. Records are not copied. Fails if a frame is too
+    /// The encoded message as segments for a vectored write. Large records are not copied. Fails if a frame is too
     /// large, or if there are gaps.
     pub fn finish(self) -> Result<Vec<Bytes>, EncodeError> {
         let bytes = |segment| match segment {
             Segment::Bytes(bytes) => Ok(bytes),
             Segment::Gap(length) => Err(EncodeError::Gap { length }),
         };
-        self.finish_with_gaps()?.into_iter().map(bytes).collect()
+        self.finish_with_gaps()?.map(bytes).collect()
     }
 
     /// Like [`finish`](Self::finish), but allows gaps for external records.
-    pub fn finish_with_gaps(mut self) -> Result<Vec<Segment>, EncodeError> {
-        let length = self.length();
-        if !self.tail.is_empty() {
-            self.segments.push(Part::Own(self.tail));
-        }
+    pub fn finish_with_gaps(mut self) -> Result<impl Iterator<Item = Segment>, EncodeError> {
         if self.framed {
+            let length = self.length();
             let size = i32::try_from(length - 4).map_err(|_| EncodeError::TooLong { length })?;
-            match self.segments.first_mut() {
-                Some(Part::Own(first)) => first[..4].copy_from_slice(&size.to_be_bytes()),
-                _ => unreachable!("a framed encoder starts with its size prefix"),
-            }
+            let first = match self.segments.first_mut() {
+                None => &mut self.tail,
+                Some(Part::Own(first)) => first,
+                Some(_) => unreachable!("a framed encoder starts with its size prefix"),
+            };
+            first[..4].copy_from_slice(&size.to_be_bytes());
         }
-        Ok(self
-            .segments
-            .into_iter()
-            .map(|segment| match segment {
-                Part::Own(bytes) => Segment::Bytes(bytes.freeze()),
-                Part::Shared(bytes) => Segment::Bytes(bytes),
-                Part::Gap(length) => Segment::Gap(length),
-            })
-            .collect())
+        let tail = (!self.tail.is_empty()).then_some(Part::Own(self.tail));
+        Ok(self.segments.into_iter().chain(tail).map(|segment| match segment {
+            Part::Own(bytes) => Segment::Bytes(bytes.freeze()),
+            Part::Shared(bytes) => Segment::Bytes(bytes),
+            Part::Gap(length) => Segment::Gap(length),
+        }))
     }
 
     /// The encoded message as one buffer. Copies if there are records. For tests and small messages.
@@ -162,38 +163,45 @@ impl Encoder {
     }
 
     /// Encodes a signed 8-bit integer.
+    #[inline]
     pub fn put_i8(&mut self, value: i8) {
-        self.tail.put_i8(value);
+        self.put_slice(&value.to_be_bytes());
     }
 
     /// Encodes a signed 16-bit integer.
+    #[inline]
     pub fn put_i16(&mut self, value: i16) {
-        self.tail.put_i16(value);
+        self.put_slice(&value.to_be_bytes());
     }
 
     /// Encodes an unsigned 16-bit integer.
+    #[inline]
     pub fn put_u16(&mut self, value: u16) {
-        self.tail.put_u16(value);
+        self.put_slice(&value.to_be_bytes());
     }
 
     /// Encodes a signed 32-bit integer.
+    #[inline]
     pub fn put_i32(&mut self, value: i32) {
-        self.tail.put_i32(value);
+        self.put_slice(&value.to_be_bytes());
     }
 
     /// Encodes an unsigned 32-bit integer.
+    #[inline]
     pub fn put_u32(&mut self, value: u32) {
-        self.tail.put_u32(value);
+        self.put_slice(&value.to_be_bytes());
     }
 
     /// Encodes a signed 64-bit integer.
+    #[inline]
     pub fn put_i64(&mut self, value: i64) {
-        self.tail.put_i64(value);
+        self.put_slice(&value.to_be_bytes());
     }
 
     /// Encodes a 64-bit floating-point number.
+    #[inline]
     pub fn put_f64(&mut self, value: f64) {
-        self.tail.put_f64(value);
+        self.put_slice(&value.to_be_bytes());
     }
 
     /// Encodes a boolean as one byte.
@@ -212,7 +220,7 @@ impl Encoder {
             self.tail.put_u8((value & 0x7f) as u8 | 0x80);
             value >>= 7;
         }
-        self.tail.put_u8(value as u8);
+        self.put_slice(&[value as u8]);
     }
 
     /// Encodes the length of a string (`None` for null): 16 bits, or compact.
@@ -256,15 +264,21 @@ impl Encoder {
     }
 
     /// Appends bytes without a length.
+    #[inline]
     pub fn put_slice(&mut self, bytes: &[u8]) {
-        self.tail.put_slice(bytes);
+        self.tail.extend_from_slice(bytes);
     }
 
-    /// Appends records (or other bytes) with their length, without copying them, or as a gap.
+    /// Appends records (or other bytes) with their length: as a segment of their own unless they are small, or as a gap.
     pub fn put_records<R: Clone + Into<Records>>(&mut self, records: Option<&R>) -> Result<(), EncodeError> {
         let records: Option<Records> = records.cloned().map(Into::into);
         self.put_length(records.as_ref().map(Records::len))?;
         match records.filter(|records| !records.is_empty()) {
+            Some(Records::Bytes(bytes))
+                if bytes.len() <= MAX_COPIED_RECORDS && self.length() + bytes.len() <= MAX_COPYING_LENGTH =>
+            {
+                self.put_slice(&bytes);
+            }
             Some(Records::Bytes(bytes)) => self.push_segment(bytes.len(), Part::Shared(bytes)),
             Some(Records::External(length)) => self.push_segment(length, Part::Gap(length)),
             None => {}

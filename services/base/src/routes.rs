@@ -4,6 +4,7 @@
 mod openapi;
 
 use std::mem::take;
+use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use axum::handler::Handler;
@@ -21,13 +22,14 @@ pub use openapi::{Api, Operation};
 /// position need the same name in all paths.
 pub struct RouteTable<S> {
     router: Router<S>,
-    document: Document,
+    api: Api,
+    operations: Vec<Operation>,
 }
 
 impl<S: Clone + Send + Sync + 'static> RouteTable<S> {
     /// A table without routes.
     pub fn new(api: Api) -> Self {
-        Self { router: Router::new(), document: Document::new(api) }
+        Self { router: Router::new(), api, operations: Vec::new() }
     }
 
     /// Serves an operation of the API, and adds it to the document.
@@ -40,8 +42,8 @@ impl<S: Clone + Send + Sync + 'static> RouteTable<S> {
     /// Only adds an operation to the document, for one with layers of its own. Returns the path for [`Self::route`].
     #[must_use]
     pub fn describe(&mut self, operation: Operation) -> String {
-        let path = format!("{}{}", self.document.api.prefix, operation.path);
-        self.document.add(operation);
+        let path = format!("{}{}", self.api.prefix, operation.path);
+        self.operations.push(operation);
         path
     }
 
@@ -50,11 +52,18 @@ impl<S: Clone + Send + Sync + 'static> RouteTable<S> {
         self.router = take(&mut self.router).route(path, named(path, methods));
     }
 
-    /// The router, which also serves the document as `PREFIX/openapi.json`.
+    /// The router, which also serves the document as `PREFIX/openapi.json`. The first request for the document builds it:
+    /// most processes never get one.
     pub fn finish(self) -> Router<S> {
-        let path = format!("{}/openapi.json", self.document.api.prefix);
-        let document = Bytes::from(self.document.finish().to_string());
-        let serve = move || std::future::ready(([(CONTENT_TYPE, "application/json")], document.clone()));
+        let path = format!("{}/openapi.json", self.api.prefix);
+        let document = Arc::new(LazyLock::new(move || {
+            let mut document = Document::new(self.api);
+            for operation in self.operations {
+                document.add(operation);
+            }
+            Bytes::from(document.finish().to_string())
+        }));
+        let serve = move || std::future::ready(([(CONTENT_TYPE, "application/json")], Bytes::clone(&document)));
         self.router.route(&path, named(&path, get(serve)))
     }
 }

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Apache Kafka as combined KRaft nodes (broker and controller): properties, storage format and command line.
 
-use crate::jars::java;
+use crate::jars::{java, java_at};
 use crate::process::openssl;
 use anyhow::{Context, Result, ensure};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError};
 
 /// The cluster id of all test clusters.
 pub(crate) const CLUSTER_ID: &str = "QVY0ZmRzZmRzZmRzZmRzZg";
@@ -104,23 +105,42 @@ pub(crate) fn format(jars: &[PathBuf], properties: &[PathBuf], options: &[&str])
     Ok(())
 }
 
-/// The command that runs a node, with the garbage collector of Apache Kafka's own start script, and with its heap of 1
-/// GB unless `has_small_heap`.
+/// The JVM of a node.
+#[derive(Clone, Debug)]
+pub struct KafkaJvm {
+    /// The path of `java`.
+    pub program: PathBuf,
+    /// The options for heap and garbage collector, separated by spaces.
+    pub options: String,
+}
+
+static SELECTED_JVM: Mutex<Option<KafkaJvm>> = Mutex::new(None);
+
+impl KafkaJvm {
+    /// The garbage collector of Apache Kafka's start script (`kafka-run-class.sh`).
+    pub const COLLECTOR: &str =
+        "-XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent";
+    /// The heap of that script.
+    pub const DEFAULT_HEAP: &str = "-Xms1g -Xmx1g";
+
+    /// Uses this JVM for all nodes that the process starts from now on. For the benchmark; tests share their process.
+    pub fn select(self) {
+        *SELECTED_JVM.lock().unwrap_or_else(PoisonError::into_inner) = Some(self);
+    }
+}
+
+/// The command that runs a node. Without a [selected](KafkaJvm::select) JVM it has the garbage collector of Apache Kafka's
+/// start script, and its heap unless `has_small_heap`.
 pub(crate) fn command(jars: &[PathBuf], properties: &Path, log_level: &str, has_small_heap: bool) -> Result<Command> {
-    let heap = if has_small_heap { ["-Xms128m", "-Xmx256m"] } else { ["-Xms1g", "-Xmx1g"] };
-    let mut command = java(jars)?;
+    let jvm = SELECTED_JVM.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_else(|| {
+        let heap = if has_small_heap { "-Xms128m -Xmx256m" } else { KafkaJvm::DEFAULT_HEAP };
+        KafkaJvm { program: "java".into(), options: format!("{heap} {}", KafkaJvm::COLLECTOR) }
+    });
+    let mut command = java_at(&jvm.program, jars)?;
     command
         .arg(format!("-Dodradek.log.level={log_level}"))
-        .args(heap)
-        .args([
-            "-server",
-            "-XX:+UseG1GC",
-            "-XX:MaxGCPauseMillis=20",
-            "-XX:InitiatingHeapOccupancyPercent=35",
-            "-XX:+ExplicitGCInvokesConcurrent",
-            "-Djava.awt.headless=true",
-            "kafka.Kafka",
-        ])
+        .args(jvm.options.split(' '))
+        .args(["-server", "-Djava.awt.headless=true", "kafka.Kafka"])
         .arg(properties);
     Ok(command)
 }

@@ -114,12 +114,19 @@ impl BrokerProcesses {
     ///
     /// # Errors
     /// A program cannot be built or started, or the brokers are not ready in time; with the end of a log.
-    pub fn start_local(flavor: Flavor, mut options: ClusterOptions) -> Result<Self> {
+    pub fn start_local(flavor: Flavor, options: ClusterOptions) -> Result<Self> {
+        Self::start_local_brokers(flavor, 3, options)
+    }
+
+    /// As [`BrokerProcesses::start_local`], with `count` brokers. A single one has no Lease.
+    pub fn start_local_brokers(flavor: Flavor, count: usize, mut options: ClusterOptions) -> Result<Self> {
         let test_folder = TestFolder::create()?;
-        options.coordination = json!({"local": {"leaseFile": test_folder.path().join(LEASE_FILE)}});
-        let ports: [u16; 12] = ports::free()?;
-        let hosts = ports.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-        let hosts = hosts.chunks(4).map(|addresses| BrokerHost {
+        if count > 1 {
+            options.coordination = json!({"local": {"leaseFile": test_folder.path().join(LEASE_FILE)}});
+        }
+        let ports = (0..count).map(|_| ports::free()).collect::<Result<Vec<[u16; 4]>, _>>()?;
+        let hosts = ports.iter().map(|ports| ports.map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port))));
+        let hosts = hosts.map(|addresses| BrokerHost {
             client: addresses[0],
             private: addresses[1],
             http: addresses[2],

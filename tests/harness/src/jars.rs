@@ -112,7 +112,12 @@ pub fn registry_node_modules() -> Result<PathBuf> {
 
 /// `java` with `jars` as its class path and quiet logs.
 pub fn java(jars: &[PathBuf]) -> Result<Command> {
-    let mut command = Command::new("java");
+    java_at(Path::new("java"), jars)
+}
+
+/// As [`java`], with the `program` of a particular JDK.
+pub(crate) fn java_at(program: &Path, jars: &[PathBuf]) -> Result<Command> {
+    let mut command = Command::new(program);
     let configuration = checkout().join("tools/setup/jars/log4j2.xml");
     command.arg(format!("-Dlog4j2.configurationFile={}", configuration.display()));
     // Flink's jars have no log4j.

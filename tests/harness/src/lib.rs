@@ -40,6 +40,7 @@ pub mod tokens;
 pub mod tools;
 mod wait;
 
+pub use apache_kafka::KafkaJvm;
 pub use binary::{checkout, program};
 pub use broker::{Broker, Flavor, StartOptions, TLS_AND_SCRAM};
 pub use broker_builder::BrokerBuilder;

@@ -176,6 +176,22 @@ rows:
     queries:
     - legend: "{{instance}}"
       expr: process_open_fds{$scope} / process_max_fds{$scope}
+  - title: Open files of active segments
+    description: Share of their cache. A full cache is harmless unless files are evicted steadily.
+    unit: percentunit
+    queries:
+    - legend: "{{instance}}"
+      expr: odradek_file_cache_files{$scope} / odradek_file_cache_max_files{$scope}
+  - title: Evicted files
+    description: Files that are closed each second to open others. That costs CPU; a higher limit of open files helps.
+    queries:
+    - legend: "{{instance}}"
+      expr: rate(odradek_file_cache_evictions_total{$scope}[$__rate_interval])
+  - title: Visits of replicas
+    description: Visits by periodic tasks each second. They grow with the partitions that have clients.
+    queries:
+    - legend: "{{instance}}"
+      expr: rate(odradek_replica_visits_total{$scope}[$__rate_interval])
   - title: Versions
     description: Brokers by version. Several versions are normal only during an upgrade.
     kind: table

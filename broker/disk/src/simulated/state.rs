@@ -102,6 +102,8 @@ pub(super) struct State {
     random: u64,
     pub(super) boot: u64,
     pub(super) crashed: bool,
+    /// Whether the next sync of the volume reports lost writes.
+    pub(super) has_failed_writeback: bool,
     pub(super) crash_at: Option<u64>,
     pub(super) capacity: Option<u64>,
     pub(super) now_ms: i64,
@@ -126,6 +128,7 @@ impl State {
             random: seed,
             boot: 0,
             crashed: false,
+            has_failed_writeback: false,
             crash_at: None,
             capacity: None,
             now_ms: 0,
@@ -395,6 +398,28 @@ impl State {
         if inode.falsely_clean.is_empty() {
             inode.falsely_clean_len = None;
         }
+    }
+
+    pub(super) fn unsynced_bytes(&self) -> u64 {
+        self.inodes.values().map(|inode| inode.previous.len() as u64 * SECTOR_BYTES).sum()
+    }
+
+    pub(super) fn sync_all(&mut self) {
+        self.synced_names = self.names.clone();
+        self.unsynced_names.clear();
+        for inode in self.inodes.keys().copied().collect::<Vec<_>>() {
+            self.sync(inode);
+        }
+    }
+
+    pub(super) fn fail_writeback_if_closed(&mut self, path: &Path) -> bool {
+        let Some(Node::File(inode)) = self.node(path) else { return false };
+        if self.handles.contains_key(&inode) || self.inodes.get(&inode).is_none_or(|inode| inode.previous.is_empty()) {
+            return false;
+        }
+        self.lose_bytes(inode, Outage::PowerLoss);
+        self.has_failed_writeback = true;
+        true
     }
 
     /// After a failed sync: unsynced data counts as clean from now on, and is lost at the next power loss.

@@ -14,7 +14,6 @@ use crate::segment_replacement::complete_replacement;
 use odradek_disk::DiskError;
 use odradek_model::Offset;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 /// State of a pass after [`Log::commit_cleaning`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -128,7 +127,7 @@ impl Log {
             %error, dir = %self.dir.display(),
             "cannot replace segments with a cleaned one; log is read-only until the broker restarts"
         );
-        self.failed.store(true, Ordering::Release);
+        self.shared.directory.mark_failed();
         Err(error.into())
     }
 

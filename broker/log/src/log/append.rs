@@ -2,6 +2,7 @@
 //! Appends batches, as leader and as follower, and rolls segments. Must not depend on readers or on when flushes run.
 
 use crate::aborted::AbortedTransaction;
+use crate::active_file::BatchEnd;
 use crate::error::{AppendError, LogError};
 use crate::file_names::FileKind;
 use crate::flush::FileToSync;
@@ -16,6 +17,7 @@ use bytes::Bytes;
 use odradek_disk::{DiskError, DiskFile, OpenMode};
 use odradek_model::{LeaderEpoch, Offset, Timestamp, TimestampType};
 use odradek_records::{BatchHeader, BatchOrigin, Batches, ControlRecord, HEADER_BYTES, ValidatedBatch};
+use smallvec::SmallVec;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -46,20 +48,23 @@ impl LogAppendInfo {
     }
 }
 
-/// Successive batches that are written to the active segment with one call.
+/// The results of [`Log::append_all`].
+pub type AppendResults = SmallVec<[Result<LogAppendInfo, AppendError>; 1]>;
+
+/// Successive batches that are written to the active segment with one call. A single one needs no allocation.
 #[derive(Debug, Default)]
 struct WriteGroup {
-    headers: Vec<BatchHeader>,
+    headers: SmallVec<[BatchHeader; 1]>,
     /// Size of the batches.
     bytes: u64,
     /// As leader: header and records of each batch.
-    batches: Vec<([u8; HEADER_BYTES], Bytes)>,
+    batches: SmallVec<[([u8; HEADER_BYTES], Bytes); 1]>,
     /// As leader: the producer state that the batches have replaced, in their order.
-    replaced_producers: Vec<ReplacedProducer>,
+    replaced_producers: SmallVec<[ReplacedProducer; 1]>,
     /// As leader: the transactions that the batches abort.
     aborted: Vec<AbortedTransaction>,
     /// As follower: the control records of the batches.
-    controls: Vec<Option<ControlRecord>>,
+    controls: SmallVec<[Option<ControlRecord>; 1]>,
 }
 
 impl WriteGroup {
@@ -101,8 +106,8 @@ impl Log {
         &mut self,
         batches: impl IntoIterator<Item = (ValidatedBatch, Timestamp)>,
         leader_epoch: LeaderEpoch,
-    ) -> Vec<Result<LogAppendInfo, AppendError>> {
-        let mut results = Vec::new();
+    ) -> AppendResults {
+        let mut results = AppendResults::new();
         let mut group = WriteGroup::default();
         let appended = self.prepare_append(leader_epoch).and_then(|()| {
             let mut last_ms = 0;
@@ -117,7 +122,7 @@ impl Log {
         });
         if let Err(error) = appended {
             // Batches in the group have got their offsets, but are not written.
-            self.producers.restore(group.replaced_producers, self.end);
+            self.producers.restore(group.replaced_producers.into_vec(), self.end);
             let is_written = |result: &Result<LogAppendInfo, AppendError>| {
                 result.as_ref().map_or(true, |appended| appended.last_offset < self.end)
             };
@@ -168,7 +173,9 @@ impl Log {
             BatchOrigin::Client(_) | BatchOrigin::Coordinator => None,
         };
         let (replaced, aborted) = self.producers.replace(&header, control, append_time(&header, now_ms, self.planted));
-        group.replaced_producers.extend(replaced);
+        if let Some(replaced) = replaced {
+            group.replaced_producers.push(replaced);
+        }
         group.aborted.extend(aborted);
         group.push(header);
         group.batches.push((header.to_prefix(), batch.payload().clone()));
@@ -205,7 +212,7 @@ impl Log {
     /// Batches before an invalid one are in the log; see [`log_end_offset`](Self::log_end_offset).
     pub fn append_replicated(&mut self, bytes: &[u8], now_ms: Timestamp) -> Result<Offset, AppendError> {
         let appended = self.append_verified(bytes, now_ms);
-        // The epoch of a batch after a gap was stored before the write that failed. The next leader may not have it.
+        // The epoch of a batch after a gap was assigned before the write that failed. The next leader may not have it.
         if appended.is_err() && self.epochs.truncate_from_end(self.end) {
             self.epochs.mark_file_stale();
         }
@@ -248,7 +255,7 @@ impl Log {
                 // The oldest epoch starts with the log, also if compaction has deleted its first batches.
                 let is_oldest = self.epochs.latest().is_none();
                 let start = if is_oldest { self.log_start_offset() } else { header.base_offset };
-                self.add_epoch(epoch, start).map_err(append_error)?;
+                self.epochs.assign_before_append(epoch, start);
             }
             if rolls {
                 self.roll_for(&header, now_ms)?;
@@ -285,15 +292,18 @@ impl Log {
     fn write(&mut self, headers: &[BatchHeader], pieces: &[&[u8]], now_ms: Timestamp) -> Result<(), AppendError> {
         let (first, last) = (headers.first().expect("there is a batch"), headers.last().expect("there is a batch"));
         assert!(first.base_offset >= self.end, "offsets never go back");
+        let active = self.segments.last().expect("a log always has an active segment");
+        let bytes: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
+        // First, or refused appends to many new logs would fill the reserve with the files of their epochs.
+        self.shared.check_space(&active.path, bytes + self.epochs.bytes_to_allocate())?;
         if self.epochs.needs_store() {
+            self.dir_version += 1;
             self.epochs.store(&*self.disk)?;
         }
-        let active = self.segments.last().expect("a log always has an active segment");
-        let bytes = pieces.iter().map(|piece| piece.len() as u64).sum();
-        self.shared.check_space(&active.path, bytes)?;
         let position = active.size();
-        if let Err(error) = self.active_file.write_pieces_at(pieces, position) {
-            return Err(self.undo_write(position, error));
+        let file = self.active_file.open_for_append()?;
+        if let Err(error) = file.write_pieces_at(pieces, position) {
+            return Err(self.undo_write(&*file, position, error));
         }
         let interval = self.settings.index_interval_bytes;
         let mut end = position;
@@ -308,6 +318,7 @@ impl Log {
             .expect("the last segment is active");
         self.active_first_timestamp.get_or_insert(first.max_timestamp);
         self.end = last.next_offset();
+        self.active_file.record_write(BatchEnd { position: end, next_offset: self.end });
         self.shared.written_end.store(self.end, Ordering::Release);
         active.publish(end, max, now_ms);
         self.shared.end.store(self.end, Ordering::Release);
@@ -322,15 +333,15 @@ impl Log {
     }
 
     /// Truncates a partly written batch. If that fails, the log becomes read-only.
-    fn undo_write(&mut self, position: u64, error: DiskError) -> AppendError {
+    fn undo_write(&mut self, file: &dyn DiskFile, position: u64, error: DiskError) -> AppendError {
         // The next flush has to make the truncation durable, even without new records.
         self.dir_version += 1;
-        if let Err(undo) = self.active_file.truncate(position) {
+        if let Err(undo) = file.truncate(position) {
             tracing::error!(
                 error = %undo, dir = %self.dir.display(),
                 "cannot truncate a failed append; log is read-only until the broker restarts"
             );
-            self.failed.store(true, Ordering::Release);
+            self.shared.directory.mark_failed();
         }
         AppendError::Disk(error)
     }
@@ -400,7 +411,7 @@ impl Log {
         // Readers use the in-memory indexes until both files are complete; they would load and cache old or
         // partial files.
         let indexes = sealed.with_active(|parts| parts.builder.clone().seal()).expect("the last segment is active");
-        let mut files = vec![(FileKind::Log, self.active_file.clone())];
+        let mut files = Vec::new();
         let aborted = write_aborted_index(&*self.disk, &self.dir, sealed.base_offset, &indexes)?;
         files.extend(aborted.map(|file| (FileKind::AbortedIndex, file)));
         match write_indexes(&*self.disk, &self.dir, sealed.base_offset, &indexes) {
@@ -419,6 +430,8 @@ impl Log {
         let file = self.disk.open(&path, OpenMode::Create)?;
         sealed.seal(!indexes.aborted.is_empty());
         let (base, dir_version) = (sealed.base_offset, self.dir_version);
+        let batches = FileToSync::Segment(Arc::clone(&self.active_file));
+        self.unflushed_files.push(UnflushedFile { base_offset: base, dir_version, file: batches });
         for (kind, file) in files {
             let file = if self.planted.has(PlantedBug::UnflushedFilesUnbounded) {
                 FileToSync::Open { file, _permit: None }
@@ -428,6 +441,7 @@ impl Log {
             self.unflushed_files.push(UnflushedFile { base_offset: base, dir_version, file });
         }
         self.try_write_snapshot();
+        let file = self.adopt_file(&file, base_offset, BatchEnd { position: 0, next_offset: base_offset });
         let parts = ActiveParts { file: file.clone(), builder: IndexBuilder::new(base_offset) };
         let id = self.cache.next_id();
         self.segments.push(Arc::new(Segment::active(&self.dir, base_offset, 0, id, now_ms, -1, parts)));

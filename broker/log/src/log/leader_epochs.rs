@@ -8,27 +8,12 @@ use odradek_model::{LeaderEpoch, Offset};
 
 impl Log {
     /// Records that `epoch` starts at `start_offset`. A new leader calls this with its log end offset before it
-    /// serves requests. The epoch becomes durable with its records: a flush syncs both, and recovery finds the
-    /// epoch in unflushed batches.
+    /// serves requests. The next append stores the epoch, so an election writes nothing to an idle log. It becomes durable with
+    /// its records: a flush syncs both, and recovery finds the epoch in unflushed batches.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> Result<(), LogError> {
         self.check_writable()?;
         self.limit_removal_offset()?;
-        self.add_epoch(epoch, start_offset)
-    }
-
-    /// As [`Self::assign_epoch`], for the epoch of a leader's batch that a follower appends.
-    pub(super) fn add_epoch(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> Result<(), LogError> {
-        assert!(epoch >= 0 && start_offset >= 0, "epochs and offsets of a log are not negative");
-        // Write to disk first: the next append assumes that epochs in memory are stored.
-        let mut epochs = self.epochs.clone();
-        if epochs.assign(epoch, start_offset) {
-            if let Err(error) = epochs.store(&*self.disk) {
-                self.epochs.mark_file_stale();
-                return Err(error.into());
-            }
-            self.epochs = epochs;
-            self.dir_version += 1;
-        }
+        self.epochs.assign_before_append(epoch, start_offset);
         Ok(())
     }
 

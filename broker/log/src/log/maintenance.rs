@@ -2,6 +2,7 @@
 //! Retention, deletion of records, truncation, and expiration of producer state. Must not depend on when these
 //! run.
 
+use crate::active_file::BatchEnd;
 use crate::batch_order::{BatchOrder, offsets_error};
 use crate::error::LogError;
 use crate::file_names::FileKind;
@@ -91,6 +92,18 @@ impl Log {
             deleted.add(self.delete_active_segment(now_ms)?);
         }
         Ok(deleted)
+    }
+
+    /// After a call of [`Self::apply_retention`] that has deleted nothing: the time before which another call has no effect,
+    /// unless the log, its settings or the high watermark change. `None` stands for never.
+    pub fn retention_due_ms(&self) -> Option<Timestamp> {
+        let has_records = self.segments.len() > 1 || self.active().size() > 0;
+        let records = self.settings.retention_ms.filter(|_| has_records).map(|retention_ms| {
+            let newest = self.segments[0].newest_timestamp(&*self.disk, &self.cache);
+            newest.map_or(Timestamp::MIN, |newest| newest.saturating_add(retention_ms))
+        });
+        let expiration_ms = self.settings.producer_id_expiration_ms;
+        records.into_iter().chain(self.producers.oldest_append_ms().map(|at| at.saturating_add(expiration_ms))).min()
     }
 
     /// Rolls and deletes the active segment, which is the only one. Works on a full disk.
@@ -190,6 +203,9 @@ impl Log {
             if self.deleted_files.0.len() < MAX_DELETED_SEGMENTS {
                 self.deleted_files.0.extend(self.disk.open(&segment.path, OpenMode::Read));
             }
+            if let Some(file) = segment.active_file() {
+                file.mark_expired();
+            }
             outcome = remove_segment_files(&*self.disk, &self.dir, segment.base_offset);
             if outcome.is_err() {
                 break;
@@ -223,6 +239,16 @@ impl Log {
     /// Unless it is unchanged, the log is read-only after an error, since memory and disk may differ.
     pub fn truncate_to(&mut self, offset: Offset, now_ms: Timestamp) -> Result<Offset, LogError> {
         self.check_writable()?;
+        if offset >= self.end && self.epochs.entries().last().is_none_or(|last| last.start_offset < self.end) {
+            return Ok(self.end);
+        }
+        // The rest of the shortened segment counts as synced afterwards.
+        let shortened = self.segments.iter().rfind(|segment| segment.base_offset < offset);
+        let file = shortened.filter(|_| offset < self.end).and_then(|segment| segment.active_file());
+        let _pinned = file.as_ref().and_then(|file| file.handle());
+        if let Some(file) = file.filter(|file| file.needs_read_back()) {
+            self.shared.directory.run_sync(|| file.sync()).map_err(|error| error.0)?;
+        }
         self.run_truncation(|log| log.truncate_segments(offset, now_ms))
     }
 
@@ -273,7 +299,7 @@ impl Log {
                 %error, dir = %self.dir.display(),
                 "log truncation failed; log is read-only until the broker restarts"
             );
-            self.failed.store(true, Ordering::Release);
+            self.shared.directory.mark_failed();
             // An fsync may be what has failed.
             if let Err(error) = mark_failed_sync(&*self.disk, &self.dir) {
                 tracing::error!(%error, dir = %self.dir.display(), "cannot mark the failed truncation for the next start");
@@ -335,6 +361,7 @@ impl Log {
         }
         let file = self.disk.open(&path, OpenMode::ReadWrite)?;
         self.disk.sync_dir(&self.dir)?;
+        let file = self.adopt_file(&file, offset, BatchEnd { position: 0, next_offset: offset });
         let parts = ActiveParts { file: file.clone(), builder: IndexBuilder::new(offset) };
         let id = self.cache.next_id();
         self.segments.push(Arc::new(Segment::active(&self.dir, offset, 0, id, now_ms, -1, parts)));
@@ -388,6 +415,7 @@ impl Log {
         self.disk.sync_dir(&self.dir)?;
         builder.indexes.aborted = aborted;
         let max = builder.max.timestamp;
+        let file = self.adopt_file(&file, base, BatchEnd { position: size, next_offset: end });
         let parts = ActiveParts { file: file.clone(), builder };
         let id = self.cache.next_id();
         self.segments.push(Arc::new(Segment::active(&self.dir, base, size, id, now_ms, max, parts)));

@@ -116,7 +116,7 @@ fn open(disk: &SimulatedDisk, closed_at: Option<Offset>, now_ms: Timestamp, bug:
         expected: None,
         reserve: None,
     };
-    let cache = Arc::new(SegmentCache::new(CACHED_SEGMENTS, usize::MAX));
+    let cache = Arc::new(SegmentCache::new(CACHED_SEGMENTS, usize::MAX).with_active_files(1));
     let (mut log, _) = Log::open(Arc::new(disk.clone()), cache, options, now_ms, &mut |_| {}).expect("opened");
     log.planted.bug = bug;
     log

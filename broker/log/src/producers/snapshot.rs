@@ -68,7 +68,7 @@ impl ProducerStateManager {
             let long = |at: usize| i64::from_be_bytes(entry[at..at + 8].try_into().expect("8 bytes"));
             let int = |at: usize| i32::from_be_bytes(entry[at..at + 4].try_into().expect("4 bytes"));
             let epoch = i16::from_be_bytes([entry[8], entry[9]]);
-            let state = states.entry(long(0)).or_insert_with(|| ProducerStateEntry::new(epoch));
+            let state = states.entry(long(0)).or_insert_with(|| Box::new(ProducerStateEntry::new(epoch)));
             state.set_epoch(epoch);
             let batch = BatchMetadata {
                 last_sequence: int(10),

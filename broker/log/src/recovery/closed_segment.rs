@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Opens the last segment after a clean shutdown, with the index files that this has written.
 
+use crate::active_file::BatchEnd;
 use crate::batch_order::BatchOrder;
 use crate::error::{LogError, ReadError};
 use crate::file_names::{FileKind, INDEX_CHECKSUM};
@@ -27,6 +28,10 @@ impl LogLoader<'_> {
             return Ok(Some(SegmentIndexes::new(base)));
         }
         let checksum = read_small_file(self.disk, &self.dir.join(INDEX_CHECKSUM), 4).ok().flatten();
+        let empty = SegmentIndexes::new(base);
+        if !files.aborted.contains(&base) && checksum.as_deref() == Some(&empty.checksum(size)) {
+            return Ok(Some(empty));
+        }
         let Some(mut indexes) = read_indexes(self.disk, self.dir, base, size)? else { return Ok(None) };
         if files.aborted.contains(&base) {
             indexes.aborted = match read_aborted_index(self.disk, self.dir, base) {
@@ -112,7 +117,8 @@ impl LogLoader<'_> {
             Err(ScanError::Batch(_)) => None,
             first => first?.map(|header| header.max_timestamp),
         };
-        Ok(CheckedSegment { indexes, valid_bytes, end_offset, first_timestamp, invalid: None })
+        let synced = BatchEnd { position: valid_bytes, next_offset: end_offset };
+        Ok(CheckedSegment { indexes, synced, valid_bytes, end_offset, first_timestamp, invalid: None })
     }
 }
 

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Finds the files of a log, and deletes those that an interrupted operation has left.
 
+use crate::damage;
 use crate::error::LogError;
-use crate::file_names::FileKind;
+use crate::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT, REMOVAL_CHECKPOINT};
 use crate::planted::PlantedBug;
 use crate::recovery::LogLoader;
 use crate::segment_replacement::finish_replacements;
@@ -13,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The files of a log that a loader uses.
 #[derive(Default)]
+#[allow(clippy::struct_excessive_bools, reason = "each stands for a file")]
 pub(super) struct ListedFiles {
     /// Size of each segment, by base offset.
     pub(super) sizes: BTreeMap<Offset, u64>,
@@ -32,6 +34,10 @@ pub(super) struct ListedFiles {
     pub(super) had_failed_sync: bool,
     /// Whether an earlier process has ended during a truncation.
     pub(super) was_truncating: bool,
+    /// Whether an earlier start has found the log damaged.
+    pub(super) was_damaged: bool,
+    pub(super) has_epoch_checkpoint: bool,
+    pub(super) has_removal_checkpoint: bool,
 }
 
 impl LogLoader<'_> {
@@ -68,8 +74,12 @@ impl LogLoader<'_> {
                 self.disk.remove_file(&self.dir.join(&entry.name))?;
             }
         }
-        files.had_failed_sync = entries.iter().any(|entry| entry.name == FAILED_SYNC_MARKER);
-        files.was_truncating = entries.iter().any(|entry| entry.name == TRUNCATION_MARKER);
+        let has = |name: &str| entries.iter().any(|entry| entry.name == name);
+        files.had_failed_sync = has(FAILED_SYNC_MARKER);
+        files.was_truncating = has(TRUNCATION_MARKER);
+        files.was_damaged = has(damage::MARKER);
+        files.has_epoch_checkpoint = has(LEADER_EPOCH_CHECKPOINT);
+        files.has_removal_checkpoint = has(REMOVAL_CHECKPOINT);
         if !self.planted.has(PlantedBug::FailedRollLeavesSegment) {
             self.set_empty_files_aside(&mut files);
         }

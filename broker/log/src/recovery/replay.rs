@@ -9,7 +9,7 @@ use crate::file_names::FileKind;
 use crate::partition_files::{read_indexes, read_producer_snapshot, write_producer_snapshot};
 use crate::planted::PlantedBug;
 use crate::producers::{ProducerReplay, ProducerStateManager};
-use crate::recovery::{LogLoader, ProgressReporter};
+use crate::recovery::{ListedFiles, LogLoader, ProgressReporter};
 use crate::recovery_report::LogRecoveryReport;
 use crate::salvage::{BaseOffset, visit_batches};
 use crate::scan::{BatchScanner, ScanError};
@@ -90,18 +90,26 @@ impl LogLoader<'_> {
     pub(super) fn load_state(
         &self,
         usable: RangeInclusive<Offset>,
-        snapshots: &mut BTreeSet<Offset>,
+        files: &mut ListedFiles,
         report: &mut LogRecoveryReport,
     ) -> Result<ReplayedState, LogError> {
-        let stored = LeaderEpochCache::load(self.disk, self.dir)?;
+        let stored = self.load_epochs(files)?;
         let epochs_missing = stored.is_none();
         if epochs_missing {
             report.rebuilt.push("leader-epoch-checkpoint".to_owned());
         }
         let epochs = stored.unwrap_or_else(|| LeaderEpochCache::empty(self.dir));
         let latest_stored = epochs.latest();
-        let producers = self.load_producer_snapshot(usable, snapshots, report)?;
+        let producers = self.load_producer_snapshot(usable, &mut files.snapshots, report)?;
         Ok(ReplayedState { epochs, epochs_missing, latest_stored, producers })
+    }
+
+    /// `None` if the file is lost or corrupt. A log without batches needs none.
+    pub(super) fn load_epochs(&self, files: &ListedFiles) -> Result<Option<LeaderEpochCache>, DiskError> {
+        if files.has_epoch_checkpoint {
+            return LeaderEpochCache::load(self.disk, self.dir);
+        }
+        Ok(files.sizes.values().all(|size| *size == 0).then(|| LeaderEpochCache::without_file(self.dir)))
     }
 
     /// Makes the epochs match the log, and writes the file if it may differ. Returns whether it did.

@@ -469,7 +469,7 @@ fn a_leader_epoch_is_as_durable_as_its_records() {
     log.flush().expect("flushed");
     disk.restart(Outage::PowerLossOfAllUnsynced);
     let (log, _) = open(&disk, options(LogSettings::default(), false, 1, 0));
-    assert_eq!((log.latest_epoch(), log.epoch_at(0)), (Some(5), Some(2)));
+    assert_eq!((log.latest_epoch(), log.epoch_at(0)), (Some(2), Some(2)), "epoch 5 has no records");
     drop(log);
 
     // After a process crash, recovery finds records of an epoch that is not fsynced yet; the next flush syncs
@@ -511,19 +511,18 @@ fn the_next_append_stores_an_epoch_after_a_failed_write() {
         let case = format!("{operation:?}, in place: {is_in_place}");
         let (disk, mut log) = new_log(LogSettings::default());
         log.append(batch(NOW_MS, b"a"), 2, NOW_MS).expect("appended");
-        let latest = if is_in_place {
+        if is_in_place {
             // After a failed write in place the next write replaces the file.
             fail(&disk, operation, "leader-epoch-checkpoint", 1);
             fail(&disk, Open, "leader-epoch-checkpoint.tmp", 1);
-            2
         } else {
             // Epoch 3 has no records, so epoch 5 replaces its line.
-            log.assign_epoch(3, 1).expect("assigned");
+            fail(&disk, Write, ".log", 1);
+            assert!(log.append(batch(NOW_MS, b"b"), 3, NOW_MS).is_err());
             fail(&disk, operation, "leader-epoch-checkpoint.tmp", 2);
-            3
-        };
-        assert!(log.assign_epoch(5, 1).is_err(), "{case}");
-        assert_eq!((log.latest_epoch(), log.epoch_end_offset(2)), (Some(latest), Some((2, 1))), "{case}");
+        }
+        assert!(log.append(batch(NOW_MS, b"b"), 5, NOW_MS).is_err(), "{case}");
+        assert_eq!((log.log_end_offset(), log.epoch_end_offset(2)), (1, Some((2, 1))), "{case}");
         assert!(log.append(batch(NOW_MS, b"b"), 5, NOW_MS).is_err(), "{case}: not before the epoch is stored");
         log.append(batch(NOW_MS, b"b"), 5, NOW_MS).expect("the disk works again");
         log.flush().expect("flushed");

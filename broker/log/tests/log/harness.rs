@@ -41,6 +41,17 @@ pub(crate) fn open(disk: &SimulatedDisk, options: LogOptions) -> (Log, LogRecove
     try_open(disk, options).expect("corruption alone never fails an open")
 }
 
+/// The log of partition `index`, one of several that share a cache.
+pub(crate) fn open_numbered(
+    disk: &SimulatedDisk,
+    cache: &Arc<SegmentCache>,
+    index: usize,
+    settings: LogSettings,
+) -> Log {
+    let options = LogOptions { dir: format!("/data/topic-{index}").into(), ..options(settings, false, 0, 0) };
+    Log::open(Arc::new(disk.clone()), Arc::clone(cache), options, NOW_MS, &mut |_| {}).expect("opened").0
+}
+
 /// A log on an empty disk.
 pub(crate) fn new_log(settings: LogSettings) -> (SimulatedDisk, Log) {
     let disk = new_disk(1);

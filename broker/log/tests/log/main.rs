@@ -8,6 +8,7 @@ mod crash;
 mod damage;
 mod gaps;
 mod harness;
+mod many_logs;
 mod model;
 mod newest_record;
 mod open_files;

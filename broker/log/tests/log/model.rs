@@ -3,7 +3,8 @@
 //!
 //! A history has appends as leader and as follower, transactions, flushes, checkpoints, retention, DeleteRecords, compaction,
 //! truncations, restarts and readers. At any file operation, also in recovery, the process may be killed, the power may fail,
-//! or the operation may lack space or open files. None of that may count as damage.
+//! or the operation may lack space or open files. None of that may count as damage. Other logs compete for a tiny cache
+//! of open files.
 //!
 //! `ODRADEK_LOG_SEEDS=0..100000` chooses the histories, `ODRADEK_THREADS` the number of threads.
 
@@ -23,6 +24,7 @@ mod examples;
 mod expected;
 mod history;
 mod maintenance;
+mod open_files;
 mod random;
 mod readers;
 mod restarts;
@@ -43,7 +45,10 @@ type Verdict = Result<(), String>;
 type Events = BTreeMap<&'static str, u64>;
 
 /// Events that a few hundred histories must have; otherwise the test shows little.
-const EVENTS: [&str; 14] = [
+const EVENTS: [&str; 17] = [
+    "active file evicted",
+    "idle files closed",
+    "lost write found",
     "append failed",
     "batch aborted",
     "crash in a step",
@@ -138,6 +143,9 @@ fn the_model_finds_planted_bugs() {
         PlantedBug::AbortedIndexTruncated,
         PlantedBug::SegmentEndsDropped,
         PlantedBug::TruncatedFileReused,
+        PlantedBug::ClosedFileNotSynced,
+        PlantedBug::ClosedFileNotReadBack,
+        PlantedBug::RetiredFileReopened,
     ] {
         let open = |disk, cache, options, now_ms| Log::open_with_bug(disk, cache, options, now_ms, bug);
         let Err(failure) = run_all(0..20_000, &open) else { panic!("no history finds {bug:?}") };

@@ -169,6 +169,13 @@ impl ActiveController {
         &self.image
     }
 
+    /// Continues with the committed image if that has the same records, so that both share their memory.
+    pub fn share_image(&mut self, committed: &Image) {
+        if (committed.epoch(), committed.end_offset()) == (self.epoch, self.image.end_offset()) {
+            self.image = committed.clone();
+        }
+    }
+
     /// The number of leaders that were elected since the last call although they may lack committed records. For the
     /// metrics: the decisions may not be committed yet.
     pub fn take_unclean_elections(&mut self) -> usize {

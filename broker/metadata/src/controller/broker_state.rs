@@ -92,7 +92,8 @@ pub(super) fn change_state(
     };
     let is_unchanged = match command.state {
         BrokerState::Fenced => broker.fenced,
-        BrokerState::Unfenced => !broker.fenced,
+        // The elections may need another batch.
+        BrokerState::Unfenced => false,
         BrokerState::ShuttingDown => broker.fenced || broker.shutting_down_at.is_some(),
     };
     if is_unchanged {
@@ -110,13 +111,17 @@ pub(super) fn change_state(
         cordoned: None,
     };
     if command.state == BrokerState::Unfenced {
-        // The unfencing record comes first, so that leaders are unfenced brokers at every offset. Periodic
-        // maintenance elects leaders for partitions that did not fit into the batch.
-        let mut records = vec![record.into()];
+        // The unfencing record comes first, so that leaders are unfenced brokers at every offset.
+        let mut records = if broker.fenced { vec![record.into()] } else { Vec::new() };
+        let mut progress = CommandProgress::Complete;
         if broker.shutting_down_at.is_none() {
-            records.extend(partition_updates::elect_after_unfence(image, settings, broker.id).records);
+            let elections = partition_updates::elect_after_unfence(image, settings, broker.id);
+            records.extend(elections.records);
+            if !elections.complete {
+                progress = CommandProgress::Incomplete;
+            }
         }
-        return Decision { records, reply: Ok(CommandProgress::Complete) };
+        return Decision { records, reply: Ok(progress) };
     }
     // The state change comes last: a broker that has applied it has applied all changes of leaders.
     let applied = command.never_heard.then(|| LogPosition { epoch: image.epoch(), end: 0 });

@@ -22,7 +22,7 @@ const _: () = assert!(4 * MAX_METADATA_BYTES <= crate::log::MAX_SNAPSHOT_BYTES);
 /// an ACL, a quota or a password.
 const RESERVE_FRACTION: usize = 16;
 /// An internal topic may exceed the capacity of a broker if it needs at most this part of it. All of them together
-/// get two such parts: with the capacity itself, five eighths of the open files, that is fifteen sixteenths of them.
+/// get two such parts: with the capacity itself, idle replicas then take three eighths of the memory.
 const INTERNAL_FRACTION: usize = 4;
 /// Three settings for each take 3 to 24 MB, depending on the ids, and ListConfigResources returns all ids at once.
 const MAX_GROUPS_WITH_SETTINGS: usize = 10_000;
@@ -32,8 +32,8 @@ const MAX_GROUPS_WITH_SETTINGS: usize = 10_000;
 pub enum CapacityError {
     /// A broker would have too many replicas.
     #[error(
-        "broker {broker} would have {wanted} replicas, and its limits of open files and memory allow {limit}; delete \
-         topics, add brokers, or raise these limits"
+        "broker {broker} would have {wanted} replicas, and its capacity is {limit}; delete \
+         topics, add brokers, or raise their memory limit"
     )]
     Replicas {
         broker: BrokerId,

@@ -21,7 +21,7 @@ use thiserror::Error;
 use uuid::Uuid;
 
 pub(super) use self::stop_proof::{LogsAfterRestart, logs_after_restart};
-use super::partition_updates::{self, MAX_CHANGES, PartitionUpdates};
+use super::partition_updates::{self, PartitionUpdates};
 use super::previous_process::PreviousProcess;
 use super::{ControllerSettings, Decision, cordoning};
 use crate::records::{EndpointRecord, RegisterBrokerRecord};
@@ -96,7 +96,7 @@ pub enum RegisterBrokerError {
         present: u32,
     },
     /// More damaged logs than allowed (`INVALID_REQUEST`).
-    #[error("{0} damaged logs given, at most {MAX_CHANGES} are allowed")]
+    #[error("{0} damaged logs given, at most {MAX_DAMAGED_LOGS} are allowed")]
     TooManyDamagedLogs(usize),
     /// One decision cannot change all partitions of the broker: register again at once (`REQUEST_TIMED_OUT`).
     #[error("the partitions of the broker's previous process are still being handed over; try again")]
@@ -105,6 +105,8 @@ pub enum RegisterBrokerError {
 
 /// Maximum number of endpoints of a broker; keeps the record small.
 const MAX_ENDPOINTS: usize = 32;
+/// More than a broker has replicas (200,000), since a refused broker cannot start. Their changes may take several batches.
+const MAX_DAMAGED_LOGS: usize = 500_000;
 
 pub(super) fn decide(
     image: &Image,
@@ -196,7 +198,7 @@ fn check(image: &Image, command: &RegisterBroker) -> Result<(), RegisterBrokerEr
         return Err(RegisterBrokerError::InvalidBrokerId(command.broker_id));
     }
     check_endpoints(&command.endpoints).map_err(RegisterBrokerError::InvalidEndpoints)?;
-    if command.damaged_logs.len() > MAX_CHANGES {
+    if command.damaged_logs.len() > MAX_DAMAGED_LOGS {
         return Err(RegisterBrokerError::TooManyDamagedLogs(command.damaged_logs.len()));
     }
     let (supported, present) = (command.supported_feature_level.max(1), image.feature_level());

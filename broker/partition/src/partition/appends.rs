@@ -5,15 +5,18 @@
 
 use std::collections::BTreeSet;
 
-use odradek_log::{AppendError as LogAppendError, LogAppendInfo};
+use bytes::Bytes;
+use odradek_log::{AppendError as LogAppendError, AppendResults, LogAppendInfo};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
 use odradek_records::{BatchOrigin, ValidatedBatch};
+use smallvec::SmallVec;
 
 use super::{Acks, Partition, PartitionEffect, ProduceOutcome};
 use crate::Log;
 use crate::error::{AppendError, LeadershipError};
 use crate::planted::PlantedBug;
 use crate::refusals::{BatchSequence, EarlyRefusal};
+use crate::view::LastBatch;
 use crate::waits::WaitToken;
 
 /// A batch that is not written yet.
@@ -50,12 +53,17 @@ pub(super) struct AppendRequest {
     sequence: Option<BatchSequence>,
 }
 
+/// Largest batch that followers get from memory. A read of the file costs each of them as much as several such copies. A leader
+/// has at most one, and none once its records are committed.
+const MAX_COPIED_BYTES: usize = 2 << 10;
+
 /// Queued batches, and the log to write them to. Pass the result of [`Self::run`] to [`Partition::complete_write`].
 #[derive(Debug)]
 #[must_use = "the partition appends nothing before the job is complete"]
 pub struct WriteJob {
     pub(super) log: Box<Log>,
     pub(super) leader_epoch: LeaderEpoch,
+    pub(super) has_followers: bool,
     pub(super) batches: Vec<QueuedBatch>,
     /// Batches that are not written, since they may overtake a refused one.
     pub(super) overtaking: Vec<(AppendRequest, AppendError)>,
@@ -66,10 +74,12 @@ pub struct WriteJob {
 #[must_use = "pass it to `Partition::complete_write`"]
 pub struct CompletedWrite {
     log: Box<Log>,
-    batches: Vec<AppendRequest>,
+    batches: SmallVec<[AppendRequest; 1]>,
     overtaking: Vec<(AppendRequest, AppendError)>,
     /// As in [`odradek_log::Log::append_all`].
-    results: Vec<Result<LogAppendInfo, LogAppendError>>,
+    results: AppendResults,
+    /// The only batch as it is in the log, if followers get it from memory.
+    copy: Option<Bytes>,
 }
 
 /// The result of a queued batch.
@@ -82,12 +92,29 @@ pub struct AppendOutcome {
 }
 
 impl WriteJob {
+    /// Whether the job first has to open a file or to store a leader epoch, which may wait for the disk.
+    pub fn needs_preparation(&self) -> bool {
+        !self.log.is_ready_to_append()
+    }
+
     /// Writes the batches. Blocks.
     pub fn run(mut self) -> CompletedWrite {
-        let batches: Vec<_> = self.batches.iter().map(QueuedBatch::request).collect();
+        let batches: SmallVec<_> = self.batches.iter().map(QueuedBatch::request).collect();
+        let copied = match &self.batches[..] {
+            [only] if self.has_followers && only.size_bytes() <= MAX_COPIED_BYTES => Some(only.batch.clone()),
+            _ => None,
+        };
         let queued = self.batches.into_iter().map(|queued| (queued.batch, queued.now_ms));
-        let results = if batches.is_empty() { Vec::new() } else { self.log.append_all(queued, self.leader_epoch) };
-        CompletedWrite { log: self.log, batches, overtaking: self.overtaking, results }
+        let results =
+            if batches.is_empty() { AppendResults::new() } else { self.log.append_all(queued, self.leader_epoch) };
+        let copy = copied.and_then(|mut batch| {
+            let appended = results.first()?.as_ref().ok()?;
+            batch.assign(appended.base_offset, self.leader_epoch, appended.log_append_time_ms);
+            let mut bytes = Vec::new();
+            batch.write_to(&mut bytes);
+            Some(bytes.into())
+        });
+        CompletedWrite { log: self.log, batches, overtaking: self.overtaking, results, copy }
     }
 }
 
@@ -145,6 +172,11 @@ impl Partition {
         }
     }
 
+    /// Whether batches are queued, or in a job that is not complete.
+    pub fn has_unwritten_batches(&self) -> bool {
+        !self.queue.is_empty() || self.writing_bytes > 0
+    }
+
     /// The job that writes all queued batches. `None` if there are none, or if a job has the log: its completion is the
     /// time to call this again.
     pub fn next_write(&mut self) -> Option<WriteJob> {
@@ -152,7 +184,7 @@ impl Partition {
             return None;
         }
         let log = self.log.take()?;
-        self.size_after_write = Some(self.size_bytes());
+        self.writing_bytes = self.queue.iter().map(QueuedBatch::size_bytes).sum();
         let mut batches = std::mem::take(&mut self.queue);
         let mut overtaking = Vec::new();
         if !self.refusals.is_empty() {
@@ -165,15 +197,19 @@ impl Partition {
                 }
             });
         }
-        Some(WriteJob { log, leader_epoch: self.epochs.0, batches, overtaking })
+        let has_followers = self.leadership().is_some_and(|leadership| leadership.in_sync.len() > 1);
+        Some(WriteJob { log, leader_epoch: self.epochs.0, has_followers, batches, overtaking })
     }
 
     /// Completes a job: its records become visible to followers and, once committed, to consumers. After an I/O error
     /// no batch that was queued behind the failed one is written, since it may depend on that one.
-    pub fn complete_write(&mut self, completed: CompletedWrite) -> (Vec<AppendOutcome>, Vec<PartitionEffect>) {
-        let CompletedWrite { log, batches, overtaking, results } = completed;
+    pub fn complete_write(
+        &mut self,
+        completed: CompletedWrite,
+    ) -> (SmallVec<[AppendOutcome; 1]>, Vec<PartitionEffect>) {
+        let CompletedWrite { log, batches, overtaking, results, mut copy } = completed;
         self.log.put_back(log);
-        self.size_after_write = None;
+        self.writing_bytes = 0;
         let has_failed = matches!(results.last(), Some(Err(LogAppendError::Disk(_) | LogAppendError::Failed { .. })));
         let mut effects = Vec::new();
         if has_failed {
@@ -190,6 +226,8 @@ impl Partition {
                 && !appended.duplicate
             {
                 self.waits.record_append(appended.next_offset(), batch.size);
+                let (offsets, generation) = (appended.base_offset..appended.next_offset(), self.generation);
+                self.last_batch = copy.take().map(|bytes| LastBatch { offsets, bytes, generation });
                 has_appended = true;
             }
         }
@@ -197,12 +235,19 @@ impl Partition {
             effects.extend(self.advance_high_watermark());
             self.wake_followers(&mut effects);
         }
-        let results = batches.into_iter().zip(results.into_iter().map(|result| result.map_err(AppendError::from)));
-        let results = results.chain(overtaking.into_iter().map(|(batch, error)| (batch, Err(error))));
-        let outcomes = results.filter_map(|(AppendRequest { token, awaits_commit, .. }, result)| {
-            Some(AppendOutcome { token, result: self.append_result(token, awaits_commit, result)? })
-        });
-        (outcomes.collect(), effects)
+        let mut outcomes = SmallVec::new();
+        let mut report = |AppendRequest { token, awaits_commit, .. }, result| {
+            if let Some(result) = self.append_result(token, awaits_commit, result) {
+                outcomes.push(AppendOutcome { token, result });
+            }
+        };
+        for (batch, result) in batches.iter().zip(results) {
+            report(*batch, result.map_err(AppendError::from));
+        }
+        for (batch, error) in overtaking {
+            report(batch, Err(error));
+        }
+        (outcomes, effects)
     }
 
     /// `None` if the request no longer waits: it was cancelled, or woken by a change of role.

@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicTime, Offset, TopicPartition};
+use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicTime, Offset, PartitionEpoch, TopicPartition};
 
 use super::{Partition, PartitionEffect, Role};
 use crate::error::{FollowerFetchError, LeadershipError, ReadError};
@@ -45,7 +45,56 @@ pub enum FollowerFetchOutcome {
     },
 }
 
+/// The state of a replica on which responses to followers depend. While it stays the same, the fetch of a
+/// [settled](PartitionView::is_follower_settled) follower has no effect but that of [`Partition::record_idle_fetch`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct FetchedState {
+    /// The offset after the last record.
+    pub log_end: Offset,
+    is_leader: bool,
+    has_deletions: bool,
+    log_start: Offset,
+    high_watermark: Offset,
+    epochs: (LeaderEpoch, PartitionEpoch),
+}
+
+impl FetchedState {
+    /// Whether the change ends the wait of a fetch. Other changes go with the next response.
+    pub fn is_urgent_since(&self, before: &Self) -> bool {
+        let has_new_deletion = self.has_deletions && (!before.has_deletions || self.log_start != before.log_start);
+        let has_new_role = self.is_leader != before.is_leader || self.epochs.0 != before.epochs.0;
+        self.log_end != before.log_end || has_new_role || has_new_deletion
+    }
+}
+
 impl Partition {
+    /// The state that a follower's fetch session watches.
+    pub fn fetched_state(&self) -> FetchedState {
+        FetchedState {
+            log_end: self.log.log_end_offset(),
+            is_leader: self.leader_state().is_some(),
+            has_deletions: self.waits.has_deletions(),
+            log_start: self.log.log_start_offset(),
+            high_watermark: self.high_watermark,
+            epochs: self.epochs,
+        }
+    }
+
+    /// Records that a follower's session had a request at `time`, when the log ended at `log_end`. A follower at the log end
+    /// never lags, so this is necessary only between an append and the next [`Self::tick`].
+    pub fn record_idle_fetch(
+        &mut self,
+        (follower, epoch): (BrokerId, BrokerEpoch),
+        log_end: Offset,
+        time: MonotonicTime,
+    ) {
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(progress) = leader.followers.get_mut(&follower)
+        {
+            progress.record_idle_fetch(epoch, log_end, time);
+        }
+    }
+
     /// Validates a follower's fetch and records its progress. To be called once per request, on arrival and before
     /// records are read, since later appends must not make a follower count as lagging. After a wait call
     /// [`Self::follower_view`] instead.
@@ -55,9 +104,9 @@ impl Partition {
         now: MonotonicTime,
     ) -> Result<(FollowerFetchOutcome, Vec<PartitionEffect>), FollowerFetchError> {
         self.now = self.now.max(now);
-        let fetched = self.follower_view(fetch)?;
+        let mut fetched = self.follower_view(fetch)?;
         let mut effects = Vec::new();
-        if let FollowerFetchOutcome::Read(view) = &fetched {
+        if let FollowerFetchOutcome::Read(view) = &mut fetched {
             let (now, log_end) = (self.now, view.log_end_offset());
             let committed = view.log_start_offset()..self.high_watermark;
             let Role::Leader(leader) = &mut self.role else {
@@ -72,18 +121,9 @@ impl Partition {
             effects.extend(proposed.map(PartitionEffect::ProposeIsr));
             effects.extend(self.advance_high_watermark());
             self.wake_deletions(&mut effects);
+            // The response contains a high watermark that rose with this fetch.
+            (view.high_watermark, view.last_stable_offset) = (self.high_watermark, self.last_stable_offset());
         }
-        // The response contains a high watermark that rose with this fetch.
-        let fetched = match fetched {
-            FollowerFetchOutcome::Read(PartitionView {
-                epoch_start_offset, removal_offset, awaits_log_start, ..
-            }) => FollowerFetchOutcome::Read(PartitionView {
-                removal_offset,
-                awaits_log_start,
-                ..self.view_from(epoch_start_offset)
-            }),
-            diverging @ FollowerFetchOutcome::Diverging { .. } => diverging,
-        };
         Ok((fetched, effects))
     }
 
@@ -127,9 +167,14 @@ impl Partition {
             return Ok(FollowerFetchOutcome::Diverging { epoch, end_offset: 0 });
         }
         // After retention an in-sync follower gets the log start with its next records.
-        let awaits_log_start = fetch.log_start_offset < start
-            && (self.waits.has_deletions() || !leader.leadership.in_sync.contains(&replica));
-        Ok(FollowerFetchOutcome::Read(PartitionView { awaits_log_start, ..view }))
+        let is_awaited = self.waits.has_deletions() || !leader.leadership.in_sync.contains(&replica);
+        let lacks_log_start = fetch.log_start_offset < start;
+        Ok(FollowerFetchOutcome::Read(PartitionView {
+            awaits_log_start: lacks_log_start && is_awaited,
+            is_follower_settled: offset == end && !lacks_log_start && !is_awaited,
+            last_batch: self.last_batch.as_ref().filter(|batch| batch.offsets == (offset..end)).cloned(),
+            ..view
+        }))
     }
 
     /// Compares a reader's position with this log: `last_epoch` is the leader epoch of the last record before

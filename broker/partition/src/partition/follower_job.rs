@@ -6,6 +6,7 @@ use bytes::Bytes;
 use odradek_log::{AppendError, LogError};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};
 use odradek_records::Batches;
+use smallvec::SmallVec;
 
 use crate::Log;
 use crate::error::FollowError;
@@ -54,12 +55,18 @@ pub(super) struct LogChanges {
     /// Whether the checkpoints have to be written before the next append.
     pub(super) needs_checkpoint: bool,
     /// The offset after each appended batch, and its bytes.
-    pub(super) appended: Vec<(Offset, usize)>,
+    pub(super) appended: SmallVec<[(Offset, usize); 1]>,
     /// The leader's high watermark, within this log.
     pub(super) committed: Offset,
 }
 
 impl FollowerJob {
+    /// Whether the job truncates, deletes segments, opens a file or stores a leader epoch, as far as that is known before.
+    pub fn may_block(&self) -> bool {
+        let FollowerWork::Append { records, log_start_offset, .. } = &self.work else { return true };
+        *log_start_offset > self.log.log_start_offset() || (!records.is_empty() && !self.log.is_ready_to_append())
+    }
+
     /// Changes the log. Blocks.
     pub fn run(self, now_ms: Timestamp) -> CompletedResponse {
         let Self { mut log, work, high_watermark, checkpointed } = self;
@@ -256,7 +263,7 @@ struct AppendablePrefix {
     /// Offset of the first record in the first batch, and the offset after its last record.
     first: Option<(Offset, Offset)>,
     /// The offset after each batch, and its bytes. Bounded by the size of the response.
-    batches: Vec<(Offset, usize)>,
+    batches: SmallVec<[(Offset, usize); 1]>,
     /// Records below this offset are missing in a batch or between two batches; 0 if none are.
     inner_gap_end: Offset,
     /// Why the remaining batches are refused.

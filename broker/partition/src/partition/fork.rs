@@ -24,8 +24,9 @@ impl Partition {
             generation: self.generation,
             log: self.log.fork(log),
             awaits_log: false,
+            last_batch: None,
             queue: self.queue.clone(),
-            size_after_write: self.size_after_write,
+            writing_bytes: self.writing_bytes,
             transactions: super::Transactions::default(),
             refusals: super::Refusals::default(),
             role,
@@ -73,6 +74,7 @@ impl WriteJob {
             leader_epoch: self.leader_epoch,
             batches: self.batches.clone(),
             overtaking: Vec::new(),
+            has_followers: self.has_followers,
         }
     }
 

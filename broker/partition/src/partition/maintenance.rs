@@ -24,6 +24,18 @@ impl MaintenanceJob {
         self.log.apply_retention(now_ms, self.high_watermark)
     }
 
+    /// See [`odradek_log::Log::retention_due_ms`]. May block.
+    #[cfg(not(test))]
+    pub fn retention_due_ms(&self) -> Option<Timestamp> {
+        self.log.retention_due_ms()
+    }
+
+    /// Whether the log has segments before the active one. Only those are compacted.
+    #[cfg(not(test))]
+    pub fn has_sealed_segments(&self) -> bool {
+        self.log.segment_count() > 1
+    }
+
     /// The files of deleted segments, to be dropped after [`Partition::complete_maintenance`], since that takes long.
     pub fn take_deleted_files(&mut self) -> DeletedFiles {
         self.log.take_deleted_files()
@@ -68,7 +80,8 @@ impl MaintenanceJob {
         Ok(())
     }
 
-    /// Stores a leader epoch that starts at the log end ([`Partition::epoch_to_store`]). Blocks.
+    /// Starts a leader epoch at the log end ([`Partition::epoch_to_store`]). Blocks if the removal offset has to be stored;
+    /// the epoch itself is written by its first append.
     pub fn store_epoch(&mut self, epoch: LeaderEpoch) -> Result<(), LogError> {
         let start = self.log.log_end_offset();
         self.log.assign_epoch(epoch, start)
@@ -102,6 +115,15 @@ impl Partition {
             Role::Follower(follower) => follower.following.is_fully_replicated,
             Role::Idle => false,
         }
+    }
+
+    /// The flush that [`Self::close_log`] would run, for a caller that flushes many logs together and passes each success to
+    /// [`Self::complete_flush`]. Has the same requirements as that call.
+    #[cfg(not(test))]
+    pub fn closing_flush(&mut self) -> Option<odradek_log::FlushHandle> {
+        assert!(self.closed.is_some() && !self.flush_running, "the replica is closed and runs no flush");
+        let is_offline = self.is_offline();
+        self.log.present().filter(|log| !is_offline && log.needs_flush_to_close()).map(|log| log.flush_handle())
     }
 
     /// Takes the log back.

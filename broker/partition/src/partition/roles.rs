@@ -2,7 +2,7 @@
 //! Changes of the replica's role by the metadata, and the passing of time. Must not implement what a role does.
 
 use odradek_log::LogError;
-use odradek_model::{LeaderEpoch, MonotonicTime, TopicPartition, TopicSettings};
+use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, TopicPartition, TopicSettings};
 
 use super::{Partition, PartitionEffect, ProduceOutcome, Role};
 use crate::follower::{Follower, Followership};
@@ -26,7 +26,7 @@ impl Partition {
     /// out even after an error.
     ///
     /// # Errors
-    /// The new leader epoch could not be stored. The replica does not lead, and the same role change has to be
+    /// The new leader epoch could not be assigned. The replica does not lead, and the same role change has to be
     /// applied again later.
     pub fn change_role(
         &mut self,
@@ -85,11 +85,12 @@ impl Partition {
     }
 
     /// Becomes leader, or updates ISR and replicas in the same leader epoch. Ignores epochs that are not newer,
-    /// since repeated metadata must not cancel a pending ISR change. Stores the epoch and its start offset before
+    /// since repeated metadata must not cancel a pending ISR change. Assigns the epoch and its start offset before
     /// it serves requests.
     ///
     /// # Errors
-    /// The epoch could not be stored. The replica does not lead; call [`Self::become_leaderless`] to wake the
+    /// The log has failed, or its removal offset could not be stored. The replica does not lead; call
+    /// [`Self::become_leaderless`] to wake the
     /// waiting requests.
     pub fn become_leader(
         &mut self,
@@ -209,11 +210,34 @@ impl Partition {
         self.wake_all(outcome)
     }
 
+    /// Whether [`Self::tick`] may have an effect, now or later, without another change of the replica. A caller that leaves
+    /// out a tick has to call [`Self::advance_time`] before the next change.
+    pub fn needs_tick(&self) -> bool {
+        let log_end = self.log.log_end_offset();
+        let has_work = |leader: &Leader| {
+            let lags = |member: &BrokerId| *member != self.local.id && self.follower_log_end(*member) != Some(log_end);
+            self.high_watermark < log_end
+                || leader.leadership.in_sync.iter().any(lags)
+                || self.waits.has_deletions()
+                || self.is_flush_due()
+        };
+        self.refusals.has_batches() || self.leader_state().is_some_and(has_work)
+    }
+
+    /// Sets the time for calls that bring none, and forgets refusals that have expired.
+    pub fn advance_time(&mut self, now: MonotonicTime) {
+        self.now = self.now.max(now);
+        self.refusals.expire(self.log.present().as_deref(), self.now);
+    }
+
     /// Proposes that lagging members leave the ISR, and raises the high watermark if lagging replicas outside of
     /// the ISR held it back. To be called every half of `replica.lag.time.max.ms`, and when a broker was fenced.
     pub fn tick(&mut self, now: MonotonicTime) -> Vec<PartitionEffect> {
-        self.now = self.now.max(now);
-        self.refusals.expire(self.log.present().as_deref(), self.now);
+        self.advance_time(now);
+        // Also here, so that the simulation and the search of histories depend on the same decision as the broker.
+        if !self.needs_tick() {
+            return Vec::new();
+        }
         let (now, log_end, lag) = (self.now, self.log.log_end_offset(), self.local.replica_lag_time_max_ms);
         let Role::Leader(leader) = &mut self.role else {
             return Vec::new();

@@ -606,7 +606,7 @@ impl Cluster {
         self.on(id, |partition| match running {
             RunningWrite::Leader(job) => {
                 let (appended, effects) = partition.complete_write(job.run());
-                outcomes = appended;
+                outcomes = appended.into_vec();
                 effects
             }
             RunningWrite::Follower(job) => {

@@ -14,9 +14,9 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 use bytes::Bytes;
 use odradek_disk::{DiskError, DiskOperation};
 use odradek_log::{
-    AbortedTransaction, AppendError, CleanableLog, CleanerOptions, CleaningPass, CleaningState, CompletedFlush,
-    DeletedFiles, DeletedSegments, EpochEntry, FileRegion, FlushHandle, LeaderEpochs, LogAppendInfo, LogError,
-    LogSlice, LogState, ProducerDescription, ReadError, TimestampAndOffset, UnstableTransactions,
+    AbortedTransaction, AppendError, AppendResults, CleanableLog, CleanerOptions, CleaningPass, CleaningState,
+    CompletedFlush, DeletedFiles, DeletedSegments, EpochEntry, FileRegion, FlushHandle, LeaderEpochs, LogAppendInfo,
+    LogError, LogSlice, LogState, ProducerDescription, ReadError, TimestampAndOffset, UnstableTransactions,
 };
 use odradek_model::{LeaderEpoch, Offset, ProducerIdAndEpoch, Timestamp, TopicSettings};
 use odradek_records::{BatchBuilder, BatchOptions, Batches, ValidatedBatch};
@@ -102,11 +102,11 @@ impl MemoryLog {
         &mut self,
         batches: impl IntoIterator<Item = (ValidatedBatch, Timestamp)>,
         leader_epoch: LeaderEpoch,
-    ) -> Vec<Result<LogAppendInfo, AppendError>> {
+    ) -> AppendResults {
         let mut contents = self.contents();
         if std::mem::take(&mut contents.next_write_fails) {
             let error = DiskError::new(DiskOperation::Write, Path::new("0.log"), io::Error::other("injected"));
-            return vec![Err(error.into())];
+            return [Err(error.into())].into();
         }
         let append = |_| {
             let offset = contents.end();
@@ -121,6 +121,10 @@ impl MemoryLog {
             })
         };
         batches.into_iter().map(append).collect()
+    }
+
+    pub fn is_ready_to_append(&self) -> bool {
+        true
     }
 
     pub fn state(&self) -> LogState {

@@ -108,11 +108,23 @@ fn requests_need_the_leader_and_its_epoch() {
 }
 
 #[test]
-fn a_replica_does_not_lead_if_its_epoch_cannot_be_stored() {
-    let (mut partition, disk) = new_partition(PLAIN);
-    disk.set_capacity(Some(0));
-    assert!(partition.become_leader(leadership(5, 1, 1, 1), START).expect_err("disk full").is_no_space());
+fn a_replica_with_a_failed_log_does_not_lead() {
+    let (mut partition, disk) = leading(PLAIN);
+    append(&mut partition, 1);
+    disk.inject(Fault { operation: DiskOperation::Sync, path_suffix: ".log".into(), after: 0, times: 1 });
+    assert!(partition.start_flush().expect("unflushed records").run().is_err());
+    assert!(partition.become_leader(leadership(6, 2, 1, 1), START).is_err());
     assert!(matches!(partition.view(None), Err(LeadershipError::NotLeader)));
+}
+
+#[test]
+fn a_leader_appends_nothing_before_its_epoch_is_stored() {
+    let (mut partition, disk) = leading(PLAIN);
+    let path_suffix = "leader-epoch-checkpoint".to_owned();
+    disk.inject(Fault { operation: DiskOperation::Write, path_suffix, after: 0, times: 1 });
+    assert!(partition.append(batch(1, NOW), Acks::All, None, NOW).is_err());
+    append(&mut partition, 1);
+    assert_eq!((partition.log_end_offset(), stored_epochs(&disk)), (1, vec![(5, 0)]));
 }
 
 #[test]
@@ -249,12 +261,15 @@ fn batches_that_arrive_during_a_write_are_written_together_afterwards() {
         outcomes.into_iter().map(offset).collect::<Vec<_>>()
     };
     let (outcomes, effects) = partition.complete_write(first);
-    assert_eq!((offsets(outcomes), effects), (vec![(1, 0, false)], vec![PartitionEffect::WakeFetch(WaitToken(9))]));
+    assert_eq!(
+        (offsets(outcomes.into_vec()), effects),
+        (vec![(1, 0, false)], vec![PartitionEffect::WakeFetch(WaitToken(9))])
+    );
     let writes = disk.counts().writes;
     let rest = partition.next_write().expect("queued batches").run();
     assert_eq!(disk.counts().writes, writes + 1);
     let (outcomes, _) = partition.complete_write(rest);
-    assert_eq!(offsets(outcomes), [(2, 1, false), (3, 1, true), (4, 2, false)]);
+    assert_eq!(offsets(outcomes.into_vec()), [(2, 1, false), (3, 1, true), (4, 2, false)]);
     assert_eq!((partition.high_watermark(), partition.waiting()), (3, 0));
 }
 

@@ -2,19 +2,20 @@
 //! The operations of a replica as leader and as follower: role changes from the metadata, steps of a follower,
 //! fetches of followers. Must not send requests.
 use std::ops::Range;
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, PoisonError, Weak};
 
 use odradek_log::LogError;
-use odradek_model::{BrokerId, LeaderEpoch, Offset, TopicSettings};
+use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicSettings};
 use odradek_partition::{
     CheckpointTicket, DeleteOutcome, DeleteRecordsError, FetchPlan, FollowError, FollowerFetch, FollowerFetchError,
     FollowerFetchOutcome, FollowerJob, FollowerStep, Followership, IsrChange, IsrChangeOutcome, LeaderFetchResponse,
     LeaderOffsets, LeadershipError, OffsetsPlan, PartitionView, ReadError, ReadQuorum, RoleChange, WaitError, Waiting,
 };
 use odradek_replication::LeadershipCheck;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use super::{Replica, RequestWait, Waiter};
+use crate::follower_watch::{ChangeList, Watcher};
 
 /// The records that a consumer may read.
 #[derive(Debug, Clone)]
@@ -40,6 +41,38 @@ pub enum StartedResponse {
     Waiting(LeaderFetchResponse),
 }
 
+impl StartedResponse {
+    /// Whether it waits for another job, or does more than append to an open file.
+    pub fn may_block(&self) -> bool {
+        match self {
+            Self::Started { job, .. } => matches!(job, Ok(Some(job)) if job.may_block()),
+            Self::Waiting(_) => true,
+        }
+    }
+}
+
+/// Lists the changes of a replica for a follower's session until it is dropped. Does not keep the replica alive.
+#[derive(Debug)]
+pub struct ReplicaWatch {
+    replica: Weak<Replica>,
+    watcher: Watcher,
+}
+
+impl ReplicaWatch {
+    /// False also for a replica of the same partition that was opened later.
+    pub fn is_of(&self, replica: &Arc<Replica>) -> bool {
+        std::ptr::eq(self.replica.as_ptr(), Arc::as_ptr(replica))
+    }
+}
+
+impl Drop for ReplicaWatch {
+    fn drop(&mut self) {
+        if let Some(replica) = self.replica.upgrade() {
+            replica.watchers.remove(&mut replica.lock().without_worklists(), &self.watcher);
+        }
+    }
+}
+
 /// Records that this leader has deleted, and maybe not yet its followers.
 #[derive(Debug)]
 pub struct PendingDeletion {
@@ -62,10 +95,14 @@ impl Replica {
     ///
     /// # Errors
     /// As [`odradek_partition::Partition::change_role`].
-    pub fn change_role(self: &Arc<Self>, role_change: RoleChange, settings: &TopicSettings) -> Result<(), LogError> {
+    pub fn change_role(
+        self: &Arc<Self>,
+        role_change: RoleChange,
+        settings: &Arc<TopicSettings>,
+    ) -> Result<(), LogError> {
         let now = self.context.clock.monotonic();
         let becomes_leader = matches!(role_change, RoleChange::Leader(_));
-        let changed = (*self.settings() != *settings).then_some(settings);
+        let changed = (self.settings() != *settings).then_some(settings);
         let epoch = self.lock().epoch_to_store(&role_change);
         // Only these changes have to wait for an append in progress.
         let mut partition = if epoch.is_some() || changed.is_some() { self.lock_with_log() } else { self.lock() };
@@ -81,10 +118,10 @@ impl Replica {
             }
         }
         if let Some(settings) = changed {
-            *self.settings.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(settings.clone());
+            *self.settings.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(settings);
         }
         let isr_before = partition.leadership().map(|led| led.in_sync.clone());
-        let (effects, outcome) = partition.change_role(role_change, changed, now);
+        let (effects, outcome) = partition.change_role(role_change, changed.map(Arc::as_ref), now);
         if let Some((before, led)) = isr_before.zip(partition.leadership()) {
             let has_other = |isr: &[BrokerId], than: &[BrokerId]| isr.iter().any(|broker| !than.contains(broker));
             self.context.metrics.isr_shrinks.inc_by(has_other(&before, &led.in_sync).into());
@@ -101,8 +138,16 @@ impl Replica {
 
     /// Checks the ISR of a leader for followers that lag.
     pub fn tick(self: &Arc<Self>) {
-        let effects = self.lock().tick(self.context.clock.monotonic());
-        self.execute(effects);
+        let mut partition = self.lock();
+        if partition.needs_tick() {
+            // As a change, this lists the replica for the next tick.
+            let effects = partition.tick(self.context.clock.monotonic());
+            drop(partition);
+            self.execute(effects);
+        } else {
+            // This may be the last visit for a long time.
+            self.waiters().shrink_to_fit();
+        }
     }
 
     /// Reports changed registrations of brokers to a leader.
@@ -114,6 +159,11 @@ impl Replica {
     /// Whether this replica is the leader.
     pub fn is_leader(&self) -> bool {
         self.lock().leadership().is_some()
+    }
+
+    /// Whether this replica leads a partition that has further replicas.
+    pub fn has_followers(&self) -> bool {
+        self.lock().leadership().is_some_and(|leadership| leadership.replicas.len() > 1)
     }
 
     /// The leader that this replica follows, if any.
@@ -212,11 +262,6 @@ impl Replica {
         result
     }
 
-    /// Whether a response can be applied without waiting for another job.
-    pub fn is_log_idle(&self) -> bool {
-        !self.lock().is_log_taken()
-    }
-
     /// To be called before the offsets are read for the checkpoints that the replica has requested.
     pub fn start_checkpoint(&self) -> CheckpointTicket {
         self.lock().start_checkpoint()
@@ -254,15 +299,27 @@ impl Replica {
             && self.lock().leadership().is_some_and(|led| !led.in_sync.contains(&follower))
     }
 
-    /// Calls `wake` once when there are more records for a follower, a deletion waits for it, or this replica is no longer the
+    /// Adds `slot` to the list of a follower's session with each later change of this replica.
+    pub fn watch(
+        self: &Arc<Self>,
+        follower: (BrokerId, BrokerEpoch),
+        list: &Arc<ChangeList>,
+        slot: usize,
+    ) -> ReplicaWatch {
+        let watcher = Watcher { follower, list: Arc::clone(list), slot };
+        self.watchers.add(&self.lock(), watcher.clone());
+        ReplicaWatch { replica: Arc::downgrade(self), watcher }
+    }
+
+    /// Notifies `notify` when there are more records for a follower, a deletion waits for it, or this replica is no longer the
     /// leader. `None` if that is the case already.
     pub fn wait_follower_fetch(
         self: &Arc<Self>,
-        wake: impl FnOnce() + Send + 'static,
+        notify: &Arc<Notify>,
         follower_log: Range<Offset>,
         seen_end: Offset,
     ) -> Result<Option<RequestWait>, WaitError> {
-        let wait = self.insert_waiter(Waiter::FollowerFetch(Box::new(wake)));
+        let wait = self.insert_waiter(Waiter::Fetch(Arc::clone(notify)));
         match self.lock().wait_follower_fetch(wait.token, follower_log, seen_end) {
             Ok(Waiting::Registered) => Ok(Some(wait)),
             Ok(Waiting::Ready) => Ok(None),

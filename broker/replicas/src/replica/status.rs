@@ -11,6 +11,7 @@ use odradek_partition::Partition;
 use odradek_records::{UnreadCounter, UnreadRecords};
 
 use super::Replica;
+use crate::worklists::PeriodicTask;
 
 /// Stands for no open transaction.
 const NO_TIMESTAMP: Timestamp = Timestamp::MAX;
@@ -60,17 +61,37 @@ impl PublishedStatus {
     }
 }
 
-/// The locked partition. Publishes the status when it is dropped, if the partition may have changed.
+/// The locked partition. If it may change, the replica joins the lists of the periodic tasks, and the status is published
+/// when the guard is dropped.
 pub(super) struct PartitionGuard<'a> {
     /// `None` only during [`Self::wait_while`].
     partition: Option<MutexGuard<'a, Partition>>,
-    status: &'a PublishedStatus,
+    replica: &'a Replica,
     is_changed: bool,
+    joins_worklists: bool,
 }
 
 impl<'a> PartitionGuard<'a> {
-    pub(super) fn new(partition: MutexGuard<'a, Partition>, status: &'a PublishedStatus) -> Self {
-        Self { partition: Some(partition), status, is_changed: false }
+    pub(super) fn new(partition: MutexGuard<'a, Partition>, replica: &'a Replica) -> Self {
+        Self { partition: Some(partition), replica, is_changed: false, joins_worklists: true }
+    }
+
+    /// For a periodic task that borrows the log. Otherwise each visit would cause the next one.
+    pub(super) fn without_worklists(mut self) -> Self {
+        self.joins_worklists = false;
+        self
+    }
+
+    /// Lists the replica for all tasks. Without ticks its time has stood still.
+    #[cold]
+    pub(super) fn join_worklists(&mut self) {
+        let Replica { worklists, context, .. } = self.replica;
+        if !worklists.is_listed(PeriodicTask::Tick)
+            && let Some(partition) = &mut self.partition
+        {
+            partition.advance_time(context.clock.monotonic());
+        }
+        worklists.join_all();
     }
 
     /// Releases the lock until `notified` finds that the partition is no longer busy. Blocks.
@@ -94,6 +115,9 @@ impl DerefMut for PartitionGuard<'_> {
     #[inline]
     fn deref_mut(&mut self) -> &mut Partition {
         self.is_changed = true;
+        if self.joins_worklists && !self.replica.worklists.is_on_all_lists() {
+            self.join_worklists();
+        }
         self.partition.as_mut().expect("the lock is held")
     }
 }
@@ -101,11 +125,13 @@ impl DerefMut for PartitionGuard<'_> {
 impl Drop for PartitionGuard<'_> {
     fn drop(&mut self) {
         // After a panic the partition may be inconsistent. The next holder of the lock closes it.
-        if self.is_changed
-            && !std::thread::panicking()
-            && let Some(partition) = &self.partition
+        if std::thread::panicking() {
+            self.replica.worklists.join(PeriodicTask::OfflineCheck);
+        } else if self.is_changed
+            && let Some(partition) = self.partition.take()
         {
-            self.status.store(partition);
+            self.replica.status.store(&partition);
+            self.replica.watchers.publish(partition);
         }
     }
 }

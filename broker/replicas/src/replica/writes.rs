@@ -10,46 +10,70 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Instant;
 
-use odradek_log::{CleanableLog, CleanerOptions, CleaningPass, CleaningState, FlushError, LogAppendInfo, LogError};
+use odradek_log::{
+    CleanableLog, CleanerOptions, CleaningPass, CleaningState, CompletedFlush, FlushError, FlushHandle, LogAppendInfo,
+    LogError,
+};
 use odradek_model::{LeaderEpoch, MonotonicTime, Offset, Timestamp, TopicSettings};
 use odradek_partition::{
-    Acks, AppendError, AppendOutcome, MaintenanceJob, Partition, ProduceOutcome, ProduceWait, WaitError, WriteJob,
+    Acks, AppendError, AppendOutcome, MaintenanceJob, Partition, ProduceOutcome, ProduceWait, WaitError, WaitToken,
+    WriteJob,
 };
+use odradek_process::disk_threads::InPlaceAppend;
 use odradek_records::{ProduceRules, ValidatedBatch};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use super::{AppendFailure, PartitionGuard, Replica, RequestWait, Waiter};
+use crate::worklists::PeriodicTask;
 
 /// Maximum jobs that a thread runs for others after its own. More are handed over, since its clients wait.
 const JOBS_IN_PLACE: usize = 4;
 
 /// A batch with a place in the log. Dropping it stops the wait, but the batch is appended nevertheless.
 #[derive(Debug)]
-pub struct PendingAppend {
-    result: oneshot::Receiver<Result<LogAppendInfo, AppendFailure>>,
-    _wait: RequestWait,
+pub struct PendingAppend(AppendState);
+
+#[derive(Debug)]
+enum AppendState {
+    /// The caller's own write has decided the result. `None` once that is taken.
+    Done(Option<Result<LogAppendInfo, AppendFailure>>),
+    Waiting {
+        result: oneshot::Receiver<Result<LogAppendInfo, AppendFailure>>,
+        _wait: RequestWait,
+    },
 }
+
+/// The result if the replica was dropped, or closed by a panic.
+const CLOSED: Result<LogAppendInfo, AppendFailure> = Err(AppendFailure::NotCommitted(ProduceOutcome::NotLeader));
 
 impl PendingAppend {
     pub(super) fn new(result: oneshot::Receiver<Result<LogAppendInfo, AppendFailure>>, wait: RequestWait) -> Self {
-        Self { result, _wait: wait }
+        Self(AppendState::Waiting { result, _wait: wait })
     }
 
-    /// The result, if there is one already: the batch is appended, and with `acks=all` committed. To be called once.
+    fn done(result: Result<LogAppendInfo, AppendFailure>) -> Self {
+        Self(AppendState::Done(Some(result)))
+    }
+
+    /// The result, if there is one already: the batch is appended, and with `acks=all` committed. It is returned once.
     pub fn try_result(&mut self) -> Option<Result<LogAppendInfo, AppendFailure>> {
-        match self.result.try_recv() {
-            Ok(result) => Some(result),
-            Err(TryRecvError::Empty) => None,
-            // A panic has closed the replica.
-            Err(TryRecvError::Closed) => Some(Err(AppendFailure::NotCommitted(ProduceOutcome::NotLeader))),
+        match &mut self.0 {
+            AppendState::Done(result) => result.take(),
+            AppendState::Waiting { result, .. } => match result.try_recv() {
+                Ok(result) => Some(result),
+                Err(TryRecvError::Empty) => None,
+                Err(TryRecvError::Closed) => Some(CLOSED),
+            },
         }
     }
 
     /// Waits for the result.
     pub async fn result(&mut self) -> Result<LogAppendInfo, AppendFailure> {
-        // The replica was dropped.
-        (&mut self.result).await.unwrap_or(Err(AppendFailure::NotCommitted(ProduceOutcome::NotLeader)))
+        match &mut self.0 {
+            AppendState::Done(result) => result.take().unwrap_or(CLOSED),
+            AppendState::Waiting { result, .. } => result.await.unwrap_or(CLOSED),
+        }
     }
 }
 
@@ -93,9 +117,67 @@ impl Replica {
         acks: Acks,
         now_ms: Timestamp,
     ) -> Result<PendingAppend, AppendError> {
-        let pending = self.enqueue(batch, acks, None, now_ms)?;
-        self.write_queued();
+        let token = self.new_token();
+        let mut partition = self.lock();
+        let is_alone = !partition.has_unwritten_batches();
+        partition.enqueue(token, batch, acks, None, now_ms)?;
+        let job = partition.next_write();
+        let in_place = job.as_ref().filter(|_| is_alone).and_then(|job| self.permit_in_place(job));
+        let (pending, next) = match (job, in_place) {
+            (Some(job), Some(_in_place)) => {
+                drop(partition);
+                self.write_own_batch(job)
+            }
+            (job, _) => {
+                let pending = self.wait_append(token, None);
+                drop(partition);
+                (pending, job)
+            }
+        };
+        if let Some(job) = next {
+            self.run_writes(job);
+        }
         Ok(pending)
+    }
+
+    /// Runs a job that has only the caller's batch. That needs a waiter only if it is not committed at once. Also returns the
+    /// next job.
+    fn write_own_batch(self: &Arc<Self>, job: WriteJob) -> (PendingAppend, Option<WriteJob>) {
+        let Some(completed) = self.run_append(|| job.run()) else { return (PendingAppend::done(CLOSED), None) };
+        let mut partition = self.lock();
+        let (mut outcomes, effects) = partition.complete_write(completed);
+        let pending = match outcomes.pop() {
+            Some(AppendOutcome { token, result }) => match result {
+                Ok((appended, Some(outcome))) => Ok(PendingAppend::done(append_result(Some(appended), outcome))),
+                Ok((appended, None)) => Ok(self.wait_append(token, Some(appended))),
+                Err(error) => Err((error, partition.has_failed())),
+            },
+            // The replica was closed or has changed its role during the write. Its effect has found no waiter.
+            None if partition.is_offline() => {
+                Ok(PendingAppend::done(append_result(None, ProduceOutcome::StorageFailed)))
+            }
+            None => Ok(PendingAppend::done(CLOSED)),
+        };
+        let next = self.end_job(partition);
+        let pending = pending.unwrap_or_else(|(error, has_failed)| {
+            if has_failed {
+                self.fail(&error);
+            }
+            PendingAppend::done(Err(error.into()))
+        });
+        self.execute(effects);
+        (pending, next)
+    }
+
+    /// To be called under the partition's lock, since another thread may write or commit the batch next.
+    fn wait_append(self: &Arc<Self>, token: WaitToken, appended: Option<LogAppendInfo>) -> PendingAppend {
+        let (sender, result) = oneshot::channel();
+        PendingAppend::new(result, self.insert_waiter_for(token, Waiter::Append(sender, appended)))
+    }
+
+    /// Whether the calling thread, which serves sockets, may run the job.
+    fn permit_in_place(&self, job: &WriteJob) -> Option<InPlaceAppend<'_>> {
+        if job.needs_preparation() { None } else { self.context.disk_threads.append_in_place(&*self.context.clock) }
     }
 
     /// Gives a batch its place in the log. [`Self::write_queued`] has to follow, without locks for which threads that
@@ -120,15 +202,23 @@ impl Replica {
         self.lock().add_early_refusal(refusal);
     }
 
+    /// Whether batches have a place in the log beyond [`Self::log_end`].
+    pub fn has_unwritten_batches(&self) -> bool {
+        self.lock().has_unwritten_batches()
+    }
+
     /// Writes the queued batches, unless a job has the log: then they follow it.
     pub fn write_queued(self: &Arc<Self>) {
         let next = self.lock().next_write();
-        let Some(mut job) = next else { return };
+        if let Some(job) = next {
+            self.run_writes(job);
+        }
+    }
+
+    /// Runs a job and those that follow it, on this thread as long as that is allowed.
+    fn run_writes(self: &Arc<Self>, mut job: WriteJob) {
         for _ in 0..=JOBS_IN_PLACE {
-            let now = self.context.clock.monotonic();
-            let Some(in_place) = self.context.disk_threads.append_in_place(now) else {
-                break;
-            };
+            let Some(in_place) = self.permit_in_place(&job) else { break };
             let next = self.run_write(job);
             drop(in_place);
             match next {
@@ -180,10 +270,11 @@ impl Replica {
     /// As [`Self::run_job`], for a write to the log, whose duration is measured.
     pub(super) fn run_append<T>(&self, job: impl FnOnce() -> T) -> Option<T> {
         // The clock of the broker has only milliseconds.
-        let (started, precise) = (self.context.clock.monotonic(), Instant::now());
+        let started = Instant::now();
         let done = self.run_job(job)?;
-        self.context.metrics.appends.observe(precise.elapsed());
-        self.context.disk_threads.record_append(started, self.context.clock.monotonic());
+        let duration = started.elapsed();
+        self.context.metrics.appends.observe(duration);
+        self.context.disk_threads.record_append(duration, &*self.context.clock);
         Some(done)
     }
 
@@ -259,32 +350,51 @@ impl Replica {
 
     /// Changes the log without the partition's lock. `None` if the replica is closed. Blocks.
     fn maintain_log<T>(self: &Arc<Self>, work: impl FnOnce(&mut MaintenanceJob) -> T) -> Option<T> {
-        let mut job = self.with_log(Partition::start_maintenance)?;
+        let done = self.borrow_log(work);
+        self.lock().join_worklists();
+        done
+    }
+
+    /// As [`Self::maintain_log`], but the caller has to list the replica for the periodic tasks if the log changes.
+    fn borrow_log<T>(self: &Arc<Self>, work: impl FnOnce(&mut MaintenanceJob) -> T) -> Option<T> {
+        let mut partition = self.lock_with_log().without_worklists();
+        let job = partition.start_maintenance();
+        self.release(partition);
+        let mut job = job?;
         let done = self.run_job(|| work(&mut job))?;
         let deleted_files = job.take_deleted_files();
-        let mut partition = self.lock();
+        let mut partition = self.lock().without_worklists();
         partition.complete_maintenance(job);
         self.release(partition);
         drop(deleted_files);
         Some(done)
     }
 
-    /// Applies retention and time-based rolls. Blocks.
-    pub fn maintain(self: &Arc<Self>, now_ms: Timestamp) -> Result<bool, LogError> {
-        let mut has_deleted = false;
+    /// Applies retention. Returns when it is due again unless the replica changes, if ever. Blocks.
+    pub(crate) fn apply_retention(self: &Arc<Self>, now_ms: Timestamp) -> Result<Option<Timestamp>, LogError> {
         loop {
-            let Some(deleted) = self.maintain_log(|job| job.apply_retention(now_ms)) else { return Ok(has_deleted) };
-            let deleted = deleted?;
-            has_deleted |= deleted.count > 0;
-            if !deleted.is_incomplete {
-                return Ok(has_deleted);
+            let applied = self.borrow_log(|job| (job.apply_retention(now_ms), job.retention_due_ms()));
+            let Some((deleted, due_ms)) = applied else { return Ok(None) };
+            if !deleted.as_ref().is_ok_and(|deleted| deleted.count == 0) {
+                self.lock().join_worklists();
+            }
+            if !deleted?.is_incomplete {
+                return Ok(due_ms);
             }
         }
     }
 
     /// How much of the log can be compacted. `None` if there is nothing to do. Blocks.
     pub fn cleanable(self: &Arc<Self>, now_ms: Timestamp) -> Result<Option<CleanableLog>, LogError> {
-        self.maintain_log(|job| job.cleanable(now_ms)).unwrap_or(Ok(None))
+        let cleanable = self.borrow_log(|job| {
+            let cleanable = job.cleanable(now_ms);
+            // Time alone can make sealed segments cleanable (`min.compaction.lag.ms`).
+            if job.has_sealed_segments() || !matches!(cleanable, Ok(None)) {
+                self.worklists.join(PeriodicTask::Compaction);
+            }
+            cleanable
+        });
+        cleanable.unwrap_or(Ok(None))
     }
 
     /// Starts to compact the log. `None` if there is nothing to do. Blocks.
@@ -372,6 +482,8 @@ impl Replica {
         };
         if is_due {
             self.flush();
+        } else if !is_flushed {
+            self.worklists.join(PeriodicTask::Flush);
         }
     }
 
@@ -381,6 +493,18 @@ impl Replica {
         self.deleted.store(true, Ordering::Release);
         self.close();
         drop(self.lock_idle());
+        self.worklists.unregister();
+    }
+
+    /// The flush that [`Self::close_log`] would run. Waits as that does.
+    pub(crate) fn closing_flush(&self) -> Option<FlushHandle> {
+        self.lock_idle().closing_flush()
+    }
+
+    /// Reports that the flush of [`Self::closing_flush`] has succeeded.
+    pub(crate) fn complete_closing_flush(&self, flushed: CompletedFlush) {
+        // A closed replica has no waiting requests.
+        drop(self.lock().complete_flush(Ok(flushed)));
     }
 
     /// Fsyncs the log after [`Self::close`], so that the next start needs no recovery. Waits for an append and an fsync

@@ -13,11 +13,16 @@ use odradek_replication::{
     CheckpointReason, LocalReplica, MetadataApplier, PartitionDelta, ReplicaAction, role_change,
 };
 
+use super::ReplicaManager;
 use super::shortages::is_shortage;
-use super::{ReplicaManager, in_parallel};
 use crate::folder::{OpenedLog, ReplicaSpec};
+use crate::parallel::in_parallel;
 use crate::replica::{Replica, ReplicaParts};
 use crate::replicas::TopicReplicas;
+
+/// Logs that are created together. They take less than a second, far from the time after which this thread counts as stuck,
+/// and their two syncs of the volume a tenth of that.
+const LOGS_PER_STEP: usize = 5_000;
 
 /// Applies one image.
 pub(super) struct Applier<'a, F> {
@@ -111,9 +116,10 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
 
     fn delete_folders(&mut self, closed: Vec<Arc<Replica>>) {
         let manager = self.manager;
+        let folder = &manager.replicas.folder;
         let renamed = closed.iter().filter_map(|replica| {
-            let folder = &manager.replicas.folder;
-            let renamed = folder.rename_deleted(&replica.topic, replica.index, manager.random.uuid());
+            manager.health.begin_step(VitalThread::MetadataPublisher);
+            let renamed = folder.rename_without_sync(&replica.topic, replica.index, manager.random.uuid());
             let log = |error: &DiskError| {
                 tracing::warn!(
                     topic = %replica.topic, partition = replica.index, %error,
@@ -122,13 +128,23 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
             };
             renamed.inspect_err(log).ok()
         });
+        let renamed = renamed.collect();
+        if let Err(error) = folder.sync() {
+            tracing::warn!(%error, "cannot fsync the data folder; the next start removes the deleted partitions");
+            return;
+        }
         let name = "log.segment.delete.delay.ms";
         let delay = manager.settings.current_number(self.image, manager.replicas.id, name);
-        manager.remove_folders_later(renamed.collect(), Duration::from_millis(delay.max(0) as u64));
+        manager.remove_folders_later(renamed, Duration::from_millis(delay.max(0) as u64));
     }
 
     fn update_replicas(&mut self, changes: &[(&PartitionDelta<'_>, ReplicaAction)]) -> bool {
         let (manager, is_new, is_retry) = (self.manager, self.is_new, self.is_retry);
+        let opened: Vec<_> = changes.iter().filter(|(_, action)| *action == ReplicaAction::Open).collect();
+        for step in opened.chunks(LOGS_PER_STEP).filter(|step| step.len() > 1 && !is_retry) {
+            manager.health.begin_step(VitalThread::MetadataPublisher);
+            manager.replicas.folder.create_logs(step.iter().map(|(change, _)| (&change.topic.name, change.key)));
+        }
         let update =
             |(change, action): &(&PartitionDelta<'_>, ReplicaAction)| manager.update(change, *action, is_new, is_retry);
         let updates = changes.iter().filter(|(_, action)| *action != ReplicaAction::Keep).count();
@@ -209,7 +225,20 @@ impl ReplicaManager {
 
     /// Changes a replica's role. A failed change is retried later.
     fn change_role(&self, replica: &Arc<Replica>, partition: &PartitionImage, settings: &TopicSettings) {
-        self.note_role_change(replica, replica.change_role(role_change(self.replicas.id, partition), settings));
+        self.note_role_change(
+            replica,
+            replica.change_role(role_change(self.replicas.id, partition), &self.share_settings(settings)),
+        );
+    }
+
+    /// One copy for consecutive replicas with equal settings. That saves memory, and a cache miss for each partition of a
+    /// request.
+    fn share_settings(&self, settings: &TopicSettings) -> Arc<TopicSettings> {
+        let mut last = self.last_settings.lock().unwrap_or_else(PoisonError::into_inner);
+        if **last != *settings {
+            *last = Arc::new(settings.clone());
+        }
+        Arc::clone(&last)
     }
 
     fn note_role_change(&self, replica: &Replica, outcome: Result<(), LogError>) {
@@ -246,7 +275,7 @@ impl ReplicaManager {
     /// Opens a replica. Returns it, and whether the checkpoints on disk have wrong offsets for it. `None` if it
     /// cannot be opened: it is offline then, without effect on other replicas.
     fn open_replica(&self, change: &PartitionDelta<'_>, is_new: bool, is_retry: bool) -> (Option<Arc<Replica>>, bool) {
-        let (topic, index, settings) = (change.topic, change.key.partition, &change.settings);
+        let (topic, index, settings) = (change.topic, change.key.partition, &self.share_settings(&change.settings));
         let at = TopicPartition { topic: topic.name.clone(), partition: index };
         let spec = ReplicaSpec {
             topic: &topic.name,
@@ -258,10 +287,10 @@ impl ReplicaManager {
             local: self.local.clone(),
             is_new,
         };
-        if is_new {
+        if is_new && !self.replicas.folder.is_prepared(&spec) {
             self.remove_stray_folder(topic, index);
         }
-        let bytes = if is_new { 0 } else { self.replicas.folder.partition_size(&topic.name, index) };
+        let bytes = if is_new { 0 } else { self.replicas.folder.bytes_to_recover(&topic.name, index) };
         let mut recovery = self.health.recovery(bytes);
         let folder = &self.replicas.folder;
         let has_space = folder.check_space_for_log(&spec).map_err(LogError::from);
@@ -294,11 +323,11 @@ impl ReplicaManager {
             topic: topic.name.clone(),
             topic_id: topic.id,
             index,
-            settings: settings.clone(),
+            settings: Arc::clone(settings),
             metrics: self.metrics.topic(&topic.name),
             partition,
         };
-        let replica = Replica::new(parts, self.replica_context.clone());
+        let replica = Replica::new(parts, Arc::clone(&self.replica_context));
         match replica.change_role(change.role_change(), settings) {
             Ok(()) => {}
             Err(error) if is_shortage(&error) => self.note_role_change(&replica, Err(error)),

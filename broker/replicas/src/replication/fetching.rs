@@ -2,6 +2,7 @@
 //! The tasks of a fetcher (`ReplicaFetcherThread`): send its requests to the leader, pass the responses to the
 //! replicas, and report each outcome to the fetcher.
 use std::collections::{BTreeMap, HashMap};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,18 +11,18 @@ use odradek_partition::{FetchPlan, FollowerStep, LeaderFetchResponse, LeaderOffs
 use odradek_process::threads::finished;
 use odradek_replication::{
     FetchMetadata, FetchSettings, FetcherId, FetcherRequest, FetcherStep, Lane, PartitionFetchOutcome,
-    PartitionRequest, SessionResponse,
+    PartitionRequest, ResponseLoad, SessionResponse,
 };
 use odradek_wire::messages::{
     EARLIEST_TIMESTAMP, FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, LATEST_TIMESTAMP,
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, PartitionData, ReplicaState,
 };
 use odradek_wire::{ErrorCode, Records};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{ReplicaClientError, SharedFetcher, TaskContext, sleep_for, time_until};
 use crate::replica::Replica;
-use crate::replicas::Replicas;
+use crate::replicas::{Replicas, TopicReplicas};
 
 /// Responses with more records are written on a blocking thread, so that a follower that catches up does not delay
 /// the threads that serve clients. A producer's five batches of 64 KiB are fewer, and take 0.2 ms.
@@ -29,6 +30,25 @@ const MAX_INLINE_BYTES: usize = 512 << 10;
 
 /// How long the partitions of a response wait for one another's writes.
 const SLOW_WRITE: Duration = Duration::from_millis(20);
+
+/// How long a fetcher waits until another one has appended its response, before it hands each partition over to a thread.
+/// Several hundred appends take as long.
+const TURN_WAIT: Duration = Duration::from_millis(2);
+
+/// Finds replicas. Remembers the last topic, since successive partitions mostly have the same one.
+struct ReplicaLookup<'a> {
+    replicas: &'a Replicas,
+    topic: Option<Arc<TopicReplicas>>,
+}
+
+impl ReplicaLookup<'_> {
+    fn find(&mut self, key: TopicIdPartition) -> Option<&Arc<Replica>> {
+        if self.topic.as_ref().is_none_or(|topic| topic.id != key.topic) {
+            self.topic = self.replicas.topic_by_id(key.topic);
+        }
+        self.topic.as_ref()?.partition(key.partition)
+    }
+}
 
 /// The two request loops of a fetcher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +65,11 @@ pub(super) async fn run(
     fetcher: Arc<SharedFetcher>,
     request_loop: RequestLoop,
 ) {
+    let mut stopping = pin!(context.stopping.cancelled());
+    let mut id = fetcher.lock().id();
+    if let (RequestLoop::Supplementary, Lane::Ordinary(lane)) = (request_loop, id.lane) {
+        id.lane = Lane::Supplementary(lane);
+    }
     loop {
         let Some(replicas) = context.replicas.upgrade() else { return };
         let next = {
@@ -52,7 +77,8 @@ pub(super) async fn run(
             if fetcher.is_empty() {
                 return;
             }
-            let step = |key| replicas.replica(key).map_or(FollowerStep::Nothing, |replica| replica.next_step());
+            let mut lookup = ReplicaLookup { replicas: &replicas, topic: None };
+            let step = |key| lookup.find(key).map_or(FollowerStep::Nothing, |replica| replica.next_step());
             let now = replicas.clock.monotonic();
             match request_loop {
                 RequestLoop::Main => fetcher.next_request(now, step),
@@ -71,15 +97,11 @@ pub(super) async fn run(
                 tokio::select! {
                     () = wake.notified() => {}
                     () = sleep_for(wait) => {}
-                    () = context.stopping.cancelled() => return,
+                    () = &mut stopping => return,
                 }
                 continue;
             }
         };
-        let mut id = fetcher.lock().id();
-        if let (RequestLoop::Supplementary, Lane::Ordinary(lane)) = (request_loop, id.lane) {
-            id.lane = Lane::Supplementary(lane);
-        }
         let round = FetchRound { replicas, context: &context, fetcher: &fetcher, settings, id };
         let work = async {
             if !offsets.is_empty() {
@@ -91,7 +113,7 @@ pub(super) async fn run(
         };
         tokio::select! {
             () = work => {}
-            () = context.stopping.cancelled() => return,
+            () = &mut stopping => return,
         }
     }
 }
@@ -145,18 +167,21 @@ impl FetchRound<'_> {
         };
         let requests = self.requests_of(&fetch, &response);
         let session_id = response.session_id;
-        let mut outcomes = Vec::new();
-        let mut responses = Vec::new();
+        let mut outcomes = Vec::with_capacity(requests.len());
+        let mut responses = Vec::with_capacity(requests.len());
+        let mut lookup = ReplicaLookup { replicas: &self.replicas, topic: None };
         for (request, data) in
             requests.into_iter().zip(response.responses.into_iter().flat_map(|topic| topic.partitions))
         {
             let Some(request) = request else { continue };
-            match self.replica_response(request, data) {
+            match self.replica_response(lookup.find(request.key), request, data) {
                 Ok(response) => responses.push(response),
                 Err(outcome) => outcomes.push((request, outcome)),
             }
         }
-        outcomes.extend(self.apply(responses).await);
+        self.apply(responses, &mut outcomes).await;
+        let by_key = outcomes.iter().map(|(request, outcome)| (request.key, *outcome));
+        let load = ResponseLoad::new(self.id, &self.settings, by_key);
         let now = self.replicas.clock.monotonic();
         let mut fetcher = self.fetcher.lock();
         for (request, outcome) in outcomes {
@@ -177,6 +202,12 @@ impl FetchRound<'_> {
         }
         if fetch.session != FetchMetadata::NONE {
             fetcher.handle_session_response(SessionResponse::Continues(session_id));
+        }
+        drop(fetcher);
+        if let Some(load) = load
+            && let Some(replication) = self.context.replication.upgrade()
+        {
+            replication.move_by_load(load, now);
         }
     }
 
@@ -233,7 +264,7 @@ impl FetchRound<'_> {
     fn request(&self, fetch: &FetcherRequest, epoch: BrokerEpoch) -> FetchRequest {
         let int = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX);
         let mut topics: Vec<FetchTopic> = Vec::new();
-        let mut places = HashMap::new();
+        let mut places = BTreeMap::new();
         for PartitionRequest { key, plan } in &fetch.named {
             let place = *places.entry(key.topic).or_insert_with(|| {
                 topics.push(FetchTopic { topic_id: key.topic.0, ..FetchTopic::default() });
@@ -274,10 +305,11 @@ impl FetchRound<'_> {
     /// Converts the response for a partition, or returns the outcome if there is nothing to apply.
     fn replica_response(
         &self,
+        replica: Option<&Arc<Replica>>,
         request: PartitionRequest<FetchPlan>,
         data: PartitionData,
     ) -> Result<ReplicaResponse, PartitionFetchOutcome> {
-        let replica = self.replicas.replica(request.key).ok_or(PartitionFetchOutcome::Failed { bytes: 0 })?;
+        let replica = replica.cloned().ok_or(PartitionFetchOutcome::Failed { bytes: 0 })?;
         let (topic, index, code) = (&replica.topic, replica.index, data.error_code);
         let (diverging, records) =
             (data.diverging_epoch, data.records.and_then(Records::into_bytes).unwrap_or_default());
@@ -317,34 +349,42 @@ impl FetchRound<'_> {
         Ok(ReplicaResponse { replica, request, response, bytes })
     }
 
+    /// Applies the responses, and adds their outcomes.
     async fn apply(
         &self,
         responses: Vec<ReplicaResponse>,
-    ) -> Vec<(PartitionRequest<FetchPlan>, PartitionFetchOutcome)> {
+        outcomes: &mut Vec<(PartitionRequest<FetchPlan>, PartitionFetchOutcome)>,
+    ) {
         let bytes: usize = responses.iter().map(|response| response.bytes).sum();
-        let may_block = |one: &ReplicaResponse| {
-            matches!(one.response, LeaderFetchResponse::Diverging { .. }) || !one.replica.is_log_idle()
+        let (threads, turns) = (&self.replicas.disk_threads, &self.context.append_turns);
+        let turn = if bytes > MAX_INLINE_BYTES || responses.is_empty() {
+            None
+        } else if let Ok(turn) = turns.try_acquire() {
+            Some(turn)
+        } else {
+            timeout(TURN_WAIT, turns.acquire()).await.ok().and_then(Result::ok)
         };
-        let (threads, now) = (&self.replicas.disk_threads, self.replicas.clock.monotonic());
-        if bytes <= MAX_INLINE_BYTES
-            && !responses.iter().any(may_block)
-            && let Some(_in_place) = threads.append_in_place(now)
-        {
-            return responses.into_iter().map(ReplicaResponse::apply).collect();
-        }
-        let start = |response: ReplicaResponse| {
+        let mut applying = Vec::new();
+        for response in responses {
             let (request, bytes) = (response.request, response.bytes);
-            (request, bytes, threads.append(response.start()))
-        };
-        let applying: Vec<_> = responses.into_iter().map(start).collect();
+            let (may_block, work) = response.start();
+            // For each partition, so that only one slow write delays the others.
+            if turn.is_some()
+                && !may_block
+                && let Some(_in_place) = threads.append_in_place(&*self.replicas.clock)
+            {
+                outcomes.push(work());
+            } else {
+                applying.push((request, bytes, threads.append(work)));
+            }
+        }
+        drop(turn);
         let deadline = Instant::now() + SLOW_WRITE;
-        let mut outcomes = Vec::with_capacity(applying.len());
         for (request, bytes, applied) in applying {
             // A slow write continues, and then resumes the partition. The others go on.
             let applied = timeout_at(deadline, finished(applied)).await;
             outcomes.push(applied.unwrap_or((request, PartitionFetchOutcome::Applied { bytes })));
         }
-        outcomes
     }
 
     /// Requests both ends of the leader's logs. That takes two requests, as one may not name a partition twice.
@@ -414,16 +454,11 @@ impl FetchRound<'_> {
 }
 
 impl ReplicaResponse {
-    /// Applies the response to the replica. May block.
-    fn apply(self) -> (PartitionRequest<FetchPlan>, PartitionFetchOutcome) {
-        self.start()()
-    }
-
-    /// Returns the work that may block.
-    fn start(self) -> impl FnOnce() -> (PartitionRequest<FetchPlan>, PartitionFetchOutcome) + Send + 'static {
+    /// Returns whether applying the response is likely to wait for the disk, and that work.
+    fn start(self) -> (bool, impl FnOnce() -> (PartitionRequest<FetchPlan>, PartitionFetchOutcome) + Send + 'static) {
         let Self { replica, request, response, bytes } = self;
         let started = replica.start_fetch_response(&request.plan, response);
-        move || {
+        (started.may_block(), move || {
             let outcome = match replica.finish_fetch_response(&request.plan, started) {
                 Ok(true) => PartitionFetchOutcome::Applied { bytes },
                 Ok(false) => PartitionFetchOutcome::Stale { bytes },
@@ -436,7 +471,7 @@ impl ReplicaResponse {
                 }
             };
             (request, outcome)
-        }
+        })
     }
 }
 

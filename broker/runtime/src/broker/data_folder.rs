@@ -29,8 +29,7 @@ pub(super) struct OpenedStorage {
 pub(super) async fn open(process: &Process, lease: Option<&Arc<FileLease>>) -> Result<OpenedStorage, StartError> {
     let (config, disk, random) = (Arc::clone(&process.config), Arc::clone(&process.disk), Arc::clone(&process.random));
     let (lease, pod_uid) = (lease.cloned(), process.pod_uid.clone());
-    // At most an eighth of this broker's open files, of which replicas may take five.
-    let open_segments = process.capacity.max_replicas as usize / 5;
+    let open_files = process.open_files;
     let opened = blocking(move || {
         let options = StorageOptions {
             path: &config.data_folder,
@@ -46,7 +45,7 @@ pub(super) async fn open(process: &Process, lease: Option<&Arc<FileLease>>) -> R
         let (storage, log, restarted) = Storage::open(&disk, &options, random.as_ref())?;
         let exclusion = VoterExclusion::read(&disk, &config.data_folder)?;
         let mut folder = ReplicaFolder::open(disk, config.data_folder.clone())?;
-        folder.limit_open_segments(open_segments);
+        folder.limit_open_segments(open_files.active_segments, open_files.sealed_segments);
         let boot_id = boot_id(&config.boot_id_file);
         folder.set_boot_id(&boot_id)?;
         Ok::<_, StorageError>(OpenedStorage { storage, log, folder, boot_id, exclusion, restarted })

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use odradek_net::budget::Budget;
 use odradek_net::connection::ConnectionLimits;
 use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
+use odradek_net::fair_queue::FairQueue;
 use odradek_net::limit_warnings::LimitWarnings;
 use odradek_net::listener::{Listener, ListenerSecurity};
 use odradek_peers::PRIVATE_LISTENER;
@@ -55,14 +56,12 @@ impl Listeners {
         });
         let (private, clients) = sockets.partition(|(bound, _)| bound.name == PRIVATE_LISTENER);
         let service = Arc::new(Dispatcher::new(Arc::clone(broker)));
-        // Other brokers have connections and memory of their own, which clients cannot exhaust. Half of the file
-        // descriptors are for clients, an eighth for brokers (each has about 20 connections), the others for segments
-        // and indexes.
+        // Other brokers have connections and memory of their own, which clients cannot exhaust.
         let number = |setting: &str| usize::try_from(broker.settings.number(setting)).unwrap_or(usize::MAX);
-        let all = number("max.connections").min(process.open_files / 2).max(1);
+        let all = number("max.connections").min(process.open_files.client_connections).max(1);
         let new = process.memory.new_connections.min(all);
         let for_clients = ConnectionMaxima { all, new, per_address: number("max.connections.per.ip") };
-        let for_brokers = ConnectionMaxima::of((process.open_files / 8).max(1));
+        let for_brokers = ConnectionMaxima::of(process.open_files.broker_connections);
         let private_requests = Budget::new(process.memory.private_requests);
         let (threads, client_threads) = (process.runtime.clone(), process.client_runtime.clone());
         let (stopping, stopped) = (process.stopping.clone(), process.stopped.clone());
@@ -87,6 +86,7 @@ impl ListenerGroup {
             max_request_bytes: broker.settings.number("socket.request.max.bytes") as usize,
             idle: broker.settings.time("connections.max.idle.ms"),
             responses: Arc::clone(&broker.reads),
+            fair_queue: FairQueue::new(threads.metrics().num_workers()),
             ..ConnectionLimits::new(requests)
         });
         let quota = ConnectionQuota::new(connections);

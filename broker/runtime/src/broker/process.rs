@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::capacity;
+use crate::capacity::{self, OpenFilePlan};
 use crate::config::Config;
 use crate::error::StartError;
 use crate::memory::{self, MemoryPlan};
@@ -26,8 +26,7 @@ pub(super) struct Process {
     /// Pauses and ends threads that do not call the disk in each step.
     pub(super) gate: Arc<Gate>,
     pub(super) memory: MemoryPlan,
-    /// Maximum number of open files.
-    pub(super) open_files: usize,
+    pub(super) open_files: OpenFilePlan,
     pub(super) capacity: BrokerCapacity,
     /// Uid of the pod, on Kubernetes.
     pub(super) pod_uid: Option<String>,
@@ -64,8 +63,8 @@ impl Process {
         // The state of all brokers of a process is loaded at the same time.
         let coordinators = MemoryPlan::from_limit(memory / brokers).coordinators;
         Self {
-            open_files: usize::try_from(open_files).unwrap_or(usize::MAX),
-            capacity: capacity::of_broker(open_files / brokers, memory / brokers),
+            open_files: OpenFilePlan::new(open_files, brokers),
+            capacity: capacity::of_broker(memory / brokers),
             memory: MemoryPlan { coordinators, ..MemoryPlan::from_limit(memory) },
             config: Arc::new(config),
             disk,

@@ -9,6 +9,10 @@ use crate::config::{Config, ListenerConfig};
 use crate::error::StartError;
 use crate::host_resources::BoundSockets;
 
+/// Connections that may wait to be accepted: the default of Linux's limit, `net.core.somaxconn`. Beyond it a client waits a
+/// second for TCP's retry. The default of 128 is too little when all clients of a failed broker connect at once.
+const LISTEN_BACKLOG: i32 = 4_096;
+
 /// The bound sockets.
 pub(super) struct Sockets {
     pub(super) listeners: Vec<ListenerSocket>,
@@ -62,7 +66,10 @@ async fn listen(
     name: &str,
     address: SocketAddr,
 ) -> Result<(SocketAddr, TcpListener), StartError> {
-    let bound = sockets.take(address).await.and_then(|socket| Ok((socket.local_addr()?, socket)));
+    let bound = sockets.take(address).await.and_then(|socket| {
+        rustix::net::listen(&socket, LISTEN_BACKLOG)?;
+        Ok((socket.local_addr()?, socket))
+    });
     bound.map_err(|error| StartError::Listen { name: name.to_owned(), address, error })
 }
 

@@ -498,6 +498,9 @@ impl MetadataNode {
                 self.previous_controller = before.map(|(broker, _)| broker);
             }
         }
+        if let Some(active) = &mut self.active {
+            active.controller.share_image(&self.image);
+        }
         let begun = self.member.storage_mut().begin_snapshot_if_due(&self.image);
         if let Some(Some(job)) = self.check_snapshot(begun) {
             self.effects.push(NodeEffect::WriteSnapshot(job));

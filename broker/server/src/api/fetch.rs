@@ -11,10 +11,12 @@
 mod read_pass;
 mod resolved;
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_model::TopicId;
+use odradek_net::direct_wake::wake_directly;
 use odradek_partition::WaitError;
 use odradek_replicas::RequestWait;
 use odradek_wire::messages::{FetchRequest, FetchResponse, FetchableTopicResponse, NodeEndpoint, PartitionData};
@@ -86,7 +88,8 @@ fn finish(broker: &Broker, fetch: &ResolvedFetch, read: ReadResult) -> PreparedR
     {
         return throttled(fetch);
     }
-    let ReadResult { mut partitions, charge, mut files, .. } = read;
+    let ReadResult { mut partitions, charge, mut files, revisits, .. } = read;
+    fetch.session.with_watch(|watch| revisits.into_iter().for_each(|(slot, when)| watch.revisit(slot, when)));
     let mut endpoints: Vec<NodeEndpoint> = Vec::new();
     for (partition, data) in fetch.partitions.iter().zip(&mut partitions) {
         let leader_errors = [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch];
@@ -160,13 +163,13 @@ fn by_topic(
             continue;
         }
         let topic = &partition.requested.topic;
-        match responses.last_mut().filter(|last| last.topic_id == topic.id && last.topic == topic.name) {
-            Some(last) => last.partitions.push(data),
-            None => responses.push(FetchableTopicResponse {
-                topic: topic.name.clone(),
-                topic_id: topic.id,
-                partitions: vec![data],
-            }),
+        if let Some(last) = responses.last_mut().filter(|last| last.topic_id == topic.id && last.topic == topic.name) {
+            last.partitions.push(data);
+        } else {
+            let of_topic = fetch.partitions[place..].iter().take_while(|next| next.requested.topic == *topic);
+            let mut partitions = Vec::with_capacity(of_topic.count());
+            partitions.push(data);
+            responses.push(FetchableTopicResponse { topic: topic.name.clone(), topic_id: topic.id, partitions });
         }
     }
     responses
@@ -180,7 +183,7 @@ async fn wait_and_read(
     deadline: Instant,
     stopping: CancellationToken,
 ) -> PreparedResponse<FetchResponse> {
-    let notify = fetch.session.notify().unwrap_or_default();
+    let (notify, changes) = (Arc::<Notify>::default(), fetch.session.changes());
     let mut fetch = Arc::new(fetch);
     let mut read = match first {
         FirstRead::NotCached(sources) => read_or_block(&broker, &fetch, sources).await,
@@ -201,14 +204,20 @@ async fn wait_and_read(
         };
         drop(read);
         let waiting_since = Instant::now();
+        let woken = async {
+            match &changes {
+                Some(changes) => wake_directly(poll_fn(|context| changes.poll_urgent(context))).await,
+                None => notify.notified().await,
+            }
+        };
         let is_last = tokio::select! {
-            () = notify.notified() => false,
+            () = woken => false,
             () = sleep_until(deadline) => true,
             () = stopping.cancelled() => true,
         };
         waited += waiting_since.elapsed();
         drop(waits);
-        Arc::get_mut(&mut fetch).expect("no read is in progress").add_woken(&broker);
+        Arc::get_mut(&mut fetch).expect("no read is in progress").add_changed(&broker);
         read = read_again(&broker, &fetch).await;
         if is_last {
             break;
@@ -217,16 +226,16 @@ async fn wait_and_read(
     PreparedResponse { waited, ..finish(&broker, &fetch, read) }
 }
 
-/// Registers waits for all partitions without a registered wake-up. Returns `None` if one of them already has new
+/// Registers waits for all partitions, unless the session watches them. Returns `None` if one of them already has new
 /// records. With several partitions the sum of their bytes counts: once that is reached, one of them has its share.
-///
-/// The wake-ups of a follower's session are kept for its later requests, except for throttled partitions: there is
-/// no event when their quota is available again.
 fn register_waits(
     fetch: &ResolvedFetch,
     read: &ReadResult,
     notify: &Arc<Notify>,
 ) -> Result<Option<Vec<RequestWait>>, WaitError> {
+    if fetch.session.is_watched() {
+        return Ok(Some(Vec::new()));
+    }
     let missing = fetch.min_bytes.saturating_sub(read.bytes).div_ceil(fetch.partitions.len().max(1)) as u64;
     let mut waits = Vec::new();
     for (partition, visible_end) in fetch.partitions.iter().zip(&read.visible_ends) {
@@ -235,18 +244,9 @@ fn register_waits(
             FetchClient::Consumer { isolation, .. } => {
                 replica.wait_fetch(notify, partition.offset, *visible_end, missing, *isolation)?
             }
-            FetchClient::Follower { .. } if fetch.session.is_armed(&partition.requested) => continue,
             FetchClient::Follower { .. } => {
                 let follower_log = partition.requested.position.log_start_offset..partition.offset;
-                let waker = fetch.session.waker(&partition.requested).filter(|_| !partition.is_throttled);
-                if let Some(waker) = waker {
-                    let wait = replica.wait_follower_fetch(waker, follower_log, *visible_end)?;
-                    let Some(wait) = wait else { return Ok(None) };
-                    fetch.session.arm(&partition.requested, wait);
-                    continue;
-                }
-                let notify = Arc::clone(notify);
-                replica.wait_follower_fetch(move || notify.notify_one(), follower_log, *visible_end)?
+                replica.wait_follower_fetch(notify, follower_log, *visible_end)?
             }
         };
         match wait {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use odradek_log::LogAppendInfo;
 use odradek_metadata::Feature;
 use odradek_model::TopicId;
+use odradek_net::direct_wake::wake_directly;
 use odradek_net::{CloseReason, ConnectionContext};
 use odradek_partition::Acks;
 use odradek_records::ProduceError;
@@ -30,6 +31,9 @@ use crate::error_table::{append_code, older_transaction_code, produce_code, prod
 use crate::metrics::GaugeGuard;
 use crate::refused_batches::SentBatch;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
+
+/// Each append takes as long as this many bytes more: some microseconds.
+const PARTITION_WORK_BYTES: u64 = 4 * 1024;
 
 /// The only client id that may write to internal topics (`ReplicaManager`).
 const ADMIN_CLIENT: &str = "__admin_client";
@@ -81,9 +85,10 @@ pub(crate) fn handle(
     context: &RequestContext<'_>,
     request: ProduceRequest,
 ) -> HandlerOutcome<ProduceResponse> {
+    let has_transactions = broker.has_feature(Feature::Transactions);
     let request_error = if !matches!(request.acks, -1..=1) {
         Some(ErrorCode::InvalidRequiredAcks)
-    } else if request.transactional_id.is_some() && !broker.has_feature(Feature::Transactions) {
+    } else if request.transactional_id.is_some() && !has_transactions {
         Some(ErrorCode::InvalidTxnState)
     } else if request.transactional_id.is_none() && has_transactional_records(&request) {
         Some(ErrorCode::TransactionalIdAuthorizationFailed)
@@ -92,6 +97,7 @@ pub(crate) fn handle(
     } else {
         None
     };
+    let partitions = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
     let validation = Validation {
         broker: Arc::clone(broker),
         topics: request.topic_data,
@@ -99,14 +105,13 @@ pub(crate) fn handle(
         now_ms: broker.clock.now_ms(),
         may_write_internal: context.client_id() == ADMIN_CLIENT,
         transactional_id: request.transactional_id.as_deref().map(Arc::from),
-        has_transactions: broker.has_feature(Feature::Transactions),
+        has_transactions,
         request_error,
-        batches: Vec::new(),
+        batches: Vec::with_capacity(partitions),
         scanned_bytes: 0,
         schemas_read: None,
     };
     let client = Producer {
-        connection: context.connection.clone(),
         quota: broker.client_quotas.producer(context.connection, context.client_id()),
         request_bytes: context.request_bytes as u64,
         acks: match request.acks {
@@ -116,7 +121,7 @@ pub(crate) fn handle(
         },
         time: Duration::from_millis(request.timeout_ms.max(0) as u64).min(LONGEST_WAIT),
     };
-    validate_and_append(validation, client, Validation::validate_first_part)
+    validate_and_append(validation, client, context.connection, Validation::validate_first_part)
 }
 
 /// Continues the validation with `validate`. Later requests of the connection start only after the batches of this one have
@@ -124,24 +129,25 @@ pub(crate) fn handle(
 fn validate_and_append(
     mut validation: Validation,
     client: Producer,
+    connection: &ConnectionContext,
     validate: fn(&mut Validation) -> Result<(), Interruption>,
 ) -> HandlerOutcome<ProduceResponse> {
-    match validate(&mut validation) {
-        Ok(()) => append(validation, client),
-        Err(Interruption::Exhausted) => HandlerOutcome::Expensive(Box::new(move || {
-            validate_and_append(validation, client, Validation::validate_rest)
+    let Err(interruption) = validate(&mut validation) else { return append(validation, client, connection) };
+    let connection = connection.clone();
+    match interruption {
+        Interruption::Exhausted => HandlerOutcome::Expensive(Box::new(move || {
+            validate_and_append(validation, client, &connection, Validation::validate_rest)
         })),
-        Err(Interruption::UnknownSchema) => HandlerOutcome::Starting(Box::pin(async move {
+        Interruption::UnknownSchema => HandlerOutcome::Starting(Box::pin(async move {
             validation.schemas_read = Some(validation.broker.schema_ids.catch_up().await);
             validation.now_ms = validation.broker.clock.now_ms();
-            validate_and_append(validation, client, Validation::validate_first_part)
+            validate_and_append(validation, client, &connection, Validation::validate_first_part)
         })),
     }
 }
 
 /// The sender of a request, and what it expects.
 struct Producer {
-    connection: ConnectionContext,
     quota: Option<QuotaClient>,
     request_bytes: u64,
     acks: Acks,
@@ -150,10 +156,11 @@ struct Producer {
 }
 
 /// Appends the valid batches.
-fn append(validation: Validation, client: Producer) -> HandlerOutcome<ProduceResponse> {
+fn append(validation: Validation, client: Producer, connection: &ConnectionContext) -> HandlerOutcome<ProduceResponse> {
     let Validation { broker, topics, version, now_ms, transactional_id, batches, scanned_bytes, .. } = validation;
     let transactional_id = transactional_id.as_ref();
-    let Producer { connection, quota, request_bytes, acks, time } = client;
+    let Producer { quota, request_bytes, acks, time } = client;
+    connection.work.add(scanned_bytes.saturating_sub(request_bytes) + batches.len() as u64 * PARTITION_WORK_BYTES);
     if let Some(quota) = quota {
         broker.client_quotas.record_produced(&quota, request_bytes.max(scanned_bytes));
     }
@@ -220,14 +227,16 @@ fn append(validation: Validation, client: Producer) -> HandlerOutcome<ProduceRes
     HandlerOutcome::pending(async move {
         let _counted = GaugeGuard::new(broker.metrics.waiting_produces.clone());
         let waiting_since = Instant::now();
-        let deadline = waiting_since + time;
         for Waiting { topic_at, partition_at, mut appending } in waiting {
-            response.responses[topic_at].partition_responses[partition_at] =
-                match timeout_at(deadline, appending.append.result()).await {
-                    Ok(result) => appending.respond(result),
-                    // The records may still be appended and committed.
-                    Err(_) => failed(appending.replica.index, ErrorCode::RequestTimedOut, None),
-                };
+            let mut result = appending.result_until(waiting_since + time).await;
+            if result.is_none() && (acks == Acks::Leader || !appending.replica.has_followers()) {
+                result = appending.result_until(waiting_since + SHORTEST_DISK_WAIT).await;
+            }
+            response.responses[topic_at].partition_responses[partition_at] = match result {
+                Some(result) => appending.respond(result),
+                // The records may still be appended and committed.
+                None => failed(appending.replica.index, ErrorCode::RequestTimedOut, None),
+            };
         }
         if names_leaders {
             name_leaders(&broker, &listener, &mut response);
@@ -254,6 +263,9 @@ fn name_leaders(broker: &Broker, listener: &str, response: &mut ProduceResponse)
 
 /// Upper limit of a request's timeout. Above the request timeout of all clients.
 const LONGEST_WAIT: Duration = Duration::from_mins(5);
+/// Lower limit of the timeout for a batch that waits only for this broker's disk: the default of `request.timeout.ms`. Kafka's
+/// timeout applies only to replication, so a client may send 0.
+const SHORTEST_DISK_WAIT: Duration = Duration::from_secs(30);
 
 /// A partition whose records are not yet written, or not yet committed.
 struct Waiting {
@@ -292,6 +304,14 @@ impl Appending {
                 Err(append_failed(replica.index, version, &error.into()))
             }
         }
+    }
+
+    /// Waits for the result. `None` at the deadline.
+    async fn result_until(&mut self, deadline: Instant) -> Option<Result<LogAppendInfo, AppendFailure>> {
+        if let Some(result) = self.append.try_result() {
+            return Some(result);
+        }
+        timeout_at(deadline, wake_directly(self.append.result())).await.ok()
     }
 
     fn respond(&self, result: Result<LogAppendInfo, AppendFailure>) -> PartitionProduceResponse {

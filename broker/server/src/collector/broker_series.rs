@@ -24,6 +24,7 @@ pub(super) fn write(
     write_quorum(text, broker, controller);
     write_memory(text, collector);
     write_storage(text, measurements);
+    write_idle_costs(text, broker);
     write_replicas(text, &broker.metrics.replicas);
     write_transactions(text, broker);
     write_log_cleaner(text, &broker.metrics.replicas.log_cleaner);
@@ -93,6 +94,16 @@ fn write_storage(text: &mut Exposition, measurements: &Measurements) {
         .value(u8::from(measurements.has_volume_failed));
     text.gauge("odradek_reassignment_remaining_bytes", "Bytes that new replicas have yet to copy from this broker")
         .value(measurements.reassignment_remaining_bytes);
+}
+
+fn write_idle_costs(text: &mut Exposition, broker: &Broker) {
+    let files = broker.replicas.folder.cache().file_counts();
+    text.gauge("odradek_file_cache_files", "Open files of active segments").value(files.open);
+    text.gauge("odradek_file_cache_max_files", "Limit of the open files of active segments").value(files.capacity);
+    text.counter("odradek_file_cache_evictions_total", "Files that were closed to open another one")
+        .value(files.evictions);
+    text.counter("odradek_replica_visits_total", "Visits of replicas by periodic tasks")
+        .value(broker.replicas.periodic_visits());
 }
 
 fn write_replicas(text: &mut Exposition, metrics: &ReplicaMetrics) {

@@ -118,6 +118,10 @@ impl SessionCache {
         if bytes > cached.bytes && self.bytes - cached.bytes + bytes > MAX_BYTES {
             return false;
         }
+        // A follower sends several requests in a millisecond.
+        if partitions > 0 && (cached.used, cached.partitions, cached.bytes) == (now, partitions, bytes) {
+            return true;
+        }
         self.by_last_use.remove(&(cached.used, id));
         let before = (cached.is_follower, cached.partitions, id);
         self.evictable_by_all.remove(&before);
@@ -149,6 +153,17 @@ impl SessionCache {
         self.evictable_by_followers.remove(&key);
         self.partitions -= cached.partitions;
         self.bytes -= cached.bytes;
+    }
+
+    /// Removes the sessions of followers that are unused for [`MIN_EVICTION_MS`]. Each stopped fetcher leaves one, and each
+    /// append has to notify it.
+    pub(super) fn take_abandoned(&mut self, now: MonotonicTime) -> Vec<Arc<Mutex<Session>>> {
+        let unused = self.by_last_use.iter().take_while(|(used, _)| now.millis_since(*used) > MIN_EVICTION_MS);
+        let (ids, sessions): (Vec<_>, _) = unused.filter_map(|(_, id)| Some((*id, self.get(*id, true)?))).unzip();
+        for id in ids {
+            self.remove(id, true);
+        }
+        sessions
     }
 
     /// Evicts the session that is first in the order of eviction, if a new one with this number of partitions may evict

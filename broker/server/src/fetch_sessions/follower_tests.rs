@@ -87,8 +87,8 @@ struct World {
     fetcher: Fetcher,
     next_number: u64,
     now: i64,
-    /// The wakers of armed partitions.
-    wakers: Vec<(i32, Box<dyn FnOnce()>)>,
+    /// The list and the slot of each watched partition.
+    watchers: BTreeMap<i32, (Arc<ChangeList>, usize)>,
     /// The request in flight and its response.
     in_flight: Option<(FetcherRequest, Result<LeaderResponse, ErrorCode>)>,
 }
@@ -108,7 +108,7 @@ impl World {
             fetcher: Fetcher::new(id, FetchSettings::default(), None),
             next_number: 0,
             now: 0,
-            wakers: Vec::new(),
+            watchers: BTreeMap::new(),
             in_flight: None,
         };
         for partition in 0..PARTITIONS {
@@ -203,14 +203,8 @@ impl World {
             }
         };
         let data: Vec<PartitionData> = requested.iter().map(read).collect();
-        // Some requests wait and arm their partitions.
-        if self.now % 3 != 0 && data.iter().all(|data| data.records.as_ref().is_none_or(Records::is_empty)) {
-            for at in requested.iter().filter(|at| !context.is_armed(at)) {
-                if let Some(waker) = context.waker(at) {
-                    self.wakers.push((at.partition, Box::new(waker)));
-                    context.arm(at, ());
-                }
-            }
+        if let Some(changes) = context.changes() {
+            self.watchers.extend(requested.iter().map(|at| (at.partition, (Arc::clone(&changes), at.slot))));
         }
         let mut number = self.now as u64 * 1_000;
         let random = || {
@@ -293,22 +287,23 @@ impl World {
         }
     }
 
+    fn list_change(&self, partition: i32) {
+        if let Some((changes, slot)) = self.watchers.get(&partition) {
+            changes.add(*slot);
+        }
+    }
+
     fn apply(&mut self, event: &Event) {
         self.now += 1;
         match *event {
             Event::Append(at) => {
                 self.led.get_mut(&at).expect("the partition exists").end += 1;
-                let (woken, others) =
-                    std::mem::take(&mut self.wakers).into_iter().partition(|(partition, _)| *partition == at);
-                self.wakers = others;
-                let woken: Vec<(i32, Box<dyn FnOnce()>)> = woken;
-                for (_, wake) in woken {
-                    wake();
-                }
+                self.list_change(at);
             }
             Event::Commit(at) => {
                 let led = self.led.get_mut(&at).expect("the partition exists");
                 led.high_watermark = led.end;
+                self.list_change(at);
             }
             Event::Metadata(at) if self.replica(at).is_followed => {
                 self.metadata(at);

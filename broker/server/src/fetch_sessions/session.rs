@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A fetch session (`FetchSession`): its partitions in the order in which they are read, and the data that the client
 //! already has.
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use odradek_wire::messages::{FetchTopic, ForgottenTopic, PartitionData};
 use odradek_wire::{ErrorCode, Records};
@@ -9,14 +9,16 @@ use odradek_wire::{ErrorCode, Records};
 use super::watch::PartitionWatch;
 use super::{FetchPosition, RequestedPartition, RequestedTopic};
 
-/// Memory of a partition besides its topic's name: its entries in `in_order` (160 bytes), `places` (64) and the
-/// follower's watch (96), its waker in the partition (160), and a third for the unused capacity of the collections.
+/// Memory of a partition besides its topic's name: its entries in `partitions` (160 bytes), `slots` (64) and the
+/// follower's watch (96), its watcher in the replica (32), and the rest for the unused capacity of the collections.
 const PARTITION_BYTES: usize = 640;
 
 /// A partition with the data that was last sent to the client (`FetchSession.CachedPartition`).
 #[derive(Debug)]
 struct CachedPartition {
     requested: RequestedPartition,
+    /// Orders the reads. The partition that returned records last comes last, so that a busy one does not starve the others.
+    place: u64,
     /// -1 if it has to be sent again.
     high_watermark: i64,
     log_start_offset: i64,
@@ -28,9 +30,10 @@ pub(crate) struct Session {
     /// The epoch of the next request; never 0 or -1.
     epoch: i32,
     by_id: bool,
-    places: HashMap<(RequestedTopic, i32), u64>,
-    /// The partition that returned records last comes last, so that a busy partition does not starve the others.
-    in_order: BTreeMap<u64, CachedPartition>,
+    slots: HashMap<(RequestedTopic, i32), usize>,
+    /// By slot. Boxed, so that free slots take little memory.
+    partitions: Vec<Option<Box<CachedPartition>>>,
+    free_slots: Vec<usize>,
     next_place: u64,
     /// See [`Self::bytes`].
     bytes: usize,
@@ -44,8 +47,8 @@ impl Session {
         by_id: bool,
         read: impl Iterator<Item = (&'a RequestedPartition, &'a PartitionData)>,
     ) -> Self {
-        let (places, in_order) = (HashMap::new(), BTreeMap::new());
-        let mut session = Self { epoch: 1, by_id, places, in_order, next_place: 0, bytes: 0, watch: None };
+        let (slots, partitions, free_slots) = (HashMap::new(), Vec::new(), Vec::new());
+        let mut session = Self { epoch: 1, by_id, slots, partitions, free_slots, next_place: 0, bytes: 0, watch: None };
         let mut topic: Option<RequestedTopic> = None;
         for (requested, data) in read {
             let own = topic.take().filter(|own| *own == requested.topic).unwrap_or_else(|| detached(&requested.topic));
@@ -68,11 +71,11 @@ impl Session {
 
     /// Number of partitions.
     pub(super) fn len(&self) -> usize {
-        self.in_order.len()
+        self.slots.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.in_order.is_empty()
+        self.slots.is_empty()
     }
 
     /// Estimated memory. Topic names count for each partition, although partitions of one request share them.
@@ -91,43 +94,36 @@ impl Session {
         self.epoch = epoch;
     }
 
-    /// Applies the changes in a request. Returns the watch, in which the partitions of the request are marked dirty.
+    /// Applies the changes in a request. Returns the watch, in which the partitions of the request are listed.
     pub(super) fn update(&mut self, topics: &[FetchTopic], forgotten: &[ForgottenTopic]) -> Option<PartitionWatch> {
         let mut watch = self.watch.take();
         for topic in topics {
-            let name = RequestedTopic::of(topic);
+            let mut key = (RequestedTopic::of(topic), 0);
             let mut own = None;
             for partition in &topic.partitions {
                 let position = FetchPosition::of(partition);
-                let index = partition.partition;
-                let topic = if let Some(place) = self.places.get(&(name.clone(), index)) {
-                    let cached = self.in_order.get_mut(place).expect("each place has a partition");
-                    cached.requested.position = position;
-                    cached.requested.topic.clone()
+                key.1 = partition.partition;
+                let slot = if let Some(slot) = self.slots.get(&key) {
+                    self.partitions[*slot].as_mut().expect("the slot has a partition").requested.position = position;
+                    *slot
                 } else {
-                    let topic = own.get_or_insert_with(|| detached(&name)).clone();
-                    self.add(
-                        RequestedPartition { topic: topic.clone(), partition: index, position, resolved: None },
-                        -1,
-                        -1,
-                    );
-                    topic
+                    let topic = own.get_or_insert_with(|| detached(&key.0)).clone();
+                    self.add(RequestedPartition { topic, partition: key.1, position, resolved: None, slot: 0 }, -1, -1)
                 };
-                if let Some(watch) = &mut watch {
-                    watch.mark_dirty((topic, index));
+                if let Some(watch) = &watch {
+                    watch.changes.add(slot);
                 }
             }
         }
         for topic in forgotten {
             let name = RequestedTopic { name: topic.topic.clone(), id: topic.topic_id };
             for partition in &topic.partitions {
-                let at = (name.clone(), *partition);
-                if let Some(place) = self.places.remove(&at) {
-                    let cached = self.in_order.remove(&place).expect("each place has a partition");
-                    self.bytes -= memory_of(&cached.requested);
-                }
+                let Some(slot) = self.slots.remove(&(name.clone(), *partition)) else { continue };
+                let cached = self.partitions[slot].take().expect("the slot has a partition");
+                self.bytes -= memory_of(&cached.requested);
+                self.free_slots.push(slot);
                 if let Some(watch) = &mut watch {
-                    watch.remove(&at);
+                    watch.remove(slot);
                 }
             }
         }
@@ -141,27 +137,28 @@ impl Session {
 
     /// All partitions, in the order in which they are read.
     pub(super) fn requested(&self) -> Vec<RequestedPartition> {
-        self.in_order.values().map(|cached| cached.requested.clone()).collect()
+        self.select(0..self.partitions.len())
     }
 
-    /// The given partitions, in the order in which they are read.
-    pub(super) fn select<'a>(&self, names: impl Iterator<Item = &'a (RequestedTopic, i32)>) -> Vec<RequestedPartition> {
-        let mut places: Vec<u64> = names.filter_map(|name| self.places.get(name).copied()).collect();
-        places.sort_unstable();
-        places.into_iter().map(|place| self.in_order[&place].requested.clone()).collect()
+    /// The partitions in these slots, in the order in which they are read.
+    pub(super) fn select(&self, slots: impl ExactSizeIterator<Item = usize>) -> Vec<RequestedPartition> {
+        let mut selected = Vec::with_capacity(slots.len());
+        selected.extend(slots.filter_map(|slot| self.partitions.get(slot)?.as_deref()));
+        selected.sort_by_key(|cached| cached.place);
+        selected.into_iter().map(|cached| cached.requested.clone()).collect()
     }
 
     /// Whether the response has to include the partition: it has records, an error or changed offsets
-    /// (`CachedPartition.maybeUpdateResponseData`). Stores the data as sent.
+    /// (`CachedPartition.maybeUpdateResponseData`). Stores the data as sent. A partition with any records is read last
+    /// the next time: a batch above the partition's limit is sent only once no records precede it.
     pub(super) fn update_response_data(&mut self, at: &RequestedPartition, data: &PartitionData) -> bool {
-        let Some(place) = self.places.get_mut(&(at.topic.clone(), at.partition)) else { return false };
-        let cached = self.in_order.get_mut(place).expect("each place has a partition");
+        let Some(Some(cached)) = self.partitions.get_mut(at.slot) else { return false };
         if at.resolved.is_some() && cached.requested.resolved != at.resolved {
             cached.requested.resolved.clone_from(&at.resolved);
         }
-        let has_records = data.records.as_ref().map_or(0, Records::len) > 0;
+        let bytes = data.records.as_ref().map_or(0, Records::len);
         let has_error = data.error_code != ErrorCode::None.code();
-        let must_include = has_records
+        let must_include = bytes > 0
             || has_error
             || cached.high_watermark != data.high_watermark
             || cached.log_start_offset != data.log_start_offset
@@ -173,22 +170,27 @@ impl Session {
         // The first response after an error includes the partition.
         cached.high_watermark = if has_error { -1 } else { data.high_watermark };
         cached.log_start_offset = data.log_start_offset;
-        if has_records {
-            let cached = self.in_order.remove(place).expect("each place has a partition");
-            *place = self.next_place;
-            self.in_order.insert(self.next_place, cached);
+        if bytes > 0 {
+            cached.place = self.next_place;
             self.next_place += 1;
         }
         must_include
     }
 
-    fn add(&mut self, requested: RequestedPartition, high_watermark: i64, log_start_offset: i64) {
+    /// Returns the slot.
+    fn add(&mut self, mut requested: RequestedPartition, high_watermark: i64, log_start_offset: i64) -> usize {
+        let slot = self.free_slots.pop().unwrap_or_else(|| {
+            self.partitions.push(None);
+            self.partitions.len() - 1
+        });
+        requested.slot = slot;
         let place = self.next_place;
         self.next_place += 1;
         self.bytes += memory_of(&requested);
-        let before = self.places.insert((requested.topic.clone(), requested.partition), place);
+        let before = self.slots.insert((requested.topic.clone(), requested.partition), slot);
         assert!(before.is_none(), "a session has each partition once");
-        self.in_order.insert(place, CachedPartition { requested, high_watermark, log_start_offset });
+        self.partitions[slot] = Some(Box::new(CachedPartition { requested, place, high_watermark, log_start_offset }));
+        slot
     }
 }
 

@@ -192,66 +192,55 @@ fn partitions((requested, _): &(Vec<RequestedPartition>, FetchContext)) -> Vec<i
 }
 
 #[test]
-fn a_followers_request_reads_dirty_partitions_and_all_of_them_twice_a_second() {
+fn a_followers_request_reads_only_named_and_changed_partitions() {
     let sessions = FetchSessions::new(10, 30_000);
     let mut follower = opened(&sessions, true, 4, 0).expect("there is room");
-    // The first request reads all partitions.
     let all = begin(&sessions, &mut follower, &[], 10);
-    assert_eq!(partitions(&all), [0, 1, 2, 3]);
-    let mut wakers: Vec<_> = all.0.iter().map(|at| Some(all.1.waker(at).expect("it is watched"))).collect();
-    for at in &all.0[..3] {
-        all.1.arm(at, ());
-    }
+    assert_eq!(partitions(&all), [0, 1, 2, 3], "the first request");
+    let changes = all.1.changes().expect("it is watched");
     end(&sessions, &all, 10);
 
+    changes.add(3);
     let some = begin(&sessions, &mut follower, &[(1, 6)], 20);
-    assert_eq!(partitions(&some), [1, 3], "the partition in the request, and the one that is not armed");
-    assert!(some.1.is_watched() && some.1.is_armed(&all.0[0]) && !some.1.is_armed(&all.0[1]));
-    assert!(some.1.take_fired().is_empty());
-    (wakers[0].take().expect("not used"))();
-    assert_eq!(some.1.take_fired().iter().map(|at| at.partition).collect::<Vec<_>>(), [0], "while the request waits");
-    assert!(some.1.take_fired().is_empty(), "fires once");
+    assert_eq!(partitions(&some), [1, 3]);
+    for slot in [0, 1, 0] {
+        changes.add(slot);
+    }
+    let take_changed = || some.1.take_changed([1, 3].into_iter()).iter().map(|at| at.partition).collect::<Vec<_>>();
+    assert_eq!(take_changed(), [0], "while the request waits");
+    assert!(take_changed().is_empty());
     end(&sessions, &some, 20);
 
-    // Only partition 2 is still armed. It fires between two requests; the late waker of partition 1 has no effect.
-    (wakers[2].take().expect("not used"))();
-    (wakers[1].take().expect("not used"))();
-    let some = begin(&sessions, &mut follower, &[], 30);
-    assert_eq!(partitions(&some), [0, 1, 2, 3]);
-    for at in &some.0 {
-        some.1.arm(at, ());
-    }
-    end(&sessions, &some, 30);
-    let none = begin(&sessions, &mut follower, &[], 40);
-    assert_eq!(partitions(&none), [0; 0]);
-    end(&sessions, &none, 40);
-    let all = begin(&sessions, &mut follower, &[], 510);
-    assert_eq!(partitions(&all), [0, 1, 2, 3]);
+    let none = begin(&sessions, &mut follower, &[], 510);
+    assert_eq!(partitions(&none), [0; 0], "also a scan reads no idle partition");
     // Further requests arrive while the first one has the watch.
     follower.epoch -= 1;
     assert!(follower.begin(&sessions, &[], &[], 511).is_err());
     follower.epoch += 1;
     let newer = begin(&sessions, &mut follower, &[], 520);
     assert_eq!(partitions(&newer), [0, 1, 2, 3], "without the watch all partitions are read");
-    end(&sessions, &all, 530);
+    end(&sessions, &none, 530);
     end(&sessions, &newer, 530);
-    let some = begin(&sessions, &mut follower, &[], 540);
-    assert_eq!(partitions(&some), [0, 1, 2, 3], "the newer request's watch, without armed partitions");
+    let mut request = follower.request(&[], &[]);
+    request.replica_state.replica_epoch = 7;
+    let request = SessionRequest { version: follower.version, request: &request, is_follower: true };
+    let all = sessions.begin(&request, MonotonicTime(540)).expect("in turn");
+    assert_eq!(partitions(&all), [0, 1, 2, 3], "the follower has registered again");
 }
 
 #[test]
-fn failed_partitions_are_read_again_although_they_were_armed() {
+fn failed_partitions_are_read_at_once_and_unsettled_ones_with_the_next_scan() {
     let sessions = FetchSessions::new(10, 400);
     let mut follower = opened(&sessions, true, 2, 0).expect("there is room");
     let all = begin(&sessions, &mut follower, &[], 10);
-    all.0.iter().for_each(|at| all.1.arm(at, ()));
+    all.1.with_watch(|watch| watch.revisit(1, Revisit::NextScan));
     let read = [failed(ErrorCode::NotLeaderOrFollower), data(5, 0)];
     sessions.end(&all.1, all.0.iter().zip(&read), MonotonicTime(10), random());
     let some = begin(&sessions, &mut follower, &[], 109);
     assert_eq!(partitions(&some), [0]);
     end(&sessions, &some, 109);
     let all = begin(&sessions, &mut follower, &[], 110);
-    assert_eq!(partitions(&all), [0, 1], "a full scan after a quarter of replica.lag.time.max.ms");
+    assert_eq!(partitions(&all), [1], "a scan after a quarter of replica.lag.time.max.ms");
     assert!(!begin(&sessions, &mut opened(&sessions, false, 2, 0).expect("room"), &[], 1).1.is_watched(), "a consumer");
 }
 
@@ -265,6 +254,32 @@ fn partitions_with_records_are_read_last_the_next_time() {
     assert_eq!(client.fetch(&sessions, &[], &[], 1, second), Ok((vec![0, 1, 2], vec![1])));
     assert_eq!(client.fetch(&sessions, &[], &[], 2, first), Ok((vec![0, 2, 1], vec![0])));
     assert_eq!(client.fetch(&sessions, &[], &[], 3, |_| data(10, 0)), Ok((vec![2, 1, 0], vec![])));
+}
+
+proptest! {
+    /// As in a read pass, only the first batch of a response may exceed the limits.
+    #[test]
+    fn no_partition_starves_whatever_the_sizes_of_batches(
+        sizes in proptest::collection::vec(prop_oneof![1..10_usize, 50..150_usize], 2..9),
+        is_follower in any::<bool>(),
+    ) {
+        let (sessions, count) = (FetchSessions::new(10, 30_000), sizes.len() as i32);
+        let mut client = opened(&sessions, is_follower, count, 0).expect("room");
+        let all: Vec<_> = (0..count).map(|partition| (partition, 0)).collect();
+        let mut waiting: Vec<_> = (0..count).collect();
+        for _ in 0..count {
+            let total = std::cell::Cell::new(0);
+            let read = |partition: i32| {
+                let (size, before) = (sizes[partition as usize], total.get());
+                let bytes = if before == 0 || (size <= 100 && before + size <= 250) { size } else { 0 };
+                total.set(before + bytes);
+                PartitionData { records: Some(Bytes::from(vec![0; bytes]).into()), ..data(1, 0) }
+            };
+            let (_, sent) = client.fetch(&sessions, &all, &[], 1, read).expect("in turn");
+            waiting.retain(|partition| !sent.contains(partition));
+        }
+        prop_assert!(waiting.is_empty(), "{:?}", waiting);
+    }
 }
 
 #[test]
@@ -429,6 +444,18 @@ fn followers_evict_consumers_but_not_vice_versa() {
     assert!(exists(&sessions, &mut replica, old) && exists(&sessions, &mut second, old));
     assert!(opened(&sessions, false, 50, old).is_none());
     assert!(opened(&sessions, true, 9, old).is_some(), "a larger session of a follower evicts a smaller one");
+}
+
+#[test]
+fn abandoned_sessions_of_followers_do_not_accumulate() {
+    let sessions = FetchSessions::new(10, 30_000);
+    let mut used = opened(&sessions, true, 1, 0).expect("room");
+    opened(&sessions, false, 1, 0).expect("room");
+    for now in (0..5).map(|restart| restart * (MIN_EVICTION_MS + 1)) {
+        assert!(exists(&sessions, &mut used, now));
+        opened(&sessions, true, 1, now).expect("room");
+        assert_eq!(sessions.counts().sessions, 3);
+    }
 }
 
 #[test]

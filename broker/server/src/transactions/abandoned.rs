@@ -69,8 +69,7 @@ impl LateTransactions {
         let (now, late_after_ms) = (broker.clock.monotonic(), late_after_ms(broker));
         let before = std::mem::take(&mut self.held_back);
         let mut late = Vec::new();
-        for replica in broker.replicas.all() {
-            let Some(offset) = replica.open_transaction_offset() else { continue };
+        for (replica, offset) in broker.replicas.open_transactions() {
             let since = before.get(&replica.key()).filter(|(before, _)| *before == offset).map_or(now, |(_, at)| *at);
             self.held_back.insert(replica.key(), (offset, since));
             if now.millis_since(since) >= late_after_ms {

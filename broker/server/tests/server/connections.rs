@@ -12,6 +12,7 @@ use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_net::budget::Budget;
 use odradek_net::connection::{ConnectionLimits, IN_FLIGHT_REQUESTS};
 use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
+use odradek_net::direct_wake::wake_directly;
 use odradek_net::frame::{FIRST_BUFFER, KNOWN_BUFFER};
 use odradek_net::listener::{ConnectionObserver, Listener, ListenerSecurity};
 use odradek_net::{CloseReason, ConnectionContext, EncodedResponse, Flow, RequestOutcome, Service, StartedRequest};
@@ -25,7 +26,8 @@ use tokio_util::task::TaskTracker;
 /// Responds according to the first byte of a request: `e` echoes it, `w` echoes it after 300 ms, `b` responds with 64
 /// MiB, `h` never responds, `x` panics, `t` echoes it and throttles the connection for its second byte in tenths of a
 /// second, `T` for longer than any test. `r`, `p` and `m` read, append and modify; they are echoed after
-/// [`Self::finish`]. `R` is like `r`, with a response of 64 MiB.
+/// [`Self::finish`]. `R` is like `r`, with a response of 64 MiB. `a` appends and is echoed at once, in one part.
+/// `f` finishes all unfinished requests, and `s` stops the broker.
 #[derive(Default)]
 struct ByFirstByte {
     started: AtomicUsize,
@@ -34,6 +36,9 @@ struct ByFirstByte {
     /// The second bytes of the started requests that read, append or modify.
     order: Mutex<Vec<u8>>,
     unfinished: Mutex<HashMap<u8, oneshot::Sender<()>>>,
+    /// The client that sends `a`, and the bytes that it had received at the start of each.
+    client: Mutex<Option<std::net::TcpStream>>,
+    written_before: Mutex<Vec<usize>>,
 }
 
 impl ByFirstByte {
@@ -49,7 +54,7 @@ impl ByFirstByte {
 impl Service for ByFirstByte {
     fn effect(&self, frame: &[u8]) -> RequestEffect {
         match frame[0] {
-            b'p' => RequestEffect::Appends,
+            b'p' | b'a' => RequestEffect::Appends,
             b'm' => RequestEffect::Modifies,
             _ => RequestEffect::Reads,
         }
@@ -63,6 +68,13 @@ impl Service for ByFirstByte {
         };
         match bytes[0] {
             b'e' => StartedRequest::Complete(reply(bytes)),
+            b'a' => {
+                let client = self.client.lock().unwrap();
+                let written = client.as_ref().unwrap().peek(&mut [0; 1_000]).unwrap_or(0);
+                self.written_before.lock().unwrap().push(written);
+                let parts = vec![Bytes::from(frame(b'a', bytes[1], bytes.len())).into()];
+                StartedRequest::Complete(RequestOutcome::Reply(EncodedResponse { parts, charge: None }))
+            }
             b'w' => StartedRequest::Pending(Box::pin(async move {
                 tokio::time::sleep(Duration::from_millis(300)).await;
                 reply(bytes)
@@ -76,6 +88,14 @@ impl Service for ByFirstByte {
                 peer.throttle.throttle(600_000);
                 StartedRequest::Complete(reply(bytes))
             }
+            b'f' => {
+                self.unfinished.lock().unwrap().drain().for_each(|(_, finish)| finish.send(()).unwrap());
+                StartedRequest::Complete(reply(bytes))
+            }
+            b's' => {
+                peer.stopping.cancel();
+                StartedRequest::Complete(reply(bytes))
+            }
             b'x' => panic!("panic of the test"),
             b'r' | b'R' | b'p' | b'm' => {
                 let (finish, finished) = oneshot::channel();
@@ -83,7 +103,7 @@ impl Service for ByFirstByte {
                 self.order.lock().unwrap().push(bytes[1]);
                 let count = Arc::clone(&self.finished);
                 StartedRequest::Pending(Box::pin(async move {
-                    finished.await.unwrap();
+                    wake_directly(finished).await.unwrap();
                     count.fetch_add(1, Ordering::SeqCst);
                     reply(if bytes[0] == b'R' { Bytes::from(vec![0; 64 << 20]) } else { bytes })
                 }))
@@ -181,6 +201,20 @@ async fn responses_have_the_order_of_the_requests() {
     drop(stream);
     server.wait_for(CloseReason::Client).await;
     assert_eq!(server.requests.used(), 0);
+}
+
+#[tokio::test]
+async fn acknowledgements_share_a_write_but_wait_for_no_incomplete_request() {
+    let server = Server::start(|_| {}, 100).await;
+    let client = server.connect().await.into_std().unwrap();
+    *server.service.client.lock().unwrap() = Some(client.try_clone().unwrap());
+    let mut stream = TcpStream::from_std(client).unwrap();
+    let requests: Vec<u8> = (0..6).flat_map(|number| frame(b'a', number, 8)).collect();
+    stream.write_all(&requests[..requests.len() - 1]).await.unwrap();
+    for number in 0..5 {
+        assert_eq!(tokio::time::timeout(Duration::from_secs(20), answer(&mut stream)).await.unwrap()[1], number);
+    }
+    assert_eq!(*server.service.written_before.lock().unwrap(), [0; 5]);
 }
 
 /// On one thread, so that the connection has started all that it may when the test continues.
@@ -518,4 +552,39 @@ async fn pending_requests_complete_before_a_shutdown() {
     server.tasks.close();
     tokio::time::timeout(TIMEOUT, server.tasks.wait()).await.unwrap();
     assert!(TcpStream::connect(server.address).await.is_err());
+}
+
+#[tokio::test]
+async fn a_connection_that_always_has_a_request_notices_a_shutdown() {
+    let server = Server::start(|_| {}, 100).await;
+    let mut stream = server.connect().await;
+    stream.write_all(&frame(b's', 0, 8).repeat(300)).await.unwrap();
+    answer(&mut stream).await;
+    server.wait_for(CloseReason::Stopping).await;
+    assert_eq!(server.service.started.load(Ordering::SeqCst), 1);
+}
+
+/// Each runtime runs only within its `block_on`.
+#[test]
+fn another_runtime_continues_only_appends_or_a_single_request() {
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    for (kinds, by_guest) in [("pp", 2), ("r", 1), ("rp", 0), ("rr", 0)] {
+        let (own, other) = (runtime(), runtime());
+        let server = own.block_on(Server::start(|_| {}, 100));
+        let mut stream = own.block_on(server.connect());
+        let requests: Vec<u8> = kinds.bytes().zip(0..).flat_map(|(kind, number)| frame(kind, number, 8)).collect();
+        own.block_on(stream.write_all(&requests)).unwrap();
+        own.block_on(wait_until_async("the requests start", || server.service.order().len() == kinds.len()));
+        other.block_on(async {
+            let waking = Server::start(|_| {}, 100).await;
+            waking.service.unfinished.lock().unwrap().extend(server.service.unfinished.lock().unwrap().drain());
+            let mut stream = waking.connect().await;
+            stream.write_all(&frame(b'f', 0, 8)).await.unwrap();
+            answer(&mut stream).await;
+        });
+        assert_eq!(server.service.finished.load(Ordering::SeqCst), by_guest, "{kinds}");
+        for _ in kinds.bytes() {
+            own.block_on(async { tokio::time::timeout(TIMEOUT, answer(&mut stream)).await }).unwrap();
+        }
+    }
 }

@@ -129,7 +129,7 @@ async fn replicas_are_described_with_their_sizes() {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.append(5_000, None, Some(b"x"), &[]);
     let size = batch.clone().build().len();
-    replica.append(batch.build_validated(), Acks::All, 5_000).unwrap();
+    replica.append(batch.build_validated(), Acks::All, 5_000).unwrap().result().await.unwrap();
     // The log of partition 1 could not be opened.
     add_topic(&broker, "t", vec![Some(replica), None]);
     let expected = [format!("t-0 {size} 0")];

@@ -143,13 +143,26 @@ async fn closing_the_connection_ends_a_waiting_produce() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_timeout_of_a_produce_is_not_for_the_disk_of_the_leader() {
+    let folder = Folder::new();
+    let broker = folder.broker(ManualClock::new());
+    add_topic(&broker, "t", vec![Some(folder.replica("t", &[("flush.messages", "1")]))]);
+    folder.gate.set(false);
+    let mut waiting = Box::pin(start(&broker, &ProduceRequest { timeout_ms: 0, ..produce(b"x") }, 9).outcome());
+    let early = timeout(Duration::from_millis(50), &mut waiting).await;
+    folder.gate.set(true);
+    assert!(early.is_err(), "the records are not fsynced");
+    assert_eq!(decode::<ProduceRequest>(waiting.await, 9).responses[0].partition_responses[0].error_code, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn lookups_by_timestamp_take_turns() {
     let folder = Folder::new();
     let broker = folder.broker(ManualClock::new());
     let replica = folder.replica("t", &[]);
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.append(5_000, None, Some(b"x"), &[]);
-    replica.append(batch.build_validated(), Acks::All, 5_000).unwrap();
+    replica.append(batch.build_validated(), Acks::All, 5_000).unwrap().result().await.unwrap();
     add_topic(&broker, "t", vec![Some(replica)]);
     // The latest offset needs no read.
     assert_eq!(answer(&broker, &list(&[(0, -1)]), 7).topics[0].partitions[0].offset, 1);

@@ -16,6 +16,7 @@ mod encrypted_connections;
 mod encrypted_operator;
 mod encrypted_peers;
 mod every_request;
+mod fairness;
 mod group_offsets;
 mod group_settings;
 mod groups_on_replicas;

@@ -52,7 +52,7 @@ fn bytes_move_within_one_log() {
 
     // No clean marker: every byte has to be looked at.
     let folder = ReplicaFolder::open(disk, path).unwrap();
-    let bytes = folder.partition_size(&topic, 0);
+    let bytes = folder.bytes_to_recover(&topic, 0);
     assert!(bytes > 7 * MIB);
     health.expect(1, bytes);
     let mut recovery = health.recovery(bytes);

@@ -4,15 +4,17 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_metadata::records::{PartitionRecord, TopicRecord};
 use odradek_metadata::{AlterReassignments, BrokerState, ControllerCommand, Reassignment, Record};
-use odradek_model::{BrokerId, TopicId, TopicIdPartition};
+use odradek_model::{BrokerId, MonotonicTime, TopicId, TopicIdPartition};
 use odradek_partition::{Followership, RoleChange};
 use odradek_records::{BatchBuilder, BatchOptions};
+use odradek_replicas::ChangeList;
 use odradek_wire::messages::{
     FetchRequest, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic, ProduceRequest, ReplicaState,
 };
@@ -158,6 +160,68 @@ async fn a_lagging_follower_leaves_the_isr_and_rejoins() {
     cluster.shared.add(&[]);
     wait_until_async("both are back", || cluster.isr() == BTreeSet::from([0, 1, 2])).await;
     wait_until_async("all is committed", || (0..3).all(|id| cluster.high_watermark(id) == 4)).await;
+    cluster.stop().await;
+}
+
+/// Waits for further requests of both followers.
+async fn wait_for_fetches(cluster: &Cluster) {
+    let count = || cluster.shared.fetches.lock().unwrap().len();
+    let before = count();
+    wait_until_async("the followers fetch", || count() >= before + 20).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lag_of_an_idle_follower_counts_from_its_last_request() {
+    let given = [("replica.fetch.wait.max.ms", "10"), ("replica.lag.time.max.ms", "600000")];
+    let cluster = Cluster::with(&[0, 1, 2], &given, &[]);
+    assert_eq!(cluster.produce(0, "a", -1).await, 0);
+    // The first scan may still read the partition.
+    for _ in 0..2 {
+        wait_for_fetches(&cluster).await;
+        cluster.clocks[0].advance(700_000);
+    }
+    wait_for_fetches(&cluster).await;
+    cluster.isolate(2);
+    assert_eq!(cluster.produce(0, "b", 1).await, 0);
+    let leader = cluster.broker(0).replicas.replica(KEY).unwrap();
+    leader.tick();
+    wait_for_fetches(&cluster).await;
+    assert_eq!(cluster.isr(), BTreeSet::from([0, 1, 2]));
+    cluster.clocks[0].advance(700_000);
+    leader.tick();
+    wait_until_async("the silent follower leaves", || cluster.isr() == BTreeSet::from([0, 1])).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_an_append_ends_the_wait_of_a_session_and_idle_replicas_are_not_listed() {
+    let given = [("replica.fetch.wait.max.ms", "10"), ("replica.lag.time.max.ms", "600000")];
+    let cluster = Cluster::with(&[0, 1, 2], &given, &[]);
+    let list = Arc::new(ChangeList::new(MonotonicTime(0)));
+    let watch = cluster.broker(0).replicas.replica(KEY).unwrap().watch((BrokerId(9), 0), &list, 5);
+    let take = || (list.poll_urgent(&Context::from_waker(Waker::noop())).is_ready(), list.take());
+    cluster.isolate(2);
+    assert_eq!(cluster.produce(0, "a", 1).await, 0);
+    assert_eq!(take(), (true, vec![5]));
+    cluster.shared.isolated.lock().unwrap().clear();
+    wait_until_async("followers learn what is committed", || (0..3).all(|id| cluster.high_watermark(id) == 1)).await;
+    assert_eq!(take(), (false, vec![5]), "the high watermark has no response of its own");
+    wait_for_fetches(&cluster).await;
+    assert_eq!(take(), (false, vec![]));
+    drop(watch);
+    assert_eq!(cluster.produce(0, "b", -1).await, 0);
+    assert_eq!(take(), (false, vec![]));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_from_the_leaders_memory_equals_that_in_its_file() {
+    let cluster = Cluster::with(&[0, 1, 2], &[], &[("message.timestamp.type", "LogAppendTime")]);
+    for value in ["a", "b", "c"] {
+        assert_eq!(cluster.produce(0, value, -1).await, 0);
+    }
+    wait_until_async("the follower learns what is committed", || cluster.high_watermark(1) == 3).await;
+    assert_eq!(cluster.consume(1, 0, "").await.records, cluster.consume(0, 0, "").await.records);
     cluster.stop().await;
 }
 

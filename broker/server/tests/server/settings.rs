@@ -369,7 +369,7 @@ async fn flush_ms_limits_the_time_before_an_fsync() {
     for replica in [&replica, &unlimited] {
         let mut batch = BatchBuilder::new(BatchOptions::default());
         batch.append(0, None, Some(b"value"), &[]);
-        replica.append(batch.build_validated(), Acks::Leader, 0).unwrap();
+        replica.append(batch.build_validated(), Acks::Leader, 0).unwrap().result().await.unwrap();
         for (now, expected) in [(0, 0), (999, 0), (1000, 1)] {
             replica.flush_if_due(MonotonicTime(now));
             let expected = if replica.settings().flush_ms.is_some() { expected } else { 0 };

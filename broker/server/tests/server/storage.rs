@@ -2,6 +2,8 @@
 //! Replicas on a simulated disk: recovery after a kill, failed fsyncs that stop the broker, clean stops, and
 //! checkpoints.
 #![allow(clippy::unwrap_used, reason = "a test says what went wrong by failing")]
+mod many_partitions;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -270,7 +272,12 @@ fn try_append(replica: &Arc<Replica>, sequence: i32) -> Result<LogAppendInfo, Ap
     let mut batch = BatchBuilder::new(options);
     batch.append(FixedClock.now_ms(), None, Some(b"value"), &[]);
     let mut pending = replica.append(batch.build_validated(), Acks::Leader, FixedClock.now_ms())?;
-    pending.try_result().expect("a fast disk is written in place")
+    let mut result = None;
+    wait_until("the batch is written", || {
+        result = pending.try_result();
+        result.is_some()
+    });
+    result.unwrap()
 }
 
 /// The checkpointed offsets of a log that has its first record.
@@ -569,6 +576,10 @@ fn stalled_appends_hold_up_no_other_partition() {
         batch.build_validated()
     };
     let slow = ["slow-a", "slow-b"].map(|topic| started.replica(topic));
+    // A first append is never written in place.
+    for replica in &slow {
+        append(replica, 0);
+    }
     rig.gate.block_appends(true);
     let append = |replica: &Arc<Replica>| {
         let (replica, batch) = (Arc::clone(replica), batch());
@@ -595,12 +606,31 @@ fn stalled_appends_hold_up_no_other_partition() {
         done.send(()).unwrap();
     });
     served.recv_timeout(TIMEOUT).expect("one of the two threads still serves");
-    assert!(slow.iter().all(|replica| replica.log_end() == 0), "nothing that is not written is visible");
+    assert!(slow.iter().all(|replica| replica.log_end() == 1), "nothing that is not written is visible");
     rig.gate.block_appends(false);
     let offsets = stalled.into_iter().map(|append| rig.runtime.block_on(append).unwrap().unwrap().base_offset);
     let mut offsets: Vec<_> = offsets.collect();
     offsets.sort_unstable();
-    assert_eq!(offsets, [0, 0, 1, 1, 2, 2]);
+    assert_eq!(offsets, [1, 1, 2, 2, 3, 3]);
+}
+
+#[test]
+fn a_batch_is_not_acknowledged_if_its_replica_closes_during_the_write() {
+    let rig = Rig::new();
+    let started = rig.start(&Image::empty());
+    started.broker.publish(Arc::new(with_topic(&Image::empty(), 1, "slow", None)));
+    let replica = started.replica("slow");
+    append(&replica, 0);
+    let mut batch = BatchBuilder::new(BatchOptions::default());
+    batch.append(FixedClock.now_ms(), None, Some(b"value"), &[]);
+    rig.gate.block_appends(true);
+    let writer = Arc::clone(&replica);
+    let writing = std::thread::spawn(move || writer.append(batch.build_validated(), Acks::All, 0).unwrap());
+    rig.gate.wait_for_blocked_appends(1);
+    replica.close();
+    rig.gate.block_appends(false);
+    let result = writing.join().unwrap().try_result();
+    assert!(matches!(result, Some(Err(AppendFailure::NotCommitted(ProduceOutcome::NotLeader)))), "{result:?}");
 }
 
 #[test]

@@ -165,7 +165,7 @@ impl Folder {
         let leadership = Leadership { leader_epoch: 3, partition_epoch: 0, replicas: this.clone(), in_sync: this };
         partition.become_leader(leadership, MonotonicTime(0)).unwrap();
         let metrics = TopicMetrics::default();
-        let parts = ReplicaParts { topic, topic_id, index: 0, settings, metrics, partition };
+        let parts = ReplicaParts { topic, topic_id, index: 0, settings: Arc::new(settings), metrics, partition };
         let context = ReplicaContext {
             verifications: tokio::sync::mpsc::unbounded_channel().0,
             disk_threads: Arc::new(DiskThreads::new(&Handle::current())),
@@ -175,7 +175,7 @@ impl Folder {
             metrics: Arc::default(),
             decompressed_bytes_max: 16 << 20,
         };
-        Replica::new(parts, context)
+        Replica::new(parts, Arc::new(context))
     }
 
     /// A broker without topics and controller.

@@ -1,56 +1,116 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Gzip: one or more members. Like Java's reader, ignores trailing bytes that do not start another member.
+//!
+//! Reads the header and the trailer of a member itself (RFC 1952): in its gzip mode, flate2 allocates and clears a new
+//! context at each reset.
 
 use std::io::Write as _;
 
-use flate2::{Decompress, FlushDecompress, Status};
+use flate2::{Crc, Decompress, FlushDecompress, Status};
 
 use super::{DecompressError, OutputBuffer};
 
 /// Output buffer size per step. 64 KiB fit into the L2 cache; Kafka's reader uses 16 KiB.
 const STEP_BYTES: usize = 64 * 1024;
 const MEMBER_MAGIC: [u8; 2] = [0x1f, 0x8b];
-/// Maximum window size of deflate.
-const WINDOW_BITS: u8 = 15;
+const METHOD_DEFLATE: u8 = 8;
+
+const FLAG_HEADER_CHECKSUM: u8 = 0x02;
+const FLAG_EXTRA: u8 = 0x04;
+const FLAG_NAME: u8 = 0x08;
+const FLAG_COMMENT: u8 = 0x10;
+const FLAG_RESERVED: u8 = 0xe0;
+
+const TRUNCATED: DecompressError = corrupt("truncated data");
 
 pub(super) struct Gzip<'s, 'i> {
     context: &'s mut Decompress,
     input: &'i [u8],
+    /// Checksum of the current member's output.
+    checksum: Crc,
     ended: bool,
 }
 
+const fn corrupt(cause: &'static str) -> DecompressError {
+    DecompressError::Corrupt { codec: "gzip", cause }
+}
+
 impl<'s, 'i> Gzip<'s, 'i> {
-    pub(super) fn new(context: &'s mut Option<Decompress>, input: &'i [u8]) -> Self {
-        let context = context.get_or_insert_with(|| Decompress::new_gzip(WINDOW_BITS));
-        // `true` keeps the gzip header mode of `new_gzip`.
-        context.reset(true);
-        Self { context, input, ended: false }
+    pub(super) fn new(context: &'s mut Option<Decompress>, input: &'i [u8]) -> Result<Self, DecompressError> {
+        let context = context.get_or_insert_with(|| Decompress::new(false));
+        let mut gzip = Self { context, input, checksum: Crc::new(), ended: false };
+        gzip.start_member()?;
+        Ok(gzip)
     }
 
     pub(super) fn fill(&mut self, buffer: &mut OutputBuffer) -> Result<bool, DecompressError> {
-        let corrupt = |cause| DecompressError::Corrupt { codec: "gzip", cause };
         while !self.ended {
-            let spare = buffer.spare(STEP_BYTES);
+            let spare = &mut buffer.spare(STEP_BYTES)[..STEP_BYTES];
             let (read_before, written_before) = (self.context.total_in(), self.context.total_out());
             let status = self
                 .context
-                .decompress(self.input, &mut spare[..STEP_BYTES], FlushDecompress::None)
+                .decompress(self.input, spare, FlushDecompress::None)
                 .map_err(|_| corrupt("invalid data"))?;
             let read = (self.context.total_in() - read_before) as usize;
             let written = (self.context.total_out() - written_before) as usize;
             self.input = &self.input[read..];
-            buffer.advance(written);
+            self.checksum.update(&spare[..written]);
             match status {
-                Status::StreamEnd if self.input.starts_with(&MEMBER_MAGIC) => self.context.reset(true),
-                Status::StreamEnd => self.ended = true,
-                Status::Ok | Status::BufError if read == 0 && written == 0 => return Err(corrupt("truncated data")),
+                Status::StreamEnd => self.finish_member()?,
+                Status::Ok | Status::BufError if read == 0 && written == 0 => return Err(TRUNCATED),
                 Status::Ok | Status::BufError => {}
             }
+            buffer.advance(written);
             if written > 0 {
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    fn start_member(&mut self) -> Result<(), DecompressError> {
+        let member = self.input;
+        let [magic @ .., method, flags] = self.take::<4>()?;
+        if magic != MEMBER_MAGIC || method != METHOD_DEFLATE || flags & FLAG_RESERVED != 0 {
+            return Err(corrupt("invalid header"));
+        }
+        let _time_level_and_system = self.take::<6>()?;
+        if flags & FLAG_EXTRA != 0 {
+            let length = usize::from(u16::from_le_bytes(self.take()?));
+            self.input = self.input.get(length..).ok_or(TRUNCATED)?;
+        }
+        for text in [FLAG_NAME, FLAG_COMMENT] {
+            if flags & text != 0 {
+                while self.take()? != [0] {}
+            }
+        }
+        if flags & FLAG_HEADER_CHECKSUM != 0 {
+            let mut checksum = Crc::new();
+            checksum.update(&member[..member.len() - self.input.len()]);
+            if u16::from_le_bytes(self.take()?) != checksum.sum() as u16 {
+                return Err(corrupt("wrong header checksum"));
+            }
+        }
+        // `false` selects deflate without a zlib header.
+        self.context.reset(false);
+        self.checksum.reset();
+        Ok(())
+    }
+
+    /// Verifies the trailer, and starts the next member if there is one.
+    fn finish_member(&mut self) -> Result<(), DecompressError> {
+        let (checksum, size) = (u32::from_le_bytes(self.take()?), u32::from_le_bytes(self.take()?));
+        if checksum != self.checksum.sum() || size != self.context.total_out() as u32 {
+            return Err(corrupt("wrong checksum or size"));
+        }
+        self.ended = !self.input.starts_with(&MEMBER_MAGIC);
+        if self.ended { Ok(()) } else { self.start_member() }
+    }
+
+    fn take<const N: usize>(&mut self) -> Result<[u8; N], DecompressError> {
+        let (taken, rest) = self.input.split_first_chunk().ok_or(TRUNCATED)?;
+        self.input = rest;
+        Ok(*taken)
     }
 }
 

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 
 use odradek_model::StoredCompression;
 
-use super::{Compression, DecompressError, OutputBuffer, STATE, lz4, snappy, zstd};
+use super::{Compression, DecompressError, lz4, snappy, with_state, zstd};
 
 /// Why records cannot be compressed again.
 #[derive(Debug, PartialEq, Eq)]
@@ -33,15 +33,13 @@ pub(crate) fn recompress(
     // The only error of an encoder is that of its output.
     let too_large = |_: io::Error| RecompressError::TooLarge;
     let mut encoder = Encoder::new(compression, size, output).map_err(too_large)?;
-    STATE.with_borrow_mut(|state| {
-        let mut buffer = OutputBuffer::new();
+    with_state(|state, buffer| {
         let limit = usize::try_from(size).unwrap_or(usize::MAX);
         let mut decompressor = state.start(from, input, limit).map_err(RecompressError::Decompress)?;
-        while decompressor.fill(&mut buffer).map_err(RecompressError::Decompress)? {
+        while decompressor.fill(buffer).map_err(RecompressError::Decompress)? {
             encoder.write(buffer.bytes()).map_err(too_large)?;
             buffer.clear();
         }
-        state.shrink();
         Ok(())
     })?;
     encoder.finish().map(|output| output.bytes).map_err(too_large)

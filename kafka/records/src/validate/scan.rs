@@ -2,10 +2,10 @@
 //! Passes all records of a batch to the [`RecordValidator`]: uncompressed ones in place, compressed ones in steps
 //! while they are decompressed.
 
-use std::cell::RefCell;
+use odradek_model::TimestampType;
 
 use super::{ProduceError, RecordValidator};
-use crate::codec::{Compression, DecompressError, Decompressor, DecompressorState, OutputBuffer};
+use crate::codec::{Compression, DecompressError, Decompressor, OutputBuffer, with_state};
 use crate::record::{MalformedRecord, Record};
 use crate::schema_id::RecordPart;
 use crate::varint::{Cursor, MAX_VARINT_BYTES, NextByte, read_varint, read_varlong};
@@ -15,12 +15,6 @@ use crate::varint::{Cursor, MAX_VARINT_BYTES, NextByte, read_varint, read_varlon
 /// Java) to 128 KiB (zstd).
 const MAX_WHOLE_RECORD_BYTES: usize = 128 * 1024;
 
-thread_local! {
-    /// Codec contexts and output buffer, reused by all batches on this thread. `shrink` limits their size.
-    static STATE: RefCell<(DecompressorState, OutputBuffer)> =
-        RefCell::new((DecompressorState::new(), OutputBuffer::new()));
-}
-
 /// Scans uncompressed records in place. Returns their size.
 pub(super) fn scan_uncompressed(
     payload: &[u8],
@@ -28,7 +22,11 @@ pub(super) fn scan_uncompressed(
     validator: &mut RecordValidator<'_>,
 ) -> Result<u64, ProduceError> {
     let mut rest = payload;
-    for _ in 0..count {
+    loop {
+        rest = scan_ordinary_records(rest, count, validator);
+        if validator.next_index() == count {
+            break;
+        }
         let (record, after) = Record::parse(rest).map_err(|error| malformed(validator, error))?;
         check_whole_record(&record, validator);
         rest = after;
@@ -46,25 +44,42 @@ pub(super) fn scan_compressed(
     validator: &mut RecordValidator<'_>,
     scanned_bytes: &mut u64,
 ) -> Result<u64, ProduceError> {
-    STATE.with_borrow_mut(|(state, buffer)| {
-        buffer.clear();
-        let result = match state.start(codec, payload, limit) {
-            Ok(decompressor) => {
-                let mut stream = Stream { decompressor, buffer, read: 0, error: None };
-                let result = scan_stream(&mut stream, count, validator);
-                *scanned_bytes += stream.read;
-                // A codec error looks like truncated input to the scan, so it has precedence.
-                match stream.error {
-                    Some(error) => Err(produce_error(error, limit)),
-                    None => result.map(|()| stream.read),
-                }
-            }
-            Err(error) => Err(produce_error(error, limit)),
-        };
-        state.shrink();
-        buffer.shrink();
-        result
+    with_state(|state, buffer| {
+        let decompressor = state.start(codec, payload, limit).map_err(|error| produce_error(error, limit))?;
+        let mut stream = Stream { decompressor, buffer, read: 0, error: None };
+        let result = scan_stream(&mut stream, count, validator);
+        *scanned_bytes += stream.read;
+        // A codec error looks like truncated input to the scan, so it has precedence.
+        match stream.error {
+            Some(error) => Err(produce_error(error, limit)),
+            None => result.map(|()| stream.read),
+        }
     })
+}
+
+/// Accepts the records at the start of `bytes` that are complete and pass every check of
+/// [`RecordValidator::check_record`], until the batch has `count`. Returns the rest. The caller handles the next record,
+/// and all errors: without them this loop calls no function, and keeps its state in registers.
+fn scan_ordinary_records<'a>(mut bytes: &'a [u8], count: i32, validator: &mut RecordValidator<'_>) -> &'a [u8] {
+    if validator.schemas.is_some() || validator.header.timestamp_type() == TimestampType::LogAppendTime {
+        return bytes;
+    }
+    let (base_timestamp, needs_key) = (validator.header.base_timestamp, validator.rules.compacted);
+    let valid_timestamps = validator.earliest_ms..=validator.latest_ms;
+    let (mut index, mut max_timestamp) = (validator.next_index, validator.max_timestamp);
+    while index < count
+        && let Ok((record, rest)) = Record::parse(bytes)
+        && let timestamp = base_timestamp.wrapping_add(record.timestamp_delta)
+        && record.offset_delta == index
+        && (record.key.is_some() || !needs_key)
+        && valid_timestamps.contains(&timestamp)
+    {
+        max_timestamp = max_timestamp.max(timestamp);
+        index += 1;
+        bytes = rest;
+    }
+    (validator.next_index, validator.max_timestamp) = (index, max_timestamp);
+    bytes
 }
 
 #[inline]
@@ -158,7 +173,12 @@ fn scan_stream(
     count: i32,
     validator: &mut RecordValidator<'_>,
 ) -> Result<(), ProduceError> {
-    for _ in 0..count {
+    loop {
+        let rest = scan_ordinary_records(stream.buffer.bytes(), count, validator).len();
+        stream.consume(stream.buffer.available() - rest);
+        if validator.next_index() == count {
+            break;
+        }
         stream.ensure(MAX_VARINT_BYTES);
         let mut cursor = Cursor::new(stream.buffer.bytes());
         let length = read_varint(&mut cursor).ok_or_else(|| malformed(validator, MalformedRecord::Truncated))?;

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Codecs: round trips, formats of other writers, corrupt data, and decompression bombs.
 
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 
-use odradek_records::{Compression, DecompressError, compress, decompress};
+use odradek_model::TopicSettings;
+use odradek_records::{
+    BatchBuilder, BatchOptions, Compression, DecompressError, ProduceRules, compress, decompress, validate_produced,
+};
 use proptest::prelude::*;
 
 const MAX_BYTES: usize = 1024 * 1024;
@@ -103,6 +106,69 @@ fn concatenated_gzip_members_and_zstd_frames_are_accepted() {
     }
     let trailing = [compress(Compression::Gzip, b"abc"), vec![0, 0, 0]].concat();
     assert_eq!(decompress(Compression::Gzip, &trailing, MAX_BYTES), Ok(b"abc".to_vec()));
+}
+
+#[test]
+fn gzip_headers_and_trailers_are_checked_like_by_flate2() {
+    let packed = compress(Compression::Gzip, &text(100));
+    for flags in 0..32 {
+        let mut member = vec![0x1f, 0x8b, 8, flags, 1, 2, 3, 4, 0, 3];
+        for (flag, field) in [(4, &b"\x03\0a\0b"[..]), (8, b"name\0"), (16, b"comment\0")] {
+            if flags & flag != 0 {
+                member.extend(field);
+            }
+        }
+        if flags & 2 != 0 {
+            let mut checksum = flate2::Crc::new();
+            checksum.update(&member);
+            member.extend((checksum.sum() as u16).to_le_bytes());
+        }
+        member.extend(&packed[10..]);
+        assert_eq!(decompress(Compression::Gzip, &member, MAX_BYTES), Ok(text(100)), "flags {flags}");
+        for bit in 0..member.len() * 8 {
+            let mut flipped = member.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            let mut plain = Vec::new();
+            let expected = flate2::bufread::GzDecoder::new(&flipped[..]).read_to_end(&mut plain).map(|_| plain);
+            assert_eq!(
+                decompress(Compression::Gzip, &flipped, MAX_BYTES).ok(),
+                expected.ok(),
+                "flags {flags}, bit {bit}"
+            );
+        }
+    }
+}
+
+#[test]
+fn gzip_cannot_refer_to_the_previous_batch() {
+    let mut encoder = flate2::write::DeflateEncoder::new(Vec::new(), flate2::Compression::default());
+    encoder.write_all(&text(500)).and_then(|()| encoder.flush()).expect("memory");
+    let first = std::mem::take(encoder.get_mut());
+    encoder.write_all(&text(500)).expect("memory");
+    let second = encoder.finish().expect("memory");
+    let whole = compress(Compression::Gzip, &text(500));
+    let (header, trailer) = (&whole[..10], &whole[whole.len() - 8..]);
+    assert!(corrupt(&decompress(Compression::Gzip, &[header, &first].concat(), MAX_BYTES)));
+    assert_eq!(
+        decompress(Compression::Gzip, &[header, &second, trailer].concat(), MAX_BYTES),
+        Err(DecompressError::Corrupt { codec: "gzip", cause: "invalid data" })
+    );
+}
+
+#[test]
+fn an_error_does_not_affect_the_next_batch() {
+    let ordinary = ProduceRules::new(&TopicSettings::default(), 12);
+    let limited = ProduceRules { decompressed_bytes_max: 150_000, ..ordinary.clone() };
+    for &compression in &Compression::ALL[1..] {
+        let mut builder = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
+        for _ in 0..300 {
+            builder.append(0, None, Some(&text(1_000)), &[]);
+        }
+        let batch = builder.build();
+        // Stops within a frame, with a part of a record in the buffer.
+        assert!(validate_produced(&batch, &limited, 0, &mut 0).is_err());
+        assert_eq!(validate_produced(&batch, &ordinary, 0, &mut 0).err(), None, "{compression:?}");
+    }
 }
 
 #[test]

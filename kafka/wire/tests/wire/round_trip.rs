@@ -120,6 +120,18 @@ fn unknown_tagged_fields_are_skipped() {
 }
 
 #[test]
+fn small_records_are_copied_up_to_a_bound() {
+    let segments = |count| {
+        let partition = PartitionData { records: Some(Bytes::from(vec![7; 170]).into()), ..PartitionData::default() };
+        let topic = FetchableTopicResponse { partitions: vec![partition; count], ..FetchableTopicResponse::default() };
+        let response = FetchResponse { responses: vec![topic], ..FetchResponse::default() };
+        frame::encode_response(1, ApiKey::Fetch, 12, &response).expect("encodes")
+    };
+    assert_eq!(segments(150).len(), 1);
+    assert!(segments(1_000).iter().all(|segment| segment.len() < 65 << 10));
+}
+
+#[test]
 fn records_and_strings_share_memory() {
     let records = Bytes::from(vec![7; 100_000]);
     let response = FetchResponse {
@@ -162,7 +174,8 @@ fn external_records_leave_a_gap() {
             response.encode(&mut encoder, version).expect("encodes");
             encoder
         };
-        let elsewhere = encoded(with(Records::External(records.len()))).finish_with_gaps().expect("has a gap");
+        let elsewhere: Vec<_> =
+            encoded(with(Records::External(records.len()))).finish_with_gaps().expect("has a gap").collect();
         let filled: Vec<u8> = elsewhere
             .iter()
             .flat_map(|segment| match segment {

@@ -179,7 +179,7 @@ impl Operation {
 
 /// The document so far.
 pub(super) struct Document {
-    pub(super) api: Api,
+    api: Api,
     generator: SchemaGenerator,
     paths: Map<String, Value>,
 }

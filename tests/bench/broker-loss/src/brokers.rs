@@ -90,6 +90,17 @@ impl Metadata {
         Ok(is_due)
     }
 
+    /// Writes a snapshot unless the last one is up to date. Returns its size in bytes.
+    pub(crate) fn write_snapshot(&mut self) -> Result<u64> {
+        self.log.write_snapshot(&self.image)?;
+        Ok(self.log.snapshot_bytes())
+    }
+
+    /// Reads the image from the disk, as a start does.
+    pub(crate) fn load(&self) -> Result<Image> {
+        Ok(self.log.image()?)
+    }
+
     pub(crate) fn image(&self) -> &Image {
         &self.image
     }

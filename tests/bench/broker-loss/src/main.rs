@@ -5,6 +5,7 @@
 
 mod brokers;
 mod replicas;
+mod routine;
 mod steps;
 
 use anyhow::Result;

@@ -5,6 +5,7 @@
 use crate::Options;
 use crate::brokers::Brokers;
 use crate::replicas::Replicas;
+use crate::routine::{self, RoutineCosts};
 use anyhow::{Context, Result, ensure};
 use odradek_metadata::{ControllerEffect, ControllerEvent, Image};
 use odradek_model::{BrokerId, ProbeOutcome, TopicIdPartition};
@@ -33,6 +34,8 @@ pub(crate) struct BrokerLoss {
     replicas_told: usize,
     /// Partitions of which the most affected broker became the leader.
     leaderships_taken: usize,
+    /// Before the failure.
+    routine: RoutineCosts,
 }
 
 #[derive(Default)]
@@ -54,6 +57,7 @@ impl Steps {
 pub(crate) fn kill_one(options: &Options, number: u32) -> Result<BrokerLoss> {
     let folder = tempfile::Builder::new().prefix("odradek-broker-loss-").tempdir()?;
     let mut brokers = Brokers::new(folder.path(), options.brokers, options.partitions, options.replicas)?;
+    let routine = routine::measure(&mut brokers, options.brokers)?;
     // Broker 0 is the controller.
     let lost = BrokerId(1 + number as i32 % (options.brokers - 1));
     let before = brokers.other.image().clone();
@@ -90,8 +94,7 @@ pub(crate) fn kill_one(options: &Options, number: u32) -> Result<BrokerLoss> {
     steps.measured("broker updates its image", || brokers.other.apply())?;
     steps.measured("broker writes a metadata snapshot if one is due", || brokers.other.snapshot())?;
     let after = brokers.other.image().clone();
-    let elected =
-        steps.measured("replicas become leaders or followers, epochs stored", || replicas.update(&after, 1))?;
+    let elected = steps.measured("replicas become leaders or followers", || replicas.update(&after, 1))?;
 
     let moved = check(&before, &after, lost)?;
     ensure!(moved == led, "{moved} of {led} leaderships moved");
@@ -103,12 +106,12 @@ pub(crate) fn kill_one(options: &Options, number: u32) -> Result<BrokerLoss> {
         leaderships_moved: moved,
         replicas_told: replicas.count(),
         leaderships_taken: elected,
+        routine,
     })
 }
 
 /// The surviving broker that will lead most partitions of the lost one, and the partitions with replicas on both.
-/// Becoming a leader is the expensive part, since it stores an epoch. The next replica in the order of assignment
-/// becomes leader.
+/// The next replica in the order of assignment becomes leader.
 fn most_affected_broker(options: &Options, image: &Image, lost: BrokerId) -> Result<(BrokerId, Vec<TopicIdPartition>)> {
     let survivors = (0..options.brokers).map(BrokerId).filter(|broker| *broker != lost);
     let new_leaderships = |broker: BrokerId| {
@@ -145,6 +148,7 @@ mod tests {
         let run = kill_one(&options, 0).unwrap();
         assert!(run.leaderships_moved > 0 && run.leaderships_taken > 0, "{run:?}");
         assert!(run.records > run.leaderships_moved, "{run:?}");
+        assert_eq!(run.routine.followed_leaders, 3);
         let sum: f64 = run.steps.iter().map(|step| step.seconds).sum();
         assert!((run.seconds - sum).abs() < 1e-9);
         assert!(run.steps.iter().any(|step| step.modelled) && run.steps.iter().any(|step| !step.modelled));

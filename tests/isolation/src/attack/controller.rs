@@ -64,7 +64,7 @@ impl ControllerAttack {
             }
             Self::SettingsTimesPartitions => {
                 let created = create(connection, vec![topic(0, WIDE_PARTITIONS)])?;
-                ensure!(!created.is_empty(), "the topic is refused; the broker may open too few files");
+                ensure!(!created.is_empty(), "the topic is refused");
                 wait_until_applied(connection, &created[0])?;
                 Ok(EncodedRequests {
                     bytes: [alter(&created, "1", false)?, alter(&created, "2", false)?].concat(),

@@ -205,8 +205,8 @@ impl World {
                 self.schedule_fault((0, 100), Fault::RollingRestart(0));
             }
             45..62 => self.sim.partition_network(id, self.clients.len()),
-            62..72 => self.sim.disturb_api_server(id),
-            72..75 => self.lose_lease(LEASE_LOSS_ATTEMPTS),
+            62..68 => self.sim.disturb_api_server(id),
+            68..75 => self.lose_lease(LEASE_LOSS_ATTEMPTS),
             75..85 if is_responsive => {
                 let call = self.sim.random.between(0, 40);
                 self.machines[id].disk.crash_at(Some(call));

@@ -376,6 +376,8 @@ impl Process {
         let opened = MetadataLog::open(Arc::new(disk.clone()), Path::new(METADATA));
         let (log, _, _) = opened.map_err(|error| text(&error))?;
         let mut folder = ReplicaFolder::open(Arc::new(disk.clone()), DATA.into()).map_err(|error| text(&error))?;
+        // Fewer files than partitions, so that histories close and open them.
+        folder.limit_open_segments(2, usize::MAX);
         folder.set_boot_id(&boot_id).map_err(|error| text(&error))?;
         let incarnation = Uuid::from_u128((u128::from(number) << 32) | id.0 as u128);
         let rack_of = |broker: BrokerId| profile.racks.then(|| rack_name((broker.0 % 3) as u8));

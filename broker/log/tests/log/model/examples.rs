@@ -228,7 +228,7 @@ fn batches_that_return_with_an_older_log_start_get_their_epochs_back() {
         log.append(batch(NOW_MS, b"value"), epoch, NOW_MS).expect("appended");
     }
     log.advance_log_start(3).expect("deleted");
-    log.assign_epoch(3, 4).expect("stored");
+    log.append(batch(NOW_MS, b"value"), 3, NOW_MS).expect("appended");
     assert_eq!(epochs(&reopen(&disk, false, 0, 0).0), [(0, 0), (2, 2), (3, 4)]);
     // What an earlier version has made of that.
     write_file_durably(&disk, &Path::new(DIR).join("leader-epoch-checkpoint"), b"0\n2\n2 0\n3 4\n").expect("written");

@@ -14,6 +14,7 @@ use odradek_model::Offset;
 
 use crate::harness::{DIR, NOW_MS, new_disk};
 use crate::model::expected::{ExpectedLog, PRODUCER_EXPIRATION_MS};
+use crate::model::open_files::Neighbours;
 use crate::model::random::Random;
 use crate::model::readers::HeldRead;
 use crate::model::restarts::Start;
@@ -40,12 +41,13 @@ enum Step {
     StartAgain,
     Read,
     Wait,
+    LoseWrites,
     Stop,
     Crash,
 }
 
 /// Each step with its weight, and the number of file operations among which a fault is placed.
-const STEPS: [(Step, i64, i64); 16] = [
+const STEPS: [(Step, i64, i64); 17] = [
     (Step::Lead, 24, 12),
     (Step::Follow, 8, 16),
     (Step::Retry, 1, 4),
@@ -60,6 +62,7 @@ const STEPS: [(Step, i64, i64); 16] = [
     (Step::StartAgain, 1, 24),
     (Step::Read, 4, 4),
     (Step::Wait, 2, 0),
+    (Step::LoseWrites, 1, 0),
     (Step::Stop, 2, 20),
     (Step::Crash, 2, 0),
 ];
@@ -85,6 +88,7 @@ pub(crate) struct Interrupted {
 /// What the process has in memory.
 pub(crate) struct Process {
     pub(crate) log: Log,
+    pub(crate) neighbours: Neighbours,
     pub(crate) pass: Option<CleaningPass>,
     /// A flush that has not run yet, and the log end offset that it covers.
     pub(crate) flush: Option<(FlushHandle, Offset)>,
@@ -172,6 +176,7 @@ impl<'a> History<'a> {
             let (step, calls) = self.random.pick(&choices);
             self.now_ms += self.random.between(1, 20);
             self.disk.set_now_ms(self.now_ms);
+            self.compete_for_files()?;
             self.note(format_args!("\n{step:?}"));
             let ends_process = calls > 0 && self.random.one_in(fault_interval) && self.arm_fault(calls);
             let was_clean = self.take_step(step)?;
@@ -209,6 +214,7 @@ impl<'a> History<'a> {
             Step::StartAgain => self.start_again()?,
             Step::Read => self.read()?,
             Step::Wait => self.now_ms += self.random.pick(&[1000, PRODUCER_EXPIRATION_MS]),
+            Step::LoseWrites => self.lose_writes()?,
             Step::Stop => return self.close(),
             Step::Crash => {}
         }

@@ -5,11 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use odradek_disk::{Disk, Outage};
-use odradek_log::{Log, LogOptions, LogRecoveryReport, SegmentCache};
+use odradek_log::{Log, LogOptions, LogRecoveryReport};
 
 use crate::harness::{DIR, topic_id};
 use crate::model::Verdict;
 use crate::model::history::{Checkpoints, History, Process};
+use crate::model::open_files::Neighbours;
 
 /// What precedes a start.
 #[derive(Debug, Clone, Copy)]
@@ -55,7 +56,7 @@ impl History<'_> {
     }
 
     /// Ends the process, and returns whether the power has failed.
-    fn end_process(&mut self) -> bool {
+    pub(crate) fn end_process(&mut self) -> bool {
         // A killed process does not delete its temporary files.
         self.disk.crash_at(Some(0));
         self.process = None;
@@ -99,6 +100,7 @@ impl History<'_> {
             Start::Later { was_clean, has_lost_power } => (false, was_clean, has_lost_power),
         };
         let mut writes_survived = was_clean || !has_lost_power;
+        let neighbours = Neighbours::new(&mut self.random);
         let (mut log, report) = loop {
             let Checkpoints { high_watermark, recovery_point, log_start, .. } = self.checkpoints;
             let end_offset = if writes_survived { high_watermark.max(recovery_point) } else { recovery_point };
@@ -119,7 +121,7 @@ impl History<'_> {
             };
             self.note(format_args!("opens, recovery point {recovery_point}, log start {log_start}"));
             let ends_process = self.random.one_in(3) && self.arm_fault(24);
-            let cache = Arc::new(SegmentCache::new(self.random.pick(&[1, 3, 100]), 1 << 20));
+            let cache = Arc::clone(&neighbours.cache);
             let opened = (self.open)(Arc::new(self.disk.clone()), cache, options, self.now_ms);
             let opened = self.tolerate(opened)?;
             self.disarm_fault();
@@ -140,7 +142,7 @@ impl History<'_> {
         };
         self.adopt_offsets(&log, &report, has_lost_power)?;
         log.set_first_dirty_offset(self.checkpoints.first_dirty);
-        self.process = Some(Process { log, pass: None, flush: None, held: Vec::new(), is_leader: false });
+        self.process = Some(Process { log, neighbours, pass: None, flush: None, held: Vec::new(), is_leader: false });
         let Checkpoints { high_watermark, recovery_point, first_dirty, .. } = self.checkpoints;
         self.needs_checkpoint = high_watermark.max(recovery_point).max(first_dirty) > self.model.end;
         self.compare()

@@ -177,3 +177,20 @@ fn commands_for_an_earlier_registration_are_refused() {
     assert_eq!(cluster.decide(&command(1, 9)), ControllerReply::BrokerState(Err(unknown)));
     assert_eq!(cluster.image.end_offset(), end);
 }
+
+/// Otherwise the rest would wait for the maintenance, or be reported as recovered after a loss of power.
+#[test]
+fn unfencing_continues_with_the_partitions_that_exceed_one_batch() {
+    let mut cluster = Cluster::of(1);
+    for topic in 0..7 {
+        cluster.topic(&format!("t{topic}"), &vec![&[1][..]; 8_600], &[]);
+    }
+    for (state, leaderless) in [(BrokerState::Fenced, 60_200), (BrokerState::Unfenced, 0)] {
+        let change =
+            ChangeBrokerState { broker_id: BrokerId(1), broker_epoch: cluster.epoch(1), state, never_heard: false };
+        let reply = cluster.decide(&ControllerCommand::ChangeBrokerState(change));
+        assert_eq!(reply, ControllerReply::BrokerState(Ok(CommandProgress::Incomplete)));
+        cluster.set(1, state);
+        assert_eq!(cluster.image.leaderless_count(), leaderless);
+    }
+}

@@ -261,3 +261,21 @@ fn after_a_power_failure_only_topics_that_always_fsynced_each_record_keep_their_
     cluster.restart(1, |start| start.directory_id = DirectoryId(Uuid::from_u128(99)));
     assert_eq!(cluster.show("flushed"), "1,2 | 2 @ 3.4 | 2 |  | lost 1");
 }
+
+#[test]
+fn damaged_logs_may_exceed_one_batch() {
+    let mut cluster = Cluster::of(1);
+    for topic in 0..7 {
+        cluster.topic(&format!("t{topic}"), &vec![&[1][..]; 8_600], &[]);
+    }
+    let (broker_id, broker_epoch) = (BrokerId(1), cluster.epoch(1));
+    let fence = ChangeBrokerState { broker_id, broker_epoch, state: BrokerState::Fenced, never_heard: false };
+    let reply = cluster.decide(&ControllerCommand::ChangeBrokerState(fence));
+    assert_eq!(reply, ControllerReply::BrokerState(Ok(CommandProgress::Incomplete)));
+    cluster.set(1, BrokerState::Fenced);
+    let damaged_logs = cluster.image.partitions_on(broker_id).map(|(key, ..)| key).collect();
+    let report = RegisterBroker { damaged_logs, ..start_of(1) };
+    assert_eq!(cluster.register(&report), Err(RegisterBrokerError::HandingOver));
+    assert_eq!(cluster.register(&report), Ok(broker_epoch));
+    assert!(cluster.image.partitions_on(broker_id).all(|(.., partition)| partition.lost_logs.contains(&broker_id)));
+}

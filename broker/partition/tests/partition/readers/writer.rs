@@ -75,9 +75,9 @@ fn open(disk: &Arc<dyn Disk>, cache: &Arc<SegmentCache>, plant: fn(&mut Partitio
 }
 
 impl Writer {
-    pub(crate) fn new(disk: Arc<dyn Disk>, plant: fn(&mut Partition), random: Random) -> Self {
-        // So small that most reads of sealed segments open their files.
-        let cache = Arc::new(SegmentCache::new(2, usize::MAX));
+    pub(crate) fn new(disk: Arc<dyn Disk>, plant: fn(&mut Partition), mut random: Random) -> Self {
+        // So small that most reads of sealed segments open their files, and in some histories all others too.
+        let cache = Arc::new(SegmentCache::new(2, usize::MAX).with_active_files(random.pick(&[0, 1, 8])));
         let shared = Shared { partition: open(&disk, &cache, plant), model: Model::default(), disruptions: 0 };
         let shared = Arc::new(Mutex::new(shared));
         let mut writer =

@@ -21,6 +21,7 @@ use odradek_wire::{ErrorCode, Records};
 use super::resolved::{FetchClient, ResolvedFetch, ResolvedPartition};
 use crate::broker::Broker;
 use crate::error_table::{follower_fetch_code, leadership_code, read_code};
+use crate::fetch_sessions::Revisit;
 
 /// The result of a read pass.
 pub(super) struct ReadResult {
@@ -28,6 +29,8 @@ pub(super) struct ReadResult {
     pub(super) partitions: Vec<PartitionData>,
     /// By partition, the end of the records that the client could read.
     pub(super) visible_ends: Vec<Offset>,
+    /// The slots of a follower's session that a later request has to read, besides those with errors.
+    pub(super) revisits: Vec<(usize, Revisit)>,
     pub(super) bytes: usize,
     /// Whether a partition requires an immediate response: an error, a diverging epoch, a preferred read replica, or a
     /// log start for which a follower is awaited.
@@ -193,7 +196,7 @@ pub(super) fn try_read(
     let mut left = charge.as_ref().map_or(wanted, Charge::bytes);
     let (mut total, mut copied) = (0, 0);
     let (mut must_respond, mut has_more, mut throttled_bytes) = (false, false, 0);
-    let mut files = Vec::new();
+    let (mut files, mut revisits) = (Vec::new(), Vec::new());
     let mut partitions = Vec::with_capacity(fetch.partitions.len());
     for ((partition, source), visible_end) in fetch.partitions.iter().zip(sources).zip(&visible_ends) {
         let max_bytes = partition.max_bytes.min(left);
@@ -215,6 +218,7 @@ pub(super) fn try_read(
         must_respond |= data.error_code != 0
             || awaits_log_start
             || !matches!(source, Ok(ReadSource::Local(_) | ReadSource::Throttled(..)));
+        revisits.extend(revisit(fetch, partition, source).map(|when| (partition.requested.slot, when)));
         partitions.push(data);
     }
     if throttled_bytes > 0 {
@@ -226,7 +230,18 @@ pub(super) fn try_read(
         Some(charge) => charge.add(copied - charge.bytes()),
         None => {}
     }
-    Some(ReadResult { partitions, visible_ends, bytes: total, must_respond, has_more, charge, files })
+    Some(ReadResult { partitions, visible_ends, revisits, bytes: total, must_respond, has_more, charge, files })
+}
+
+fn revisit(fetch: &ResolvedFetch, partition: &ResolvedPartition, source: &PartitionSource) -> Option<Revisit> {
+    let Ok(ReadSource::Local(view) | ReadSource::Throttled(view, _)) = source else { return None };
+    if matches!(fetch.client, FetchClient::Consumer { .. }) || view.is_follower_settled() {
+        None
+    } else if partition.offset < view.log_end_offset() || view.awaits_log_start() {
+        Some(Revisit::NextRequest)
+    } else {
+        Some(Revisit::NextScan)
+    }
 }
 
 /// What was read of a partition.

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A Fetch request whose partitions are resolved to replicas.
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId};
@@ -103,7 +102,7 @@ impl ResolvedFetch {
     pub(super) fn add(&mut self, broker: &Broker, requested: Vec<RequestedPartition>) {
         let by_id = self.version >= 13;
         let mut topic = TopicLookup { broker, access: &self.access, by_id, last: None };
-        let client = &self.client;
+        let (client, before) = (&self.client, self.partitions.len());
         self.partitions.extend(requested.into_iter().map(|mut requested| {
             let replica = match topic.find(&requested) {
                 Ok(found) => {
@@ -129,18 +128,20 @@ impl ResolvedFetch {
                 is_throttled,
             }
         }));
+        let FetchClient::Follower { id, .. } = client else { return };
+        self.session.with_watch(|watch| {
+            for partition in &self.partitions[before..] {
+                if let Ok(replica) = &partition.replica {
+                    watch.add(partition.requested.slot, replica, *id);
+                }
+            }
+        });
     }
 
-    /// Adds the partitions of the session that have new records.
-    pub(super) fn add_woken(&mut self, broker: &Broker) {
-        let mut fired = self.session.take_fired();
-        if fired.is_empty() {
-            return;
-        }
-        let present: HashSet<_> =
-            self.partitions.iter().map(|at| (&at.requested.topic, at.requested.partition)).collect();
-        fired.retain(|at| !present.contains(&(&at.topic, at.partition)));
-        self.add(broker, fired);
+    /// Adds the partitions of a follower's session that have changed.
+    pub(super) fn add_changed(&mut self, broker: &Broker) {
+        let changed = self.session.take_changed(self.partitions.iter().map(|partition| partition.requested.slot));
+        self.add(broker, changed);
     }
 
     /// The end of the records that the client may read.

@@ -4,6 +4,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use odradek_model::{SHARE_STATE_TOPIC, StoredCompression, TopicId, TopicSettings};
 use odradek_records::{
     BatchHeader, ProduceError, ProduceRules, RecordPart, SchemaRules, ValidatedBatch, validate_with_schemas,
@@ -147,7 +148,8 @@ impl Validation {
         };
         let settings = replica.settings();
         let mut rules = ProduceRules { transactions, ..replica.produce_rules(&settings, version) };
-        let records = data.records.clone().unwrap_or_default();
+        let no_records = Bytes::new();
+        let records = data.records.as_ref().unwrap_or(&no_records);
         let left = limit(&rules).saturating_sub(*scanned_bytes);
         if records.len() as u64 > left {
             return Err(Interruption::Exhausted);
@@ -161,7 +163,7 @@ impl Validation {
             is_known
         };
         let schemas = parts_with_schemas(&settings).map(|parts| SchemaRules { parts, is_registered: &is_registered });
-        let validated = match validate_with_schemas(&records, &rules, schemas.as_ref(), now_ms, scanned_bytes) {
+        let validated = match validate_with_schemas(records, &rules, schemas.as_ref(), now_ms, scanned_bytes) {
             Err(ProduceError::DecompressedTooLarge { .. }) if is_limited => return Err(Interruption::Exhausted),
             Err(_) if has_unknown_id.get() && self.schemas_read.is_none() => return Err(Interruption::UnknownSchema),
             validated => validated,
@@ -211,7 +213,7 @@ pub(super) fn names_a_partition_twice(request: &ProduceRequest) -> bool {
     }
     let topics = request.topic_data.iter();
     let mut partitions: Vec<_> = topics
-        .flat_map(|topic| topic.partition_data.iter().map(move |data| (topic.topic_id, &*topic.name, data.index)))
+        .flat_map(|topic| topic.partition_data.iter().map(move |data| (data.index, topic.topic_id, &*topic.name)))
         .collect();
     partitions.sort_unstable();
     partitions.windows(2).any(|pair| pair[0] == pair[1])

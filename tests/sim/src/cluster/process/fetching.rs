@@ -7,7 +7,7 @@ use odradek_model::{MonotonicTime, TopicIdPartition};
 use odradek_partition::{CompletedResponse, FetchPlan, FollowError, FollowerStep, LeaderFetchResponse, RequestNumber};
 use odradek_replication::{
     FetchSettings, Fetcher, FetcherChange, FetcherId, FetcherRequest, FetcherStep, PartitionFetchOutcome,
-    PartitionRequest, Throttle,
+    PartitionRequest, ResponseLoad, Throttle,
 };
 
 use super::Process;
@@ -74,12 +74,18 @@ impl Process {
         fetcher: Option<FetcherId>,
         has_new_leader_epoch: bool,
     ) {
+        let changes = self.fetcher_manager.assign(key, fetcher, has_new_leader_epoch);
+        self.change_fetchers(changes);
+    }
+
+    fn change_fetchers(&mut self, changes: Vec<FetcherChange>) {
         let now = self.monotonic();
-        for change in self.fetcher_manager.assign(key, fetcher, has_new_leader_epoch) {
+        for change in changes {
             let (FetcherChange::Start { id, .. }
             | FetcherChange::Add { id, .. }
             | FetcherChange::Remove { id, .. }
             | FetcherChange::Throttle { id, .. }
+            | FetcherChange::ExpectMoves(id)
             | FetcherChange::Stop(id)) = change;
             if let FetcherChange::Start { rate, .. } = change {
                 let fetcher = Fetcher::new(id, self.fetch_settings, rate.map(|rate| Throttle::new(rate, now)));
@@ -91,6 +97,7 @@ impl Process {
                 FetcherChange::Start { key, .. } | FetcherChange::Add { key, .. } => running.fetcher.add(key),
                 FetcherChange::Remove { key, .. } => running.fetcher.remove(key),
                 FetcherChange::Throttle { rate, .. } => running.fetcher.set_throttle(rate, now),
+                FetcherChange::ExpectMoves(_) => running.fetcher.expect_moves(),
                 FetcherChange::Stop(_) => {
                     self.fetchers.remove(&id);
                     continue;
@@ -174,12 +181,21 @@ impl Process {
         let id = sent.as_ref().map(|sent| sent.id);
         match response {
             Response::ReplicaFetch(partitions) => {
+                let mut outcomes = Vec::new();
                 for (PartitionRequest { key, plan }, response) in partitions {
                     let outcome = match response {
                         Some(response) => self.apply_fetch_response(key, &plan, response),
                         None => PartitionFetchOutcome::Failed { bytes: 0 },
                     };
                     self.complete_request(id, key, plan.number, outcome);
+                    outcomes.push((key, outcome));
+                }
+                if let Some(sent) = sent.as_ref().filter(|sent| sent.slot == Slot::All)
+                    && let Some(load) = ResponseLoad::new(sent.id, &self.fetch_settings, outcomes.into_iter())
+                {
+                    let now = self.monotonic();
+                    let changes = self.fetcher_manager.move_by_load(load, now);
+                    self.change_fetchers(changes);
                 }
             }
             Response::LeaderOffsets(partitions) => {

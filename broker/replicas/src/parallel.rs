@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 const DISK_THREADS: usize = 8;
 
 /// Runs work that waits for the disk for several items at a time. The results have the order of the items.
-pub(super) fn in_parallel<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+pub(crate) fn in_parallel<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
     if items.len() <= 1 {
         return items.iter().map(work).collect();
     }

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Keeps busy connections out of the runtime's run queue, which is first in, first out, so that quiet ones do not wait
+//! behind all of them. As in FQ-CoDel (RFC 8290, section 3), each connection may cause a [`QUANTUM`] of work in each round.
+//! One that has used it waits for its turn before it reads another request. A round ends when the connections that waited
+//! at its start have had their turns. So no connection starves, and one that needs less than its share never waits.
+//!
+//! Work is counted, not timed: on an overloaded machine a clock would charge a quiet client for each preemption.
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use tokio::sync::Semaphore;
+use tokio::task::yield_now;
+use tokio::time::timeout;
+
+/// Work of a connection in one round, in bytes. Appending as much takes 0.4 ms, and a turn some microseconds. The last
+/// request may exceed it.
+pub const QUANTUM: u64 = 512 * 1024;
+/// Work for a request besides its bytes: about 10 µs.
+pub const REQUEST_BYTES: u64 = 16 * 1024;
+/// Connections that the queue releases at a time for each thread: one to run, and one that an idle thread can steal.
+const RELEASED_PER_THREAD: usize = 2;
+/// A connection stops waiting if none has had a turn for this time. The released ones may all be on a thread that waits for
+/// a slow disk. Five times the longest validation of a request.
+const STALL_TIME: Duration = Duration::from_millis(50);
+
+/// The work that a connection has caused in a round.
+#[derive(Debug, Default)]
+pub struct ConnectionWork {
+    bytes: AtomicU64,
+    round: AtomicU64,
+}
+
+impl ConnectionWork {
+    /// Counts as much work as for receiving and appending `bytes`. The sizes of requests and responses are counted already.
+    pub fn add(&self, bytes: u64) {
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_used_quantum(&self) -> bool {
+        self.bytes.load(Ordering::Relaxed) >= QUANTUM
+    }
+}
+
+/// The busy connections of listeners that share threads. Bounded by the number of connections.
+#[derive(Debug)]
+pub struct FairQueue {
+    /// No permit is held during I/O or a request, so a client cannot keep one.
+    released: Semaphore,
+    round: AtomicU64,
+    turns: AtomicU64,
+}
+
+impl FairQueue {
+    /// A queue for connections that are served by `threads`, at least 1.
+    pub fn new(threads: usize) -> Self {
+        let released = Semaphore::new(threads * RELEASED_PER_THREAD);
+        Self { released, round: AtomicU64::new(0), turns: AtomicU64::new(0) }
+    }
+
+    /// Counts a received request, and forgets the work of earlier rounds.
+    pub(super) fn count_request(&self, work: &ConnectionWork, bytes: usize) {
+        let round = self.round.load(Ordering::Relaxed);
+        if work.round.swap(round, Ordering::Relaxed) != round {
+            work.bytes.store(0, Ordering::Relaxed);
+        }
+        work.add(REQUEST_BYTES + bytes as u64);
+    }
+
+    /// Waits for the next quantum. The caller must poll this to its end, or drop it.
+    pub(super) async fn wait_for_turn(&self, work: &ConnectionWork) {
+        let round = self.round.load(Ordering::Relaxed);
+        let mut release = pin!(self.released.acquire());
+        let _permit = loop {
+            let turns = self.turns.load(Ordering::Relaxed);
+            match timeout(STALL_TIME, &mut release).await {
+                Ok(permit) => break permit,
+                Err(_) if self.turns.load(Ordering::Relaxed) == turns => return work.bytes.store(0, Ordering::Relaxed),
+                Err(_) => {}
+            }
+        };
+        // The runtime first looks for readable sockets, and runs their tasks.
+        yield_now().await;
+        self.turns.fetch_add(1, Ordering::Relaxed);
+        self.round.fetch_max(round + 1, Ordering::Relaxed);
+        work.bytes.store(0, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_blocked_thread_does_not_stop_the_queue() {
+        let (queue, work) = (FairQueue::new(1), ConnectionWork::default());
+        let _blocked = queue.released.acquire_many(RELEASED_PER_THREAD as u32).await.unwrap();
+        work.add(QUANTUM);
+        timeout(Duration::from_mins(1), queue.wait_for_turn(&work)).await.unwrap();
+        assert!(!work.has_used_quantum());
+    }
+}

@@ -1,0 +1,196 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Creates, finds and removes the folders of partitions.
+//!
+//! A deleted partition's folder is renamed to `<topic>-<partition>.<unique>-delete`, which frees the name at once;
+//! the files are removed after `log.segment.delete.delay.ms`. A folder whose topic id the metadata does not have, or
+//! whose partition has no replica on this broker, is a stray and is removed in the same way.
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{MutexGuard, PoisonError};
+
+use odradek_disk::DiskError;
+use odradek_log::{LogError, read_topic_id};
+use odradek_model::{TopicId, TopicIdPartition, TopicName, TopicPartition};
+use uuid::Uuid;
+
+use super::{ReplicaFolder, ReplicaSpec};
+use crate::parallel::in_parallel;
+
+/// Suffix of folders that are to be removed.
+const DELETED_SUFFIX: &str = "-delete";
+/// Space of a log without records: a block of 4 KiB each for its folder, its topic id and its leader epochs.
+const EMPTY_LOG_BYTES: u64 = 12 << 10;
+/// Maximum length of a file name in bytes.
+const MAX_FILE_NAME_BYTES: usize = 255;
+/// Several threads read this number of topic ids. One thread needs about a second for them without the page cache.
+const IDS_PER_STEP: usize = 1_024;
+
+/// What is known about a folder that has exactly the name of its partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum KnownDir {
+    Present,
+    /// The start has read this topic id in it.
+    Identified(TopicId),
+    /// It was just created for this topic. The log is still to be created.
+    Prepared(TopicId),
+    /// It was just created for this topic, with a durable empty log.
+    Created(TopicId),
+}
+
+impl ReplicaFolder {
+    pub(super) fn known_dirs(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, KnownDir>> {
+        self.known_dirs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Creates the logs of those partitions that have neither a folder nor a checkpoint, and fsyncs them together.
+    /// [`Self::open_partition`] has to follow for all, and creates the others or reports why it cannot.
+    pub(crate) fn create_logs<'a>(&self, partitions: impl Iterator<Item = (&'a TopicName, TopicIdPartition)>) {
+        let named = partitions
+            .map(|(topic, key)| (TopicPartition { topic: topic.clone(), partition: key.partition }, key.topic));
+        let mut missing: Vec<_> = named.filter(|(at, _)| !self.known_dirs().contains_key(at)).collect();
+        // Recovery has to find that such a log is lost.
+        missing.retain(|(at, _)| !self.previous.lock().unwrap_or_else(PoisonError::into_inner).contains(at));
+        missing.retain(|(at, _)| !self.is_checkpointed(at));
+        let bytes = missing.len() as u64 * EMPTY_LOG_BYTES;
+        if missing.is_empty() || self.offsets_reserve.check(self.disk.as_ref(), &self.path, bytes).is_err() {
+            return;
+        }
+        missing.retain(|(at, _)| {
+            let dir = self.dir(&at.topic, at.partition);
+            let _creating = self.creating.lock().unwrap_or_else(PoisonError::into_inner);
+            self.disk.exists(&dir).is_ok_and(|exists| !exists) && self.disk.create_dir_all(&dir).is_ok()
+        });
+        let logs: Vec<_> = missing.iter().map(|(at, id)| (self.dir(&at.topic, at.partition), *id)).collect();
+        for ((at, id), is_created) in missing.into_iter().zip(self.volume.create_logs(&logs)) {
+            self.known_dirs().insert(at, if is_created { KnownDir::Created(id) } else { KnownDir::Prepared(id) });
+        }
+    }
+
+    /// Whether the replica's folder is from [`Self::create_logs`].
+    pub(crate) fn is_prepared(&self, spec: &ReplicaSpec<'_>) -> bool {
+        let known = self.known_dir(spec.topic, spec.index);
+        matches!(known, Some(KnownDir::Prepared(id) | KnownDir::Created(id)) if id == spec.topic_id)
+    }
+
+    fn known_dir(&self, topic: &TopicName, partition: i32) -> Option<KnownDir> {
+        self.known_dirs().get(&TopicPartition { topic: topic.clone(), partition }).copied()
+    }
+
+    /// Checks that the volume has space for the folder of a partition, unless that exists. Empty logs may use as much of
+    /// the reserve as committed offsets, so a volume that records have filled still takes a new topic.
+    pub fn check_space_for_log(&self, spec: &ReplicaSpec<'_>) -> Result<(), DiskError> {
+        if spec.is_new {
+            // If the check fails, the offline replica must not keep the offsets of an earlier one with its name.
+            let at = TopicPartition { topic: spec.topic.clone(), partition: spec.index };
+            self.previous.lock().unwrap_or_else(PoisonError::into_inner).remove(&at);
+        }
+        let dir = self.dir(spec.topic, spec.index);
+        if self.known_dir(spec.topic, spec.index).is_some() || self.disk.exists(&dir)? {
+            Ok(())
+        } else {
+            self.offsets_reserve.check(self.disk.as_ref(), &dir, EMPTY_LOG_BYTES)
+        }
+    }
+
+    /// Whether the partition has a folder with exactly its name. On a file system that ignores case, the path of `Orders`
+    /// also leads to the folder of `orders`.
+    pub fn has_partition(&self, topic: &TopicName, index: i32) -> Result<bool, DiskError> {
+        let dir = self.dir(topic, index);
+        Ok(self.disk.exists(&dir)?
+            && (self.known_dir(topic, index).is_some()
+                || self.disk.list(&self.path)?.iter().any(|entry| dir.ends_with(&entry.name))))
+    }
+
+    /// Creates the folder of a partition, unless it has one. Fails if its path leads to the folder of another topic, which
+    /// may not have its topic id yet.
+    pub(super) fn create_partition_dir(&self, spec: &ReplicaSpec<'_>) -> Result<(), LogError> {
+        let dir = self.dir(spec.topic, spec.index);
+        let _creating = self.creating.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.disk.exists(&dir)? && !self.has_partition(spec.topic, spec.index)? {
+            let found = "of a topic whose name differs only in case, which this file system ignores".to_owned();
+            return Err(LogError::TopicIdMismatch { dir, found, expected: spec.topic_id.to_string() });
+        }
+        self.disk.create_dir_all(&dir)?;
+        self.known_dirs()
+            .insert(TopicPartition { topic: spec.topic.clone(), partition: spec.index }, KnownDir::Present);
+        Ok(())
+    }
+
+    /// Renames the folder of a deleted partition. Returns the new path, which is to be removed later.
+    pub fn rename_deleted(&self, topic: &TopicName, index: i32, unique: Uuid) -> Result<PathBuf, DiskError> {
+        let renamed = self.rename_without_sync(topic, index, unique)?;
+        self.sync()?;
+        Ok(renamed)
+    }
+
+    /// Makes the names of all folders durable.
+    pub(crate) fn sync(&self) -> Result<(), DiskError> {
+        self.disk.sync_dir(&self.path)
+    }
+
+    /// As [`Self::rename_deleted`], for one of many folders. [`Self::sync`] has to follow.
+    pub(crate) fn rename_without_sync(
+        &self,
+        topic: &TopicName,
+        index: i32,
+        unique: Uuid,
+    ) -> Result<PathBuf, DiskError> {
+        self.known_dirs().remove(&TopicPartition { topic: topic.clone(), partition: index });
+        let suffix = format!(".{}{DELETED_SUFFIX}", unique.simple());
+        let mut name = format!("{topic}-{index}");
+        name.truncate(MAX_FILE_NAME_BYTES - suffix.len());
+        name.push_str(&suffix);
+        let to = self.path.join(name);
+        self.disk.rename(&self.dir(topic, index), &to)?;
+        Ok(to)
+    }
+
+    /// Removes a renamed folder.
+    pub fn remove(&self, renamed: &Path) -> Result<(), DiskError> {
+        self.disk.remove_dir_all(renamed)
+    }
+
+    /// Renames the folders of partitions without a replica on this broker. Returns all folders that are to be
+    /// removed.
+    pub fn rename_strays(
+        &self,
+        is_wanted: impl Fn(&TopicName, TopicId, i32) -> bool,
+        mut unique: impl FnMut() -> Uuid,
+    ) -> Result<Vec<PathBuf>, DiskError> {
+        let (mut deleted, mut found, mut strays) = (Vec::new(), Vec::new(), Vec::new());
+        for entry in self.disk.list(&self.path)?.into_iter().filter(|entry| entry.is_dir) {
+            if entry.name.ends_with(DELETED_SUFFIX) {
+                deleted.push(self.path.join(&entry.name));
+                continue;
+            }
+            let Some((topic, index)) = entry.name.rsplit_once('-') else { continue };
+            let (Ok(topic), Ok(index)) = (TopicName::new(topic), index.parse::<i32>()) else { continue };
+            // `orders-01` is not the folder of a partition.
+            if self.dir(&topic, index).ends_with(&entry.name) {
+                found.push(TopicPartition { topic, partition: index });
+            }
+        }
+        let read = |at: &TopicPartition| read_topic_id(self.disk.as_ref(), &self.dir(&at.topic, at.partition));
+        for step in found.chunks(IDS_PER_STEP) {
+            let ids =
+                if step.len() == IDS_PER_STEP { in_parallel(step, read) } else { step.iter().map(read).collect() };
+            for (at, id) in step.iter().zip(ids) {
+                match id? {
+                    Some(id) if !is_wanted(&at.topic, id, at.partition) => {
+                        tracing::warn!(folder = %at, topic_id = %id, "removing a folder without a replica on this broker");
+                        strays.push(at.clone());
+                    }
+                    id => _ = self.known_dirs().insert(at.clone(), id.map_or(KnownDir::Present, KnownDir::Identified)),
+                }
+            }
+        }
+        self.forget(&strays)?;
+        for stray in &strays {
+            deleted.push(self.rename_without_sync(&stray.topic, stray.partition, unique())?);
+        }
+        if !deleted.is_empty() {
+            self.sync()?;
+        }
+        Ok(deleted)
+    }
+}

@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The replicas that each periodic task has to visit, so that idle replicas cost no time.
+//!
+//! Each change of a replica puts it on all lists. A task takes its list, and puts back the replicas that need another visit
+//! without a change. A replica leaves a list under its partition's lock and before the visit, so no change is missed.
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use odradek_model::{Timestamp, TopicIdPartition};
+
+/// A task with a list.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum PeriodicTask {
+    Tick,
+    Flush,
+    HighWatermarkCheckpoint,
+    LogCheckpoints,
+    Retention,
+    Compaction,
+    OfflineCheck,
+    TransactionCheck,
+}
+
+const TASKS: usize = PeriodicTask::TransactionCheck as usize + 1;
+const ALL_TASKS: u8 = u8::MAX >> (u8::BITS as usize - TASKS);
+
+impl PeriodicTask {
+    pub(crate) fn bit(self) -> u8 {
+        1 << self as u8
+    }
+}
+
+/// The lists of a broker. Each has at most one entry for a replica. No other lock is taken under their locks.
+#[derive(Debug, Default)]
+pub(crate) struct Worklists {
+    lists: [Mutex<BTreeSet<TopicIdPartition>>; TASKS],
+    /// When records or producers of unchanged replicas expire.
+    retention_due_ms: Mutex<BTreeMap<TopicIdPartition, Timestamp>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Worklists {
+    /// Empties a list. [`Membership::leave`] has to follow for each replica.
+    pub(crate) fn take(&self, task: PeriodicTask) -> BTreeSet<TopicIdPartition> {
+        std::mem::take(&mut lock(&self.lists[task as usize]))
+    }
+
+    pub(crate) fn schedule_retention(&self, key: TopicIdPartition, due_ms: Timestamp) {
+        lock(&self.retention_due_ms).insert(key, due_ms);
+    }
+
+    /// Moves the replicas whose time has come to the list of retention.
+    pub(crate) fn list_due_retention(&self, now_ms: Timestamp) {
+        let mut due = Vec::new();
+        lock(&self.retention_due_ms).retain(|key, due_ms| {
+            due.extend((*due_ms <= now_ms).then_some(*key));
+            *due_ms > now_ms
+        });
+        lock(&self.lists[PeriodicTask::Retention as usize]).extend(due);
+    }
+}
+
+/// The lists on which one replica is.
+#[derive(Debug)]
+pub(crate) struct Membership {
+    key: TopicIdPartition,
+    /// Set once a task can find the replica by its key.
+    worklists: OnceLock<Arc<Worklists>>,
+    /// A bit for each task, so that a busy replica takes a list's lock only once between two runs of its task.
+    listed: AtomicU8,
+}
+
+impl Membership {
+    pub(crate) fn new(key: TopicIdPartition) -> Self {
+        Self { key, worklists: OnceLock::new(), listed: AtomicU8::new(0) }
+    }
+
+    /// Puts a new replica on all lists. Further calls have no effect.
+    pub(crate) fn register(&self, worklists: &Arc<Worklists>) {
+        if self.worklists.set(Arc::clone(worklists)).is_ok() {
+            self.join_all();
+        }
+    }
+
+    /// Removes a replica from all lists when it is deleted or the broker stops.
+    pub(crate) fn unregister(&self) {
+        let Some(worklists) = self.worklists.get() else { return };
+        self.listed.store(ALL_TASKS, Ordering::Relaxed);
+        for list in &worklists.lists {
+            lock(list).remove(&self.key);
+        }
+        lock(&worklists.retention_due_ms).remove(&self.key);
+    }
+
+    pub(crate) fn is_listed(&self, task: PeriodicTask) -> bool {
+        self.listed.load(Ordering::Relaxed) & task.bit() != 0
+    }
+
+    #[inline]
+    pub(crate) fn is_on_all_lists(&self) -> bool {
+        self.listed.load(Ordering::Relaxed) == ALL_TASKS
+    }
+
+    pub(crate) fn join_all(&self) {
+        self.join_lists(ALL_TASKS);
+    }
+
+    pub(crate) fn join(&self, task: PeriodicTask) {
+        self.join_lists(task.bit());
+    }
+
+    fn join_lists(&self, tasks: u8) {
+        let Some(worklists) = self.worklists.get() else { return };
+        let missing = tasks & !self.listed.fetch_or(tasks, Ordering::AcqRel);
+        for task in (0..TASKS).filter(|task| missing & (1 << task) != 0) {
+            lock(&worklists.lists[task]).insert(self.key);
+        }
+    }
+
+    /// Requires the partition's lock.
+    pub(crate) fn leave(&self, task: PeriodicTask) {
+        self.listed.fetch_and(!task.bit(), Ordering::AcqRel);
+    }
+}
