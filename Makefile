@@ -208,7 +208,7 @@ check-console: setup-console ## The console in Chromium: keyboard, hostile recor
 	tools/checks/console $(ARGS)
 
 .PHONY: bench
-bench: setup-bench ## Measures Odradek beside Apache Kafka in one run and prints the ratios; ARGS=--help for more.
+bench: setup-bench ## Measures Odradek beside Apache Kafka and draws docs/performance.md; ARGS=--help for more.
 	$(DIST_BUILD) odradek-bench odradek-broker-loss
 	$(BUILD) use_programs dist && \
 	ODRADEK_BROKER_LOSS_BIN=$(or $(ODRADEK_BROKER_LOSS_BIN),$(CARGO_TARGET_DIR)/dist/odradek-broker-loss) \

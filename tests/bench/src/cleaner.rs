@@ -4,6 +4,7 @@
 
 use crate::figures::{Goal, Measure};
 use crate::load;
+use crate::warm_up::{self, WarmUp};
 use anyhow::{Result, ensure};
 use odradek_client_tests::native;
 use odradek_harness::{Broker, Flavor, StartOptions};
@@ -16,6 +17,7 @@ const BROKER: &[(&str, &str)] = &[
     ("log.cleaner.dedupe.buffer.size", "134217728"),
     ("log.cleaner.backoff.ms", "100"),
     ("log.flush.offset.checkpoint.interval.ms", "1000"),
+    warm_up::BROKER_SETTINGS[0],
 ];
 /// Both delete replaced segments at once.
 const TOPIC: [(&str, &str); 3] =
@@ -32,18 +34,19 @@ pub(crate) struct CleanerPlan {
     pub(crate) runs: u32,
     /// Size of each log: 10^6 bytes of values.
     megabytes: u64,
-    /// The same for the logs that are compacted first.
+    /// The same for the logs of a round of the warm-up.
     warm_up_megabytes: u64,
     /// Time in which the processor time of an idle broker is measured.
     idle_seconds: u64,
+    quick: bool,
 }
 
 impl CleanerPlan {
     pub(crate) fn new(quick: bool) -> Self {
         if quick {
-            Self { runs: 1, megabytes: 250, warm_up_megabytes: 150, idle_seconds: 1 }
+            Self { runs: 1, megabytes: 250, warm_up_megabytes: 150, idle_seconds: 1, quick }
         } else {
-            Self { runs: 3, megabytes: 1_000, warm_up_megabytes: 400, idle_seconds: 3 }
+            Self { runs: 3, megabytes: 1_000, warm_up_megabytes: 250, idle_seconds: 3, quick }
         }
     }
 }
@@ -59,17 +62,27 @@ struct Compaction {
     growth_megabytes: f64,
 }
 
+#[derive(Debug)]
+struct Run {
+    /// For each of [`VALUE_BYTES`].
+    warm: [Compaction; 2],
+    cold: [Compaction; 2],
+    warm_up: WarmUp,
+}
+
 pub(crate) fn measure(plan: &CleanerPlan, alone: bool) -> Result<Vec<Measure>> {
     let (odradek, kafka) = crate::runs_of_both(plan.runs, alone, |flavor| one(plan, flavor))?;
     Ok(measures(&odradek, &kafka))
 }
 
-fn measures(odradek: &[[Compaction; 2]], kafka: &[[Compaction; 2]]) -> Vec<Measure> {
+fn measures(odradek: &[Run], kafka: &[Run]) -> Vec<Measure> {
     let mut measures = Vec::new();
     for (at, bytes) in VALUE_BYTES.iter().enumerate() {
         let measure = |name: &str, unit, figure: fn(&Compaction) -> f64| {
             let name = format!("compaction, values of {bytes} bytes: {name}");
-            Measure::new(name, unit).of(odradek, kafka, |run| figure(&run[at]))
+            Measure::new(name, unit)
+                .of(odradek, kafka, |run| figure(&run.warm[at]))
+                .warmed(odradek, kafka, |run| WarmUp { cold: figure(&run.cold[at]), ..run.warm_up })
         };
         measures.extend([
             measure("log compacted per second of CPU", "MB/s", |run| run.megabytes_per_cpu_second)
@@ -87,7 +100,7 @@ pub(crate) fn settings(plan: &CleanerPlan) -> Vec<String> {
     };
     vec![format!(
         "compaction: one broker, one partition, {DUPLICATES} records for each key in random order, not compressed; {} \
-         runs of each in alternating order, each with a new process; logs of {} MB after warm-ups of {} MB; {} {}",
+         runs of each in alternating order, each with a new process; logs of {} MB after a warm-up with logs of {} MB; {} {}",
         plan.runs,
         plan.megabytes,
         plan.warm_up_megabytes,
@@ -96,14 +109,22 @@ pub(crate) fn settings(plan: &CleanerPlan) -> Vec<String> {
     )]
 }
 
-fn one(plan: &CleanerPlan, flavor: Flavor) -> Result<[Compaction; 2]> {
+fn one(plan: &CleanerPlan, flavor: Flavor) -> Result<Run> {
     let broker = Broker::start_with(flavor, StartOptions { settings: BROKER, ..StartOptions::default() })?;
-    for bytes in VALUE_BYTES {
-        compact(plan, &broker, &format!("warm-up-{bytes}"), bytes, plan.warm_up_megabytes)?;
-    }
-    let [first, second] = VALUE_BYTES;
-    let measured = |bytes| compact(plan, &broker, &format!("measured-{bytes}"), bytes, plan.megabytes);
-    Ok([measured(first)?, measured(second)?])
+    let compact_both = |plan: &CleanerPlan, name: &str, megabytes| -> Result<[Compaction; 2]> {
+        let topics = VALUE_BYTES.map(|bytes| format!("{name}-{bytes}"));
+        let compact = |at: usize| compact(plan, &broker, &topics[at], VALUE_BYTES[at], megabytes);
+        let both = [compact(0)?, compact(1)?];
+        topics.iter().try_for_each(|topic| native::delete_topic(&broker.bootstrap(), topic))?;
+        Ok(both)
+    };
+    let (short, mut rounds) = (CleanerPlan { idle_seconds: 1, ..*plan }, Vec::new());
+    let warm_up = warm_up::until_stable(flavor, plan.quick, |round| {
+        let both = compact_both(&short, &format!("warm-up-{round}"), plan.warm_up_megabytes)?;
+        rounds.push(both);
+        Ok(both.iter().map(|compaction| 1e3 / compaction.megabytes_per_cpu_second).sum())
+    })?;
+    Ok(Run { warm: compact_both(plan, "measured", plan.megabytes)?, cold: rounds[0], warm_up })
 }
 
 /// Writes a log, then changes its topic to a compacted one, and waits until everything except for the active segment is

@@ -6,6 +6,7 @@ pub(crate) mod catch_up;
 pub(crate) mod failover;
 pub(crate) mod overload;
 pub(crate) mod partitions;
+pub(crate) mod replicas;
 pub(crate) mod replication;
 pub(crate) mod stall;
 pub(crate) mod transactions;
@@ -33,7 +34,7 @@ fn start(flavor: Flavor) -> Result<BrokerProcesses> {
 
 /// The results of Apache Kafka. If it does not complete a part, the settings say so, and Odradek is measured
 /// nevertheless.
-fn results_of_kafka<T: Default>(results: Result<T>, settings: &mut Vec<String>) -> T {
+pub(crate) fn results_of_kafka<T: Default>(results: Result<T>, settings: &mut Vec<String>) -> T {
     results.unwrap_or_else(|error| {
         let failure = format!("**Apache Kafka did not complete this part: {error:#}**");
         say(&failure);

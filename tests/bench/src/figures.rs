@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Measured values, their medians and extremes, and the goals. Pure functions.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::fmt::{Display, Formatter};
 
 /// A goal for Odradek.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Goal {
     /// The median is at most this.
@@ -20,10 +20,12 @@ pub(crate) enum Goal {
     MedianAtMostOfKafka(f64),
     /// The median is at least this multiple of Apache Kafka's.
     MedianAtLeastOfKafka(f64),
+    /// The median is at most this multiple of the floor.
+    MedianAtMostOfFloor(f64),
 }
 
 /// Median and extremes of the values of one figure.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Spread {
     pub(crate) median: f64,
     /// Nine of ten values are at most this one.
@@ -48,44 +50,99 @@ impl Spread {
 
 impl Display for Spread {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> std::fmt::Result {
-        let digits = if self.median.abs() < 10.0 { 3 } else { 1 };
-        if self.count == 1 {
-            return write!(formatter, "{:.digits$} (1 run)", self.median);
+        let [median, min, max] = [self.median, self.min, self.max].map(rounded);
+        match self.count {
+            1 => write!(formatter, "{median} (1 run)"),
+            count => write!(formatter, "{median} ({min} to {max}, {count} runs)"),
         }
-        let (median, min, max, count) = (self.median, self.min, self.max, self.count);
-        write!(formatter, "{median:.digits$} ({min:.digits$} to {max:.digits$}, {count} runs)")
+    }
+}
+
+/// `None` without values.
+pub(crate) fn median(values: &[f64]) -> Option<f64> {
+    Spread::of(values).map(|spread| spread.median)
+}
+
+/// A value with three significant digits or as a whole number, and with commas between thousands.
+pub(crate) fn rounded(value: f64) -> String {
+    let decimals = (2.0 - value.abs().log10().floor()).clamp(0.0, 4.0) as usize;
+    let mut text = format!("{value:.decimals$}");
+    if decimals > 0 {
+        return text.trim_end_matches('0').trim_end_matches('.').to_owned();
+    }
+    for position in (1 + usize::from(value < 0.0)..text.len().saturating_sub(2)).rev().step_by(3) {
+        text.insert(position, ',');
+    }
+    text
+}
+
+/// The result of a warm-up.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct WarmUp {
+    /// The cost of the first round.
+    pub(crate) cold: f64,
+    pub(crate) seconds: f64,
+    pub(crate) is_stable: bool,
+}
+
+/// The warm-ups of one product before the runs of one figure.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct WarmUps {
+    /// Empty if the product was not warmed.
+    pub(crate) seconds: Vec<f64>,
+    /// How many of them ended before the cost was stable.
+    pub(crate) unstable: usize,
+    /// The figure in each first round; empty if the rounds measure another one.
+    pub(crate) cold: Vec<f64>,
+}
+
+impl WarmUps {
+    fn of<R>(runs: &[R], warm_up: impl Fn(&R) -> WarmUp) -> Self {
+        Self {
+            seconds: runs.iter().map(|run| warm_up(run).seconds).collect(),
+            unstable: runs.iter().filter(|run| !warm_up(run).is_stable).count(),
+            cold: Vec::new(),
+        }
+    }
+
+    fn duration(&self) -> Option<String> {
+        let remark = if self.unstable > 0 { " (**not stable**)" } else { "" };
+        median(&self.seconds).map(|seconds| format!("{seconds:.0} s{remark}"))
     }
 }
 
 /// The values of one figure.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Measure {
     pub(crate) name: String,
-    pub(crate) unit: &'static str,
+    /// Charts and the sizing guide find the figure by it.
+    pub(crate) key: Option<String>,
+    pub(crate) unit: String,
     /// One value for each run.
     pub(crate) odradek: Vec<f64>,
     /// Empty if Apache Kafka was not measured.
     pub(crate) kafka: Vec<f64>,
+    /// The same figure of a minimal loop; empty if there is none.
+    pub(crate) floor: Vec<f64>,
+    pub(crate) odradek_warm_ups: WarmUps,
+    pub(crate) kafka_warm_ups: WarmUps,
     /// Empty for figures that only explain others.
     pub(crate) goals: Vec<Goal>,
 }
 
-/// A measure with its evaluation.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct Line {
-    #[serde(flatten)]
-    measure: Measure,
-    odradek_spread: Option<Spread>,
-    kafka_spread: Option<Spread>,
-    /// Odradek's median over Apache Kafka's.
-    ratio: Option<f64>,
-    /// Whether each goal is met, in their order.
-    met: Vec<bool>,
+/// One figure of each run. JSON has no number for the result of a division by zero, so such a run has no value.
+fn values<R>(runs: &[R], figure: impl Fn(&R) -> f64) -> Vec<f64> {
+    runs.iter().map(figure).filter(|value| value.is_finite()).collect()
 }
 
 impl Measure {
     pub(crate) fn new(name: impl Into<String>, unit: &'static str) -> Self {
-        Self { name: name.into(), unit, odradek: Vec::new(), kafka: Vec::new(), goals: Vec::new() }
+        Self { name: name.into(), unit: unit.to_owned(), ..Self::default() }
+    }
+
+    pub(crate) fn with_key(mut self, key: impl Into<String>) -> Self {
+        self.key = Some(key.into());
+        self
     }
 
     pub(crate) fn with_goal(mut self, goal: Goal) -> Self {
@@ -93,77 +150,135 @@ impl Measure {
         self
     }
 
-    /// Sets the values: one figure of each run.
-    pub(crate) fn of<R>(mut self, odradek: &[R], kafka: &[R], figure: impl Fn(&R) -> f64) -> Self {
-        self.odradek = odradek.iter().map(&figure).collect();
-        self.kafka = kafka.iter().map(&figure).collect();
+    pub(crate) fn with_floor<R>(mut self, runs: &[R], floor: impl Fn(&R) -> f64) -> Self {
+        self.floor = values(runs, floor);
         self
     }
-}
 
-impl Line {
-    pub(crate) fn new(measure: Measure) -> Self {
-        let (odradek, kafka) = (Spread::of(&measure.odradek), Spread::of(&measure.kafka));
-        let ratio = odradek.zip(kafka).map(|(odradek, kafka)| odradek.median / kafka.median);
-        let meets = |goal: &Goal| {
-            let Some(odradek) = odradek else { return false };
-            match *goal {
-                Goal::MedianAtMost(most) => odradek.median <= most,
-                Goal::NinetiethAtMost(most) => odradek.ninetieth <= most,
-                Goal::EveryAtMost(most) => odradek.max <= most,
-                Goal::MedianAtLeast(least) => odradek.median >= least,
-                Goal::MedianAtMostOfKafka(most) => ratio.is_some_and(|ratio| ratio <= most),
-                Goal::MedianAtLeastOfKafka(least) => ratio.is_some_and(|ratio| ratio >= least),
-            }
-        };
-        let met = measure.goals.iter().map(meets).collect();
-        Self { measure, odradek_spread: odradek, kafka_spread: kafka, ratio, met }
+    /// Sets the values: one figure of each run.
+    pub(crate) fn of<R>(mut self, odradek: &[R], kafka: &[R], figure: impl Fn(&R) -> f64) -> Self {
+        (self.odradek, self.kafka) = (values(odradek, &figure), values(kafka, &figure));
+        self
+    }
+
+    /// Sets the warm-up that came before each run.
+    pub(crate) fn after<R>(mut self, odradek: &[R], kafka: &[R], warm_up: impl Fn(&R) -> WarmUp) -> Self {
+        (self.odradek_warm_ups, self.kafka_warm_ups) = (WarmUps::of(odradek, &warm_up), WarmUps::of(kafka, &warm_up));
+        self
+    }
+
+    /// As [`Measure::after`], for a warm-up whose cost is this figure. Also sets the cold figure.
+    pub(crate) fn warmed<R>(mut self, odradek: &[R], kafka: &[R], warm_up: impl Fn(&R) -> WarmUp) -> Self {
+        self = self.after(odradek, kafka, &warm_up);
+        self.odradek_warm_ups.cold = values(odradek, |run| warm_up(run).cold);
+        self.kafka_warm_ups.cold = values(kafka, |run| warm_up(run).cold);
+        self
+    }
+
+    /// Odradek's median over that of `others`.
+    pub(crate) fn ratio_to(&self, others: &[f64]) -> Option<f64> {
+        Some(median(&self.odradek)? / median(others)?).filter(|ratio| ratio.is_finite())
+    }
+
+    /// The value that a goal is about; `None` if it was not measured.
+    pub(crate) fn reached(&self, goal: Goal) -> Option<f64> {
+        let spread = Spread::of(&self.odradek)?;
+        match goal {
+            Goal::MedianAtMost(_) | Goal::MedianAtLeast(_) => Some(spread.median),
+            Goal::NinetiethAtMost(_) => Some(spread.ninetieth),
+            Goal::EveryAtMost(_) => Some(spread.max),
+            Goal::MedianAtMostOfKafka(_) | Goal::MedianAtLeastOfKafka(_) => self.ratio_to(&self.kafka),
+            Goal::MedianAtMostOfFloor(_) => self.ratio_to(&self.floor),
+        }
+    }
+
+    pub(crate) fn meets(&self, goal: Goal) -> bool {
+        self.reached(goal).is_some_and(|value| match goal {
+            Goal::MedianAtLeast(least) | Goal::MedianAtLeastOfKafka(least) => value >= least,
+            Goal::MedianAtMost(most)
+            | Goal::NinetiethAtMost(most)
+            | Goal::EveryAtMost(most)
+            | Goal::MedianAtMostOfKafka(most)
+            | Goal::MedianAtMostOfFloor(most) => value <= most,
+        })
     }
 
     pub(crate) fn all_met(&self) -> bool {
-        self.met.iter().all(|met| *met)
+        self.goals.iter().all(|goal| self.meets(*goal))
     }
 
-    /// A row of [`TABLE_HEAD`].
-    pub(crate) fn row(&self) -> String {
-        let spread = |spread: Option<Spread>| spread.map_or("–".to_owned(), |spread| spread.to_string());
-        let unit = self.measure.unit;
-        let goal = |goal: &Goal| match *goal {
+    pub(crate) fn describe(&self, goal: Goal) -> String {
+        let unit = &self.unit;
+        match goal {
             Goal::MedianAtMost(most) => format!("≤ {most} {unit}"),
-            Goal::NinetiethAtMost(most) => {
-                let ninetieth = self.odradek_spread.map_or(f64::NAN, |spread| spread.ninetieth);
-                format!("9 of 10 ≤ {most} {unit} (is {ninetieth:.3})")
-            }
+            Goal::NinetiethAtMost(most) => format!("9 of 10 ≤ {most} {unit}"),
             Goal::EveryAtMost(most) => format!("each ≤ {most} {unit}"),
             Goal::MedianAtLeast(least) => format!("≥ {least} {unit}"),
-            Goal::MedianAtMostOfKafka(most) => format!("≤ {most}×"),
-            Goal::MedianAtLeastOfKafka(least) => format!("≥ {least}×"),
+            Goal::MedianAtMostOfKafka(most) => format!("≤ {most} × Kafka"),
+            Goal::MedianAtLeastOfKafka(least) => format!("≥ {least} × Kafka"),
+            Goal::MedianAtMostOfFloor(most) => format!("≤ {most} × floor"),
+        }
+    }
+
+    /// One for each of [`COLUMNS`]; empty without a value.
+    fn cells(&self) -> [String; COLUMNS.len()] {
+        let spread = |values: &[f64]| Spread::of(values).map(|spread| spread.to_string()).unwrap_or_default();
+        let of_both =
+            |cell: fn(&WarmUps) -> Option<String>| match [&self.odradek_warm_ups, &self.kafka_warm_ups].map(cell) {
+                [None, None] => String::new(),
+                both => both.map(|text| text.unwrap_or_else(|| "–".to_owned())).join("; "),
+            };
+        let verdict = |goal: &Goal| match self.reached(*goal) {
+            Some(value) => format!("{} ({})", if self.meets(*goal) { "yes" } else { "**no**" }, rounded(value)),
+            None => "not measured".to_owned(),
         };
-        let goals: Vec<String> = self.measure.goals.iter().map(goal).collect();
-        let met: Vec<&str> = self.met.iter().map(|met| if *met { "yes" } else { "**no**" }).collect();
-        format!(
-            "| {} | {unit} | {} | {} | {} | {} | {} |",
-            self.measure.name,
-            spread(self.odradek_spread),
-            spread(self.kafka_spread),
-            self.ratio.filter(|ratio| ratio.is_finite()).map_or("–".to_owned(), |ratio| format!("{ratio:.3}")),
-            goals.join(", "),
-            met.join(", ")
-        )
+        [
+            self.name.clone(),
+            self.unit.clone(),
+            spread(&self.odradek),
+            spread(&self.kafka),
+            self.ratio_to(&self.kafka).map(rounded).unwrap_or_default(),
+            spread(&self.floor),
+            self.goals.iter().map(|goal| self.describe(*goal)).collect::<Vec<_>>().join(", "),
+            self.goals.iter().map(verdict).collect::<Vec<_>>().join(", "),
+            of_both(|warm_ups| median(&warm_ups.cold).map(rounded)),
+            of_both(WarmUps::duration),
+        ]
     }
 }
 
-/// The head of the table that [`Line::row`] makes rows of.
-pub(crate) const TABLE_HEAD: &str = "| median (min to max) | unit | Odradek | Apache Kafka | ratio | goal | met |\n\
-                                     |--|--|--|--|--|--|--|";
+const COLUMNS: [&str; 10] = [
+    "median (min to max)",
+    "unit",
+    "Odradek",
+    "Apache Kafka",
+    "ratio",
+    "floor",
+    "goal",
+    "met",
+    "cold: Odradek; Kafka",
+    "warm-up: Odradek; Kafka",
+];
+
+/// A table in Markdown, without the columns that no measure has.
+pub(crate) fn table(measures: &[Measure]) -> String {
+    let rows: Vec<_> = measures.iter().map(Measure::cells).collect();
+    let used: Vec<usize> =
+        (0..COLUMNS.len()).filter(|column| rows.iter().any(|row| !row[*column].is_empty())).collect();
+    let head = [COLUMNS.map(str::to_owned), COLUMNS.map(|_| "--".to_owned())];
+    let lines = head.iter().chain(&rows).map(|row| {
+        let cells: Vec<&str> = used.iter().map(|column| row[*column].as_str()).collect();
+        format!("| {} |", cells.join(" | "))
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn measure(odradek: &[f64], kafka: &[f64], goal: Goal) -> Line {
-        let measure = Measure::new("gap", "s").with_goal(goal).of(odradek, kafka, |value| *value);
-        Line::new(measure)
+    fn measure(odradek: &[f64], kafka: &[f64], goal: Goal) -> Measure {
+        Measure::new("gap", "s").with_goal(goal).of(odradek, kafka, |value| *value).with_floor(&[2.75], |value| *value)
     }
 
     #[test]
@@ -186,13 +301,22 @@ mod tests {
         assert!(met(Goal::MedianAtLeast(5.5)) && !met(Goal::MedianAtLeast(5.6)));
         assert!(met(Goal::MedianAtMostOfKafka(0.5)) && !met(Goal::MedianAtMostOfKafka(0.49)));
         assert!(met(Goal::MedianAtLeastOfKafka(0.5)) && !met(Goal::MedianAtLeastOfKafka(0.51)));
+        assert!(met(Goal::MedianAtMostOfFloor(2.0)) && !met(Goal::MedianAtMostOfFloor(1.9)));
         assert!(!measure(&[], &[1.0], Goal::MedianAtMost(1.0)).all_met(), "no value");
         assert!(!measure(&[1.0], &[], Goal::MedianAtMostOfKafka(1.0)).all_met(), "no value of Apache Kafka");
     }
 
     #[test]
-    fn a_row_has_the_number_of_runs_and_marks_missing_values() {
-        let row = measure(&[1.0, 2.0], &[], Goal::MedianAtMost(1.0)).row();
-        assert_eq!(row, "| gap | s | 1.500 (1.000 to 2.000, 2 runs) | – | – | ≤ 1 s | **no** |");
+    fn a_table_has_the_cold_figure_apart_and_no_empty_columns() {
+        let warm_up = WarmUp { cold: 9.0, seconds: 360.0, is_stable: false };
+        let table = table(&[measure(&[1.0, 2.0], &[], Goal::MedianAtMost(1.0)).warmed(&[warm_up], &[], |run| *run)]);
+        let row = "| gap | s | 1.5 (1 to 2, 2 runs) | 2.75 (1 run) | ≤ 1 s | **no** (1.5) | 9; – | 360 s (**not stable**); – |";
+        assert_eq!(table.lines().last(), Some(row));
+    }
+
+    #[test]
+    fn values_are_rounded() {
+        let texts = [0.0, 0.012_34, 10.0, 99.99, -123.4, 2_719.4, 1e6].map(rounded);
+        assert_eq!(texts, ["0", "0.0123", "10", "100", "-123", "2,719", "1,000,000"]);
     }
 }

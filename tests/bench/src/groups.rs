@@ -18,16 +18,17 @@ pub(crate) struct GroupsPlan {
     /// In each, a third member joins and leaves.
     rounds: u32,
     idle_members: usize,
-    /// Of the measurement with idle members, and of the warm-up before it.
+    /// Of the measurement with idle members.
     idle_time: Duration,
+    quick: bool,
 }
 
 impl GroupsPlan {
     pub(crate) fn new(quick: bool) -> Self {
         if quick {
-            Self { runs: 1, rounds: 1, idle_members: 1_000, idle_time: Duration::from_secs(5) }
+            Self { runs: 1, rounds: 1, idle_members: 1_000, idle_time: Duration::from_secs(5), quick }
         } else {
-            Self { runs: 1, rounds: 10, idle_members: 10_000, idle_time: Duration::from_secs(30) }
+            Self { runs: 1, rounds: 10, idle_members: 10_000, idle_time: Duration::from_secs(30), quick }
         }
     }
 }
@@ -43,7 +44,7 @@ fn one(plan: &GroupsPlan, flavor: Flavor) -> Result<Run> {
     native::create_topic(&broker.bootstrap(), TOPIC, rebalances::PARTITIONS as i32, &[])?;
     // In this order, `__consumer_offsets` exists for the idle members.
     let rebalances = rebalances::measure(&broker.bootstrap(), TOPIC, plan.rounds)?;
-    Ok(Run { rebalances, idle: idle::measure(&broker, TOPIC, plan.idle_members, plan.idle_time)? })
+    Ok(Run { rebalances, idle: idle::measure(&broker, flavor, TOPIC, plan)? })
 }
 
 pub(crate) fn measure(plan: &GroupsPlan, alone: bool) -> Result<Vec<Measure>> {
@@ -67,6 +68,7 @@ pub(crate) fn measure(plan: &GroupsPlan, alone: bool) -> Result<Vec<Measure>> {
         })
         .with_goal(Goal::MedianAtMost(2.0)),
         of_runs(&format!("{idle}, CPU"), "% of a core", |run| run.idle.cores * 100.0)
+            .warmed(&odradek, &kafka, |run| run.idle.warm_up)
             .with_goal(Goal::MedianAtMost(15.0)),
         of_runs(&format!("{idle}, heartbeats"), "1/s", |run| run.idle.heartbeats_per_second),
     ])
@@ -75,7 +77,7 @@ pub(crate) fn measure(plan: &GroupsPlan, alone: bool) -> Result<Vec<Measure>> {
 pub(crate) fn settings(plan: &GroupsPlan) -> Vec<String> {
     vec![format!(
         "consumer groups: one broker, {} partitions, a record every {:?}, {} joins and leaves in each of {} runs; idle members \
-         in groups of {}, on {} connections, for {:?} after a warm-up of the same length",
+         in groups of {}, on {} connections, for {:?}",
         rebalances::PARTITIONS,
         rebalances::RECORD_INTERVAL,
         plan.rounds,

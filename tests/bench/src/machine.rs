@@ -4,14 +4,15 @@
 use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::thread::{CpuSet, sched_setaffinity};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// The machine in the report.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Machine {
     pub(crate) processors: usize,
     pub(crate) processor: String,
@@ -24,14 +25,18 @@ pub(crate) struct Machine {
     pub(crate) kafka: String,
     /// The build profile of Odradek.
     pub(crate) profile: String,
-    /// The load average of the minute before the measurement.
-    pub(crate) load_before: f64,
+    /// The commit of the checkout, with `-dirty` if files outside of the documentation differ from it.
+    pub(crate) commit: String,
+    pub(crate) date: String,
+    /// The share of all processors that other programs used in the second before the measurement.
+    pub(crate) busy_share: f64,
     /// The limit of open files, which brokers inherit.
     pub(crate) open_files: u64,
 }
 
 impl Machine {
-    pub(crate) fn describe() -> Result<Self> {
+    /// `java` is the version of Apache Kafka's JDK. Takes a second.
+    pub(crate) fn describe(java: &str) -> Result<Self> {
         // All processors, also if this process is pinned to some.
         let cpuinfo = read("/proc/cpuinfo");
         let field = |text: &str, name: &str| {
@@ -40,24 +45,25 @@ impl Machine {
         };
         let memory = field(&read("/proc/meminfo"), "MemTotal").unwrap_or_default();
         let kilobytes: f64 = memory.trim_end_matches("kB").trim().parse().unwrap_or(0.0);
-        let load = read("/proc/loadavg");
         Ok(Self {
             processors: cpuinfo.lines().filter(|line| line.starts_with("processor")).count(),
             processor: field(&cpuinfo, "model name").unwrap_or_else(|| "unknown processor".to_owned()),
             memory_gigabytes: kilobytes * 1024.0 / 1e9,
             kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
             file_system: file_system(&read("/proc/self/mountinfo"), &std::env::temp_dir()),
-            java: java()?,
+            java: java.to_owned(),
             kafka: kafka_version()?,
             profile: profile(),
-            load_before: load.split(' ').next().and_then(|load| load.parse().ok()).unwrap_or(0.0),
+            commit: commit().unwrap_or_else(|| "unknown".to_owned()),
+            date: output_of("date", &["-u", "+%F"]).context("running date")?,
+            busy_share: busy_share(),
             open_files: raise_open_files(),
         })
     }
 
     /// Whether other programs make the figures unreliable.
     pub(crate) fn is_busy(&self) -> bool {
-        self.load_before > 0.25 * self.processors as f64
+        self.busy_share > 0.25
     }
 }
 
@@ -71,6 +77,18 @@ fn raise_open_files() -> u64 {
     let raised =
         [WANTED.max(allowed), allowed].into_iter().find(|most| setrlimit(Resource::Nofile, limits(*most)).is_ok());
     raised.or(present.current).unwrap_or(WANTED)
+}
+
+/// The processors of a single broker and those of its client; `None` if there is only one.
+pub(crate) fn split_processors() -> Option<(Range<usize>, Range<usize>)> {
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    (processors > 1).then_some((0..processors / 2, processors / 2..processors))
+}
+
+/// Processors as taskset names them.
+pub(crate) fn processor_list(processors: &Range<usize>) -> String {
+    let (first, last) = (processors.start, processors.end - 1);
+    if first == last { first.to_string() } else { format!("{first}-{last}") }
 }
 
 /// Pins the calling thread to some processors. The threads that it starts inherit this.
@@ -106,11 +124,27 @@ fn file_system(mountinfo: &str, folder: &Path) -> String {
     holding.max_by_key(|(point, _)| point.len()).map_or("unknown", |(_, kind)| kind).to_owned()
 }
 
-fn java() -> Result<String> {
-    let output =
-        Command::new("java").arg("-version").output().context("running java (`tools/setup/install clients`)")?;
-    let text = String::from_utf8_lossy(&output.stderr).into_owned();
-    Ok(text.lines().find(|line| line.contains(" version ")).unwrap_or("unknown Java").to_owned())
+/// The load average would still show the build, or the previous part.
+fn busy_share() -> f64 {
+    let ticks = || {
+        // proc_stat(5): user, nice, system, idle, iowait, irq, softirq, steal.
+        let all: Vec<f64> = read("/proc/stat").split_whitespace().skip(1).take(8).flat_map(str::parse).collect();
+        (all.iter().sum::<f64>(), all.iter().skip(3).take(2).sum::<f64>())
+    };
+    let (total_before, idle_before) = ticks();
+    std::thread::sleep(Duration::from_secs(1));
+    let (total, idle) = ticks();
+    1.0 - (idle - idle_before) / (total - total_before).max(1.0)
+}
+
+fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
+    let output = Command::new(program).args(arguments).current_dir(odradek_harness::checkout()).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+fn commit() -> Option<String> {
+    let changes = output_of("git", &["status", "--porcelain", "--", ":!docs", ":!README.md"])?;
+    Some(output_of("git", &["rev-parse", "--short", "HEAD"])? + if changes.is_empty() { "" } else { "-dirty" })
 }
 
 /// From the name of the broker's jar.

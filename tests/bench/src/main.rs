@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Measures Odradek and Apache Kafka 4.4.0 in the same run, on one machine and with the same client (librdkafka).
+//! Measures Odradek and Apache Kafka 4.4.0 in the same run, on one machine and with the same clients.
 //! Must not depend on the brokers' crates.
 
 mod cleaner;
@@ -7,11 +7,17 @@ mod cluster;
 mod figures;
 mod floor;
 mod groups;
+mod jvm;
 mod load;
 mod machine;
+mod many_partitions;
+mod pages;
 mod queues;
+mod raw;
 mod registry;
+mod removal;
 mod report;
+mod requests;
 mod rest_proxy;
 mod secured;
 mod simulation;
@@ -21,15 +27,20 @@ mod warm_up;
 
 use anyhow::{Context, Result};
 use clap::{Parser, ValueEnum};
-use cluster::{catch_up, failover, overload, partitions, replication, stall, transactions};
+use cluster::{catch_up, failover, overload, partitions, replicas, replication, stall, transactions};
 use figures::Measure;
-use odradek_harness::Flavor;
+use jvm::Jdk;
+use odradek_harness::{Flavor, checkout};
+use report::{PartReport, Report};
 use std::fmt::Debug;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// `--quick` begins no part after this time, so that it ends within ten minutes. The later parts take up to three.
+const QUICK_TIMEOUT: Duration = Duration::from_mins(7);
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Output {
-    /// The table of docs/design/performance.md.
+    /// The tables of docs/performance-results.md.
     Markdown,
     /// The values of all runs.
     Json,
@@ -38,31 +49,43 @@ enum Output {
 /// The parts of the benchmark, in the order in which they run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
+    /// One and three brokers: the Produce requests of --workloads, each beside its floor; about 25 minutes.
+    Requests,
+    /// Three brokers: 10,000 partitions are created and written; about 6 minutes.
+    Creation,
+    /// Three brokers: processor time of 9,000 idle replicas; about 7 minutes.
+    Idle,
+    /// One broker: 100,000 partitions with 4,096 open files; only Odradek; about 4 minutes.
+    ManyPartitions,
     /// Three brokers: kills and clean stops; about 6 minutes.
     Failover,
-    /// Three brokers: processor time and latency with three replicas; about 20 minutes.
+    /// Three brokers: latency with three replicas; about 10 minutes.
     Replication,
     /// Three brokers: a restarted follower catches up; about 2 minutes.
     CatchUp,
     /// Three brokers: failover with 10,000 partitions; about 4 minutes.
     Partitions,
-    /// Three brokers: saturated processors and consumers that do not read; about 8 minutes.
+    /// Three brokers: saturated processors and consumers that do not read; about 12 minutes.
     Overload,
-    /// Three brokers: slow writes to two partitions of one broker; about 4 minutes.
+    /// Three brokers: slow writes to two partitions of one broker; about 8 minutes.
     Stall,
-    /// Three brokers: transactions, and a kill of their coordinator; about 12 minutes.
+    /// Three brokers: transactions, and a kill of their coordinator; about 30 minutes.
     Transactions,
     /// Failover with 30 brokers and 100,000 partitions, in one process without network; half a minute.
     Simulation,
-    /// One broker: start, memory and processor time; about 18 minutes.
+    /// The same with 100 brokers and up to 500,000 partitions, and their costs without a failure; about a minute.
+    LargeCluster,
+    /// One broker: start and idle memory; about 2 minutes.
+    Start,
+    /// One broker: processor time for a consumer; about 10 minutes.
     Single,
-    /// One broker: compaction; about 3 minutes.
+    /// One broker: compaction; about 20 minutes.
     Cleaner,
-    /// One broker: TLS and SCRAM; about 10 minutes.
+    /// One broker: TLS and SCRAM; about 12 minutes.
     Secured,
-    /// One broker: rebalances and idle members of consumer groups (KIP-848); about 10 minutes.
+    /// One broker: rebalances and idle members of consumer groups (KIP-848); about 12 minutes.
     Groups,
-    /// One broker: share groups (KIP-932); about 4 minutes.
+    /// One broker: share groups (KIP-932); about 7 minutes.
     Queues,
     /// The schema registry, hostile schemas, and validation by the broker; only Odradek; about 4 minutes.
     Registry,
@@ -70,11 +93,40 @@ enum Part {
     RestProxy,
 }
 
+impl Part {
+    fn name(self) -> String {
+        self.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
+    }
+}
+
+/// `--quick` runs these parts only with `--only`. Most of its time goes into starting Apache Kafka for each part.
+const NOT_QUICK: &[Part] = &[
+    Part::Idle,
+    Part::Creation,
+    Part::Replication,
+    Part::CatchUp,
+    Part::Partitions,
+    Part::Stall,
+    Part::Transactions,
+    Part::Cleaner,
+    Part::Secured,
+    Part::Groups,
+    Part::Queues,
+    Part::Registry,
+    Part::RestProxy,
+];
+
+/// The parts of `--goals`. Only the first has goals that are relative to Apache Kafka.
+const GOALS: &[Part] = &[Part::Requests, Part::Creation, Part::Idle, Part::ManyPartitions, Part::Overload, Part::Start];
+
 const EXAMPLES: &str = "\
 Examples:
-  make bench                                    all parts, about 100 minutes on 2 cores
+  make bench                                    all parts, about 3 hours on 2 cores
   make bench ARGS='--only failover,catch-up'    some parts
-  make bench ARGS=--quick                       a short test of the benchmark itself
+  make bench ARGS=--goals                       the goals for speed and size, in about 40 minutes
+  make bench ARGS='--workloads lz4 --alone'     one row of the part `requests`, in half a minute
+  make bench ARGS=--quick                       the main parts in 10 minutes, without warm-up
+  make bench ARGS=--redraw                      only draws the charts and pages from the saved results
   make bench ARGS='--only single --runs 9'      more runs, for a busy machine
   make bench ARGS='--only failover --alone'     only Odradek, in a minute
   make bench ARGS='--output json' >bench.json   the values of all runs
@@ -83,26 +135,36 @@ Examples:
 
 ODRADEK_BIN, ODRADEK_BROKER_BIN and ODRADEK_BROKER_LOSS_BIN are the paths of the measured binaries. By default cargo
 builds them in the profile of this program. The table is printed to standard output, progress to standard error.
-docs/design/performance.md explains the figures.";
+Each part replaces its results in docs/ and README.md, except with --quick, --alone, --workloads, --megabytes or --seconds.
+docs/design/benchmark.md explains the figures.";
 
 /// Measures Odradek and Apache Kafka with the same client.
-#[derive(Debug, Parser)]
+#[derive(Clone, Debug, Parser)]
 #[command(after_help = EXAMPLES)]
+#[expect(clippy::struct_excessive_bools, reason = "flags of the command line")]
 struct Arguments {
-    /// Run each measurement once with little data, to test the benchmark itself.
+    /// Run the main parts once, with little data and without warm-up, which is unfair to Apache Kafka.
     #[arg(long)]
     quick: bool,
+    /// Measure nothing; draw the charts and pages from the saved results.
+    #[arg(long, exclusive = true)]
+    redraw: bool,
     /// Parts to measure, separated by commas [default: all].
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
-    /// Runs of the parts `single`, `replication`, `stall`, `transactions`, `cleaner`, `secured`, `groups`, `queues`,
-    /// `registry` and `rest-proxy` [default: 5, 3, 3, 3, 3, 1, 1, 1, 3 and 3; 1 with --quick].
+    /// Measure `requests`, and with only Odradek `idle`, `creation`, `many-partitions`, `overload` and `start`.
+    #[arg(long, conflicts_with = "only")]
+    goals: bool,
+    /// Measure only these workloads of the part `requests`, separated by commas.
+    #[arg(long, value_delimiter = ',', value_parser = requests::workload_keys(), conflicts_with_all = ["only", "goals"])]
+    workloads: Vec<String>,
+    /// Runs of each part that repeats its measurement [default: 3; 1 for `secured`, `groups` and `queues`, and with --quick].
     #[arg(long)]
     runs: Option<u32>,
     /// Megabytes (10^6 bytes) that the part `single` writes and reads in each run [default: 2000; 200 with --quick].
     #[arg(long)]
     megabytes: Option<u32>,
-    /// Duration of the load of the part `overload` in seconds [default: 180; 10 with --quick].
+    /// Duration of each phase of the part `overload` in seconds [default: 60; 10 with --quick].
     #[arg(long)]
     seconds: Option<u64>,
     /// Measure only Odradek, for example to compare two builds. `catch-up` always measures both.
@@ -117,14 +179,78 @@ struct Arguments {
 
 impl Arguments {
     fn parts(&self) -> Vec<Part> {
+        if self.goals {
+            return GOALS.to_vec();
+        }
+        if !self.workloads.is_empty() {
+            return vec![Part::Requests];
+        }
         let all = Part::value_variants().iter().copied();
-        all.filter(|part| self.only.is_empty() || self.only.contains(part)).collect()
+        let is_default = |part: &Part| self.only.is_empty() && !(self.quick && NOT_QUICK.contains(part));
+        all.filter(|part| is_default(part) || self.only.contains(part)).collect()
+    }
+
+    /// The arguments for one part. With `--goals`, Apache Kafka runs only if a goal needs its figure.
+    fn for_part(&self, part: Part) -> Self {
+        let omits_kafka = self.goals && !matches!(part, Part::Requests | Part::ManyPartitions);
+        Self { alone: self.alone || omits_kafka, ..self.clone() }
+    }
+
+    /// Whether the results belong in the documentation: both products with the usual loads, and a build of a release.
+    fn publishes(&self, profile: &str) -> bool {
+        !self.quick
+            && !self.alone
+            && self.workloads.is_empty()
+            && self.megabytes.is_none()
+            && self.seconds.is_none()
+            && profile == "dist"
+    }
+
+    fn single_broker_plan(&self) -> single::SingleBrokerPlan {
+        let (runs, megabytes) = if self.quick { (1, 200) } else { (3, 2_000) };
+        single::SingleBrokerPlan::new(
+            self.runs.unwrap_or(runs).max(1),
+            self.megabytes.unwrap_or(megabytes).max(1),
+            self.quick,
+        )
+    }
+
+    /// Measures one part, and notes its conditions.
+    fn run(&self, part: Part, jdk: &Jdk) -> Result<PartReport> {
+        let (begun, machine) = (Instant::now(), machine::Machine::describe(&jdk.version)?);
+        let compares_memory = matches!(part, Part::Start | Part::Cleaner);
+        let jvm = if compares_memory { jdk.with_default_heap() } else { jdk.recommended(machine.memory_gigabytes) };
+        jvm.clone().select();
+        let (mut settings, measures) = self.measure(part)?;
+        if measures.iter().any(|measure| !measure.kafka.is_empty()) {
+            let client: Vec<String> = load::CLIENT.iter().map(|(name, value)| format!("{name}={value}")).collect();
+            settings.push(format!(
+                "librdkafka, where used: {}, {}",
+                rdkafka::util::get_rdkafka_version().1,
+                client.join(" ")
+            ));
+        }
+        if !self.quick && measures.iter().any(|measure| !measure.odradek_warm_ups.seconds.is_empty()) {
+            settings.push(warm_up::rule());
+        }
+        let seconds = begun.elapsed().as_secs_f64();
+        Ok(PartReport { machine, jvm_options: jvm.options, is_quick: self.quick, settings, measures, seconds })
     }
 
     /// Measures one part. Returns its settings and the measures.
     fn measure(&self, part: Part) -> Result<(Vec<String>, Vec<Measure>)> {
         let quick = self.quick;
+        let runs = self.runs.unwrap_or(if quick { 1 } else { 3 }).max(1);
         Ok(match part {
+            Part::Requests => requests::measure(&requests::RequestsPlan {
+                workloads: &self.workloads,
+                runs,
+                quick,
+                alone: self.alone,
+            })?,
+            Part::Idle => replicas::measure_idle(runs, quick, self.alone)?,
+            Part::Creation => replicas::measure_creation(runs, quick, self.alone)?,
+            Part::ManyPartitions => many_partitions::measure(runs, quick)?,
             Part::Failover => {
                 let mut plan = failover::FailoverPlan::new(quick);
                 if self.alone {
@@ -149,7 +275,7 @@ impl Arguments {
                 partitions::measure(&plan)?
             }
             Part::Overload => {
-                let mut plan = overload::OverloadPlan::new(quick);
+                let mut plan = overload::OverloadPlan::new(quick, runs);
                 plan.seconds = self.seconds.unwrap_or(plan.seconds).max(1);
                 if self.alone {
                     plan.kafka_runs = 0;
@@ -168,10 +294,10 @@ impl Arguments {
                 (transactions::settings(&plan), transactions::measure(&plan, self.alone)?)
             }
             Part::Simulation => simulation::measure(quick)?,
+            Part::LargeCluster => simulation::measure_large_cluster(quick)?,
+            Part::Start => single::measure_start(&self.single_broker_plan(), self.alone)?,
             Part::Single => {
-                let (runs, megabytes) = if quick { (1, 200) } else { (5, 2_000) };
-                let (runs, megabytes) = (self.runs.unwrap_or(runs).max(1), self.megabytes.unwrap_or(megabytes).max(1));
-                let plan = single::SingleBrokerPlan::new(runs, megabytes, quick);
+                let plan = self.single_broker_plan();
                 (single::settings(&plan), single::measure(&plan, self.alone)?)
             }
             Part::Cleaner => {
@@ -210,20 +336,36 @@ impl Arguments {
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    // Before the measurements, since the load of other programs is part of the report.
-    let machine = machine::Machine::describe()?;
-    let begun = Instant::now();
-    let (mut settings, mut measures) = (Vec::new(), Vec::new());
-    for part in arguments.parts() {
-        let name = part.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned());
-        let part_begun = Instant::now();
-        say(&format!("--- {name}"));
-        let (of_part, measured) = arguments.measure(part).with_context(|| format!("part {name}"))?;
-        say(&format!("--- {name} took {:.0} s", part_begun.elapsed().as_secs_f64()));
-        settings.extend(of_part);
-        measures.extend(measured);
+    if arguments.redraw {
+        return pages::redraw(checkout());
     }
-    let report = report::Report::new(machine, settings, measures, begun.elapsed().as_secs_f64());
+    let (begun, jdk) = (Instant::now(), Jdk::find_newest()?);
+    let (mut report, mut failed) = (Report::default(), Vec::new());
+    for part in arguments.parts() {
+        let (name, arguments) = (part.name(), arguments.for_part(part));
+        if arguments.quick && arguments.only.is_empty() && begun.elapsed() > QUICK_TIMEOUT {
+            say(&format!("--- {name} is skipped: --quick has used its time"));
+            anyhow::ensure!(!arguments.check, "the goals of {name} cannot be checked");
+            continue;
+        }
+        say(&format!("--- {name}"));
+        // A run takes hours, so each part is saved at once, and a failed one does not end it.
+        match arguments.run(part, &jdk) {
+            Ok(results) => {
+                say(&format!("--- {name} took {:.0} s", results.seconds));
+                // In a development build of this program, the clients and floors are slow.
+                if arguments.publishes(&results.machine.profile) && !cfg!(debug_assertions) {
+                    pages::publish(checkout(), &name, results.clone())?;
+                    say("--- saved in docs/performance-results.md");
+                }
+                report.parts.insert(name, results);
+            }
+            Err(error) => {
+                say(&format!("--- {name} failed: {error:#}"));
+                failed.push(name);
+            }
+        }
+    }
     let text = match arguments.output {
         Output::Markdown => report.markdown(),
         Output::Json => serde_json::to_string_pretty(&report)?,
@@ -232,7 +374,8 @@ fn main() -> Result<()> {
     {
         println!("{text}");
     }
-    anyhow::ensure!(!arguments.check || report.all_met(), "a goal was not met");
+    anyhow::ensure!(failed.is_empty(), "these parts failed: {}", failed.join(", "));
+    anyhow::ensure!(!arguments.check || report.measures().all(Measure::all_met), "a goal was not met");
     Ok(())
 }
 
@@ -285,6 +428,15 @@ mod tests {
         for line in std::iter::once(own).chain(arguments) {
             let words = std::iter::once("odradek-bench").chain(line.split_whitespace());
             assert!(Arguments::try_parse_from(words).is_ok(), "{line:?} is not understood");
+        }
+    }
+
+    #[test]
+    fn only_full_measurements_of_a_release_reach_the_documentation() {
+        let publishes = |option, profile| Arguments::parse_from(["odradek-bench", option]).publishes(profile);
+        assert!(publishes("--only=single", "dist") && !publishes("--only=single", "debug"));
+        for option in ["--quick", "--alone", "--seconds=1", "--megabytes=1", "--workloads=lz4"] {
+            assert!(!publishes(option, "dist"), "{option}");
         }
     }
 

@@ -4,7 +4,7 @@
 mod session;
 
 use crate::figures::{Goal, Measure};
-use crate::warm_up::MIN_JVM_DURATION;
+use crate::warm_up::{self, WarmUp};
 use anyhow::{Context, Result, anyhow, ensure};
 use odradek_client_tests::native;
 use odradek_harness::{Broker, Flavor, Process, StartOptions, TIMEOUT, TestFolder, checkout, jars};
@@ -34,7 +34,7 @@ pub(crate) struct QueuesPlan {
     pub(crate) runs: u32,
     /// In each partition of [`TOPIC`].
     jobs: i64,
-    jvm_warm_up: Duration,
+    quick: bool,
     /// Of the first job and of the processor time. Expired locks have twice as many.
     rounds: usize,
     /// Each has locks in all partitions.
@@ -44,9 +44,9 @@ pub(crate) struct QueuesPlan {
 impl QueuesPlan {
     pub(crate) fn new(quick: bool) -> Self {
         if quick {
-            Self { runs: 1, jobs: 10_000, jvm_warm_up: Duration::ZERO, rounds: 1, locking_groups: 2 }
+            Self { runs: 1, jobs: 10_000, quick, rounds: 1, locking_groups: 2 }
         } else {
-            Self { runs: 1, jobs: 250_000, jvm_warm_up: MIN_JVM_DURATION, rounds: 2, locking_groups: 125 }
+            Self { runs: 1, jobs: 250_000, quick, rounds: 2, locking_groups: 125 }
         }
     }
 }
@@ -57,6 +57,7 @@ struct Run {
     jobs_beside_a_held_one: i64,
     /// Seconds for a million jobs, for each of [`FETCH_SIZES`].
     cpu_seconds: [Vec<f64>; 2],
+    warm_ups: [WarmUp; 2],
     expiry: Duration,
 }
 
@@ -196,10 +197,10 @@ impl Queues {
 
 fn one(plan: &QueuesPlan, flavor: Flavor) -> Result<Run> {
     let (mut queues, mut run) = (Queues::start(flavor, plan.jobs)?, Run::default());
-    let begun = Instant::now();
-    while flavor == Flavor::ApacheKafka && begun.elapsed() < plan.jvm_warm_up {
-        FETCH_SIZES.into_iter().try_for_each(|size| queues.cpu_seconds(plan.jobs, size).map(drop))?;
-    }
+    run.warm_ups = [
+        warm_up::until_stable(flavor, plan.quick, |_| queues.cpu_seconds(plan.jobs, FETCH_SIZES[0]))?,
+        warm_up::until_stable_again(flavor, plan.quick, |_| queues.cpu_seconds(plan.jobs, FETCH_SIZES[1]))?,
+    ];
     for _ in 0..plan.rounds {
         for (size, seconds) in FETCH_SIZES.into_iter().zip(&mut run.cpu_seconds) {
             seconds.push(queues.cpu_seconds(plan.jobs, size).context("processor time")?);
@@ -248,8 +249,16 @@ pub(crate) fn measure(plan: &QueuesPlan, alone: bool) -> Result<Vec<Measure>> {
         of_runs("jobs for others while one is held, limit 100", "of 499", Goal::MedianAtLeast(499.0), |run| {
             vec![run.jobs_beside_a_held_one as f64]
         }),
-        of_runs("CPU per million jobs, 500 in a request", "s", a_third, |run| run.cpu_seconds[0].clone()),
-        of_runs("CPU per million jobs, one in a request", "s", a_third, |run| run.cpu_seconds[1].clone()),
+        of_runs("CPU per million jobs, 500 in a request", "s", a_third, |run| run.cpu_seconds[0].clone()).warmed(
+            &odradek,
+            &kafka,
+            |run| run.warm_ups[0],
+        ),
+        of_runs("CPU per million jobs, one in a request", "s", a_third, |run| run.cpu_seconds[1].clone()).warmed(
+            &odradek,
+            &kafka,
+            |run| run.warm_ups[1],
+        ),
         of_runs("expired lock to the next worker, 99th percentile", "ms", Goal::MedianAtMost(100.0), |run| {
             vec![run.expiry.as_secs_f64() * 1e3]
         }),
@@ -260,9 +269,8 @@ pub(crate) fn measure(plan: &QueuesPlan, alone: bool) -> Result<Vec<Measure>> {
 pub(crate) fn settings(plan: &QueuesPlan) -> Vec<String> {
     vec![format!(
         "queues: one broker, {PARTITIONS} partitions with one worker and {} jobs of {JOB_BYTES} bytes each, in batches of \
-         {BATCH_JOBS}; {} expired locks; Apache Kafka after a warm-up of {:?}",
+         {BATCH_JOBS}; {} expired locks",
         plan.jobs,
         2 * plan.rounds * ROUND_LOCKS as usize,
-        plan.jvm_warm_up
     )]
 }

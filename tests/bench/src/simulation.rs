@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs `odradek-broker-loss`, which kills one of thirty brokers with 100,000 partitions. It uses the real
+//! Runs `odradek-broker-loss`, which kills one broker of a large cluster. It uses the real
 //! controller and real replicas in one process, and models the network. This module only reads its output.
 
-use crate::figures::{Goal, Measure};
+use crate::figures::{Goal, Measure, rounded};
 use crate::say;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
@@ -32,6 +32,16 @@ struct Run {
     leaderships_moved: u64,
     replicas_told: u64,
     leaderships_taken: u64,
+    routine: RoutineCosts,
+}
+
+#[derive(Debug, Deserialize)]
+struct RoutineCosts {
+    heartbeat_seconds: f64,
+    metadata_bytes: f64,
+    snapshot_bytes: f64,
+    snapshot_load_seconds: f64,
+    followed_leaders: f64,
 }
 
 #[derive(Debug, Deserialize)]
@@ -41,15 +51,45 @@ struct Step {
     modelled: bool,
 }
 
-pub(crate) fn measure(quick: bool) -> Result<(Vec<String>, Vec<Measure>)> {
+/// With `quick`, one run with a tenth of the partitions.
+fn simulate(brokers: u32, partitions: u32, quick: bool) -> Result<Report> {
     let binary = odradek_harness::program("odradek-broker-loss", "ODRADEK_BROKER_LOSS_BIN")?;
     let mut command = Command::new(&binary);
-    if quick {
-        command.args(["--partitions", "10000", "--runs", "1"]);
-    }
+    let (partitions, runs) = if quick { (partitions / 10, 1) } else { (partitions, 3) };
+    command.args([format!("--brokers={brokers}"), format!("--partitions={partitions}"), format!("--runs={runs}")]);
     let output = command.stderr(Stdio::inherit()).output().with_context(|| format!("running {}", binary.display()))?;
     ensure!(output.status.success(), "{} exited with {}", binary.display(), output.status);
-    let report: Report = serde_json::from_slice(&output.stdout).context("parsing the output of odradek-broker-loss")?;
+    serde_json::from_slice(&output.stdout).context("parsing the output of odradek-broker-loss")
+}
+
+/// The part `large-cluster`, for docs/design/scale.md. The larger cluster is close to the limit of the metadata.
+pub(crate) fn measure_large_cluster(quick: bool) -> Result<(Vec<String>, Vec<Measure>)> {
+    let (mut all_settings, mut measures) = (Vec::new(), Vec::new());
+    for partitions in [100_000, 500_000] {
+        let report = simulate(100, partitions, quick)?;
+        all_settings.extend(settings(&report, report.runs.first().context("no run")?));
+        let partitions = rounded(report.options.partitions.into());
+        let measure = |name: &str, unit, figure: fn(&Run) -> f64| {
+            Measure::new(format!("{partitions} partitions: {name}"), unit).of(&report.runs, &[], figure)
+        };
+        measures.extend([
+            measure("a heartbeat in the controller", "µs", |run| run.routine.heartbeat_seconds * 1e6),
+            measure("size of the metadata", "MB", |run| run.routine.metadata_bytes / 1e6),
+            measure("size of a snapshot", "MB", |run| run.routine.snapshot_bytes / 1e6),
+            measure("loading the snapshot", "s", |run| run.routine.snapshot_load_seconds),
+            measure("leaders that one broker follows", "", |run| run.routine.followed_leaders),
+            measure("failover, metadata for each broker", "MB", |run| run.bytes as f64 / 1e6),
+            measure("failover, until all have leaders", "s", |run| run.seconds),
+            measure("of that, the modelled network", "s", |run| {
+                run.steps.iter().filter(|step| step.modelled).map(|step| step.seconds).sum()
+            }),
+        ]);
+    }
+    Ok((all_settings, measures))
+}
+
+pub(crate) fn measure(quick: bool) -> Result<(Vec<String>, Vec<Measure>)> {
+    let report = simulate(30, 100_000, quick)?;
     let first = report.runs.first().context("no run")?;
     say(&format!(
         "{} partitions on {} brokers, one killed: {first:?}",

@@ -45,7 +45,7 @@ pub(crate) struct FailoverPlan {
 impl FailoverPlan {
     pub(crate) fn new(quick: bool) -> Self {
         if quick {
-            Self { odradek_kills: 2, kafka_kills: 1, odradek_stops: 1, kafka_stops: 1 }
+            Self { odradek_kills: 2, kafka_kills: 1, odradek_stops: 1, kafka_stops: 0 }
         } else {
             Self { odradek_kills: 10, kafka_kills: 3, odradek_stops: 2, kafka_stops: 1 }
         }
@@ -94,7 +94,8 @@ pub(crate) fn measure(plan: &FailoverPlan) -> Result<Vec<Measure>> {
     let with_kill_goals =
         |measure: Measure| measure.with_goal(Goal::MedianAtMost(1.0)).with_goal(Goal::NinetiethAtMost(2.0));
     Ok(vec![
-        with_kill_goals(measure("leader killed: longest gap", "s", |results| &results.leader_killed)),
+        with_kill_goals(measure("leader killed: longest gap", "s", |results| &results.leader_killed))
+            .with_key("failover"),
         with_kill_goals(measure("controller killed: longest gap of partitions with other leaders", "s", |results| {
             &results.controller_killed
         })),

@@ -2,12 +2,19 @@
 //! Saturates the processors with producers, while many consumers do not read their responses. Measures whether that
 //! changes the cluster (an ISR, a fenced broker, another controller), how much memory the brokers use, and how long a
 //! client with few records waits.
+//!
+//! The load has two phases. Raw producers need little CPU, so they overload the brokers. Those of librdkafka overload the
+//! machine: an idempotent one polls without a pause while a batch waits for the one before it (`rd_kafka_toppar_producer_serve`,
+//! version 2.12), and their 180 threads leave a tenth of the processors to the brokers.
 
 use super::{REPLICAS, TOPIC_SETTINGS, create, results_of_kafka};
 use crate::figures::{Goal, Measure};
 use crate::load::{self, SaturatingProducers};
+use crate::raw::batch::{Batch, Codec};
+use crate::raw::producers::{self, Pace, Producer};
 use crate::say;
 use crate::steady::{SteadyLoad, SteadyProducer};
+use crate::warm_up::{self, WarmUp};
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::native;
 use odradek_harness::{BrokerProcesses, ClusterOptions, Flavor, start_fetch};
@@ -16,13 +23,19 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 const PRODUCERS: usize = 60;
+/// Requests in flight on each connection of a raw producer, as with an idempotent client.
+const IN_FLIGHT: usize = 5;
+/// As many as fit into `batch.size`.
+const BATCH_RECORDS: usize = 62;
 const CONSUMERS: usize = 200;
 const PARTITIONS: i32 = 12;
 const WRITTEN: &str = "written";
 /// Few segments of 64 MiB each, since the load writes 200 MB/s to the disk for minutes.
 const WRITTEN_SETTINGS: [(&str, &str); 3] =
     [TOPIC_SETTINGS[0], ("segment.bytes", "67108864"), ("retention.bytes", "67108864")];
-const BROKER_SETTINGS: [(&str, &str); 1] = [("log.retention.check.interval.ms", "5000")];
+const BROKER_SETTINGS: [(&str, &str); 2] = [("log.retention.check.interval.ms", "5000"), warm_up::BROKER_SETTINGS[0]];
+/// 50 MB in each round.
+const WARM_UP_RECORDS: u64 = 50_000;
 const UNREAD: &str = "unread";
 /// A broker leads a third, 40 MB. The kernel buffers at most 10 MB of a response that is not read.
 const UNREAD_MEGABYTES: u64 = 120;
@@ -37,16 +50,18 @@ const QUIET_VALUE_BYTES: usize = 100;
 /// a request of maximum size (100 MiB). Leaves out the small parts for threads and connections, so it is stricter.
 const MEMORY_BOUND_MEGABYTES: f64 = 398.0;
 
-/// The duration of the load, and whether Apache Kafka has it too.
+/// The duration of each of the two phases, and whether Apache Kafka has it too.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct OverloadPlan {
     pub(crate) seconds: u64,
+    runs: u32,
     pub(crate) kafka_runs: u32,
+    quick: bool,
 }
 
 impl OverloadPlan {
-    pub(crate) fn new(quick: bool) -> Self {
-        Self { seconds: if quick { 10 } else { 180 }, kafka_runs: 1 }
+    pub(crate) fn new(quick: bool, runs: u32) -> Self {
+        Self { seconds: if quick { 10 } else { 60 }, runs, kafka_runs: 1, quick }
     }
 }
 
@@ -55,8 +70,20 @@ struct Run {
     incidents: Incidents,
     /// The highest resident memory of any broker.
     peak_megabytes: f64,
+    /// The brokers limit the load.
+    raw: Phase,
+    /// The producers take the processors from the brokers.
+    spinning: Phase,
+    warm_up: WarmUp,
+}
+
+/// The load of one kind of producers.
+#[derive(Debug)]
+struct Phase {
     quiet_p99_milliseconds: f64,
     megabytes_per_second: f64,
+    /// Processors that all brokers have used.
+    broker_cores: f64,
     failed_records: usize,
 }
 
@@ -93,14 +120,16 @@ impl Incidents {
 fn settings(plan: &OverloadPlan) -> String {
     let producer: Vec<String> = load::PRODUCER.iter().map(|(name, value)| format!("{name}={value}")).collect();
     format!(
-        "overload: during {} s, {PRODUCERS} producers write values of {} bytes to {PARTITIONS} partitions with {REPLICAS} \
+        "overload: during twice {} s, {PRODUCERS} producers write values of {} bytes to {PARTITIONS} partitions with {REPLICAS} \
          replicas as fast as they can, acks=all {}; {CONSUMERS} consumers have requested up to 50 MiB each and do not \
          read the responses; a quiet client sends a record of {QUIET_VALUE_BYTES} bytes every {} ms, acks=all \
-         linger.ms=0; clients and brokers share all processors",
+         linger.ms=0; clients and brokers share all processors; in the first phase the producers send \
+         prepared batches without idempotence, {IN_FLIGHT} at a time to each broker; in the second (\"spinning producers\") \
+         they are librdkafka, which polls without a pause",
         plan.seconds,
         load::VALUE_BYTES,
         producer.join(" "),
-        QUIET_INTERVAL.as_millis()
+        QUIET_INTERVAL.as_millis(),
     )
 }
 
@@ -109,9 +138,11 @@ pub(crate) fn measure(plan: &OverloadPlan) -> Result<(Vec<String>, Vec<Measure>)
     let mut settings = vec![settings(plan)];
     let runs = |flavor, runs| (0..runs).map(|_| one(plan, flavor)).collect::<Result<Vec<Run>>>();
     let kafka = results_of_kafka(runs(Flavor::ApacheKafka, plan.kafka_runs), &mut settings);
-    let odradek = runs(Flavor::Odradek, 1).context("Odradek")?;
+    let odradek = runs(Flavor::Odradek, plan.runs).context("Odradek")?;
     let measure = |name: &str, unit, figure: fn(&Run) -> f64| {
-        Measure::new(format!("overload: {name}"), unit).of(&odradek, &kafka, figure)
+        Measure::new(format!("overload: {name}"), unit)
+            .of(&odradek, &kafka, figure)
+            .after(&odradek, &kafka, |run| run.warm_up)
     };
     let measures = vec![
         measure("shrunk ISRs", "", |run| run.incidents.shrunk_isrs as f64).with_goal(Goal::EveryAtMost(0.0)),
@@ -120,9 +151,19 @@ pub(crate) fn measure(plan: &OverloadPlan) -> Result<(Vec<String>, Vec<Measure>)
             .with_goal(Goal::EveryAtMost(0.0)),
         measure("resident memory of the largest broker, peak", "MB", |run| run.peak_megabytes)
             .with_goal(Goal::EveryAtMost(MEMORY_BOUND_MEGABYTES)),
-        measure("latency of a quiet client, 99th percentile", "ms", |run| run.quiet_p99_milliseconds),
-        measure("produce throughput", "MB/s", |run| run.megabytes_per_second),
-        measure("failed records", "", |run| run.failed_records as f64),
+        measure("latency of a quiet client, 99th percentile", "ms", |run| run.raw.quiet_p99_milliseconds)
+            .with_goal(Goal::EveryAtMost(250.0))
+            .with_key("overload-p99"),
+        measure("produce throughput", "MB/s", |run| run.raw.megabytes_per_second),
+        measure("CPU of the brokers", "cores", |run| run.raw.broker_cores),
+        measure("spinning producers: latency of a quiet client, 99th percentile", "ms", |run| {
+            run.spinning.quiet_p99_milliseconds
+        })
+        .with_goal(Goal::EveryAtMost(250.0))
+        .with_key("spinning-p99"),
+        measure("spinning producers: produce throughput", "MB/s", |run| run.spinning.megabytes_per_second),
+        measure("spinning producers: CPU of the brokers", "cores", |run| run.spinning.broker_cores),
+        measure("failed records", "", |run| (run.raw.failed_records + run.spinning.failed_records) as f64),
     ];
     Ok((settings, measures))
 }
@@ -137,8 +178,6 @@ fn one(plan: &OverloadPlan, flavor: Flavor) -> Result<Run> {
     create(&brokers, UNREAD, PARTITIONS)?;
     load::produce(&bootstrap, UNREAD, PARTITIONS, UNREAD_MEGABYTES * 1_000_000 / load::VALUE_BYTES as u64)?;
 
-    let consumers = (0..CONSUMERS).map(|number| unread_response(&brokers, number)).collect::<Result<Vec<_>>>()?;
-    let before = Incidents::count(&brokers)?;
     let quiet = SteadyLoad {
         topic: QUIET.to_owned(),
         partitions: REPLICAS,
@@ -146,12 +185,16 @@ fn one(plan: &OverloadPlan, flavor: Flavor) -> Result<Run> {
         value_bytes: QUIET_VALUE_BYTES,
     };
     let quiet = SteadyProducer::start(&bootstrap, quiet)?;
-    let begun = Instant::now();
-    let producers = SaturatingProducers::start(PRODUCERS, &bootstrap, WRITTEN, PARTITIONS);
-    std::thread::sleep(Duration::from_secs(plan.seconds));
-    let window = quiet.window();
-    let (acknowledged, failed) = producers.finish()?;
-    let seconds = begun.elapsed().as_secs_f64();
+    // With one busy producer, since 60 would leave no processor to a JVM's compiler.
+    let warm_up = warm_up::until_stable(flavor, plan.quick, |_| {
+        let before = brokers.cpu_seconds()?;
+        load::produce(&bootstrap, WRITTEN, PARTITIONS, WARM_UP_RECORDS)?;
+        Ok(brokers.cpu_seconds()? - before)
+    })?;
+    let consumers = (0..CONSUMERS).map(|number| unread_response(&brokers, number)).collect::<Result<Vec<_>>>()?;
+    let before = Incidents::count(&brokers)?;
+    let raw = run_raw_producers(plan, &brokers, &quiet)?;
+    let spinning = run_spinning_producers(plan, &brokers, &quiet)?;
     brokers.check_running()?;
     drop(consumers);
 
@@ -161,12 +204,60 @@ fn one(plan: &OverloadPlan, flavor: Flavor) -> Result<Run> {
     let run = Run {
         incidents: Incidents::count(&brokers)?.since(before),
         peak_megabytes: peaks.into_iter().fold(0.0, f64::max),
-        quiet_p99_milliseconds: window.latency(0.99)?.as_secs_f64() * 1e3,
-        megabytes_per_second: acknowledged as f64 * load::VALUE_BYTES as f64 / 1e6 / seconds,
-        failed_records: failed as usize + window.failed.len(),
+        raw,
+        spinning,
+        warm_up,
     };
     say(&format!("{flavor:?}: {run:?}"));
     Ok(run)
+}
+
+fn run_raw_producers(plan: &OverloadPlan, brokers: &BrokerProcesses, quiet: &SteadyProducer) -> Result<Phase> {
+    let batch = Batch::new(BATCH_RECORDS, load::VALUE_BYTES, Codec::None)?;
+    let partitions = (0..PARTITIONS).cycle().take(PRODUCERS * brokers.ids().len());
+    let mut connections =
+        partitions.map(|partition| connect_to_leader(brokers, partition, &batch)).collect::<Result<Vec<_>>>()?;
+    let cpu_before = brokers.cpu_seconds()?;
+    quiet.begin_window();
+    let (begun, duration) = (Instant::now(), Duration::from_secs(plan.seconds));
+    let requests = producers::run(&mut connections, Pace::InFlight(IN_FLIGHT), duration, usize::MAX)?.len();
+    let (window, seconds) = (quiet.window(), begun.elapsed().as_secs_f64());
+    Ok(Phase {
+        quiet_p99_milliseconds: window.latency(0.99)?.as_secs_f64() * 1e3,
+        megabytes_per_second: (requests * BATCH_RECORDS * load::VALUE_BYTES) as f64 / 1e6 / seconds,
+        broker_cores: (brokers.cpu_seconds()? - cpu_before) / seconds,
+        // A failed request of a raw producer fails the run.
+        failed_records: window.failed.len(),
+    })
+}
+
+/// The leader is the broker that accepts a first batch.
+fn connect_to_leader(brokers: &BrokerProcesses, partition: i32, batch: &Batch) -> Result<Producer> {
+    let connect = |id| -> Result<Producer> {
+        let stream = TcpStream::connect(brokers.host(id)?.client)?;
+        let mut producer = Producer::new(stream, WRITTEN, partition..partition + 1, batch)?;
+        producer.produce()?;
+        Ok(producer)
+    };
+    let connected = brokers.ids().into_iter().find_map(|id| connect(id).ok());
+    connected.with_context(|| format!("no broker accepts a batch for {WRITTEN}-{partition}"))
+}
+
+fn run_spinning_producers(plan: &OverloadPlan, brokers: &BrokerProcesses, quiet: &SteadyProducer) -> Result<Phase> {
+    let cpu_before = brokers.cpu_seconds()?;
+    quiet.begin_window();
+    let begun = Instant::now();
+    let producers = SaturatingProducers::start(PRODUCERS, &brokers.bootstrap(), WRITTEN, PARTITIONS);
+    std::thread::sleep(Duration::from_secs(plan.seconds));
+    let window = quiet.window();
+    let (acknowledged, failed) = producers.finish()?;
+    let seconds = begun.elapsed().as_secs_f64();
+    Ok(Phase {
+        quiet_p99_milliseconds: window.latency(0.99)?.as_secs_f64() * 1e3,
+        megabytes_per_second: acknowledged as f64 * load::VALUE_BYTES as f64 / 1e6 / seconds,
+        broker_cores: (brokers.cpu_seconds()? - cpu_before) / seconds,
+        failed_records: failed as usize + window.failed.len(),
+    })
 }
 
 /// Requests records, and returns the connection once the response has begun to arrive.

@@ -51,7 +51,6 @@ impl PartitionsPlan {
 /// Seconds.
 #[derive(Debug, Default)]
 struct Times {
-    creation: Vec<f64>,
     /// From the kill to the last acknowledgement, if only partitions that the broker led are written.
     failover: Vec<f64>,
     /// The same if all partitions are written.
@@ -86,7 +85,6 @@ pub(crate) fn measure(plan: &PartitionsPlan) -> Result<(Vec<String>, Vec<Measure
             .with_goal(Goal::MedianAtMost(2.0)),
         measure(", broker killed: time until all acknowledged", |times| &times.failover_of_all),
         measure(", no broker killed: time until all acknowledged", |times| &times.without_kill),
-        measure(": time from their creation until all acknowledged", |times| &times.creation),
         measure(": time from the start of the killed broker until in sync", |times| &times.in_sync),
     ];
     Ok((settings, measures))
@@ -96,28 +94,29 @@ fn topic(number: u32) -> String {
     format!("many-{number}")
 }
 
+/// Creates topics with `partitions` partitions each, and writes a record to each partition.
+pub(super) fn create_and_write(brokers: &BrokerProcesses, topics: u32, partitions: i32) -> Result<Writer> {
+    let begun = Instant::now();
+    let topics: Vec<String> = (0..topics).map(topic).collect();
+    for topic in &topics {
+        native::create_replicated_topic(&brokers.bootstrap(), topic, partitions, REPLICAS, &TOPIC_SETTINGS)?;
+    }
+    brokers.wait_until_in_sync(CREATION_TIMEOUT)?;
+    let created = begun.elapsed();
+    let writer = Writer::new(&brokers.bootstrap(), topics, partitions)?;
+    writer.round(CREATION_TIMEOUT, |_| true)?;
+    say(&format!("{:?}: created after {created:.1?}, written after {:.1?}", brokers.flavor(), begun.elapsed()));
+    Ok(writer)
+}
+
 fn one(plan: &PartitionsPlan, flavor: Flavor, kills: u32) -> Result<Times> {
     let mut times = Times::default();
     if kills == 0 {
         return Ok(times);
     }
     let mut brokers = start(flavor)?;
-    let begun = Instant::now();
-    let topics: Vec<String> = (0..plan.topics).map(topic).collect();
-    for topic in &topics {
-        let (bootstrap, partitions) = (brokers.bootstrap(), plan.partitions_of_each);
-        native::create_replicated_topic(&bootstrap, topic, partitions, REPLICAS, &TOPIC_SETTINGS)?;
-    }
-    brokers.wait_until_in_sync(CREATION_TIMEOUT)?;
-    say(&format!("{flavor:?}: {} partitions created", plan.partitions()));
-    let writer = Writer::new(&brokers.bootstrap(), topics, plan.partitions_of_each)?;
     // Also a warm-up: the client connects to all brokers and learns the leaders.
-    writer.round(CREATION_TIMEOUT, |_| true)?;
-    times.creation.push(begun.elapsed().as_secs_f64());
-    say(&format!(
-        "{flavor:?}: all partitions acknowledged {:.1} s after the first creation request",
-        times.creation[0]
-    ));
+    let writer = create_and_write(&brokers, plan.topics, plan.partitions_of_each)?;
     for number in 0..kills {
         for written in [Written::LedByVictim, Written::All] {
             kill(plan, &mut brokers, &writer, (number, written), &mut times)
@@ -227,7 +226,7 @@ impl ProducerContext for RoundResults {
 }
 
 /// Writes one record to each selected partition.
-struct Writer {
+pub(super) struct Writer {
     producer: ThreadedProducer<RoundResults>,
     round: RoundResults,
     topics: Vec<String>,

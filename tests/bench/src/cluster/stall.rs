@@ -5,6 +5,7 @@
 use super::{MetadataWatch, REPLICAS, create, elect_preferred_leaders, restart, results_of_kafka, start};
 use crate::figures::{Goal, Measure};
 use crate::steady::{SteadyLoad, SteadyProducer, Window};
+use crate::warm_up::{self, WarmUp};
 use crate::{load, say};
 use anyhow::{Result, ensure};
 use odradek_harness::Flavor;
@@ -25,8 +26,6 @@ const OTHERS: &str = "others";
 const PARTITIONS: i32 = 12;
 /// 1 MB/s, so that records do not wait in queues.
 const INTERVAL: Duration = Duration::from_millis(1);
-/// Until connections exist and a JVM has compiled the hot code.
-const WARM_UP: Duration = Duration::from_secs(5);
 /// After a stall, until the delayed writes have ended and the broker has noticed.
 const PAUSE: Duration = Duration::from_secs(2);
 
@@ -36,11 +35,16 @@ pub(crate) struct StallPlan {
     pub(crate) runs: u32,
     pub(crate) kafka_runs: u32,
     pub(crate) seconds: u64,
+    quick: bool,
 }
 
 impl StallPlan {
     pub(crate) fn new(quick: bool) -> Self {
-        if quick { Self { runs: 1, kafka_runs: 1, seconds: 3 } } else { Self { runs: 3, kafka_runs: 3, seconds: 10 } }
+        if quick {
+            Self { runs: 1, kafka_runs: 1, seconds: 3, quick }
+        } else {
+            Self { runs: 3, kafka_runs: 3, seconds: 10, quick }
+        }
     }
 }
 
@@ -51,6 +55,7 @@ struct Run {
     with_stall: f64,
     /// The 90th percentile, which the first slow writes hardly affect: they are 5 % of the time.
     with_stall_p90: f64,
+    warm_up: WarmUp,
 }
 
 fn settings(plan: &StallPlan) -> String {
@@ -73,7 +78,11 @@ pub(crate) fn measure(plan: &StallPlan) -> Result<(Vec<String>, Vec<Measure>)> {
     let kafka = results_of_kafka(all(plan, Flavor::ApacheKafka, plan.kafka_runs), &mut settings);
     let odradek = all(plan, Flavor::Odradek, plan.runs)?;
     let measure = |name: &str, unit, figure: fn(&Run) -> f64| {
-        Measure::new(format!("latency of other partitions: {name}"), unit).of(&odradek, &kafka, figure)
+        Measure::new(format!("latency of other partitions: {name}"), unit).of(&odradek, &kafka, figure).after(
+            &odradek,
+            &kafka,
+            |run| run.warm_up,
+        )
     };
     let measures = vec![
         measure("99th percentile, no slow writes", "ms", |run| run.without_stall),
@@ -116,7 +125,7 @@ fn all(plan: &StallPlan, flavor: Flavor, runs: u32) -> Result<Vec<Run>> {
         value_bytes: load::VALUE_BYTES,
     };
     let producer = SteadyProducer::start(&bootstrap, steady(OTHERS, PARTITIONS, INTERVAL))?;
-    std::thread::sleep(WARM_UP);
+    let warm_up = warm_up::until_stable(flavor, plan.quick, |_| warm_up::background_round(|| brokers.cpu_seconds()))?;
     let quantile = |window: &Window, share| -> Result<f64> {
         let latency = window.latency_of(share, |partition| leaders[partition] == broker)?;
         Ok(latency.as_secs_f64() * 1e3)
@@ -133,7 +142,12 @@ fn all(plan: &StallPlan, flavor: Flavor, runs: u32) -> Result<Vec<Run>> {
             .collect::<Result<Vec<_>>>()?;
         std::thread::sleep(Duration::from_secs(plan.seconds));
         let window = producer.window();
-        let run = Run { without_stall, with_stall: quantile(&window, 0.99)?, with_stall_p90: quantile(&window, 0.9)? };
+        let run = Run {
+            without_stall,
+            with_stall: quantile(&window, 0.99)?,
+            with_stall_p90: quantile(&window, 0.9)?,
+            warm_up,
+        };
         for client in slow_clients {
             let latency = client.window().latency_of(0.9, |partition| slow.contains(&partition))?;
             ensure!(latency >= DELAY, "strace did not delay the writes: the latency is {latency:?}");

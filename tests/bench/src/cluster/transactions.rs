@@ -5,6 +5,7 @@
 use super::{MetadataWatch, REPLICAS, create, start};
 use crate::figures::{Goal, Measure};
 use crate::load;
+use crate::warm_up::{self, WarmUp};
 use anyhow::{Context, Result, anyhow, ensure};
 use odradek_client_tests::transactional::TransactionalProducer;
 use odradek_harness::{BrokerProcesses, Flavor, JavaTools, init_producers};
@@ -17,6 +18,8 @@ const PARTITIONS: i32 = 12;
 const JOURNAL: &str = "__transaction_state";
 /// The numbers of producers.
 const PRODUCERS: [u32; 2] = [1, 50];
+/// Enough to keep the brokers busy, and few enough to connect in a small part of a round.
+const WARM_UP_PRODUCERS: u32 = 10;
 /// Connections to each coordinator, since Apache Kafka handles the requests of each connection one after another.
 const CONNECTIONS: usize = 16;
 /// Timeout until all ids have a coordinator again.
@@ -28,16 +31,18 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct TransactionsPlan {
     pub(crate) runs: u32,
     pub(crate) seconds: u64,
-    pub(crate) warm_up_seconds: u64,
+    /// Of each load before it is measured, while its clients connect.
+    lead_seconds: u64,
+    quick: bool,
     pub(crate) ids: usize,
 }
 
 impl TransactionsPlan {
     pub(crate) fn new(quick: bool) -> Self {
         if quick {
-            Self { runs: 1, seconds: 3, warm_up_seconds: 2, ids: 2_000 }
+            Self { runs: 1, seconds: 3, lead_seconds: 1, quick, ids: 2_000 }
         } else {
-            Self { runs: 3, seconds: 10, warm_up_seconds: 5, ids: 100_000 }
+            Self { runs: 3, seconds: 10, lead_seconds: 2, quick, ids: 100_000 }
         }
     }
 }
@@ -56,17 +61,17 @@ struct Run {
     java: [Load; 2],
     /// From the kill of a coordinator until the ids of all journals are served.
     served_seconds: f64,
+    warm_up: WarmUp,
 }
 
 pub(crate) fn settings(plan: &TransactionsPlan) -> Vec<String> {
     vec![format!(
         "transactions: {PARTITIONS} partitions with {REPLICAS} replicas, min.insync.replicas=2; {} runs of each in alternating \
-         order, transactions of one record of {} bytes during {} s after a warm-up of {} s; then {} transactional ids, and a \
+         order, transactions of one record of {} bytes during {} s; then {} transactional ids, and a \
          kill (SIGKILL) of a coordinator",
         plan.runs,
         load::VALUE_BYTES,
         plan.seconds,
-        plan.warm_up_seconds,
         plan.ids,
     )]
 }
@@ -78,12 +83,12 @@ pub(crate) fn measure(plan: &TransactionsPlan, alone: bool) -> Result<Vec<Measur
     for (client, loads) in [("librdkafka", librdkafka), ("Java", |run| &run.java)] {
         for (load, producers) in PRODUCERS.into_iter().enumerate() {
             let name = |what: &str| format!("transactions, {client}, {producers} producers: {what}");
-            let rate = Measure::new(name("per second"), "1/s");
+            let rate = Measure::new(name("per second"), "1/s").after(&odradek, &kafka, |run| run.warm_up);
             measures.push(
                 rate.of(&odradek, &kafka, |run| loads(run)[load].transactions_per_second)
                     .with_goal(Goal::MedianAtLeastOfKafka(3.0)),
             );
-            let latency = Measure::new(name("99th percentile"), "ms");
+            let latency = Measure::new(name("99th percentile"), "ms").after(&odradek, &kafka, |run| run.warm_up);
             measures.push(
                 latency
                     .of(&odradek, &kafka, |run| loads(run)[load].p99_milliseconds)
@@ -103,6 +108,14 @@ fn one(plan: &TransactionsPlan, flavor: Flavor) -> Result<Run> {
     // Creates `__transaction_state`.
     TransactionalProducer::start(&bootstrap, "first")?;
     let mut tools = JavaTools::start_with(&["-XX:TieredStopAtLevel=4"])?;
+    // Both clients, since they use different versions of the transaction protocol.
+    let round = TransactionsPlan { seconds: 3, lead_seconds: 0, ..*plan };
+    let warm_up = warm_up::until_stable(flavor, plan.quick, |_| {
+        let before = brokers.cpu_seconds()?;
+        let rates = run_java(&round, &bootstrap, &mut tools, WARM_UP_PRODUCERS)?.transactions_per_second
+            + run_librdkafka(&round, &bootstrap, WARM_UP_PRODUCERS)?.transactions_per_second;
+        Ok((brokers.cpu_seconds()? - before) * 1e3 / (rates * round.seconds as f64))
+    })?;
     let mut run = Run {
         librdkafka: [run_librdkafka(plan, &bootstrap, PRODUCERS[0])?, run_librdkafka(plan, &bootstrap, PRODUCERS[1])?],
         java: [
@@ -110,6 +123,7 @@ fn one(plan: &TransactionsPlan, flavor: Flavor) -> Result<Run> {
             run_java(plan, &bootstrap, &mut tools, PRODUCERS[1])?,
         ],
         served_seconds: 0.0,
+        warm_up,
     };
     drop(tools);
     run.served_seconds = kill_a_coordinator(plan, &mut brokers)?.as_secs_f64();
@@ -117,7 +131,7 @@ fn one(plan: &TransactionsPlan, flavor: Flavor) -> Result<Run> {
 }
 
 fn run_librdkafka(plan: &TransactionsPlan, bootstrap: &str, producers: u32) -> Result<Load> {
-    let begin = Instant::now() + Duration::from_secs(plan.warm_up_seconds);
+    let begin = Instant::now() + Duration::from_secs(plan.lead_seconds);
     let end = begin + Duration::from_secs(plan.seconds);
     let value = "v".repeat(load::VALUE_BYTES);
     let commit = |number: u32| -> Result<Vec<Duration>> {
@@ -125,7 +139,7 @@ fn run_librdkafka(plan: &TransactionsPlan, bootstrap: &str, producers: u32) -> R
         let mut durations = Vec::new();
         for partition in (0..PARTITIONS).cycle().skip(number as usize) {
             let begun = Instant::now();
-            if begun >= end {
+            if begun >= end && !durations.is_empty() {
                 break;
             }
             producer.begin()?;
@@ -148,8 +162,8 @@ fn run_librdkafka(plan: &TransactionsPlan, bootstrap: &str, producers: u32) -> R
 
 fn run_java(plan: &TransactionsPlan, bootstrap: &str, tools: &mut JavaTools, producers: u32) -> Result<Load> {
     let [partitions, producers] = [PARTITIONS.to_string(), producers.to_string()];
-    let [warm_up, seconds] = [plan.warm_up_seconds.to_string(), plan.seconds.to_string()];
-    let arguments = [bootstrap, TOPIC, &partitions, &producers, &warm_up, &seconds];
+    let [lead, seconds] = [plan.lead_seconds.to_string(), plan.seconds.to_string()];
+    let arguments = [bootstrap, TOPIC, &partitions, &producers, &lead, &seconds];
     let run = tools.expect_success("TransactionalLoad", &arguments, "")?;
     let line = run.stdout.lines().last().context("no output")?;
     let (transactions, p99) = line.split_once(' ').with_context(|| format!("unexpected output: {line}"))?;

@@ -2,9 +2,11 @@
 //! Members that only send heartbeats, at the intervals that the broker sets. The requests are encoded here, since 10,000 real
 //! clients do not fit on the machine.
 
+use super::GroupsPlan;
+use crate::warm_up::{self, WarmUp};
 use anyhow::{Context, Result, ensure};
 use odradek_client_tests::keyed::Worker;
-use odradek_harness::{Broker, TIMEOUT, eventually};
+use odradek_harness::{Broker, Flavor, TIMEOUT, eventually};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -23,6 +25,7 @@ const MAX_RESPONSE_BYTES: usize = 1_024;
 pub(super) struct Figures {
     pub(super) cores: f64,
     pub(super) heartbeats_per_second: f64,
+    pub(super) warm_up: WarmUp,
 }
 
 #[derive(Default)]
@@ -113,8 +116,9 @@ fn send_heartbeats(
     Ok(())
 }
 
-/// Waits until all groups are stable, then for `duration` as a warm-up, and measures for `duration`.
-pub(super) fn measure(broker: &Broker, topic: &'static str, members: usize, duration: Duration) -> Result<Figures> {
+/// Waits until all groups are stable, warms the broker, and measures.
+pub(super) fn measure(broker: &Broker, flavor: Flavor, topic: &'static str, plan: &GroupsPlan) -> Result<Figures> {
+    let (members, duration) = (plan.idle_members, plan.idle_time);
     let (counters, begun) = (Arc::new(Counters::default()), Instant::now());
     let mut connections = Vec::new();
     for first in 0..CONNECTIONS {
@@ -133,13 +137,15 @@ pub(super) fn measure(broker: &Broker, topic: &'static str, members: usize, dura
         ensure!(changes() == before, "the groups still rebalance");
         Ok(before)
     })?;
-    std::thread::sleep(duration);
+    let warm_up =
+        warm_up::until_stable(flavor, plan.quick, |_| warm_up::background_round(|| Ok(broker.usage()?.cpu_seconds)))?;
     let cpu_seconds = broker.usage()?.cpu_seconds;
     counters.heartbeats.store(0, Ordering::Relaxed);
     std::thread::sleep(duration);
     let figures = Figures {
         cores: (broker.usage()?.cpu_seconds - cpu_seconds) / duration.as_secs_f64(),
         heartbeats_per_second: counters.heartbeats.load(Ordering::Relaxed) as f64 / duration.as_secs_f64(),
+        warm_up,
     };
     ensure!(changes() == settled, "groups of idle members have rebalanced");
     for connection in connections {
