@@ -6,7 +6,7 @@ use odradek_metadata::{BrokerCapacity, MAX_METADATA_BYTES};
 /// Replicas of a broker with any memory limit. With the longest names their checkpoints have 56 MB, and a start reads
 /// 64 MiB.
 const MAX_REPLICAS: u64 = 200_000;
-/// Memory limit for each replica. An idle one takes about 4 KiB.
+/// Memory limit for each replica. An idle one takes about 5 KiB, and up to 7 KiB during a start.
 const MEMORY_PER_REPLICA: u64 = 16 << 10;
 /// The metadata may have this part of the memory limit. The controller has two images, and a snapshot copies one twice:
 /// together about five times the size, or a third of the memory.

@@ -47,7 +47,7 @@ pub(crate) fn measure(runs: u32, quick: bool) -> Result<(Vec<String>, Vec<Measur
     let settings = format!(
         "many partitions: one broker that may open {OPEN_FILES} files; {topic_count} topics with {PARTITIONS_PER_TOPIC} \
          partitions; each process writes a record to each partition; ready: all partitions have returned their end offsets; \
-         the page cache is warm; the floor lists the folders"
+         the page cache is not dropped; the floor lists the folders"
     );
     let partitions = topic_count * PARTITIONS_PER_TOPIC;
     let measure = |name: &str, unit| Measure::new(format!("{partitions} partitions on one broker: {name}"), unit);
