@@ -5,7 +5,7 @@
 use crate::file_names::{FileKind, PARTITION_METADATA};
 use crate::flush::{CompletedFlush, FlushHandle};
 use crate::partition_metadata::encode_topic_id;
-use odradek_disk::{Disk, DiskError, DiskVolume, OpenMode};
+use odradek_disk::{Disk, DiskError, DiskVolume, FAILED_SYNC_MARKER, OpenMode, clear_failed_sync, mark_failed_sync};
 use odradek_model::TopicId;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,15 +23,22 @@ const UNSYNCED_TOPIC_ID: &str = "partition.metadata.tmp";
 #[derive(Debug)]
 pub struct LogVolume {
     disk: Arc<dyn Disk>,
+    folder: PathBuf,
     volume: Option<Box<dyn DiskVolume>>,
-    /// Whether a sync has failed. Locked during a sync, since the kernel reports an error only once.
+    /// Whether a sync has failed since the last clean shutdown. Locked during a sync, since the kernel reports an error only once.
     has_failed: Mutex<bool>,
 }
 
 impl LogVolume {
     /// To be called before a log in `folder` is opened: a sync reports the writes that have failed since this call.
-    pub fn open(disk: Arc<dyn Disk>, folder: &Path) -> Self {
-        Self { volume: disk.open_volume(folder), disk, has_failed: Mutex::new(false) }
+    /// A failure that an earlier process has seen is in a marker, until a clean shutdown has fsynced each log.
+    pub fn open(disk: Arc<dyn Disk>, folder: &Path, had_clean_shutdown: bool) -> Result<Self, DiskError> {
+        let is_marked = disk.exists(&folder.join(FAILED_SYNC_MARKER))?;
+        if is_marked && had_clean_shutdown {
+            clear_failed_sync(&*disk, folder)?;
+        }
+        let has_failed = Mutex::new(is_marked && !had_clean_shutdown);
+        Ok(Self { volume: disk.open_volume(folder), disk, folder: folder.to_owned(), has_failed })
     }
 
     /// Creates empty logs in new, empty directories. Must not be called for a log that has existed, whose loss would go
@@ -80,6 +87,9 @@ impl LogVolume {
         if !*has_failed && let Err(error) = volume.sync() {
             tracing::warn!(%error, "sync of the volume failed; using an fsync for each file from now on");
             *has_failed = true;
+            if let Err(error) = mark_failed_sync(&*self.disk, &self.folder) {
+                tracing::error!(%error, "cannot mark the failed sync of the volume for the next start");
+            }
         }
         !*has_failed
     }

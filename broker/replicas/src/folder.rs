@@ -177,7 +177,7 @@ impl ReplicaFolder {
         let previous = Mutex::new(previous);
         let (writes_survived, unstored_boot_id) = (had_clean_shutdown, Mutex::default());
         Ok(Self {
-            volume: LogVolume::open(Arc::clone(&disk), &path),
+            volume: LogVolume::open(Arc::clone(&disk), &path, had_clean_shutdown)?,
             disk,
             path,
             cache,

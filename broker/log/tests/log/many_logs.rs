@@ -15,7 +15,11 @@ fn new_dirs(disk: &SimulatedDisk) -> (LogVolume, Vec<(PathBuf, TopicId)>) {
     for (dir, _) in &dirs {
         disk.create_dir_all(dir).expect("created");
     }
-    (LogVolume::open(Arc::new(disk.clone()), Path::new("/data")), dirs)
+    (open_volume(disk, false), dirs)
+}
+
+fn open_volume(disk: &SimulatedDisk, had_clean_shutdown: bool) -> LogVolume {
+    LogVolume::open(Arc::new(disk.clone()), Path::new("/data"), had_clean_shutdown).expect("opened")
 }
 
 fn closed_at(dir: &Path, end_offset: Offset) -> LogOptions {
@@ -106,13 +110,18 @@ fn a_refused_first_append_takes_nothing_from_the_reserve() {
 }
 
 #[test]
-fn a_failed_sync_of_the_volume_is_never_retried() {
+fn a_failed_sync_of_the_volume_is_not_retried_before_a_clean_shutdown() {
     let disk = new_disk(1);
     let (volume, logs) = written_logs(&disk);
     disk.inject(Fault { operation: DiskOperation::Sync, path_suffix: "/data".to_owned(), after: 0, times: 1 });
     let flushes: Vec<_> = logs.iter().map(Log::flush_handle).collect();
     for _ in 0..2 {
         assert!(volume.flush_logs(&flushes).iter().all(Option::is_none));
+    }
+    for (had_clean_shutdown, is_flushed) in [(false, false), (false, false), (true, true), (false, true)] {
+        disk.restart(Outage::ProcessDeath);
+        let flushed = open_volume(&disk, had_clean_shutdown).flush_logs(&flushes);
+        assert!(flushed.iter().all(|flush| flush.is_some() == is_flushed), "{had_clean_shutdown}");
     }
 }
 
