@@ -259,6 +259,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
             self.observe_controller(&response.promised);
             self.request_lease_read();
         }
+        self.resolve_conflicting_promise(&response.promised);
     }
 
     /// Steps down, releases the Lease, and backs off for a random time.

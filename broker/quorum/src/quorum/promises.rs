@@ -9,9 +9,13 @@
 use odradek_model::{BrokerIncarnation, ControllerEpoch, Promise};
 use tracing::warn;
 
-use super::member::QuorumMember;
+use super::member::{QuorumMember, Role};
 use super::message::{MessageBody, PromiseResponse, RequestId};
 use super::storage::QuorumStorage;
+
+fn conflicts(promised: &Promise, epoch: ControllerEpoch, controller: &BrokerIncarnation) -> bool {
+    promised.epoch == epoch && promised.holder.as_ref().is_some_and(|holder| holder != controller)
+}
 
 impl<S: QuorumStorage> QuorumMember<S> {
     /// Whether this broker is the sole voter, with no change of voters pending.
@@ -39,6 +43,30 @@ impl<S: QuorumStorage> QuorumMember<S> {
         let promised = self.storage.promised().clone();
         let response = PromiseResponse { epoch, granted, promised, position: self.storage.position() };
         self.send_message(candidate.broker_id, request, MessageBody::PromiseResponse(response));
+    }
+
+    /// Tells a controller that its epoch is promised to another holder, so that this broker can never follow it.
+    pub(super) fn report_conflicting_promise(
+        &mut self,
+        controller: &BrokerIncarnation,
+        request: RequestId,
+        epoch: ControllerEpoch,
+    ) {
+        let promised = self.storage.promised().clone();
+        if conflicts(&promised, epoch, controller) {
+            let response = PromiseResponse { epoch, granted: false, promised, position: self.storage.position() };
+            self.send_message(controller.broker_id, request, MessageBody::PromiseResponse(response));
+        }
+    }
+
+    /// Steps down in order to acquire the Lease with a higher epoch, if another broker cannot follow this one. Not while
+    /// the Lease cannot be written: the next announcement gets the same response.
+    pub(super) fn resolve_conflicting_promise(&mut self, promised: &Promise) {
+        let Role::Controller(state) = &self.role else { return };
+        let can_acquire = self.holds_lease() && self.lease.is_reachable && self.lease.lost.is_none();
+        if state.is_active && can_acquire && conflicts(promised, state.epoch, &self.me) {
+            self.step_down("a broker has promised this epoch to another holder");
+        }
     }
 
     /// Stores the promise. Returns whether the epoch is promised to the holder.

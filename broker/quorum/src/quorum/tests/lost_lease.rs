@@ -249,3 +249,18 @@ fn a_controller_learns_of_a_higher_epoch_from_a_follower_and_steps_down() {
     harness.complete_lease_reads(Some(&view(4, 0, Some(1), VOTERS)));
     assert!(harness.member.status().lease_is_lost, "the Lease has a lower epoch than the known one");
 }
+
+#[test]
+fn a_controller_takes_a_higher_epoch_if_a_broker_has_promised_its_epoch_to_another_holder() {
+    for (promised_to, conflicts) in [(2, false), (3, true)] {
+        let mut follower = Harness::new(3, TestStorage::with(promise(4, promised_to), &[1]));
+        follower.receive(2, 7, MessageBody::BeginQuorumEpoch(4));
+        let refusal = follower.sent(2).into_iter().find(|(_, body)| matches!(body, MessageBody::PromiseResponse(_)));
+        assert_eq!(refusal.is_some(), conflicts);
+        let Some((request, refusal)) = refusal else { continue };
+        let mut harness = active_controller();
+        harness.receive(3, request, refusal);
+        assert!(harness.effects.contains(&QuorumEffect::SteppedDown(4)));
+        assert_eq!(harness.last_write().map(|(_, _, change)| change.epoch), Some(5));
+    }
+}
