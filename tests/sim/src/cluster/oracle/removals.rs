@@ -45,6 +45,8 @@ pub(in crate::cluster) struct CommittedLog {
     broker: usize,
     start: Offset,
     high_watermark: Offset,
+    /// The first offset in the active segment, which no pass cleans. A truncation can make a compacted segment active.
+    active_start: Offset,
     items: BTreeMap<Offset, Item>,
 }
 
@@ -75,13 +77,15 @@ impl CommittedLog {
             }
         }
         items.retain(|offset, _| (start..high_watermark).contains(offset));
-        Self { broker, start, high_watermark, items }
+        let first_active = segments.last().and_then(|segment| Batches::new(segment).next()?.ok());
+        let active_start = first_active.map_or(Offset::MAX, |batch| batch.header.base_offset);
+        Self { broker, start, high_watermark, active_start, items }
     }
 
     /// The tombstones, and the markers without batches, that an earlier pass has covered and that have expired.
     fn expired(&self, first_dirty: Offset, now_ms: Timestamp) -> BTreeSet<Offset> {
         let (mut open, mut expired) = (BTreeSet::new(), BTreeSet::new());
-        for (offset, item) in self.items.range(..first_dirty) {
+        for (offset, item) in self.items.range(..first_dirty.min(self.active_start)) {
             let is_unneeded = match item.kind {
                 Kind::Marker { .. } => !open.remove(&item.producer),
                 Kind::Tombstone | Kind::Value | Kind::Header => {
@@ -291,7 +295,7 @@ mod tests {
             let number = Some(record::number(1, offset as u64, u64::from(key), kind == Kind::Tombstone));
             (offset, Item { kind, key: vec![key], producer, delete_horizon_ms: Some(100), number })
         });
-        CommittedLog { broker: 0, start: 0, high_watermark, items: items.collect() }
+        CommittedLog { broker: 0, start: 0, high_watermark, active_start: 6, items: items.collect() }
     }
 
     fn with_all_records() -> Removals {
