@@ -37,7 +37,7 @@ pub(super) struct ControllerState {
     pub(super) voters: VoterSet,
     /// Whether the epoch record is committed.
     pub(super) is_active: bool,
-    started_at: u64,
+    pub(super) started_at: u64,
     /// By voter identity; bounded by the known brokers and the voters.
     pub(super) followers: BTreeMap<Voter, ReplicaState>,
     /// At most one for each broker.
@@ -269,6 +269,11 @@ impl<S: QuorumStorage> QuorumMember<S> {
             return;
         }
         self.lease.renew_at = self.now + self.settings.retry_backoff_ms;
+        self.write_repaired_lease(found);
+    }
+
+    /// Replaces `found` by a Lease with a higher epoch. Only for an active controller without a write in flight.
+    pub(super) fn write_repaired_lease(&mut self, found: Option<LeaseView>) {
         let Role::Controller(state) = &self.role else { return };
         let found_epoch = found.as_ref().map_or(0, |view| view.epoch);
         let epoch = state.epoch.max(self.known_controller.epoch).max(found_epoch) + 1;

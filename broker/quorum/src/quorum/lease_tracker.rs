@@ -27,7 +27,7 @@ pub(super) enum LeaseWriteKind {
     ChangeVoters,
     /// Releases the Lease, at a clean stop or after an abandoned candidacy.
     Release,
-    /// Writes a lost Lease again.
+    /// Writes a lost Lease again, or one whose epoch a rollback has given to two holders.
     Repair,
 }
 

@@ -490,7 +490,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
                 if self.known_controller.holder.as_ref() == Some(&sender) {
                     self.fetcher.epoch_began(self.now);
                 }
-                self.report_conflicting_promise(&sender, request, epoch);
+                self.check_announced_holder(&sender, request, epoch);
             }
             MessageBody::EndQuorumEpoch(view) => self.handle_lease_observed(view),
         }

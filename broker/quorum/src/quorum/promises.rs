@@ -6,7 +6,7 @@
 //! removed the first from the voters. All committed records are in the sole voter's log, so it continues with an epoch
 //! above the one that it learns of.
 
-use odradek_model::{BrokerIncarnation, ControllerEpoch, Promise};
+use odradek_model::{BrokerId, BrokerIncarnation, ControllerEpoch, Promise};
 use tracing::warn;
 
 use super::member::{QuorumMember, Role};
@@ -40,32 +40,46 @@ impl<S: QuorumStorage> QuorumMember<S> {
             self.observe_controller(&Promise { epoch, holder: None });
             self.request_lease_read();
         }
-        let promised = self.storage.promised().clone();
-        let response = PromiseResponse { epoch, granted, promised, position: self.storage.position() };
-        self.send_message(candidate.broker_id, request, MessageBody::PromiseResponse(response));
+        self.send_promise_response(candidate.broker_id, request, epoch, granted);
     }
 
-    /// Tells a controller that its epoch is promised to another holder, so that this broker can never follow it.
-    pub(super) fn report_conflicting_promise(
+    fn send_promise_response(&mut self, to: BrokerId, request: RequestId, epoch: ControllerEpoch, granted: bool) {
+        let promised = self.storage.promised().clone();
+        let response = PromiseResponse { epoch, granted, promised, position: self.storage.position() };
+        self.send_message(to, request, MessageBody::PromiseResponse(response));
+    }
+
+    /// Handles the announcement of an epoch for which this broker knows another holder. After a promise to that one it can
+    /// never follow the controller, and tells it so.
+    pub(super) fn check_announced_holder(
         &mut self,
         controller: &BrokerIncarnation,
         request: RequestId,
         epoch: ControllerEpoch,
     ) {
-        let promised = self.storage.promised().clone();
-        if conflicts(&promised, epoch, controller) {
-            let response = PromiseResponse { epoch, granted: false, promised, position: self.storage.position() };
-            self.send_message(controller.broker_id, request, MessageBody::PromiseResponse(response));
+        if conflicts(self.storage.promised(), epoch, controller) {
+            self.send_promise_response(controller.broker_id, request, epoch, false);
+        } else if conflicts(&self.known_controller, epoch, controller) {
+            // It has only seen the other holder in the Lease, before a rollback. Observers get no request for a promise.
+            self.promise_epoch(epoch, controller);
         }
     }
 
-    /// Steps down in order to acquire the Lease with a higher epoch, if another broker cannot follow this one. Not while
-    /// the Lease cannot be written: the next announcement gets the same response.
+    /// Moves on to a higher epoch if another broker cannot follow this one. An active controller stays active until the Lease
+    /// is written. Needs no timer, since the next announcement gets the same response.
     pub(super) fn resolve_conflicting_promise(&mut self, promised: &Promise) {
         let Role::Controller(state) = &self.role else { return };
-        let can_acquire = self.holds_lease() && self.lease.is_reachable && self.lease.lost.is_none();
-        if state.is_active && can_acquire && conflicts(promised, state.epoch, &self.me) {
-            self.step_down("a broker has promised this epoch to another holder");
+        if !conflicts(promised, state.epoch, &self.me) || self.lease.lost.is_some() || self.is_resigning() {
+            return;
+        }
+        if !state.is_active {
+            // It may be one of two controllers, so only the checks of an ordinary election allow it another epoch.
+            if self.now >= state.started_at + self.settings.candidate_timeout_ms {
+                self.step_down("a broker has promised this epoch to another holder");
+            }
+        } else if self.holds_lease() && !self.lease.is_writing() && !self.lease.is_uncertain {
+            warn!(?promised, "a broker has promised this epoch to another holder");
+            self.write_repaired_lease(self.lease.newest.clone());
         }
     }
 

@@ -260,7 +260,55 @@ fn a_controller_takes_a_higher_epoch_if_a_broker_has_promised_its_epoch_to_anoth
         let Some((request, refusal)) = refusal else { continue };
         let mut harness = active_controller();
         harness.receive(3, request, refusal);
-        assert!(harness.effects.contains(&QuorumEffect::SteppedDown(4)));
-        assert_eq!(harness.last_write().map(|(_, _, change)| change.epoch), Some(5));
+        assert_eq!(harness.complete_lease_write(1).epoch, 5);
+        assert!(harness.sent(3).iter().any(|(_, body)| *body == MessageBody::PromiseRequest(5)));
     }
+}
+
+/// Broker 3 has promised epoch 4 to itself.
+fn conflicting_promise() -> MessageBody {
+    MessageBody::PromiseResponse(PromiseResponse {
+        epoch: 4,
+        granted: false,
+        promised: promise(4, 3),
+        position: at(0, 0),
+    })
+}
+
+#[test]
+fn a_conflicting_promise_leaves_the_controller_active_while_the_lease_is_read_only() {
+    let mut harness = active_controller();
+    for _ in 0..3 {
+        let (call, _, change) = harness.receive(3, 7, conflicting_promise()).last_write().expect("a write");
+        assert_eq!(change.epoch, 5);
+        harness.input(QuorumInput::LeaseWritten(call, Err("etcd has no space".into())));
+        harness.advance(300).complete_lease_reads(Some(&view(4, 6, Some(1), VOTERS))).take_effects();
+        assert_eq!(harness.role(), ACTIVE_CONTROLLER);
+    }
+}
+
+#[test]
+fn a_cordoned_controller_resolves_a_conflicting_promise_at_once() {
+    let mut harness = active_controller();
+    harness.input(known_brokers(3, &[1])).receive(3, 7, conflicting_promise());
+    assert_eq!(harness.complete_lease_write(1).epoch, 5);
+}
+
+#[test]
+fn a_conflicting_promise_is_resolved_before_the_epoch_record_is_committed() {
+    let mut harness = Harness::with_lease(3, VOTERS, TestStorage::default());
+    // Broker 2 dies after its promise, so a commit needs broker 3.
+    assert_eq!(harness.grant(2, at(0, 0)).role(), CONTROLLER);
+    assert_eq!(harness.receive(3, 7, conflicting_promise()).role(), CONTROLLER, "the commit may still come");
+    let renewed = harness.advance(QuorumSettings::default().candidate_timeout_ms).complete_lease_write(7);
+    harness.receive(3, 7, conflicting_promise());
+    assert!(harness.effects.contains(&QuorumEffect::SteppedDown(renewed.epoch)));
+}
+
+#[test]
+fn an_observer_follows_the_controller_although_it_saw_another_holder_of_its_epoch() {
+    let mut observer = Harness::new(4, TestStorage::with(promise(3, 2), &[1]));
+    observer.complete_lease_reads(Some(&view(4, 1, Some(3), &[2, 3, 4]))).take_effects();
+    observer.receive(2, 7, MessageBody::BeginQuorumEpoch(4)).advance(2_000);
+    assert!(observer.sent(2).iter().any(|(_, body)| matches!(body, MessageBody::FetchRequest(_))));
 }
