@@ -194,7 +194,12 @@ fn one(plan: &OverloadPlan, flavor: Flavor) -> Result<Run> {
     let consumers = (0..CONSUMERS).map(|number| unread_response(&brokers, number)).collect::<Result<Vec<_>>>()?;
     let before = Incidents::count(&brokers)?;
     let raw = run_raw_producers(plan, &brokers, &quiet)?;
+    say(&format!("{flavor:?}: before the spinning producers: {:?}", Incidents::count(&brokers)?.since(before)));
     let spinning = run_spinning_producers(plan, &brokers, &quiet)?;
+    for id in brokers.ids() {
+        // The line has the reason.
+        brokers.log(id).lines().filter(|line| line.contains("broker fenced")).for_each(say);
+    }
     brokers.check_running()?;
     drop(consumers);
 
