@@ -90,8 +90,7 @@ impl Partition {
     ///
     /// # Errors
     /// The log has failed, or its removal offset could not be stored. The replica does not lead; call
-    /// [`Self::become_leaderless`] to wake the
-    /// waiting requests.
+    /// [`Self::become_leaderless`] to wake the waiting requests.
     pub fn become_leader(
         &mut self,
         leadership: Leadership,

@@ -36,6 +36,22 @@ fn a_produce_is_acknowledged_when_all_in_sync_replicas_have_it() {
 }
 
 #[test]
+fn records_and_a_new_leader_epoch_end_the_wait_of_a_session_but_a_high_watermark_does_not() {
+    let mut replicas = Replicas::new(2, plain(1));
+    replicas.elect(0, 1, 1, &[0, 1]);
+    let mut is_urgent = |change: fn(&mut Replicas)| {
+        let before = replicas.on(0).fetched_state();
+        change(&mut replicas);
+        let after = replicas.on(0).fetched_state();
+        assert_ne!(after, before);
+        after.is_urgent_since(&before)
+    };
+    assert!(is_urgent(|replicas| _ = replicas.append(0, 1)));
+    assert!(!is_urgent(|replicas| _ = replicas.catch_up(1)));
+    assert!(is_urgent(|replicas| _ = replicas.become_leader(0, 2, 2, &[0, 1])));
+}
+
+#[test]
 fn an_isr_below_the_minimum_fails_before_and_after_the_append() {
     let mut replicas = Replicas::new(3, plain(2));
     replicas.elect(0, 1, 1, &[0, 1]);

@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Which logs a start reports as damaged. A loss of power or a lack of resources is no damage.
+use super::*;
+
+/// A damaged log without a checkpoint, and its metadata.
+fn damaged() -> (Rig, Image, TopicIdPartition) {
+    let rig = Rig::new();
+    let image = with_topic(&Image::empty(), 1, "orders", None);
+    let first = rig.start(&Image::empty());
+    first.broker.publish(Arc::new(image.clone()));
+    for sequence in 0..3 {
+        append(&first.replica("orders"), sequence);
+    }
+    rig.kill();
+    rig.disk.corrupt(Path::new("/data/orders-0/00000000000000000000.log"), 30, 0xff);
+    let key = TopicIdPartition { topic: image.topic("orders").unwrap().id, partition: 0 };
+    (rig, image, key)
+}
+
+#[test]
+fn unreported_damage_is_reported_by_the_next_start() {
+    let mut call = 0;
+    loop {
+        let (rig, image, key) = damaged();
+        rig.disk.crash_at(Some(call));
+        let second = rig.try_start(&image);
+        if let Ok((second, found)) = &second {
+            assert_eq!(*found, [key], "crash in call {call}");
+            // A clean stop, with all checkpoints and the marker, before the damage was reported.
+            second.broker.replica_manager.close();
+        }
+        let is_over = !rig.disk.is_crashed();
+        rig.disk.crash_at(None);
+        rig.kill();
+        assert!(!is_over || rig.disk.exists(Path::new(CLEAN_SHUTDOWN_FILE)).unwrap());
+        let (third, found) = rig.try_start(&image).unwrap();
+        assert_eq!(found, [key], "crash in call {call}");
+        assert_eq!(third.replica("orders").checkpointed_offsets().recovery_point, 0);
+        if is_over {
+            break;
+        }
+        call += 1;
+    }
+    assert!(call > 10, "{call} calls");
+}
+
+#[test]
+fn reported_damage_is_not_reported_again() {
+    let mut call = 0;
+    loop {
+        let (rig, image, key) = damaged();
+        let (second, found) = rig.try_start(&image).unwrap();
+        assert_eq!(found, [key]);
+        rig.disk.crash_at(Some(call));
+        second.broker.replica_manager.clear_damage_markers(&found);
+        let is_over = !rig.disk.is_crashed();
+        assert_eq!(second.failure.reason().is_some(), !is_over, "a failure to remove the marker stops the broker");
+        rig.disk.crash_at(None);
+        rig.disk.restart(Outage::PowerLossOfAllUnsynced);
+        let (_, found) = rig.try_start(&image).unwrap();
+        assert!(found.is_empty() || (!is_over && found == [key]), "crash in call {call}: {found:?}");
+        if is_over {
+            break;
+        }
+        call += 1;
+    }
+    assert_eq!(call, 2, "the marker is removed, and the folder fsynced");
+}
+
+#[test]
+fn an_incomplete_log_after_a_loss_of_power_is_not_damage() {
+    let (rig, image, _) = damaged();
+    rig.disk.restart(Outage::PowerLoss);
+    // A start that was killed before it recovered any log.
+    let mut folder = ReplicaFolder::open(Arc::new(rig.disk.clone()), PathBuf::from(DATA)).unwrap();
+    folder.set_boot_id("the next boot").unwrap();
+    assert_eq!(rig.try_start_on("the next boot", &image).unwrap().1, []);
+}
+
+#[test]
+fn a_log_that_lost_its_end_with_the_power_is_not_damaged_after_further_kills() {
+    let mut call = 0;
+    loop {
+        let rig = Rig::new();
+        let image = with_topic(&Image::empty(), 1, "orders", None);
+        let first = rig.start(&Image::empty());
+        first.broker.publish(Arc::new(image.clone()));
+        append(&first.replica("orders"), 0);
+        first.broker.replicas.folder.checkpoint_high_watermarks(&*first.broker.replicas).unwrap();
+        assert_eq!(rig.checkpoint(HIGH_WATERMARK_CHECKPOINT), BTreeMap::from([(at("orders"), 1)]));
+        rig.disk.restart(Outage::PowerLossOfAllUnsynced);
+        rig.disk.crash_at(Some(call));
+        let _ = rig.try_start_on("the next boot", &image);
+        let is_over = !rig.disk.is_crashed();
+        rig.disk.crash_at(None);
+        rig.kill();
+        let (third, found) = rig.try_start_on("the next boot", &image).unwrap();
+        assert_eq!(
+            (third.replica("orders").checkpointed_offsets().high_watermark, found),
+            (0, vec![]),
+            "killed in call {call}"
+        );
+        if is_over {
+            break;
+        }
+        call += 1;
+    }
+}
+
+#[test]
+fn a_start_without_enough_open_files_fails_and_damages_no_log() {
+    let rig = Rig::new();
+    let image = with_topic(&with_topic(&Image::empty(), 1, "orders", None), 2, "payments", None);
+    let first = rig.start(&image);
+    append(&first.replica("orders"), 0);
+    first.broker.replicas.write_checkpoints().unwrap();
+    for after in 0.. {
+        rig.kill();
+        let before = rig.disk.counts().shortages;
+        rig.disk.set_shortage(Some(Shortage { resource: Resource::OpenFiles, after, times: 1 }));
+        match rig.try_start(&image) {
+            Ok((started, damaged)) => assert_eq!((damaged, started.broker.replicas.offline()), (vec![], 0), "{after}"),
+            Err(error) => assert!(error.is_lack_of_resources(), "{after}: {error}"),
+        }
+        rig.disk.set_shortage(None);
+        rig.kill();
+        let (next, damaged) = rig.try_start(&image).unwrap();
+        assert_eq!((damaged, next.replica("orders").log_end_position().offset), (vec![], 1), "{after}");
+        if rig.disk.counts().shortages == before {
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_replica_without_space_is_no_damage_and_is_opened_later() {
+    let rig = Rig::new();
+    let orders = with_topic(&Image::empty(), 1, "orders", None);
+    // The volume has space for small files, but not for a log.
+    rig.disk.set_capacity(Some(10 << 10));
+    let (started, damaged) = rig.try_start(&orders).unwrap();
+    started.broker.publish(Arc::new(with_topic(&orders, 2, "payments", None)));
+    started.broker.retry_failed_changes();
+    assert_eq!((damaged, started.broker.replicas.offline()), (vec![], 2));
+    rig.disk.set_capacity(None);
+    started.broker.retry_failed_changes();
+    assert_eq!((started.broker.replicas.offline(), started.failure.reason()), (0, None));
+    for topic in ["orders", "payments"] {
+        append(&started.replica(topic), 0);
+    }
+}
+
+#[test]
+fn a_lost_log_is_still_reported_after_a_start_without_space() {
+    let rig = Rig::new();
+    let image = with_topic(&Image::empty(), 1, "orders", None);
+    let first = rig.start(&image);
+    append(&first.replica("orders"), 0);
+    first.broker.replicas.write_checkpoints().unwrap();
+    rig.kill();
+    rig.disk.remove_dir_all(Path::new("/data/orders-0")).unwrap();
+    rig.disk.set_capacity(Some(10 << 10));
+    let second = rig.start(&image);
+    second.broker.replicas.write_checkpoints().unwrap();
+    rig.disk.set_capacity(None);
+    second.broker.retry_failed_changes();
+    assert_eq!(second.broker.replicas.offline_replicas(), [at("orders")], "an empty log must not lead");
+    rig.kill();
+    assert_eq!(rig.try_start(&image).unwrap().1.len(), 1);
+}
