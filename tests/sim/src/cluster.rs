@@ -30,7 +30,7 @@
 //! candidate still has (replication.md, "Loss of power").
 //!
 //! More losses of folders and logs ([`Emphasis::Beyond`]) may leave a partition without a leader. So does the loss of
-//! the only log.
+//! the only log, and a further fault before the broker with a lost log is back.
 //!
 //! A folder is lost only while another voter has the same metadata and the Lease is not lost: to repair the Lease
 //! without a controller takes the answers of all voters. Bits are flipped only where log recovery looks: above the

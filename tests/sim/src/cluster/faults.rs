@@ -152,12 +152,16 @@ impl World {
             }
             return;
         }
+        self.note_fault_after_damage();
         let members = self.members().count();
         let mut id = self.sim.random.between(0, members as u64 - 1) as usize;
         if self.sim.random.per_mille(250)
             && let Some(controller) = self.controller()
         {
             id = controller;
+        }
+        if self.profile.slow_flushes && self.sim.random.per_mille(300) {
+            return self.lose_all_power();
         }
         let emphasis = self.profile.emphasis;
         if self.sim.random.per_mille(if emphasis == Emphasis::Links { 400 } else { 15 }) {

@@ -355,6 +355,8 @@ pub(super) struct Process {
     next_retention: u64,
     lag_ms: u64,
     image_lag: u64,
+    /// The chance that a flush waits, and its longest wait in milliseconds.
+    flush_delay: (u64, u64),
     coordinator_lag: u64,
     /// Bytes of one partition in a fetch response.
     response_bytes: usize,
@@ -462,6 +464,7 @@ impl Process {
             next_retention: now + RETENTION_INTERVAL_MS,
             lag_ms: profile.lag_ms as u64,
             image_lag: profile.image_lag,
+            flush_delay: if profile.slow_flushes { (800, 8_000) } else { (50, 600) },
             coordinator_lag: profile.coordinator_lag,
             response_bytes: profile.response_bytes,
             early_refusals: odradek_partition::EarlyRefusals::default(),

@@ -137,6 +137,8 @@ pub struct Profile {
     pub min_in_sync: usize,
     /// Whether the first topic has `flush.messages=1`, and all topics that transactions use.
     pub flushes: bool,
+    /// Whether flushes wait for seconds, so that the cleaner overtakes them, and all machines often lose power.
+    pub slow_flushes: bool,
     /// Whether the second topic has retention by bytes.
     pub retention: bool,
     /// Whether a client deletes records.
@@ -244,6 +246,7 @@ impl Profile {
             compacts_transactions: false,
             absences: false,
             slow_copies: 0,
+            slow_flushes: false,
             sole: brokers > 1 && random.per_mille(200),
             faults_ms: 30_000,
             pause_ms: (1_000, 6_000),

@@ -284,7 +284,7 @@ impl World {
                 let key = TopicIdPartition { topic: topic.id, partition: index as i32 };
                 let fail = |reason: &str| Err(format!("{} {index} {reason}: {partition:?}", topic.name));
                 let Some(leader) = partition.leader else {
-                    if self.may_stay_leaderless.contains(&key) {
+                    if self.may_stay_leaderless.contains(&key) || self.has_lost_leader_beyond_budget(partition) {
                         continue;
                     }
                     return fail("has no leader");

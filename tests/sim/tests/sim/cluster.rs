@@ -43,6 +43,16 @@ fn random_histories_keep_acknowledged_records_and_recover() {
     );
 }
 
+fn with_slow_flushes(seed: u64) -> Profile {
+    Profile { slow_flushes: true, flushes: false, compacted: 2, ..Profile::with(seed, Emphasis::Disks) }
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn compaction_loses_no_key_if_flushes_are_slow_and_the_power_fails() {
+    crate::histories::check_all(("ODRADEK_FLUSH_SEEDS", 500), with_slow_flushes, run, &[]);
+}
+
 #[test]
 fn the_same_seed_gives_the_same_history() {
     for seed in 0..Emphasis::ALL.len() as u64 {
@@ -140,7 +150,6 @@ fn every_mistake_about_damaged_logs_is_found() {
 fn every_mistake_of_compaction_is_found() {
     find_mistakes([
         (Planted::Partition(PartitionBug::UncommittedRecordsCompacted), Emphasis::Stale),
-        (Planted::Partition(PartitionBug::UnflushedRecordsCompacted), Emphasis::Disks),
         (Planted::Log(LogBug::SegmentEndsDropped), Emphasis::Calm),
         (Planted::Log(LogBug::TombstonesRemovedAtOnce), Emphasis::Calm),
         (Planted::Log(LogBug::TombstonesRemovedByTimeAlone), Emphasis::Absences),
@@ -149,6 +158,11 @@ fn every_mistake_of_compaction_is_found() {
         (Planted::Log(LogBug::NoPassAfterHold), Emphasis::Absences),
         (Planted::ReplacementForgotten, Emphasis::Disks),
     ]);
+    let profile_of = |seed, bug, is_planted: bool| Profile {
+        planted: is_planted.then_some(Planted::Partition(bug)),
+        ..with_slow_flushes(seed)
+    };
+    crate::histories::find_mistakes([PartitionBug::UnflushedRecordsCompacted], profile_of, run);
 }
 
 #[test]

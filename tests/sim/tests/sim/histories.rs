@@ -108,7 +108,7 @@ pub(crate) fn find_mistakes<M: Copy + Debug + Sync, P>(
     run: Run<P>,
 ) {
     let selected = std::env::var("ODRADEK_MISTAKE").unwrap_or_default();
-    let mut missed = Vec::new();
+    let (mut missed, mut failing) = (Vec::new(), Vec::new());
     for mistake in mistakes.into_iter().filter(|mistake| format!("{mistake:?}").contains(&selected)) {
         let mut is_found = false;
         run_all(
@@ -122,7 +122,11 @@ pub(crate) fn find_mistakes<M: Copy + Debug + Sync, P>(
                     None => "an assertion failed".to_owned(),
                 };
                 let without = catch_unwind(AssertUnwindSafe(|| run(seed, &profile_of(seed, mistake, false), false)));
-                is_found |= without.is_ok_and(|outcome| outcome.violation.is_none());
+                if without.is_ok_and(|outcome| outcome.violation.is_none()) {
+                    is_found = true;
+                } else {
+                    failing.push(format!("{mistake:?}, seed {seed}"));
+                }
                 println!("{mistake:?}: seed {seed}, found {is_found}: {violation}");
                 !is_found
             },
@@ -132,5 +136,6 @@ pub(crate) fn find_mistakes<M: Copy + Debug + Sync, P>(
             missed.push(mistake);
         }
     }
+    assert!(failing.is_empty(), "these histories fail without their mistake too: {failing:?}");
     assert!(missed.is_empty(), "not found in {SEEDS_FOR_A_MISTAKE:?}: {missed:?}");
 }

@@ -344,7 +344,8 @@ impl Process {
                 }
                 PartitionEffect::WakeDeletion { token, outcome } => self.complete_deletion(token, outcome),
                 PartitionEffect::Flush => {
-                    let after = if self.random.per_mille(50) { self.random.between(20, 600) } else { 1 };
+                    let (chance, longest_ms) = self.flush_delay;
+                    let after = if self.random.per_mille(chance) { self.random.between(20, longest_ms) } else { 1 };
                     if let Some(replica) = self.replicas.get_mut(&key)
                         && !std::mem::replace(&mut replica.is_flush_queued, true)
                     {
@@ -423,6 +424,11 @@ impl Process {
                 true
             }
         }
+    }
+
+    /// As the broker's cleaner does before a pass, which also goes on after an error.
+    pub(super) fn checkpoint_high_watermarks(&self) {
+        drop(self.folder.checkpoint_high_watermarks(&OpenReplicas(&self.replicas)));
     }
 
     /// Closes all logs and writes the clean-shutdown marker.

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use odradek_metadata::PartitionImage;
 use odradek_model::{BrokerId, TopicIdPartition};
 
 use super::World;
@@ -15,6 +16,8 @@ pub(super) struct Damage {
     unreported: BTreeMap<(usize, TopicIdPartition), DamagedLog>,
     /// All logs that were ever damaged.
     all: BTreeSet<(usize, TopicIdPartition)>,
+    /// The brokers that were not yet back with their lost log or folder when a further fault began.
+    beyond_budget: BTreeSet<BrokerId>,
 }
 
 #[derive(Debug)]
@@ -33,6 +36,25 @@ impl World {
             DamagedLog { boot_id: self.machines[id].boot_id.clone(), was_found: false, may_be_deleted: false };
         self.damage.unreported.insert((id, key), damaged);
         self.damage.all.insert((id, key));
+    }
+
+    /// A fault begins. A broker with a damaged log or a new folder may need longer than the quiet time to return.
+    pub(in crate::cluster) fn note_fault_after_damage(&mut self) {
+        for broker in self.newest_image.brokers() {
+            let id = broker.id.0 as usize;
+            let is_damaged = !self.sim.is_running(id) && self.damage.unreported.keys().any(|(of, _)| *of == id);
+            if is_damaged || broker.directory_id != self.machines[id].voter.directory_id {
+                self.damage.beyond_budget.insert(broker.id);
+            }
+        }
+    }
+
+    /// Whether the last leader of a partition is such a broker, and its log is lost. That needs an unclean election.
+    pub(in crate::cluster) fn has_lost_leader_beyond_budget(&self, partition: &PartitionImage) -> bool {
+        let last = partition.last_known_isr.iter().rfind(|replica| replica.was_leader);
+        last.is_some_and(|last| {
+            partition.lost_logs.contains(&last.broker) && self.damage.beyond_budget.contains(&last.broker)
+        })
     }
 
     /// The broker's folder is lost.
