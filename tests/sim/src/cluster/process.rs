@@ -375,8 +375,7 @@ impl Process {
     pub(super) fn start(identity: Identity, profile: &Profile, disk: &SimulatedDisk, now: u64) -> Result<Self, String> {
         let Identity { id, voter, incarnation: number, boot_id, brokers, seed, clock_offset_ms } = identity;
         let text = |error: &dyn std::fmt::Display| error.to_string();
-        let opened = MetadataLog::open(Arc::new(disk.clone()), Path::new(METADATA));
-        let (log, _, _) = opened.map_err(|error| text(&error))?;
+        let (log, ..) = MetadataLog::open(Arc::new(disk.clone()), Path::new(METADATA)).map_err(|error| text(&error))?;
         let mut folder = ReplicaFolder::open(Arc::new(disk.clone()), DATA.into()).map_err(|error| text(&error))?;
         // Fewer files than partitions, so that histories close and open them.
         folder.limit_open_segments(2, usize::MAX);
