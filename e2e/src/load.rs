@@ -92,8 +92,9 @@ impl<'a> Load<'a> {
         let errors = lock(&self.events).errors.clone();
         ensure!(
             errors.is_empty(),
-            "{} client errors, the first ones: {:?}",
+            "{} client errors, the producer's log:\n{}\nthe first errors: {:?}",
             errors.len(),
+            self.producer.log_tail(),
             &errors[..errors.len().min(3)]
         );
         self.producer.check_running()?;

@@ -3,6 +3,7 @@
 //! the others are skipped, so that the test program still removes its environment.
 
 use std::panic::AssertUnwindSafe;
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -90,4 +91,12 @@ impl Runner {
     pub fn run(&self, trials: Vec<Trial>, threads: usize) -> u64 {
         libtest_mimic::run(&Arguments { test_threads: Some(threads), ..self.arguments.clone() }, trials).num_failed
     }
+}
+
+/// Prints the error of a whole run. A backtrace would push it out of the last lines, which are often all that CI keeps.
+#[allow(clippy::print_stderr, reason = "the result of a test program")]
+pub fn exit_code(outcome: Result<()>) -> ExitCode {
+    let Err(error) = outcome else { return ExitCode::SUCCESS };
+    eprintln!("error: {error:#}");
+    ExitCode::FAILURE
 }

@@ -14,6 +14,7 @@ mod pauses;
 mod run;
 mod volumes;
 
+use std::process::ExitCode;
 use std::sync::{Arc, mpsc};
 
 use anyhow::{Context as _, Result, ensure};
@@ -81,7 +82,11 @@ const SCENARIOS: &[Scenario] = scenarios![
     long kills::brokers_are_killed_at_random,
 ];
 
-fn main() -> Result<()> {
+fn main() -> ExitCode {
+    odradek_e2e::runner::exit_code(run_selected())
+}
+
+fn run_selected() -> Result<()> {
     let runner = Runner::start()?;
     if std::env::var_os("E2E_KUBECONFIG").is_some_and(|path| !path.is_empty()) {
         println!("outages ... skipped: they stop the control plane, which must not be the one of E2E_KUBECONFIG");

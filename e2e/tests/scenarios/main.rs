@@ -40,6 +40,7 @@ mod three_brokers;
 mod tutorial;
 mod versions;
 
+use std::process::ExitCode;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
@@ -187,7 +188,11 @@ const RIGHTS_WITHOUT_REQUESTS: &[&str] = &[
     "watch coordination.k8s.io/leases",
 ];
 
-fn main() -> Result<()> {
+fn main() -> ExitCode {
+    odradek_e2e::runner::exit_code(run_selected())
+}
+
+fn run_selected() -> Result<()> {
     let runner = Runner::start()?;
     let is_release = runner.arguments.filter.as_deref() == Some(RELEASE[0].name);
     let scenarios = if is_release { RELEASE } else { SCENARIOS };

@@ -20,6 +20,8 @@ const PARTITIONS: u32 = 12;
 const RECORDS_PER_SECOND: u32 = 300;
 /// Timeout of a step, which takes half a minute on an idle machine.
 const STEP_TIMEOUT: Duration = Duration::from_mins(4);
+/// Timeout until kcat shows what the status has reported: four of its attempts.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The replicas of each partition.
 type Replicas = BTreeMap<i64, BTreeSet<i64>>;
@@ -61,9 +63,8 @@ impl Run<'_> {
         let begun = Instant::now();
         let generation = product::edit_cluster(self.cluster, NAMESPACE, NAME, spec).await?;
         self.settled(generation, brokers).await.with_context(|| what.to_owned())?;
-        let after = self.replicas().await?;
-        let used: BTreeSet<i64> = after.values().flatten().copied().collect();
-        ensure!(used == brokers.iter().copied().collect(), "{what}: the replicas are on {used:?}");
+        let uses_brokers = |found: &Replicas| found.values().flatten().collect::<BTreeSet<_>>().into_iter().eq(brokers);
+        let after = self.replicas_with(&format!("{what}: the replicas are on {brokers:?}"), uses_brokers).await?;
         let moved: usize = after.iter().map(|(index, now)| now.difference(&before[index]).count()).sum();
         self.report(&format!("{what}: {moved} replicas copied"), begun)
     }
@@ -110,8 +111,8 @@ impl Run<'_> {
         let edit = ["patch", "topics.odradek.dev", TOPIC, "-n", NAMESPACE, "--type=merge", "-p", &patch];
         self.cluster.kubectl(edit).await?;
         product::wait_for_condition(self.cluster, NAMESPACE, "topics.odradek.dev", TOPIC, "Ready", "True").await?;
-        let found = self.replicas().await?;
-        ensure!(found.values().all(|found| found.len() == replicas as usize), "the replicas are {found:?}");
+        let are_complete = |found: &Replicas| found.values().all(|found| found.len() == replicas as usize);
+        self.replicas_with(&format!("each partition has {replicas} replicas"), are_complete).await?;
         self.report(&format!("{replicas} replicas of each partition"), begun)
     }
 
@@ -134,8 +135,21 @@ impl Run<'_> {
         self.report(&format!("broker {broker} refilled after the loss of its volume"), begun)
     }
 
-    /// The replicas according to kcat.
     async fn replicas(&self) -> Result<Replicas> {
+        self.replicas_with("kcat lists all partitions", |_| true).await
+    }
+
+    /// Retries, since kcat gives up after 5 s, and may ask a broker with older metadata than the operator has seen.
+    async fn replicas_with(&self, what: &str, is_expected: impl Fn(&Replicas) -> bool) -> Result<Replicas> {
+        until(what, METADATA_TIMEOUT, async || {
+            let found = self.list_replicas().await?;
+            ensure!(found.len() == PARTITIONS as usize && is_expected(&found), "the replicas are {found:?}");
+            Ok(found)
+        })
+        .await
+    }
+
+    async fn list_replicas(&self) -> Result<Replicas> {
         let command = self.clients.kcat(&["-L", "-J", "-t", TOPIC])?;
         let text = odradek_e2e::command::output(command, Duration::from_mins(1)).await?;
         let metadata: Value = serde_json::from_str(&text)?;
