@@ -48,8 +48,8 @@ pub struct ProducerDescription {
     pub transaction_start: Option<Offset>,
 }
 
-/// Producer state of one log. About 200 bytes per producer that was active within `producer.id.expiration.ms`; as
-/// in Kafka there is no other limit.
+/// Producer state of one log. About 200 bytes per producer that was active within `producer.id.expiration.ms`, up to
+/// 600 if it has written to several leaders; as in Kafka there is no other limit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ProducerStateManager {
     /// Boxed, since a node has room for eleven values: 1.7 KB for a log with one producer.
@@ -237,6 +237,7 @@ impl ProducerStateManager {
         state.set_epoch(header.producer_epoch);
         state.last_append_ms = appended_ms;
         if header.base_sequence != NO_SEQUENCE {
+            state.set_leader_epoch(header.partition_leader_epoch);
             state.push(BatchMetadata {
                 last_sequence: header.last_sequence(),
                 last_offset: header.last_offset(),
@@ -317,8 +318,7 @@ fn check_epoch(state: &ProducerStateEntry, header: &BatchHeader) -> Result<(), A
 fn check_client_batch(state: &ProducerStateEntry, header: &BatchHeader) -> Result<Option<BatchMetadata>, AppendError> {
     let (first, last) = (header.base_sequence, header.last_sequence());
     if state.epoch == header.producer_epoch
-        && let Some(duplicate) =
-            state.batches().iter().find(|batch| batch.last_sequence == last && batch.first_sequence() == first)
+        && let Some(duplicate) = state.find_batch(first, last)
     {
         return Ok(Some(*duplicate));
     }

@@ -1,11 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What the log remembers of one producer (`ProducerStateEntry` in Kafka).
 
-use odradek_model::{NO_PRODUCER_EPOCH, NO_SEQUENCE, Offset, ProducerEpoch, Timestamp};
+use std::sync::Arc;
+
+use odradek_model::{LeaderEpoch, NO_PRODUCER_EPOCH, NO_SEQUENCE, Offset, ProducerEpoch, Timestamp};
 use odradek_records::increment_sequence;
 
 /// Batches kept per producer: a client has at most 5 requests in flight.
 const BATCHES_KEPT: usize = 5;
+/// Batches kept from earlier leader epochs. A reassignment and a preferred election raise the epoch up to three times in a row.
+const EARLIER_BATCHES_KEPT: usize = 3 * BATCHES_KEPT;
+/// They are forgotten after this many records, long before the sequence wraps and a new batch could look like one of them.
+const EARLIER_BATCHES_MAX_DISTANCE: i32 = 1 << 28;
 
 /// A batch of a producer (`BatchMetadata` in Kafka).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +52,12 @@ pub(crate) struct ProducerStateEntry {
     /// Oldest first. Only the first `count` are set.
     batches: [BatchMetadata; BATCHES_KEPT],
     count: u8,
+    /// That of the last batch; -1 after a snapshot, which lacks it, so that any epoch counts as a new one.
+    leader_epoch: LeaderEpoch,
+    /// The last batches of earlier leader epochs, oldest first. Java's producer limits its requests per connection, so it
+    /// writes on to a new leader while the former one has not responded. Shared, since each append clones the entry. Not in
+    /// snapshots.
+    earlier_batches: Option<Arc<[BatchMetadata]>>,
 }
 
 impl ProducerStateEntry {
@@ -57,6 +69,8 @@ impl ProducerStateEntry {
             transaction_first_offset: -1,
             batches: [BatchMetadata::NONE; BATCHES_KEPT],
             count: 0,
+            leader_epoch: -1,
+            earlier_batches: None,
         }
     }
 
@@ -65,13 +79,44 @@ impl ProducerStateEntry {
         &self.batches[..usize::from(self.count)]
     }
 
+    /// The batch of the present epoch with these sequence numbers, if it is remembered.
+    pub(super) fn find_batch(&self, first_sequence: i32, last_sequence: i32) -> Option<&BatchMetadata> {
+        let mut known = self.batches().iter().chain(self.earlier_batches());
+        known.find(|batch| batch.last_sequence == last_sequence && batch.first_sequence() == first_sequence)
+    }
+
+    fn earlier_batches(&self) -> &[BatchMetadata] {
+        self.earlier_batches.as_deref().unwrap_or_default()
+    }
+
+    /// To be called before a batch with this leader epoch is pushed.
+    pub(super) fn set_leader_epoch(&mut self, leader_epoch: LeaderEpoch) {
+        let before = std::mem::replace(&mut self.leader_epoch, leader_epoch);
+        if before < leader_epoch && self.count > 0 {
+            let older = self.earlier_batches().iter().filter(|batch| !self.batches().contains(batch));
+            let all: Vec<BatchMetadata> = older.chain(self.batches()).copied().collect();
+            self.earlier_batches = Some(all[all.len().saturating_sub(EARLIER_BATCHES_KEPT)..].into());
+        }
+    }
+
+    fn forget_batches(&mut self) {
+        self.count = 0;
+        self.earlier_batches = None;
+    }
+
     /// Adds the latest batch. If it goes back in the sequence, a leader without the producer's state has appended a retry again.
     /// The earlier batches are then forgotten, as on that leader: otherwise their retries would count as duplicates, and the
     /// batch after them as a gap.
     pub(super) fn push(&mut self, batch: BatchMetadata) {
         let repeated = self.next_sequence(self.epoch).wrapping_sub(batch.first_sequence()) & i32::MAX;
         if (1..1 << 30).contains(&repeated) {
-            self.count = 0;
+            self.forget_batches();
+        }
+        let is_recent = |earlier: &BatchMetadata| {
+            batch.last_sequence.wrapping_sub(earlier.last_sequence) & i32::MAX < EARLIER_BATCHES_MAX_DISTANCE
+        };
+        if self.earlier_batches().first().is_some_and(|oldest| !is_recent(oldest)) {
+            self.earlier_batches = Some(self.earlier_batches().iter().copied().filter(is_recent).collect());
         }
         if usize::from(self.count) == BATCHES_KEPT {
             self.batches.rotate_left(1);
@@ -86,7 +131,7 @@ impl ProducerStateEntry {
     pub(super) fn set_epoch(&mut self, epoch: ProducerEpoch) {
         if self.epoch != epoch {
             self.epoch = epoch;
-            self.count = 0;
+            self.forget_batches();
         }
     }
 

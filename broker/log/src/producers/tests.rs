@@ -40,6 +40,48 @@ fn the_last_five_batches_are_duplicates_and_older_ones_out_of_order() {
     }
 }
 
+/// Producer 9 has written ten batches of one record in each of five leader epochs.
+fn after_five_leaders() -> ProducerStateManager {
+    let mut producers = ProducerStateManager::default();
+    for sequence in 0..50 {
+        let header = batch(9, 0, sequence, 1, i64::from(sequence));
+        producers.update(&BatchHeader { partition_leader_epoch: sequence / 10, ..header }, None, 1000);
+    }
+    producers
+}
+
+#[test]
+fn the_last_batches_of_three_former_leaders_are_duplicates_too() {
+    let producers = after_five_leaders();
+    let duplicates = (0..50).filter_map(|sequence| check(&producers, &batch(9, 0, sequence, 1, 99)).ok()?);
+    let offsets: Vec<_> = duplicates.map(|duplicate| duplicate.last_offset).collect();
+    assert_eq!(offsets, [15..20, 25..30, 35..40, 45..50].into_iter().flatten().collect::<Vec<_>>());
+}
+
+#[test]
+fn the_batches_of_a_snapshot_count_as_those_of_a_former_leader() {
+    let mut producers = ProducerStateManager::decode_snapshot(&after_five_leaders().encode_snapshot()).expect("whole");
+    for sequence in 50..60 {
+        let header = batch(9, 0, sequence, 1, i64::from(sequence));
+        producers.update(&BatchHeader { partition_leader_epoch: 5, ..header }, None, 1000);
+    }
+    assert_eq!(check(&producers, &batch(9, 0, 45, 1, 99)).expect("known").map(|batch| batch.last_offset), Some(45));
+}
+
+#[test]
+fn a_new_batch_is_never_taken_for_one_of_a_former_leader() {
+    let next_epoch = [(1, 34)].as_slice();
+    let appended_again = &[(0, 34)];
+    let wrapped = &[(0, 1 << 29), (0, 2 << 29), (0, 3 << 29), (0, i32::MAX), (0, 34)];
+    for batches in [next_epoch, appended_again, wrapped] {
+        let mut producers = after_five_leaders();
+        for (offset, (epoch, sequence)) in (50..).zip(batches) {
+            producers.update(&batch(9, *epoch, *sequence, 1, offset), None, 1000);
+        }
+        assert_eq!(check(&producers, &batch(9, batches[0].0, 35, 1, 99)).expect("in order"), None, "{batches:?}");
+    }
+}
+
 #[test]
 fn producer_epochs_only_rise_and_start_at_sequence_zero() {
     let mut producers = ProducerStateManager::default();
