@@ -261,6 +261,7 @@ fn a_controller_takes_a_higher_epoch_if_a_broker_has_promised_its_epoch_to_anoth
         let mut harness = active_controller();
         harness.receive(3, request, refusal);
         assert_eq!(harness.complete_lease_write(1).epoch, 5);
+        assert!(harness.effects.contains(&QuorumEffect::SteppedDown(4)));
         assert!(harness.sent(3).iter().any(|(_, body)| *body == MessageBody::PromiseRequest(5)));
     }
 }
