@@ -2,6 +2,7 @@
 //! The data folder with the logs: opens logs, detects damage, writes checkpoints of offsets and the clean-shutdown
 //! marker, removes deleted partitions. All operations block. Must not depend on the wire protocol.
 mod checkpoint_updates;
+mod metadata_at_start;
 mod partition_dirs;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -126,6 +126,7 @@ impl ReplicaManager {
     /// much is to be recovered. [`Self::apply`] and [`Self::complete_recovery`] have to follow. Blocks on the disk.
     pub fn begin_recovery(&self, image: &Image) -> Result<(), DiskError> {
         let (id, folder) = (self.replicas.id, &self.replicas.folder);
+        folder.remove_metadata_at_start()?;
         let is_wanted = |name: &TopicName, topic: TopicId, index: i32| {
             // Shows that the start is not stuck: without the page cache, 100,000 folders take a while.
             self.health.begin_step(VitalThread::MetadataPublisher);

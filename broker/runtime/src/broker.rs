@@ -91,7 +91,7 @@ async fn start_process(
     let Sockets { listeners, http, addresses } = Sockets::bind(&process.config, sockets).await?;
 
     let lease = ConfiguredLease::new(&process.config, &process.disk);
-    let OpenedStorage { mut storage, log, folder, boot_id, exclusion, restarted } =
+    let OpenedStorage { mut storage, log, folder, boot_id, metadata_at_start, exclusion, restarted } =
         data_folder::open(&process, lease.file()).await?;
     let leases = Leases::acquire(lease, &process, &mut storage, restarted, http.as_ref()).await?;
 
@@ -109,7 +109,6 @@ async fn start_process(
     let private_connections = listeners.private.open()?;
 
     let node = node::new(&process, &storage, log)?;
-    let metadata_at_start = node.member().position;
     let images = node::start(node, exclusion, inbox, &process, &broker, &leases)?;
     let registration = registration::new(&process, &storage, &broker, &addresses, boot_id, metadata_at_start);
     let lifecycle = match registration::start(registration, images, &process, &broker).await {

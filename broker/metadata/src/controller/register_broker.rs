@@ -55,7 +55,8 @@ pub struct RegisterBroker {
     pub log_dir: String,
     /// What the process can hold.
     pub capacity: BrokerCapacity,
-    /// The end of the broker's metadata log when this process started. Its previous process has applied nothing above.
+    /// The end of the broker's metadata log at the first start after its last registered process, which has applied
+    /// nothing above.
     pub metadata_at_start: LogPosition,
 }
 
@@ -229,7 +230,10 @@ fn hand_over(
             partition_updates::leave_isr_with_lost_logs(image, settings, command.broker_id, is_damaged)
         }
         LogsAfterRestart::MaybeIncomplete => {
-            let previous = before.map(|before| PreviousProcess { before, applied: command.metadata_at_start });
+            // A position below the registration proves nothing. It may be from a file that an older version has not removed.
+            let applied = command.metadata_at_start;
+            let before = before.filter(|before| applied.end > before.registered_at);
+            let previous = before.map(|before| PreviousProcess { before, applied });
             partition_updates::leave_isr_and_elr(image, settings, command.broker_id, is_damaged, previous.as_ref())
         }
         LogsAfterRestart::Lost => {

@@ -2,8 +2,9 @@
 //! Opens the data folder of a broker and all files that the start reads from it, except for the logs of partitions.
 use std::sync::Arc;
 
-use odradek_model::BrokerId;
+use odradek_model::{BrokerId, LogPosition};
 use odradek_quorum::FileLease;
+use odradek_quorum::quorum::QuorumStorage as _;
 use odradek_replicas::folder::ReplicaFolder;
 
 use super::process::{Process, blocking};
@@ -20,6 +21,7 @@ pub(super) struct OpenedStorage {
     pub(super) log: QuorumLog,
     pub(super) folder: ReplicaFolder,
     pub(super) boot_id: String,
+    pub(super) metadata_at_start: LogPosition,
     pub(super) exclusion: Option<VoterExclusion>,
     /// Whether the previous process of this folder ran in the same pod.
     pub(super) restarted: bool,
@@ -48,7 +50,8 @@ pub(super) async fn open(process: &Process, lease: Option<&Arc<FileLease>>) -> R
         folder.limit_open_segments(open_files.active_segments, open_files.sealed_segments);
         let boot_id = boot_id(&config.boot_id_file);
         folder.set_boot_id(&boot_id)?;
-        Ok::<_, StorageError>(OpenedStorage { storage, log, folder, boot_id, exclusion, restarted })
+        let metadata_at_start = folder.store_metadata_at_start(log.position())?;
+        Ok::<_, StorageError>(OpenedStorage { storage, log, folder, boot_id, metadata_at_start, exclusion, restarted })
     });
     Ok(opened.await??)
 }

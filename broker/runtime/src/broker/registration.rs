@@ -13,7 +13,7 @@ use crate::error::{RunError, StartError};
 use crate::lifecycle::task::{self as lifecycle, LifecycleHandle, LifecycleParts};
 use crate::storage::Storage;
 
-/// The registration of this process. `metadata_at_start` is the end of its metadata log.
+/// The registration of this process.
 pub(super) fn new(
     process: &Process,
     storage: &Storage,

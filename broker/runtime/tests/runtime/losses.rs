@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use crate::support::cluster::{Cluster, create, get};
 use crate::support::{BY_NAME, batch, fetch_request, now_ms, produce, try_start};
 use odradek_harness::TIMEOUT;
-use odradek_runtime::VoterExclusionPlan;
+use odradek_runtime::{HostResources, StartError, VoterExclusionPlan};
 use odradek_wire::Records;
 use odradek_wire::client::Connection;
 use odradek_wire::messages::{
@@ -249,6 +249,25 @@ async fn a_replica_with_a_corrupt_log_is_not_elected_and_is_filled_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_with_a_missing_log_is_not_elected_and_is_filled_again() {
     restart_follower_alone(Damage::Emptied).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_metadata_position_of_a_start_is_stored_until_the_broker_has_registered() {
+    let mut cluster = start_with_two_records().await;
+    cluster.three_voters().await;
+    cluster.kill_all().await;
+    let file = cluster.configs[0].data_folder.join("metadata-at-start");
+    assert!(!file.exists());
+    // One of three voters finds no controller.
+    let is_stored = async {
+        cluster.until("the file exists", |_| file.exists().then_some(())).await;
+    };
+    let start = odradek_runtime::start_until(cluster.configs[0].clone(), HostResources::default(), is_stored);
+    assert!(matches!(Box::pin(start).await, Err(StartError::Stopped)));
+    assert_ne!(std::fs::read_to_string(&file).unwrap(), "0 0\n");
+    cluster.start_all().await;
+    assert!(!file.exists());
+    cluster.kill_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -32,7 +32,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use odradek_coordinator_runtime::ClusterMetadata;
-use odradek_disk::SimulatedDisk;
+use odradek_disk::{DiskError, SimulatedDisk};
 use odradek_groups::{GroupCoordinator, GroupSettings, Job};
 use odradek_metadata::{
     ControllerSettings, CorrelationId, Endpoint as Address, Image, MetadataLog, Probe, RegisterBroker,
@@ -376,10 +376,7 @@ impl Process {
         let Identity { id, voter, incarnation: number, boot_id, brokers, seed, clock_offset_ms } = identity;
         let text = |error: &dyn std::fmt::Display| error.to_string();
         let (log, ..) = MetadataLog::open(Arc::new(disk.clone()), Path::new(METADATA)).map_err(|error| text(&error))?;
-        let mut folder = ReplicaFolder::open(Arc::new(disk.clone()), DATA.into()).map_err(|error| text(&error))?;
-        // Fewer files than partitions, so that histories close and open them.
-        folder.limit_open_segments(2, usize::MAX);
-        folder.set_boot_id(&boot_id).map_err(|error| text(&error))?;
+        let folder = open_folder(disk, profile, &boot_id).map_err(|error| text(&error))?;
         let incarnation = Uuid::from_u128((u128::from(number) << 32) | id.0 as u128);
         let rack_of = |broker: BrokerId| profile.racks.then(|| rack_name((broker.0 % 3) as u8));
         let known = |broker_id| KnownBroker::unregistered(broker_id, rack_of(broker_id));
@@ -391,6 +388,7 @@ impl Process {
         };
         let mut random = Random::new(seed);
         let metadata = open_metadata_node(node_identity, profile, log, random.number())?;
+        let log_end = metadata.member().position;
         let registration = RegisterBroker {
             broker_id: id,
             cluster_id: cluster_id(),
@@ -405,7 +403,7 @@ impl Process {
             version: String::new(),
             log_dir: String::new(),
             capacity: odradek_metadata::BrokerCapacity::default(),
-            metadata_at_start: metadata.member().position,
+            metadata_at_start: folder.store_metadata_at_start(log_end).map_err(|error| text(&error))?,
         };
         let cleaner = LogCleaner::new(&mut random, now);
         let applied_brokers = Arc::new(AppliedBrokers::default());
@@ -653,6 +651,17 @@ impl Process {
             self.out.push(Output::Exit(Exit::Failed(reason)));
         }
     }
+}
+
+fn open_folder(disk: &SimulatedDisk, profile: &Profile, boot_id: &str) -> Result<ReplicaFolder, DiskError> {
+    let mut folder = ReplicaFolder::open(Arc::new(disk.clone()), DATA.into())?;
+    // Fewer files than partitions, so that histories close and open them.
+    folder.limit_open_segments(2, usize::MAX);
+    folder.set_boot_id(boot_id)?;
+    if profile.planted == Some(Planted::InterruptedStartForgotten) {
+        folder.remove_metadata_at_start()?;
+    }
+    Ok(folder)
 }
 
 fn open_metadata_node(

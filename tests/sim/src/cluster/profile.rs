@@ -44,6 +44,8 @@ pub enum Planted {
     DamageNotReported,
     /// The next start takes a damaged log for intact, though the damage was not reported to the controller.
     DamageForgotten,
+    /// A broker registers with the end of its metadata log, though an interrupted start has fetched a part of it.
+    InterruptedStartForgotten,
 }
 
 /// The faults that are most frequent. Each profile but [`Self::Faultless`] has all the others too.

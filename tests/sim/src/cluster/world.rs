@@ -10,6 +10,7 @@ mod damage;
 mod deleted_records;
 mod eligible;
 mod group_members;
+mod last_known_isr;
 mod removals;
 mod stalls;
 
@@ -28,6 +29,7 @@ use self::connections::Connections;
 use self::damage::Damage;
 use self::deleted_records::DeletedRecords;
 use self::eligible::changed_partitions;
+use self::last_known_isr::EndedProcesses;
 use super::faults::Fault;
 use super::folder::{DATA, METADATA};
 use super::links::MetadataWatch;
@@ -99,6 +101,7 @@ pub(super) struct World {
     stall: Option<(TopicIdPartition, u64)>,
     last_requests: coordinators::LastRequests,
     damage: Damage,
+    ended_processes: EndedProcesses,
     deleted_records: DeletedRecords,
     calls: BTreeMap<CallId, Calling>,
     connections: Connections,
@@ -126,6 +129,7 @@ impl World {
             stall: None,
             last_requests: BTreeMap::new(),
             damage: Damage::default(),
+            ended_processes: EndedProcesses::default(),
             deleted_records: DeletedRecords::default(),
             calls: BTreeMap::new(),
             connections: Connections::default(),
@@ -179,6 +183,7 @@ impl World {
         };
         match Process::start(identity, &self.profile, &machine.disk, self.sim.now) {
             Ok(started) => {
+                self.ended_processes.note_start(id, started.metadata_position(), machine.is_full);
                 machine.process = Some(started);
                 self.handle_input(id, QuorumInput::Tick.into());
             }
@@ -328,6 +333,7 @@ impl World {
             ProcessObservation::Image(image) if image.end_offset() > self.newest_image.end_offset() => {
                 let before = std::mem::replace(&mut self.newest_image, Arc::clone(image));
                 self.note_doubtful(&before);
+                self.check_last_known_isr(&before);
                 self.check_recoveries(&before);
                 self.check_changed_partitions(&before);
                 self.trace_changes(&before);

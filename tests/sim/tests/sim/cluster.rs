@@ -147,6 +147,14 @@ fn every_mistake_about_damaged_logs_is_found() {
 
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_about_repeated_losses_of_power_is_found() {
+    let profile_of =
+        |seed, planted, is_planted: bool| Profile { planted: is_planted.then_some(planted), ..with_slow_flushes(seed) };
+    crate::histories::find_mistakes([Planted::InterruptedStartForgotten], profile_of, run);
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
 fn every_mistake_of_compaction_is_found() {
     find_mistakes([
         (Planted::Partition(PartitionBug::UncommittedRecordsCompacted), Emphasis::Stale),

@@ -187,6 +187,19 @@ fn brokers_that_went_on_without_the_first_leader_are_waited_for() {
 }
 
 #[test]
+fn a_position_from_before_its_registration_does_not_deny_that_a_broker_has_led() {
+    let mut test = PowerLoss::new();
+    test.expire(2);
+    test.expire(3);
+    test.boot_with(1, |start| start.metadata_at_start = LogPosition::default());
+    test.expire(1);
+    test.boot(2);
+    assert_eq!(test.report(2, 0, 9), None);
+    test.now += UNCLEAN_RECOVERY_TIMEOUT_MS;
+    assert_eq!(test.report(2, 0, 9), None, "1 was the last leader");
+}
+
+#[test]
 fn a_replica_that_stopped_cleanly_is_always_waited_for() {
     let mut test = PowerLoss::new();
     test.expire(3);

@@ -149,7 +149,15 @@ impl Process {
         self.schedule_image();
     }
 
+    /// The incarnation of this process, and the end of its metadata log.
+    pub(in crate::cluster) fn metadata_position(&self) -> (uuid::Uuid, odradek_model::LogPosition) {
+        (self.registration.incarnation, self.node.member().position)
+    }
+
     pub(super) fn recover(&mut self) {
+        if let Err(error) = self.folder.remove_metadata_at_start() {
+            return self.fail(error.to_string());
+        }
         let newest = Arc::clone(&self.newest);
         self.remove_strays(&newest);
         self.apply_image(&newest, false);

@@ -16,7 +16,7 @@ pub(super) struct Damage {
     unreported: BTreeMap<(usize, TopicIdPartition), DamagedLog>,
     /// All logs that were ever damaged.
     all: BTreeSet<(usize, TopicIdPartition)>,
-    /// The brokers that were not yet back with their lost log or folder when a further fault began.
+    /// The brokers that were not yet back with their lost log or folder when a further fault began, until they are in sync.
     beyond_budget: BTreeSet<BrokerId>,
 }
 
@@ -42,9 +42,17 @@ impl World {
     pub(in crate::cluster) fn note_fault_after_damage(&mut self) {
         for broker in self.newest_image.brokers() {
             let id = broker.id.0 as usize;
-            let is_damaged = !self.sim.is_running(id) && self.damage.unreported.keys().any(|(of, _)| *of == id);
+            let has_unreported = self.damage.unreported.keys().any(|(of, _)| *of == id);
+            let is_damaged = has_unreported && !self.sim.is_running(id);
             if is_damaged || broker.directory_id != self.machines[id].voter.directory_id {
                 self.damage.beyond_budget.insert(broker.id);
+            } else if !has_unreported
+                && self
+                    .newest_image
+                    .partitions_on(broker.id)
+                    .all(|(_, _, partition)| partition.isr.contains(&broker.id))
+            {
+                self.damage.beyond_budget.remove(&broker.id);
             }
         }
     }

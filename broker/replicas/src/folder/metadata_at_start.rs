@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Where the metadata log ended when the replicas were last in use (replication.md, "Loss of power").
+//!
+//! The controller concludes from this position whether the broker may have led a partition. A starting process fetches
+//! metadata before it registers, so after an interrupted start the end of the log is too high. A file keeps the position
+//! from the first start until one of them has registered.
+
+use odradek_disk::{DiskError, DiskErrorKind, read_small_file, write_file_durably};
+use odradek_model::LogPosition;
+
+use super::ReplicaFolder;
+
+/// Has the controller epoch and the end offset, separated by a space.
+const FILE: &str = "metadata-at-start";
+/// Two numbers of up to 20 characters.
+const MAX_BYTES: usize = 64;
+
+impl ReplicaFolder {
+    /// Returns the position for the registration: that of an interrupted start, or else `log_end`, which is stored. To be
+    /// called before any metadata is fetched.
+    ///
+    /// # Errors
+    /// Those of the disk, except for a full volume: the broker has to start in order to free space.
+    pub fn store_metadata_at_start(&self, log_end: LogPosition) -> Result<LogPosition, DiskError> {
+        let path = self.path.join(FILE);
+        if let Some(stored) = read_small_file(self.disk.as_ref(), &path, MAX_BYTES)? {
+            if let Some(position) = parse(&stored) {
+                // The process that wrote it may have been killed before this step.
+                self.disk.sync_dir(&self.path)?;
+                return Ok(position);
+            }
+            tracing::warn!(file = %path.display(), "replacing a corrupt file with the end of the metadata log");
+        }
+        match write_file_durably(self.disk.as_ref(), &path, format!("{} {}\n", log_end.epoch, log_end.end).as_bytes()) {
+            Err(error) if error.is_no_space() => tracing::warn!(%error, "cannot store the end of the metadata log"),
+            written => written?,
+        }
+        Ok(log_end)
+    }
+
+    /// Removes the stored position after the registration. The broker must not be unfenced unless this succeeds: its next
+    /// process would deny that it has led.
+    pub fn remove_metadata_at_start(&self) -> Result<(), DiskError> {
+        match self.disk.remove_file(&self.path.join(FILE)) {
+            Err(error) if error.kind != DiskErrorKind::NotFound => Err(error),
+            _ => self.disk.sync_dir(&self.path),
+        }
+    }
+}
+
+fn parse(stored: &[u8]) -> Option<LogPosition> {
+    let (epoch, end) = std::str::from_utf8(stored).ok()?.strip_suffix('\n')?.split_once(' ')?;
+    Some(LogPosition { epoch: epoch.parse().ok()?, end: end.parse().ok()? })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use odradek_disk::{Disk as _, Outage, SimulatedDisk};
+
+    use super::*;
+
+    #[test]
+    fn the_first_position_outlasts_losses_of_power_until_it_is_removed() {
+        let disk = SimulatedDisk::new(1);
+        disk.create_dir_all(Path::new("/data")).expect("created");
+        disk.sync_dir(Path::new("/")).expect("synced");
+        let start = |end| {
+            disk.restart(Outage::PowerLossOfAllUnsynced);
+            let folder = ReplicaFolder::open(Arc::new(disk.clone()), "/data".into()).expect("opened");
+            (folder.store_metadata_at_start(LogPosition { epoch: 1, end }).expect("stored").end, folder)
+        };
+        assert_eq!([start(10).0, start(20).0], [10, 10]);
+        start(30).1.remove_metadata_at_start().expect("removed");
+        assert_eq!(start(40).0, 40);
+        write_file_durably(&disk, &Path::new("/data").join(FILE), b"1 4").expect("written");
+        assert_eq!([start(50).0, start(60).0], [50, 50], "a truncated file is replaced");
+    }
+}
