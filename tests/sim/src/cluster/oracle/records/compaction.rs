@@ -16,6 +16,9 @@ use crate::cluster::record::{is_tombstone, key_of};
 pub(super) struct Passes {
     /// When a pass first found the tombstone at an offset, by the clock of its broker.
     tombstones: BTreeMap<Offset, Timestamp>,
+    /// The keys of those that were below the high watermark. After a loss of power, the history has only the committed
+    /// records that a client knows of.
+    deleted_keys: BTreeMap<Offset, u64>,
     /// The latest start of a pass.
     latest_ms: Timestamp,
     /// The start of the last pass of each broker, and the log at that time.
@@ -26,6 +29,7 @@ impl Passes {
     /// The log ends here after a loss of power. Others than the lost tombstones will have their offsets.
     pub(super) fn truncate(&mut self, end: Offset) {
         self.tombstones.split_off(&end);
+        self.deleted_keys.split_off(&end);
     }
 
     fn is_expired(&self, offset: Offset, now_ms: Timestamp, delete_retention_ms: i64) -> bool {
@@ -61,9 +65,8 @@ impl PartitionHistory {
     ) -> Option<&'a Entry> {
         let found = newest(leader.iter().map(|entry| (entry.offset, entry.value)));
         let is_deleted = |entry: &Entry| {
-            self.committed.range(entry.offset..).any(|(offset, later)| {
-                key_of(*later) == key_of(entry.value)
-                    && is_tombstone(*later)
+            self.passes.deleted_keys.range(entry.offset..).any(|(offset, key)| {
+                *key == key_of(entry.value)
                     && self.passes.is_expired(*offset, self.passes.latest_ms, delete_retention_ms)
             })
         };
@@ -118,6 +121,9 @@ impl Records {
         for tombstone in log.iter().filter(|entry| is_tombstone(entry.value)) {
             let found_ms = passes.tombstones.entry(tombstone.offset).or_insert(now_ms);
             *found_ms = now_ms.min(*found_ms);
+            if tombstone.offset < high_watermark {
+                passes.deleted_keys.insert(tombstone.offset, key_of(tombstone.value));
+            }
         }
         passes.latest_ms = passes.latest_ms.max(now_ms);
         passes.last.insert(broker, (now_ms, log));
