@@ -20,6 +20,9 @@ use crate::{network, tools};
 
 /// A JVM starts within 2 s, or within 10 s while compilers run. The first rebalance of a group takes another 3 s.
 const TIMEOUT: Duration = Duration::from_mins(2);
+/// kcat's timeout for metadata. A connection that is opened while kube-proxy changes its rules hangs until librdkafka gives
+/// up on it, after 30 s.
+const KCAT_METADATA_SECONDS: &str = "45";
 
 /// Clients with one bootstrap address.
 pub struct Clients<'a> {
@@ -121,7 +124,7 @@ impl<'a> Clients<'a> {
         if self.files.is_some() {
             command.args(["-F", "librdkafka.conf"]);
         }
-        command.args(["-E", "-b", &self.bootstrap]).args(arguments);
+        command.args(["-E", "-m", KCAT_METADATA_SECONDS, "-b", &self.bootstrap]).args(arguments);
         Ok(command)
     }
 
@@ -132,9 +135,10 @@ impl<'a> Clients<'a> {
         run_with_input(command, lines).await
     }
 
-    /// Writes each line as a record with kcat, `acks=all`.
+    /// Writes each line as a record with kcat, `acks=all`, each to a random partition.
     pub async fn produce_with_kcat(&self, topic: &str, lines: &[String]) -> Result<()> {
-        run_with_input(self.kcat(&["-P", "-t", topic, "-X", "acks=all"])?, lines).await
+        let command = self.kcat(&["-P", "-t", topic, "-X", "acks=all", "-X", "sticky.partitioning.linger.ms=0"])?;
+        run_with_input(command, lines).await
     }
 
     /// Writes each line as a record with kcat. Fails if the brokers do not acknowledge all of them in this many

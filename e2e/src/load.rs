@@ -25,7 +25,7 @@ const KEYS: u32 = 24;
 /// The consumer group.
 pub const GROUP: &str = "load";
 /// Timeout until the clients have started, or have processed what is pending. A JVM starts within 2 s, or within
-/// 10 s while compilers run, and requests time out after 30 s.
+/// 10 s while compilers run, and requests and attempts to connect time out after 30 s.
 const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A running producer and consumer.
@@ -87,8 +87,20 @@ impl<'a> Load<'a> {
         .await
     }
 
+    /// Waits until the producer writes, which may be 30 s after the brokers are ready again (docs/guides/operating.md,
+    /// "Clients return late").
+    pub async fn wait_for_progress(&mut self) -> Result<()> {
+        self.wait_for(self.acknowledged() + KEYS as usize).await
+    }
+
     /// Fails if a client has reported an error or has exited.
     pub fn check(&mut self) -> Result<()> {
+        self.check_no_errors()?;
+        self.producer.check_running()?;
+        self.consumer.check_running()
+    }
+
+    fn check_no_errors(&self) -> Result<()> {
         let errors = lock(&self.events).errors.clone();
         ensure!(
             errors.is_empty(),
@@ -97,8 +109,7 @@ impl<'a> Load<'a> {
             self.producer.log_tail(),
             &errors[..errors.len().min(3)]
         );
-        self.producer.check_running()?;
-        self.consumer.check_running()
+        Ok(())
     }
 
     /// The number of acknowledged records.
@@ -119,11 +130,12 @@ impl<'a> Load<'a> {
         Ok(std::mem::take(&mut lock(&self.events).acknowledged))
     }
 
-    /// Stops the producer, waits until the group has read all records, and checks them: each acknowledged record is in
-    /// the log at its offset, there are no duplicates, the records of each key are in order, the group has read all
-    /// of them, and no client has reported an error.
+    /// Checks that the producer still writes, and stops it. Then checks the records: each acknowledged one is in the log
+    /// at its offset, there are no duplicates, the records of each key are in order, the group reads all of them, and no
+    /// client has reported an error.
     pub async fn finish(mut self) -> Result<CheckedLoad> {
         self.check()?;
+        self.wait_for_progress().await?;
         self.producer.stop().await?;
         let log = read_log(self.clients, &self.topic).await?;
         until("the group has read all records", TIMEOUT, async || {
@@ -132,16 +144,9 @@ impl<'a> Load<'a> {
         })
         .await?;
         self.consumer.stop().await?;
+        let counts = format!("the topic has {} records, and {} were acknowledged", log.len(), self.acknowledged());
+        self.check_no_errors().context(counts)?;
         let events = std::mem::take(&mut *lock(&self.events));
-        ensure!(
-            events.errors.is_empty(),
-            "{} client errors: {:?}\nthe topic has {} records, and {} were acknowledged; the producer's log:\n{}",
-            events.errors.len(),
-            events.errors.first(),
-            log.len(),
-            events.acknowledged.len(),
-            self.producer.log_tail()
-        );
         history::check_log(&log, &events.acknowledged)?;
         Ok(CheckedLoad { acknowledged: events.acknowledged, log })
     }
@@ -197,9 +202,10 @@ impl Events {
     }
 }
 
-/// Whether the tool tried to send a record after it had closed its own producer.
+/// Whether the tool closed its own producer before or during the call of `send`. Such a record never left the client.
 fn is_sent_after_stop(event: &Value) -> bool {
     event["exception"].as_str().is_some_and(|exception| exception.ends_with("IllegalStateException"))
+        || event["message"] == "Producer closed while send in progress"
 }
 
 /// A Java tool that prints its events.
@@ -271,6 +277,7 @@ mod tests {
             r#"{"timestamp":1,"name":"record_data","key":"3","value":"27","topic":"t","partition":1,"offset":5}"#,
             r#"{"timestamp":1,"name":"offsets_committed","offsets":[],"success":true}"#,
             r#"{"timestamp":1,"name":"producer_send_error","value":"28","exception":"class java.lang.IllegalStateException"}"#,
+            r#"{"timestamp":1,"name":"producer_send_error","value":"28","message":"Producer closed while send in progress"}"#,
         ] {
             events.record(line).unwrap();
         }

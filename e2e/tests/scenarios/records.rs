@@ -29,7 +29,7 @@ pub(crate) async fn records_outlive_the_cluster_resource(cluster: &Cluster) -> R
     product::wait_for_condition(cluster, NAMESPACE, "clusters.odradek.dev", "first", "Ready", "True").await?;
     let clients = Clients::new(cluster, &product::bootstrap(NAMESPACE, "first")).await?;
     // Ready means that clients can connect now.
-    odradek_e2e::command::output(clients.kcat(&["-L", "-m", "30"])?, Duration::from_mins(1)).await?;
+    odradek_e2e::command::output(clients.kcat(&["-L"])?, Duration::from_mins(1)).await?;
     product::wait_for_condition(cluster, NAMESPACE, "topics.odradek.dev", "orders", "Ready", "True").await?;
 
     let by_java: Vec<String> = (0..500).map(|number| format!("java-{number}-{}", "j".repeat(number % 300))).collect();

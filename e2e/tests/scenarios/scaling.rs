@@ -150,7 +150,7 @@ impl Run<'_> {
     }
 
     async fn list_replicas(&self) -> Result<Replicas> {
-        let command = self.clients.kcat(&["-L", "-J", "-t", TOPIC])?;
+        let command = self.clients.kcat(&["-L", "-m", "5", "-J", "-t", TOPIC])?;
         let text = odradek_e2e::command::output(command, Duration::from_mins(1)).await?;
         let metadata: Value = serde_json::from_str(&text)?;
         let partitions = metadata["topics"][0]["partitions"].as_array().context("no partitions")?;

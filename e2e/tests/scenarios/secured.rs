@@ -182,6 +182,11 @@ async fn a_new_password_replaces_the_old_one(cluster: &Cluster) -> Result<()> {
         Ok(new)
     })
     .await?;
+    // The Secret is written first.
+    until("the broker accepts the new password", product::READY_TIMEOUT, async || {
+        output(new.kcat(&["-L", "-m", "5"])?, REFUSAL_TIMEOUT).await
+    })
+    .await?;
     let lines = ["after the rotation".to_owned()];
     new.produce_with_java("orders", &lines).await?;
     refused(write(&old, "orders")?, "invalid credentials").await

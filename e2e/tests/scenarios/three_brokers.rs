@@ -246,6 +246,7 @@ impl Run<'_> {
         println!("  all brokers are back {:.1} s after the loss of power", begun.elapsed().as_secs_f64());
         let generation = self.edit(json!({"paused": null})).await?;
         self.history.wait_until_ready(generation, product::READY_TIMEOUT).await?;
+        self.load.wait_for_progress().await?;
         self.report("all brokers lose power", begun, 0, 3)
     }
 }
