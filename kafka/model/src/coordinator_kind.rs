@@ -7,6 +7,8 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// Internal topic with the state of share partitions.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+/// The replication factor of [`MANAGED_TOPICS`], if there are enough brokers.
+pub const MANAGED_REPLICATION_FACTOR: usize = 3;
 
 /// Generates the enum and its lists from one table.
 macro_rules! kinds {

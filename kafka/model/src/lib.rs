@@ -22,7 +22,9 @@ pub use broker_settings::{
     BROKER_SETTINGS, BrokerSetting, CORDONED_LOG_DIRS, DEAD_LETTER_TOPIC, DynamicScope, GROUP_SETTINGS, GroupSetting,
     ShareGroupConfig, check_broker_settings, check_group_settings, dynamic_broker_setting,
 };
-pub use coordinator_kind::{CoordinatorKind, MANAGED_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+pub use coordinator_kind::{
+    CoordinatorKind, MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
+};
 pub use identity::{
     BrokerId, ClusterId, ClusterIdError, DirectoryId, NamedPartition, TopicId, TopicIdPartition, TopicPartition,
 };

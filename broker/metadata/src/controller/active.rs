@@ -29,7 +29,8 @@ use super::transition::{BrokerBefore, TransitionCause};
 use super::unclean_recovery::{self, LogReports, RecoveredPartition};
 use super::{
     AlterPartitionRefusal, BrokerState, ChangeBrokerState, CommandProgress, ControllerCommand, ControllerReply,
-    ControllerSettings, Decision, Heartbeat, MonotonicMs, RegisterBrokerError, decide, unclean_elections,
+    ControllerSettings, Decision, Heartbeat, MonotonicMs, RegisterBrokerError, decide, internal_topics,
+    unclean_elections,
 };
 use crate::{Image, Record};
 
@@ -54,6 +55,9 @@ const AFTER_SETTINGS_MS: i64 = 5_000;
 const PAUSE_THRESHOLD_MS: i64 = 1_000;
 /// Delay until maintenance continues when one run could not change all partitions.
 const CONTINUE_AFTER_MS: i64 = 1_000;
+/// Interval of partial maintenance while a reassignment keeps an internal partition from getting more replicas. Such partitions
+/// are small, so it usually ends within seconds.
+const RESIZE_RETRY_MS: i64 = 5_000;
 
 /// Chosen by the caller for each request and returned with its reply.
 pub type CorrelationId = u64;
@@ -123,7 +127,8 @@ pub struct ActiveController {
     /// In the order of `end`.
     pending_replies: VecDeque<PendingReply>,
     maintenance_at: MonotonicMs,
-    /// Time of an additional maintenance run that moves no leaders, after a change of settings or an unregistration.
+    /// Time of an additional maintenance run that moves no leaders: after a change of settings or an unregistration, or for
+    /// internal partitions that the last run had to skip.
     partial_maintenance_at: Option<MonotonicMs>,
     /// Time by which the next event must arrive, unless this process is paused.
     expected_at: MonotonicMs,
@@ -259,11 +264,12 @@ impl ActiveController {
                     let commands = [ControllerCommand::ElectLeaderless, ControllerCommand::BalanceLeaders, resize];
                     let is_complete = self.run_maintenance(&commands, now, wall_ms, &mut effects);
                     self.maintenance_at = now + if is_complete { MAINTENANCE_INTERVAL_MS } else { CONTINUE_AFTER_MS };
-                    self.partial_maintenance_at = None;
+                    self.partial_maintenance_at = self.resize_retry_at(now);
                 } else if self.partial_maintenance_at.is_some_and(|at| now >= at) {
                     let commands = [ControllerCommand::ElectLeaderless, resize];
                     let is_complete = self.run_maintenance(&commands, now, wall_ms, &mut effects);
-                    self.partial_maintenance_at = (!is_complete).then_some(now + CONTINUE_AFTER_MS);
+                    self.partial_maintenance_at =
+                        if is_complete { self.resize_retry_at(now) } else { Some(now + CONTINUE_AFTER_MS) };
                 }
             }
         }
@@ -404,6 +410,10 @@ impl ActiveController {
         if let Some(transition) = before.and_then(|(before, cause)| before.transition(&self.image, cause)) {
             transition.log();
         }
+    }
+
+    fn resize_retry_at(&self, now: MonotonicMs) -> Option<MonotonicMs> {
+        internal_topics::is_resize_deferred(&self.image).then_some(now + RESIZE_RETRY_MS)
     }
 
     /// Executes the commands. Returns whether each of them could change everything that it had to.

@@ -7,22 +7,18 @@
 
 use std::collections::BTreeMap;
 
-use odradek_model::{BrokerId, MANAGED_TOPICS, TopicIdPartition};
+use odradek_model::{BrokerId, MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, TopicIdPartition};
 
 use super::maintenance::{MAX_ELECTIONS, progress};
 use super::placement::{self, PlaceableBroker};
 use super::{CommandProgress, ControllerSettings, Decision, reassignment};
 use crate::{BrokerImage, Image, PartitionImage};
 
-/// Target replication factor, if there are enough brokers.
-const REPLICATION: usize = 3;
-
 /// Starts reassignments that add replicas, or remove those on brokers that leave.
 pub(super) fn resize(image: &Image, settings: &ControllerSettings, seed: u64) -> Decision<CommandProgress> {
     let staying: Vec<&BrokerImage> = image.brokers().filter(|broker| !broker.cordoned).map(AsRef::as_ref).collect();
-    let placeable: Vec<PlaceableBroker> =
-        placement::placeable(image).into_iter().filter(|broker| !broker.fenced).collect();
-    let wanted = placeable.len().min(REPLICATION);
+    let placeable = receivers(image);
+    let wanted = placeable.len().min(MANAGED_REPLICATION_FACTOR);
     let mut load: BTreeMap<BrokerId, usize> = BTreeMap::new();
     let internal = || MANAGED_TOPICS.into_iter().filter_map(|name| image.topic(name));
     for replica in internal().flat_map(|topic| topic.partitions.iter().flat_map(|p| p.replicas.iter())) {
@@ -54,6 +50,19 @@ pub(super) fn resize(image: &Image, settings: &ControllerSettings, seed: u64) ->
         }
     }
     progress(records)
+}
+
+/// Whether a partition needs more replicas once its reassignment has ended. [`resize`] skips it until then.
+pub(super) fn is_resize_deferred(image: &Image) -> bool {
+    let wanted = receivers(image).len().min(MANAGED_REPLICATION_FACTOR);
+    let topics = MANAGED_TOPICS.into_iter().filter_map(|name| image.topic(name));
+    let mut partitions = topics.flat_map(|topic| topic.partitions.iter());
+    partitions.any(|found| found.is_reassigning() && found.replicas.len() < wanted + found.removing.len())
+}
+
+/// The brokers that can copy a new replica now.
+fn receivers(image: &Image) -> Vec<PlaceableBroker<'_>> {
+    placement::placeable(image).into_iter().filter(|broker| !broker.fenced).collect()
 }
 
 /// The current replicas plus new ones up to `wanted`: in racks without a replica first, then on the least loaded

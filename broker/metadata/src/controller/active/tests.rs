@@ -207,6 +207,31 @@ fn maintenance_elects_preferred_leaders_and_adds_replicas_to_internal_topics() {
 }
 
 #[test]
+fn an_internal_partition_gets_its_replicas_soon_after_another_reassignment() {
+    let reassign = |replicas| {
+        let reassignments = vec![Reassignment { topic: odradek_model::OFFSETS_TOPIC.into(), partition: 0, replicas }];
+        let command = AlterReassignments { reassignments, allow_replication_factor_change: false };
+        ControllerEvent::Command(1, ControllerCommand::AlterReassignments(command))
+    };
+    let mut cluster = Cluster::of(3);
+    cluster.topic(odradek_model::OFFSETS_TOPIC, &[&[1, 2]], &[]);
+    let key = cluster.key(odradek_model::OFFSETS_TOPIC, 0);
+    let target_size_after_retry = |test: &mut TestController| {
+        test.heartbeat_all();
+        test.tick(test.now + RESIZE_RETRY_MS);
+        let partition = test.replayed.partition(key).expect("exists");
+        partition.replicas.len() - partition.removing.len()
+    };
+    let mut test = TestController::new(&cluster);
+    test.handle(reassign(Some(vec![1, 3])));
+    test.tick_after_join();
+    assert_eq!(target_size_after_retry(&mut test), 2);
+    test.handle(reassign(None));
+    assert_eq!(target_size_after_retry(&mut test), 3);
+    assert_eq!(test.controller.partial_maintenance_at, None);
+}
+
+#[test]
 fn a_change_of_settings_elects_for_leaderless_partitions_and_moves_no_leader() {
     let mut cluster = Cluster::of(3);
     cluster.topic("placed", &[&[2, 3]], &[]);
