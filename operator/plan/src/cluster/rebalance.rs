@@ -11,11 +11,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube_core::ResourceExt;
 use odradek_crds::cluster::{RebalancePreview, RebalanceStatus};
 use odradek_crds::{Cluster, names};
+use odradek_model::MANAGED_REPLICATION_FACTOR;
 
 use super::validated::ValidatedCluster;
 use crate::failure::PhaseFailure;
 use crate::fingerprint;
-use crate::placement::{self, Layout, Move, Obstacle, Plan, SPACE_RULE, Wish};
+use crate::placement::{self, Layout, LayoutPartition, Move, Obstacle, Plan, SPACE_RULE, Wish};
 use crate::quantity::count;
 
 /// Maximum length of `status.rebalance.request`.
@@ -160,13 +161,8 @@ pub fn decide(
         status.request = Some(request.clone());
     }
 
-    // Without the new brokers, the others would get their share.
-    let absent: Vec<String> = staying
-        .iter()
-        .filter(|id| !layout.brokers.iter().any(|broker| broker.id == **id && broker.is_alive))
-        .map(ToString::to_string)
-        .collect();
-    let must_wait = !absent.is_empty() && (!reasons.joined.is_empty() || !has_begun);
+    let awaited = awaited(&staying, reasons, layout, has_begun);
+    let must_wait = awaited.is_some();
     let has_reason = reasons != &Reasons { in_progress: reasons.in_progress, ..Reasons::default() };
     let plan = if has_reason && !must_wait { placement::plan(layout, &reasons.wish(layout)) } else { Plan::default() };
     let blocked = blocked(&reasons.leaving, &plan.obstacles);
@@ -199,10 +195,10 @@ pub fn decide(
             status.request = Some(request.clone());
         }
     } else {
-        let message = match &blocked {
-            Some(failure) => failure.message.clone(),
-            None if is_waiting => format!("{}; waiting for broker(s) {}", reasons.describe(), absent.join(", ")),
-            None => reasons.describe(),
+        let message = match (&blocked, awaited) {
+            (Some(failure), _) => failure.message.clone(),
+            (None, Some(awaited)) if is_waiting => format!("{}; waiting for {awaited}", reasons.describe()),
+            (None, _) => reasons.describe(),
         };
         status.message = Some(message.chars().take(2048).collect());
         status.partitions_moving = Some(count(moving.len() + moves.iter().filter(|next| next.bytes() > 0).count()));
@@ -210,6 +206,36 @@ pub fn decide(
         progress(&mut status, &previous, bytes, now);
     }
     Decision { cordon: has_begun || !(is_refused || is_waiting), moves, status, blocked }
+}
+
+/// What has to be there before moves are planned, for the status message.
+fn awaited(staying: &BTreeSet<i32>, reasons: &Reasons, layout: &Layout, has_begun: bool) -> Option<String> {
+    let is_growing = !reasons.joined.is_empty();
+    // Without the new brokers, the others would get their share.
+    let absent: Vec<String> = staying
+        .iter()
+        .filter(|id| !layout.brokers.iter().any(|broker| broker.id == **id && broker.is_alive))
+        .map(ToString::to_string)
+        .collect();
+    if !absent.is_empty() && (is_growing || !has_begun) {
+        return Some(format!("broker(s) {}", absent.join(", ")));
+    }
+    // A broker that gets its internal replicas before the others would look full, and get no share of other topics.
+    let partition = growing_internal_partition(staying, layout).filter(|_| is_growing)?;
+    Some(format!("the controller to add replicas to {}", partition.name()))
+}
+
+/// An internal partition to which the controller is about to add replicas. One with a replica on a broker that leaves does not
+/// count: its reassignment may be stuck until the planner moves that replica.
+fn growing_internal_partition<'a>(staying: &BTreeSet<i32>, layout: &'a Layout) -> Option<&'a LayoutPartition> {
+    let receivers = layout.brokers.iter().filter(|broker| staying.contains(&broker.id) && !broker.is_cordoned);
+    let wanted = receivers.count().min(MANAGED_REPLICATION_FACTOR);
+    layout.partitions.iter().find(|partition| {
+        partition.is_internal()
+            && partition.has_leader
+            && partition.replicas.len() < wanted
+            && partition.replicas.iter().all(|id| staying.contains(id))
+    })
 }
 
 /// Bytes, and the time that is left at the current speed.

@@ -117,6 +117,56 @@ fn new_brokers_get_their_share_once_all_of_them_have_joined() {
     assert!(!Reasons::of(&scene.cluster, &scene.valid()).any());
 }
 
+/// Broker 0 was alone, and has 12 partitions of `t`. The 50 of `__consumer_offsets` are on the brokers 0 and 1 so far.
+fn growing_from_one_broker(existing: i32, spec: &Value) -> Scene {
+    let mut scene = Scene::new(existing, spec);
+    scene.cluster.status.as_mut().unwrap().rebalance.as_mut().unwrap().brokers = vec![0];
+    let offsets = (0..50).map(|index| LayoutPartition {
+        topic: odradek_model::OFFSETS_TOPIC.into(),
+        bytes: if index == 6 { 12 * MIB } else { 0 },
+        ..partition(index, &[0, 1])
+    });
+    scene.layout.partitions = offsets.chain((0..12).map(|index| partition(index, &[0]))).collect();
+    scene
+}
+
+#[test]
+fn a_broker_that_gets_internal_replicas_first_still_gets_its_share_of_other_topics() {
+    let mut scene = growing_from_one_broker(3, &json!({}));
+    let reconcile = |scene: &mut Scene| {
+        for second in 0..100 {
+            for next in &scene.decide(false, second).moves {
+                scene.layout.apply(next);
+            }
+        }
+        scene.decide(false, 100).status
+    };
+    let before = reconcile(&mut scene);
+    for partition in &mut scene.layout.partitions[..50] {
+        partition.replicas = vec![0, 1, 2];
+    }
+    assert_eq!(reconcile(&mut scene).state, state::COMPLETE);
+    let shares = [0, 1, 2].map(|broker| scene.layout.replicas_on(broker) - 50);
+    assert!(shares.iter().all(|share| (3..=5).contains(share)), "{shares:?}");
+    assert!(before.message.unwrap().ends_with("waiting for the controller to add replicas to __consumer_offsets-0"));
+}
+
+#[test]
+fn nothing_waits_for_internal_replicas_that_the_controller_cannot_add() {
+    let mut two_brokers = growing_from_one_broker(2, &json!({}));
+    let mut cordoned = growing_from_one_broker(3, &json!({}));
+    cordoned.layout.brokers[2].is_cordoned = true;
+    let mut leaderless = growing_from_one_broker(3, &json!({}));
+    for partition in &mut leaderless.layout.partitions[..50] {
+        partition.has_leader = false;
+    }
+    let mut leaving = growing_from_one_broker(4, &json!({"replicas": 3, "decommission": [1]}));
+    for (case, scene) in [&mut two_brokers, &mut cordoned, &mut leaderless, &mut leaving].into_iter().enumerate() {
+        let decision = scene.decide(false, 10);
+        assert!(!decision.moves.is_empty(), "case {case}: {decision:?}");
+    }
+}
+
 #[test]
 fn an_impossible_wish_changes_nothing_and_names_the_partition() {
     let mut scene = Scene::new(3, &json!({"replicas": 1}));
