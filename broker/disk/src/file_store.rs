@@ -23,6 +23,14 @@ pub fn read_small_file(disk: &dyn Disk, path: &Path, max_len: usize) -> Result<O
     Ok(Some(bytes))
 }
 
+/// Removes a file; a missing one is no error. Does not sync the directory.
+pub fn remove_if_exists(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
+    match disk.remove_file(path) {
+        Err(error) if !error.is_not_found() => Err(error),
+        _ => Ok(()),
+    }
+}
+
 /// Name of the marker of a directory with a failed sync.
 pub const FAILED_SYNC_MARKER: &str = "failed-sync";
 

@@ -25,7 +25,8 @@ mod simulated;
 
 pub use error::{DiskError, DiskErrorKind, DiskOperation};
 pub use file_store::{
-    FAILED_SYNC_MARKER, clear_failed_sync, mark_failed_sync, read_small_file, rewrite_durably, write_file_durably,
+    FAILED_SYNC_MARKER, clear_failed_sync, mark_failed_sync, read_small_file, remove_if_exists, rewrite_durably,
+    write_file_durably,
 };
 pub use gated::{Gate, GateClosed, GateGuard, GateState, GatedDisk};
 pub use real::RealDisk;

@@ -11,8 +11,7 @@
 
 use crate::checkpoint::{checkpoint_lines, checkpoint_text};
 use crate::file_names::LEADER_EPOCH_CHECKPOINT;
-use crate::partition_files::remove_if_exists;
-use odradek_disk::{Disk, DiskError, DiskErrorKind, OpenMode, read_small_file, write_file_durably};
+use odradek_disk::{Disk, DiskError, DiskErrorKind, OpenMode, read_small_file, remove_if_exists, write_file_durably};
 use odradek_model::{LeaderEpoch, Offset};
 use std::ops::Deref;
 use std::path::{Path, PathBuf};

@@ -6,7 +6,9 @@ use crate::error::{LogError, ReadError};
 use crate::file_names::FileKind;
 use crate::index::SegmentIndexes;
 use crate::producers::ProducerStateManager;
-use odradek_disk::{Disk, DiskError, DiskErrorKind, DiskFile, DiskOperation, OpenMode, read_small_file};
+use odradek_disk::{
+    Disk, DiskError, DiskErrorKind, DiskFile, DiskOperation, OpenMode, read_small_file, remove_if_exists,
+};
 use odradek_model::Offset;
 use std::io;
 use std::path::Path;
@@ -129,13 +131,5 @@ pub(crate) fn read_producer_snapshot(
         Ok(bytes) => Ok(bytes.and_then(|bytes| ProducerStateManager::decode_snapshot(&bytes))),
         Err(error) if error.kind == DiskErrorKind::TooLarge => Ok(None),
         Err(error) => Err(error.into()),
-    }
-}
-
-/// Deletes a file, if there is one.
-pub(crate) fn remove_if_exists(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
-    match disk.remove_file(path) {
-        Err(error) if !error.is_not_found() => Err(error),
-        _ => Ok(()),
     }
 }

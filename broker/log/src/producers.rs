@@ -98,7 +98,7 @@ impl ProducerStateManager {
             return false;
         }
         let Some(state) = self.states.get(&header.producer_id) else { return false };
-        let skipped = header.base_sequence.wrapping_sub(state.next_sequence(header.producer_epoch)) & i32::MAX;
+        let skipped = entry::sequence_distance(state.next_sequence(header.producer_epoch), header.base_sequence);
         state.batches().last().is_none_or(|last| last.last_offset + 1 < gap_end)
             && !state.has_open_transaction()
             && header.producer_epoch >= state.epoch

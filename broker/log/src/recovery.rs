@@ -23,16 +23,16 @@ use crate::error::LogError;
 use crate::file_names::FileKind;
 use crate::index::{IndexBuilder, SegmentIndexes};
 use crate::open_transactions::confirm_transactions;
-use crate::partition_files::{
-    remove_if_exists, remove_indexes, remove_segment_files, write_aborted_index, write_indexes,
-};
+use crate::partition_files::{remove_indexes, remove_segment_files, write_aborted_index, write_indexes};
 use crate::planted::{Planted, PlantedBug};
 use crate::producers::ProducerStateManager;
 use crate::recovery_report::{LogRecoveryReport, RecoveryProgress};
 use crate::segment::{ActiveParts, Segment};
 use crate::segment_check::{CheckContext, CheckedSegment, InvalidBatch, check_segment};
 use crate::truncation_marker::{mark_truncation, unmark_truncation};
-use odradek_disk::{Disk, DiskFile, DiskOperation, OpenMode, clear_failed_sync, mark_failed_sync, rewrite_durably};
+use odradek_disk::{
+    Disk, DiskFile, DiskOperation, OpenMode, clear_failed_sync, mark_failed_sync, remove_if_exists, rewrite_durably,
+};
 use odradek_model::{Offset, Timestamp};
 use odradek_records::BatchError;
 use std::collections::{BTreeMap, BTreeSet};

@@ -8,8 +8,8 @@
 //! 3. The new file gets the name of the first `.log` file and replaces it.
 
 use crate::file_names::{FileKind, aborted_swap_path, parse_swap, swap_path};
-use crate::partition_files::{remove_if_exists, remove_segment_files};
-use odradek_disk::{DirEntry, Disk, DiskError};
+use crate::partition_files::remove_segment_files;
+use odradek_disk::{DirEntry, Disk, DiskError, remove_if_exists};
 use odradek_model::Offset;
 use std::path::Path;
 

@@ -5,8 +5,7 @@
 //! loss would then bring the old records back, in place of the new ones. With the marker, recovery completes the fsyncs. The
 //! marker itself needs none: after a power loss, everything that recovery sees is durable.
 
-use crate::partition_files::remove_if_exists;
-use odradek_disk::{Disk, DiskError, OpenMode};
+use odradek_disk::{Disk, DiskError, OpenMode, remove_if_exists};
 use std::path::Path;
 
 /// Name of the marker. Kafka ignores it.

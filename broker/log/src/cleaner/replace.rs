@@ -7,11 +7,10 @@ use crate::cleaner::{CleaningPass, Phase};
 use crate::error::LogError;
 use crate::file_names::{FileKind, aborted_swap_path, swap_path};
 use crate::log::Log;
-use crate::partition_files::remove_if_exists;
 use crate::planted::PlantedBug;
 use crate::segment::Segment;
 use crate::segment_replacement::complete_replacement;
-use odradek_disk::DiskError;
+use odradek_disk::{DiskError, remove_if_exists};
 use odradek_model::Offset;
 use std::sync::Arc;
 

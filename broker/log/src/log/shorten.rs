@@ -5,10 +5,9 @@
 //! last page, and later appends write into it. So a file whose end a consumer has got is replaced by a copy of its start.
 
 use crate::log::Log;
-use crate::partition_files::remove_if_exists;
 use crate::planted::PlantedBug;
 use crate::read_guard::RegionReceiver;
-use odradek_disk::{DiskError, DiskFile, OpenMode};
+use odradek_disk::{DiskError, DiskFile, OpenMode, remove_if_exists};
 use odradek_model::Offset;
 use std::path::Path;
 use std::sync::Arc;

@@ -13,6 +13,11 @@ const EARLIER_BATCHES_KEPT: usize = 3 * BATCHES_KEPT;
 /// They are forgotten after this many records, long before the sequence wraps and a new batch could look like one of them.
 const EARLIER_BATCHES_MAX_DISTANCE: i32 = 1 << 28;
 
+/// The number of records from one sequence number forward to another. 0 follows `i32::MAX`.
+pub(super) fn sequence_distance(from: i32, to: i32) -> i32 {
+    to.wrapping_sub(from) & i32::MAX
+}
+
 /// A batch of a producer (`BatchMetadata` in Kafka).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BatchMetadata {
@@ -108,12 +113,12 @@ impl ProducerStateEntry {
     /// The earlier batches are then forgotten, as on that leader: otherwise their retries would count as duplicates, and the
     /// batch after them as a gap.
     pub(super) fn push(&mut self, batch: BatchMetadata) {
-        let repeated = self.next_sequence(self.epoch).wrapping_sub(batch.first_sequence()) & i32::MAX;
+        let repeated = sequence_distance(batch.first_sequence(), self.next_sequence(self.epoch));
         if (1..1 << 30).contains(&repeated) {
             self.forget_batches();
         }
         let is_recent = |earlier: &BatchMetadata| {
-            batch.last_sequence.wrapping_sub(earlier.last_sequence) & i32::MAX < EARLIER_BATCHES_MAX_DISTANCE
+            sequence_distance(earlier.last_sequence, batch.last_sequence) < EARLIER_BATCHES_MAX_DISTANCE
         };
         if self.earlier_batches().first().is_some_and(|oldest| !is_recent(oldest)) {
             self.earlier_batches = Some(self.earlier_batches().iter().copied().filter(is_recent).collect());

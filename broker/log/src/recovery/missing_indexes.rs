@@ -10,7 +10,7 @@ use crate::batch_order::BatchOrder;
 use crate::error::LogError;
 use crate::file_names::FileKind;
 use crate::index::SegmentIndexes;
-use crate::partition_files::{read_aborted_index, read_producer_snapshot, remove_if_exists};
+use crate::partition_files::{read_aborted_index, read_producer_snapshot};
 use crate::planted::PlantedBug;
 use crate::producers::{ProducerReplay, ProducerStateManager};
 use crate::recovery::replay::TransactionVerifier;
@@ -18,7 +18,7 @@ use crate::recovery::{ListedFiles, LogLoader, ProgressReporter};
 use crate::recovery_report::LogRecoveryReport;
 use crate::salvage::rebuild_indexes;
 use crate::scan::{BatchScanner, ScanError};
-use odradek_disk::{DiskError, OpenMode, write_file_durably};
+use odradek_disk::{DiskError, OpenMode, remove_if_exists, write_file_durably};
 use odradek_model::Offset;
 use odradek_records::ControlRecord;
 
