@@ -5,7 +5,7 @@
 //! metadata before it registers, so after an interrupted start the end of the log is too high. A file keeps the position
 //! from the first start until one of them has registered.
 
-use odradek_disk::{DiskError, DiskErrorKind, read_small_file, write_file_durably};
+use odradek_disk::{DiskError, DiskErrorKind, read_small_file, remove_if_exists, write_file_durably};
 use odradek_model::LogPosition;
 
 use super::ReplicaFolder;
@@ -23,7 +23,11 @@ impl ReplicaFolder {
     /// Those of the disk, except for a full volume: the broker has to start in order to free space.
     pub fn store_metadata_at_start(&self, log_end: LogPosition) -> Result<LogPosition, DiskError> {
         let path = self.path.join(FILE);
-        if let Some(stored) = read_small_file(self.disk.as_ref(), &path, MAX_BYTES)? {
+        let stored = match read_small_file(self.disk.as_ref(), &path, MAX_BYTES) {
+            Err(error) if error.kind == DiskErrorKind::TooLarge => Some(Vec::new()),
+            read => read?,
+        };
+        if let Some(stored) = stored {
             if let Some(position) = parse(&stored) {
                 // The process that wrote it may have been killed before this step.
                 self.disk.sync_dir(&self.path)?;
@@ -41,10 +45,8 @@ impl ReplicaFolder {
     /// Removes the stored position after the registration. The broker must not be unfenced unless this succeeds: its next
     /// process would deny that it has led.
     pub fn remove_metadata_at_start(&self) -> Result<(), DiskError> {
-        match self.disk.remove_file(&self.path.join(FILE)) {
-            Err(error) if error.kind != DiskErrorKind::NotFound => Err(error),
-            _ => self.disk.sync_dir(&self.path),
-        }
+        remove_if_exists(self.disk.as_ref(), &self.path.join(FILE))?;
+        self.disk.sync_dir(&self.path)
     }
 }
 
@@ -75,7 +77,9 @@ mod tests {
         assert_eq!([start(10).0, start(20).0], [10, 10]);
         start(30).1.remove_metadata_at_start().expect("removed");
         assert_eq!(start(40).0, 40);
-        write_file_durably(&disk, &Path::new("/data").join(FILE), b"1 4").expect("written");
-        assert_eq!([start(50).0, start(60).0], [50, 50], "a truncated file is replaced");
+        for corrupt in [b"1 4".as_slice(), &[b'1'; MAX_BYTES + 1]] {
+            write_file_durably(&disk, &Path::new("/data").join(FILE), corrupt).expect("written");
+            assert_eq!([start(50).0, start(60).0], [50, 50], "{corrupt:?} is replaced");
+        }
     }
 }
