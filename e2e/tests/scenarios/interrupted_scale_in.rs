@@ -33,9 +33,9 @@ pub(crate) async fn an_interrupted_scale_in_loses_nothing(cluster: &Cluster) -> 
     let records: Vec<String> = (0..RECORDS).map(|number| format!("{number:0RECORD_BYTES$}")).collect();
     clients.produce_with_kcat(TOPIC, &records).await?;
 
-    // About 20 seconds of copying.
+    // At this rate the copying would outlast the timeout, so the removal of the throttle has to reach moves in progress.
     let begun = Instant::now();
-    let slow = json!({"replicas": 2, "rebalance": {"throttleBytesPerSec": 500_000}});
+    let slow = json!({"replicas": 2, "rebalance": {"throttleBytesPerSec": 10_000}});
     product::edit_cluster(cluster, NAMESPACE, NAME, slow).await?;
     until("replicas are being copied", STEP_TIMEOUT, async || {
         let rebalance = rebalance(cluster).await?;

@@ -107,17 +107,12 @@ impl Scaler<'_> {
                 self.publish("CordonedBroker", note).await;
             }
         }
+        // Also without new moves: with too low a rate, those in progress never end.
+        if !decision.moves.is_empty() || decision.status.partitions_moving > Some(0) {
+            self.apply_throttle().await?;
+        }
         if decision.moves.is_empty() {
             return Ok(());
-        }
-        let rate = self.cluster.spec.rebalance.and_then(|rebalance| rebalance.throttle_bytes_per_sec);
-        let service = names::bootstrap_service(&key.name);
-        if rate.is_some() {
-            self.mark(&service, names::THROTTLED_ANNOTATION, true).await?;
-            kafka.limit_copying(&key, rate).await.map_err(failed)?;
-        } else if self.is_marked(&service, names::THROTTLED_ANNOTATION) {
-            kafka.limit_copying(&key, None).await.map_err(failed)?;
-            self.mark(&service, names::THROTTLED_ANNOTATION, false).await?;
         }
         let refused = kafka.reassign(&key, &decision.moves, false).await.map_err(failed)?;
         let (cluster, namespace) = (&key.name, &key.namespace);
@@ -126,6 +121,22 @@ impl Scaler<'_> {
             // The partition has changed since the layout was read, or its topic was deleted. The next step makes a new
             // plan.
             warn!(cluster, namespace, refused = refused.len(), first, "the controller refused reassignments");
+        }
+        Ok(())
+    }
+
+    /// Sets the rate of the spec, or removes one that the operator has set.
+    async fn apply_throttle(&self) -> Result<(), PhaseFailure> {
+        let failed = |error| kafka_failure("cannot apply spec.rebalance.throttleBytesPerSec", &error);
+        let (kafka, key) = (&self.context.kafka, key(self.cluster));
+        let rate = self.cluster.spec.rebalance.and_then(|rebalance| rebalance.throttle_bytes_per_sec);
+        let service = names::bootstrap_service(&key.name);
+        if rate.is_some() {
+            self.mark(&service, names::THROTTLED_ANNOTATION, true).await?;
+            kafka.limit_copying(&key, rate).await.map_err(failed)?;
+        } else if self.is_marked(&service, names::THROTTLED_ANNOTATION) {
+            kafka.limit_copying(&key, None).await.map_err(failed)?;
+            self.mark(&service, names::THROTTLED_ANNOTATION, false).await?;
         }
         Ok(())
     }

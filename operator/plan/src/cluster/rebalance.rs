@@ -222,7 +222,8 @@ fn awaited(staying: &BTreeSet<i32>, reasons: &Reasons, layout: &Layout, has_begu
     }
     // A broker that gets its internal replicas before the others would look full, and get no share of other topics.
     let partition = growing_internal_partition(staying, layout).filter(|_| is_growing)?;
-    Some(format!("the controller to add replicas to {}", partition.name()))
+    let what = if partition.is_moving() { "the reassignment of" } else { "the controller to add replicas to" };
+    Some(format!("{what} {}", partition.name()))
 }
 
 /// An internal partition to which the controller is about to add replicas. One with a replica on a broker that leaves does not
