@@ -49,13 +49,20 @@ pub struct FairQueue {
     released: Semaphore,
     round: AtomicU64,
     turns: AtomicU64,
+    stall_time: Duration,
 }
 
 impl FairQueue {
     /// A queue for connections that are served by `threads`, at least 1.
     pub fn new(threads: usize) -> Self {
         let released = Semaphore::new(threads * RELEASED_PER_THREAD);
-        Self { released, round: AtomicU64::new(0), turns: AtomicU64::new(0) }
+        Self { released, round: AtomicU64::new(0), turns: AtomicU64::new(0), stall_time: STALL_TIME }
+    }
+
+    /// Sets how long connections wait while none has a turn. For tests of the order, which a pause of the machine would change.
+    #[must_use]
+    pub fn with_stall_time(self, stall_time: Duration) -> Self {
+        Self { stall_time, ..self }
     }
 
     /// Counts a received request, and forgets the work of earlier rounds.
@@ -73,7 +80,7 @@ impl FairQueue {
         let mut release = pin!(self.released.acquire());
         let _permit = loop {
             let turns = self.turns.load(Ordering::Relaxed);
-            match timeout(STALL_TIME, &mut release).await {
+            match timeout(self.stall_time, &mut release).await {
                 Ok(permit) => break permit,
                 Err(_) if self.turns.load(Ordering::Relaxed) == turns => return work.bytes.store(0, Ordering::Relaxed),
                 Err(_) => {}

@@ -265,6 +265,9 @@ async fn the_metadata_position_of_a_start_is_stored_until_the_broker_has_registe
     let start = odradek_runtime::start_until(cluster.configs[0].clone(), HostResources::default(), is_stored);
     assert!(matches!(Box::pin(start).await, Err(StartError::Stopped)));
     assert_ne!(std::fs::read_to_string(&file).unwrap(), "0 0\n");
+    // A stopped start does not wait for its listener, since the program exits.
+    let address = ("127.0.0.1", cluster.configs[0].brokers[0].port);
+    cluster.until("the private port is free", |_| std::net::TcpListener::bind(address).ok().map(drop)).await;
     cluster.start_all().await;
     assert!(!file.exists());
     cluster.kill_all().await;

@@ -7,11 +7,11 @@ use std::io::Write;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use odradek_harness::wait_until_async;
+use odradek_harness::{TIMEOUT, wait_until_async};
 use odradek_net::budget::Budget;
 use odradek_net::connection::ConnectionLimits;
 use odradek_net::connection_quota::{ConnectionMaxima, ConnectionQuota};
-use odradek_net::fair_queue::{QUANTUM, REQUEST_BYTES};
+use odradek_net::fair_queue::{FairQueue, QUANTUM, REQUEST_BYTES};
 use odradek_net::listener::{ConnectionObserver, Listener, ListenerSecurity};
 use odradek_net::{CloseReason, ConnectionContext, EncodedResponse, RequestOutcome, Service, StartedRequest};
 use odradek_wire::RequestEffect;
@@ -90,11 +90,12 @@ async fn check_fairness(load: Load) {
         tokio::spawn(async move { tokio::io::copy(&mut reader, &mut tokio::io::sink()).await });
     }
     let recorder = Arc::new(Recorder { load, quiet, started: Mutex::default() });
+    let fair_queue = FairQueue::new(1).with_stall_time(TIMEOUT);
     let listener = Listener {
         name: "test".into(),
         security: ListenerSecurity::default(),
         service: Arc::clone(&recorder),
-        limits: Arc::new(ConnectionLimits::new(Budget::new(128 << 20))),
+        limits: Arc::new(ConnectionLimits { fair_queue, ..ConnectionLimits::new(Budget::new(128 << 20)) }),
         connections: ConnectionQuota::new(ConnectionMaxima::of(1000)),
         limit_warnings: Arc::default(),
         observer: Arc::clone(&recorder) as _,
