@@ -32,10 +32,9 @@ fn start_copier(copy: &CopiedTopic, id: u32, folder: &Path) -> Result<Process> {
     programs::start_tool("org.apache.kafka.tools.TransactionalMessageCopier", &arguments, &log)
 }
 
-fn check_copiers(bootstrap: &str, replicas: i32, records: u32) -> Result<()> {
-    let copy = CopiedTopic::create(bootstrap, PARTITIONS, replicas, records)?;
+fn check_copiers(copy: &CopiedTopic) -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let start = |id| start_copier(&copy, id, folder.path());
+    let start = |id| start_copier(copy, id, folder.path());
     let (mut killed, mut other) = (start(0)?, start(1)?);
     copy.wait_for_a_third(|| killed.check_running().and_then(|()| other.check_running()))?;
     killed.kill();
@@ -50,13 +49,14 @@ fn check_copiers(bootstrap: &str, replicas: i32, records: u32) -> Result<()> {
 fn records_are_copied_once_although_a_copier_is_killed() -> Result<()> {
     let options = StartOptions { has_small_heap: true, ..StartOptions::default() };
     let broker = Broker::start_with(Flavor::from_environment()?, options)?;
-    check_copiers(&broker.bootstrap(), 1, 6_000)
+    check_copiers(&CopiedTopic::create(&broker.bootstrap(), PARTITIONS, 1, 6_000)?)
 }
 
 #[test]
 #[ignore = "takes minutes: make check-exactly-once"]
 fn records_are_copied_once_while_brokers_are_killed() -> Result<()> {
     let mut brokers = kills::start_brokers()?;
-    let bootstrap = brokers.bootstrap();
-    kills::kill_during(&mut brokers, || check_copiers(&bootstrap, 3, 20_000))
+    // Before the first kill: librdkafka does not retry CreateTopics after NOT_CONTROLLER.
+    let copy = CopiedTopic::create(&brokers.bootstrap(), PARTITIONS, 3, 20_000)?;
+    kills::kill_during(&mut brokers, || check_copiers(&copy))
 }
