@@ -24,3 +24,4 @@ mod streams;
 mod streams_groups;
 mod tokens;
 mod tools;
+mod volumes;
