@@ -179,6 +179,10 @@ check-upgrade: setup-clients ## Upgrades three brokers of an earlier version und
 
 ##@ Other checks, and benchmarks
 
+.PHONY: check-volumes
+check-volumes: setup-base ## Damages or restores each kind of file of one broker and of three, and reads everything back; flips bits under load; ARGS=name.
+	tools/checks/run volumes $(ARGS)
+
 .PHONY: check-isolation
 check-isolation: setup-base ## Attacks a broker with every request, with and without an account, while other clients are measured; ARGS=--help for more.
 	$(DIST_BUILD) odradek-isolation

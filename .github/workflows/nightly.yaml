@@ -41,6 +41,7 @@ jobs:
           - check-speed
           - check-tools
           - check-upgrade
+          - check-volumes
     steps:
       - uses: actions/checkout@v5
         with:

@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: Apache-2.0
+//! A case of the sweep, and the line of text that describes and repeats it.
+
+use super::damage::Damage;
+use anyhow::{Context, Result, bail};
+use std::fmt::{self, Debug, Display};
+use std::str::FromStr;
+
+/// How the broker ends before its volume is damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stop {
+    Clean,
+    Kill,
+}
+
+/// Which machines have another boot id afterwards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reboot {
+    None,
+    Victim,
+    /// All that were down.
+    All,
+}
+
+/// When the damaged broker starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Start {
+    /// All brokers were down, and it starts before the others.
+    First,
+    Together,
+    Last,
+    /// The other brokers have kept running, and have accepted more records.
+    Alone,
+}
+
+impl Stop {
+    pub(super) const ALL: [Self; 2] = [Self::Clean, Self::Kill];
+}
+
+impl Reboot {
+    pub(super) const ALL: [Self; 3] = [Self::None, Self::Victim, Self::All];
+}
+
+impl Start {
+    pub(super) const ALL: [Self; 4] = [Self::First, Self::Together, Self::Last, Self::Alone];
+}
+
+/// One start of a broker with a damaged volume.
+#[derive(Clone, Debug)]
+pub(super) struct Case {
+    pub(super) brokers: usize,
+    pub(super) stop: Stop,
+    pub(super) reboot: Reboot,
+    /// The damaged broker. Broker 0 is the last leader, and the last one to stop.
+    pub(super) victim: i32,
+    pub(super) start: Start,
+    pub(super) has_scrubber: bool,
+    /// Chooses among the files of a target, and the position of the damage.
+    pub(super) seed: u64,
+    /// Targets as [`super::files::targets`] names them, at most one in each partition.
+    pub(super) damages: Vec<(String, Damage)>,
+}
+
+impl Display for Case {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { brokers, stop, reboot, victim, start, has_scrubber, seed, damages } = self;
+        let choices = format!("stop={stop:?} reboot={reboot:?} victim={victim} start={start:?}").to_lowercase();
+        write!(formatter, "brokers={brokers} {choices} scrubber={has_scrubber} seed={seed}")?;
+        damages.iter().try_for_each(|(target, damage)| write!(formatter, " {target}:{damage:?}"))
+    }
+}
+
+impl FromStr for Case {
+    type Err = anyhow::Error;
+
+    /// Parses what [`Display`] writes. Words that are left out have the values of the simplest case.
+    fn from_str(text: &str) -> Result<Self> {
+        let mut case = Self {
+            brokers: 1,
+            stop: Stop::Clean,
+            reboot: Reboot::None,
+            victim: 0,
+            start: Start::Together,
+            has_scrubber: true,
+            seed: 0,
+            damages: Vec::new(),
+        };
+        for word in text.split_whitespace() {
+            match (word.split_once('='), word.rsplit_once(':')) {
+                (Some(("brokers", value)), _) => case.brokers = value.parse()?,
+                (Some(("stop", value)), _) => case.stop = named(&Stop::ALL, value)?,
+                (Some(("reboot", value)), _) => case.reboot = named(&Reboot::ALL, value)?,
+                (Some(("victim", value)), _) => case.victim = value.parse()?,
+                (Some(("start", value)), _) => case.start = named(&Start::ALL, value)?,
+                (Some(("scrubber", value)), _) => case.has_scrubber = value.parse()?,
+                (Some(("seed", value)), _) => case.seed = value.parse()?,
+                (_, Some((target, damage))) => case.damages.push((target.to_owned(), named(&Damage::ALL, damage)?)),
+                _ => bail!("{word:?} is neither a known NAME=VALUE nor TARGET:DAMAGE"),
+            }
+        }
+        Ok(case)
+    }
+}
+
+fn named<T: Copy + Debug>(choices: &[T], name: &str) -> Result<T> {
+    let found = choices.iter().find(|choice| format!("{choice:?}").eq_ignore_ascii_case(name));
+    found.copied().with_context(|| format!("{name:?} is none of {choices:?}"))
+}

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Chooses the cases of a whole sweep: each kind of file with each damage, under circumstances that a seed samples.
+
+use super::case::{Case, Reboot, Start, Stop};
+use super::damage::Damage;
+use super::files::{WHOLE_DIRECTORY, kind_of, targets, topic_of};
+use super::fixture::Fixture;
+use anyhow::Result;
+use odradek_harness::Random;
+use std::collections::BTreeMap;
+
+/// The cases for one size of cluster. `filter` lists parts of the wanted `KIND:DAMAGE`, separated by commas.
+pub(super) fn cases(brokers: usize, fixtures: &[(Stop, &Fixture)], seed: u64, filter: &str) -> Result<Vec<Case>> {
+    let mut random = Random::new(seed ^ brokers as u64);
+    // Some files exist only after one kind of stop, or only on some brokers.
+    let mut places: BTreeMap<(String, Damage), Vec<(Stop, i32, String)>> = BTreeMap::new();
+    for (stop, fixture) in fixtures {
+        for victim in 0..brokers as i32 {
+            let volume = fixture.volume(victim);
+            for (target, paths) in targets(&volume.data)? {
+                for damage in Damage::ALL {
+                    if paths.iter().any(|path| damage.changes(&volume, path)) {
+                        places.entry((kind_of(&target), damage)).or_default().push((*stop, victim, target.clone()));
+                    }
+                }
+            }
+        }
+    }
+    places.retain(|(kind, damage), _| filter.split(',').any(|part| format!("{kind}:{damage:?}").contains(part)));
+    let mut places: Vec<_> = places.into_iter().collect();
+    places.sort_by_cached_key(|_| random.next_u64());
+
+    let mut cases: Vec<Case> = Vec::new();
+    for ((kind, damage), places) in places {
+        if kind == WHOLE_DIRECTORY {
+            cases.extend(restores(brokers, damage, &mut random));
+            continue;
+        }
+        // Partitions are independent, so one start can test a file of each. Other files concern all partitions.
+        let shared = cases.iter_mut().find_map(|case| {
+            let is_free =
+                |topic: &str| case.damages.iter().all(|(other, _)| topic_of(other).is_some_and(|it| it != topic));
+            let fits = |(stop, victim, target): &&(Stop, i32, String)| {
+                (*stop, *victim) == (case.stop, case.victim) && topic_of(target).is_some_and(is_free)
+            };
+            let fitting: Vec<_> = places.iter().filter(fits).collect();
+            let is_possible = !fitting.is_empty() && (case.has_scrubber || !damage.needs_scrubber());
+            is_possible.then(|| (pick(&fitting, &mut random).2.clone(), case))
+        });
+        if let Some((target, case)) = shared {
+            case.damages.push((target, damage));
+        } else {
+            // The last leader is the victim in half of the cases, since its damage can do the most harm.
+            let weighted: Vec<_> = places.iter().chain(places.iter().filter(|place| place.1 == 0)).collect();
+            let (stop, victim, target) = pick(&weighted, &mut random);
+            cases.push(sample(brokers, *stop, *victim, (target.clone(), damage), &mut random));
+        }
+    }
+    Ok(cases)
+}
+
+/// The whole directory is replaced after each kind of stop, on each broker, and with each order of the starts.
+fn restores(brokers: usize, damage: Damage, random: &mut Random) -> Vec<Case> {
+    let is_restore = matches!(damage, Damage::Backup | Damage::Snapshot);
+    // A missing directory is the same as an empty one. A single broker with an empty directory is a new cluster.
+    if damage == Damage::Delete || (brokers == 1 && !is_restore) {
+        return Vec::new();
+    }
+    let mut cases = Vec::new();
+    for stop in Stop::ALL {
+        for victim in 0..brokers as i32 {
+            let case =
+                |random: &mut Random| sample(brokers, stop, victim, (WHOLE_DIRECTORY.to_owned(), damage), random);
+            if brokers > 1 && is_restore {
+                cases.extend(Start::ALL.map(|start| Case { start, ..case(random) }));
+            } else {
+                cases.push(case(random));
+            }
+        }
+    }
+    cases
+}
+
+fn sample(brokers: usize, stop: Stop, victim: i32, damage: (String, Damage), random: &mut Random) -> Case {
+    Case {
+        brokers,
+        stop,
+        reboot: pick(&[Reboot::None, Reboot::None, Reboot::Victim, Reboot::All], random),
+        victim,
+        start: if brokers == 1 { Start::Together } else { pick(&Start::ALL, random) },
+        // Without the scrubber, the start or the first read has to notice the damage.
+        has_scrubber: damage.1.needs_scrubber() || pick(&[false, true], random),
+        seed: random.between(0, 1_000_000),
+        damages: vec![damage],
+    }
+}
+
+fn pick<T: Copy>(choices: &[T], random: &mut Random) -> T {
+    choices[random.between(0, choices.len() as u64) as usize]
+}

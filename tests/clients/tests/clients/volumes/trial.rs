@@ -1,0 +1,270 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Runs one case: copies the fixture, damages a volume, starts the brokers, and decides whether the outcome is allowed.
+
+use super::audit::{audit, audit_strictly};
+use super::case::{Case, Reboot, Start, Stop};
+use super::cluster::{Cluster, DAMAGED_REPLICAS, SCRUBBER_ROUNDS};
+use super::damage::{Damage, Volume};
+use super::files::{WHOLE_DIRECTORY, list_tree, targets, topic_of};
+use super::fixture::{Fixture, settle};
+use super::ledger::{Ledger, OFFSETS_TOPIC, SHARE_STATE_TOPIC, Usage};
+use super::reading::{Fault, Symptom};
+use super::wire::crc32c;
+use anyhow::{Context, Result, ensure};
+use odradek_harness::{BrokerHost, Random, eventually};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// How long the brokers that start first are alone. There is no event to wait for, since they may be unable to serve clients.
+const HEAD_START: Duration = Duration::from_secs(3);
+
+/// An allowed outcome other than serving everything. Only a single broker may have one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Loss {
+    /// The broker has refused to start, and has named the file.
+    Refused,
+    /// The broker runs, and has named the file.
+    Reported,
+    /// The end of a log is gone after a kill. No surviving file has to show where the log ended.
+    LostTail,
+    /// The whole directory is an older copy, and the broker serves all that the copy contains.
+    OlderDirectory,
+}
+
+/// A damage that was applied.
+pub(super) struct Wound {
+    target: String,
+    damage: Damage,
+    /// The path within the data directory.
+    path: PathBuf,
+    pub(super) description: String,
+}
+
+/// A case in progress.
+pub(super) struct Trial<'a> {
+    case: &'a Case,
+    fixture: &'a Fixture,
+    timeout: Duration,
+    cluster: Cluster,
+    ledger: Ledger,
+    volume: Volume,
+    pub(super) wounds: Vec<Wound>,
+    /// The damages of the case for which the directory had no file.
+    pub(super) left_out: Vec<(String, Damage)>,
+}
+
+impl<'a> Trial<'a> {
+    pub(super) fn prepare(
+        case: &'a Case,
+        fixture: &'a Fixture,
+        directory: &Path,
+        hosts: &[BrokerHost],
+        timeout: Duration,
+    ) -> Result<Self> {
+        let cluster = Cluster::configure(directory, &hosts[..case.brokers])?;
+        fixture.copy_to(&cluster)?;
+        if fixture.has_scrubber {
+            cluster.set_scrubber(case.has_scrubber)?;
+        }
+        let mut volume = Volume { data: cluster.brokers.data_dir(case.victim), ..fixture.volume(case.victim) };
+        if case.start == Start::Alone {
+            volume.snapshot = directory.join("snapshot");
+        }
+        let ledger = fixture.ledger.clone();
+        Ok(Self { case, fixture, timeout, cluster, ledger, volume, wounds: Vec::new(), left_out: Vec::new() })
+    }
+
+    pub(super) fn run(&mut self) -> Result<BTreeSet<Loss>> {
+        if self.case.start == Start::Alone {
+            self.stop_victim_alone().context("before the damage")?;
+        }
+        self.damage()?;
+        if self.case.brokers == 1 {
+            return self.check_single_broker();
+        }
+        self.start()?;
+        self.wait_for_scrubber()?;
+        audit_strictly(&mut self.cluster, &mut self.ledger, self.timeout)?;
+        self.check_writes()?;
+        if self.fixture.has_scrubber {
+            self.cluster.wait_for_metric(self.case.victim, DAMAGED_REPLICAS, |replicas| replicas == 0)?;
+        }
+        Ok(BTreeSet::new())
+    }
+
+    fn stop_victim_alone(&mut self) -> Result<()> {
+        let (victim, mut client) = (self.case.victim, self.cluster.client());
+        self.cluster.start_all()?;
+        settle(&mut self.cluster, &mut self.ledger)?;
+        self.cluster.snapshot(victim, &self.volume.snapshot)?;
+        self.ledger.write_rounds(&mut client, 1)?;
+        match self.case.stop {
+            Stop::Clean => self.cluster.terminate(victim)?,
+            Stop::Kill => self.cluster.brokers.kill(victim)?,
+        }
+        // In the other cases the victim returns at once, perhaps before the controller has noticed its end.
+        self.ledger.write_rounds(&mut client, (self.case.seed % 2) as usize)
+    }
+
+    fn damage(&mut self) -> Result<()> {
+        let targets = targets(&self.volume.data)?;
+        for (target, damage) in &self.case.damages {
+            // A damage does not depend on the others, so that a failed case can be repeated with only one of them.
+            let mut random = Random::new(self.case.seed ^ u64::from(crc32c(target.as_bytes())));
+            let paths = targets.get(target).into_iter().flatten();
+            let paths: Vec<_> = paths.filter(|path| damage.changes(&self.volume, path)).collect();
+            if paths.is_empty() {
+                self.left_out.push((target.clone(), *damage));
+                continue;
+            }
+            let path = paths[random.between(0, paths.len() as u64) as usize].clone();
+            let place = damage.apply(&self.volume, &path, &mut random)?;
+            let description = format!("{damage:?} of ./{}: {place}", path.display());
+            self.wounds.push(Wound { target: target.clone(), damage: *damage, path, description });
+        }
+        Ok(())
+    }
+
+    fn start(&mut self) -> Result<()> {
+        let (victim, running) = (self.case.victim, self.cluster.brokers.running());
+        let others: Vec<i32> =
+            self.cluster.brokers.ids().into_iter().filter(|id| *id != victim && !running.contains(id)).collect();
+        let rebooted = match self.case.reboot {
+            Reboot::None => Vec::new(),
+            Reboot::Victim => vec![victim],
+            Reboot::All => [&others[..], &[victim]].concat(),
+        };
+        rebooted.into_iter().try_for_each(|id| self.cluster.set_boot_id(id, "second-boot"))?;
+        let (early, late) =
+            if self.case.start == Start::Last { (others, vec![victim]) } else { (vec![victim], others) };
+        early.iter().try_for_each(|id| self.cluster.brokers.start(*id))?;
+        if matches!(self.case.start, Start::First | Start::Last) {
+            std::thread::sleep(HEAD_START);
+        }
+        late.into_iter().try_for_each(|id| self.cluster.brokers.start(id))
+    }
+
+    /// The first round after a start may continue an interrupted one, so only the second one covers every segment.
+    fn wait_for_scrubber(&mut self) -> Result<()> {
+        let is_needed = self.wounds.iter().any(|wound| wound.damage.needs_scrubber());
+        if is_needed && self.case.has_scrubber && self.fixture.has_scrubber {
+            self.cluster.wait_for_metric(self.case.victim, SCRUBBER_ROUNDS, |rounds| rounds >= 2)?;
+        }
+        Ok(())
+    }
+
+    /// Producers, the transaction, groups and queues must be able to continue where they were.
+    fn check_writes(&mut self) -> Result<()> {
+        self.ledger.write_rounds(&mut self.cluster.client(), 1).context("writing after the damage")?;
+        audit_strictly(&mut self.cluster, &mut self.ledger, self.timeout).context("after further writes")
+    }
+
+    fn check_single_broker(&mut self) -> Result<BTreeSet<Loss>> {
+        let mut losses = BTreeSet::new();
+        if let Some(wound) = self.wounds.iter().find(|wound| wound.target == WHOLE_DIRECTORY) {
+            let (backup, snapshot) = (&self.fixture.ledger_of_backup, &self.fixture.ledger_of_snapshot);
+            self.ledger = if wound.damage == Damage::Backup { backup } else { snapshot }.clone();
+            losses.insert(Loss::OlderDirectory);
+        }
+        let intact = self.intact_segments()?;
+        self.start()?;
+        let mut client = self.cluster.client();
+        let has_exited = eventually(self.timeout, || match self.cluster.brokers.check_running() {
+            Ok(()) => client.topics(0).map(|_| false),
+            Err(_) => Ok(true),
+        });
+        if has_exited.context("the broker neither serves clients nor exits")? {
+            let log = self.cluster.brokers.log(0);
+            ensure!(!log.contains("panicked"), "the broker has panicked");
+            let is_named = self.wounds.iter().any(|wound| wound.is_named_in(&log));
+            ensure!(is_named, "the broker refuses to start, and names no damaged file: {:?}", log.lines().last());
+            losses.insert(Loss::Refused);
+        } else {
+            self.wait_for_scrubber()?;
+            let excuse = |cluster: &Cluster, fault: &Fault| excuse(self.case, &self.wounds, cluster, fault);
+            let is_excused = |cluster: &Cluster, fault: &Fault| excuse(cluster, fault).is_some();
+            let faults = audit(&mut self.cluster, &self.ledger, self.timeout, is_excused)?;
+            losses.extend(faults.iter().filter_map(|fault| excuse(&self.cluster, fault)));
+            if faults.is_empty() {
+                self.check_writes()?;
+            }
+            self.cluster.terminate(0)?;
+        }
+        self.check_kept(&intact)?;
+        Ok(losses)
+    }
+
+    /// The segments of the undamaged topics that neither retention nor compaction changes.
+    fn intact_segments(&self) -> Result<Vec<(PathBuf, Vec<u8>)>> {
+        let mut segments = Vec::new();
+        for topic in self.ledger.topics.iter().filter(|topic| !matches!(topic.usage, Usage::Trimmed | Usage::Compacted))
+        {
+            if self.wounds.iter().all(|wound| topic_of(&wound.target) != Some(&topic.name)) {
+                let directory = self.volume.data.join(format!("{}-0", topic.name));
+                for path in list_tree(&directory)?.into_iter().filter(|path| path.extension() == Some("log".as_ref())) {
+                    segments.push((directory.join(&path), std::fs::read(directory.join(path))?));
+                }
+            }
+        }
+        Ok(segments)
+    }
+
+    /// The broker may append to a segment, or set its directory aside.
+    fn check_kept(&self, segments: &[(PathBuf, Vec<u8>)]) -> Result<()> {
+        let files = list_tree(&self.volume.data)?;
+        for (segment, bytes) in segments {
+            let mut namesakes = files.iter().filter(|path| path.file_name() == segment.file_name());
+            let is_kept = namesakes
+                .any(|path| std::fs::read(self.volume.data.join(path)).is_ok_and(|now| now.starts_with(bytes)));
+            ensure!(is_kept, "the broker has deleted or changed the intact segment {}", segment.display());
+        }
+        Ok(())
+    }
+}
+
+/// Why a single broker may have this fault, if it may.
+fn excuse(case: &Case, wounds: &[Wound], cluster: &Cluster, fault: &Fault) -> Option<Loss> {
+    let log = cluster.brokers.log(0);
+    let mut causes = wounds.iter().filter(|wound| wound.concerns(fault));
+    if causes.clone().any(|wound| wound.is_named_in(&log)) {
+        return Some(Loss::Reported);
+    }
+    // Without the end of the metadata log, the topics that were created last are unknown.
+    let is_tail = |wound: &Wound| {
+        wound.can_lose_tail() && (fault.symptom == Symptom::Behind || wound.target.starts_with("__metadata/"))
+    };
+    (case.stop == Stop::Kill && causes.any(is_tail)).then_some(Loss::LostTail)
+}
+
+impl Wound {
+    /// Whether the message of a failed case mentions the damaged partition.
+    pub(super) fn is_mentioned_in(&self, message: &str) -> bool {
+        topic_of(&self.target).is_some_and(|topic| message.contains(topic))
+    }
+
+    fn concerns(&self, fault: &Fault) -> bool {
+        // The state of a queue also depends on the log with its jobs, and on the coordinator of its group.
+        let is_queue_state = fault.topic == SHARE_STATE_TOPIC && fault.text.contains("unfinished job");
+        let is_source =
+            |topic| topic == fault.topic || (is_queue_state && (topic == OFFSETS_TOPIC || fault.text.contains(topic)));
+        self.target != WHOLE_DIRECTORY && topic_of(&self.target).is_none_or(is_source)
+    }
+
+    fn can_lose_tail(&self) -> bool {
+        let is_older_directory = self.target.ends_with('/') && matches!(self.damage, Damage::Backup | Damage::Snapshot);
+        is_older_directory || self.target.ends_with("/last.log")
+    }
+
+    /// Whether a warning or an error names the file. If the file is gone, the name of its directory is enough.
+    fn is_named_in(&self, log: &str) -> bool {
+        let mut names: Vec<_> = self.path.iter().map(|name| name.to_string_lossy()).collect();
+        if self.damage == Damage::Delete && names.len() > 1 {
+            names.pop();
+        }
+        // A topic with the index of a partition identifies the directory too.
+        let log = log.replace(" partition=0", "-0");
+        let mut complaints = log.lines().filter(|line| !line.contains(" INFO ") && !line.contains(" DEBUG "));
+        !names.is_empty() && complaints.any(|line| names.iter().all(|name| line.contains(name.as_ref())))
+    }
+}
