@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use odradek_disk::{Disk, DiskError, read_small_file, write_file_durably};
+use odradek_disk::{Disk, DiskError, DiskErrorKind, read_small_file, write_file_durably};
 use odradek_log::{
     CLEANER_CHECKPOINT, ExpectedLog, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, Log, LogError, LogOptions,
     LogRecoveryReport, LogSettings, LogVolume, PartitionOffsets, RECOVERY_POINT_CHECKPOINT, RecoveryProgress,
@@ -25,6 +25,9 @@ use self::partition_dirs::KnownDir;
 
 /// The clean-shutdown marker (`CleanShutdownFileHandler`).
 const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
+/// The name of that marker from a start until a registration. It keeps the broker epoch of the clean stop for the controller,
+/// even if the start is interrupted. It says nothing about the files, since a starting process already writes metadata.
+const CLEAN_SHUTDOWN_AT_START_FILE: &str = "clean-shutdown-at-start";
 /// Maximum size of the marker, which holds a version and a number.
 const MAX_CLEAN_SHUTDOWN_BYTES: usize = 1024;
 /// The file with the boot id of the kernel whose page cache has all writes of the last run.
@@ -46,7 +49,7 @@ pub struct ReplicaFolder {
     offsets_reserve: Arc<VolumeReserve>,
     /// Whether the last run stopped cleanly.
     had_clean_shutdown: bool,
-    /// The broker epoch of that clean stop, if the marker has one.
+    /// The broker epoch of the last clean stop, if no process has opened the logs since.
     clean_shutdown_of: Option<BrokerEpoch>,
     /// Whether all writes of the last run survived: it stopped cleanly, or the kernel has not been restarted since.
     writes_survived: bool,
@@ -148,17 +151,19 @@ pub struct OpenedLog {
 }
 
 impl ReplicaFolder {
-    /// Reads the state of the last run and removes its clean-shutdown marker, so that a crash from now on is
+    /// Reads the state of the last run and renames its clean-shutdown marker, so that a crash from now on is
     /// recognised.
     pub fn open(disk: Arc<dyn Disk>, path: PathBuf) -> Result<Self, DiskError> {
         let marker = path.join(CLEAN_SHUTDOWN_FILE);
-        let marked = read_small_file(disk.as_ref(), &marker, MAX_CLEAN_SHUTDOWN_BYTES)?;
-        let had_clean_shutdown = marked.is_some();
-        let clean_shutdown_of = marked.as_deref().and_then(clean_shutdown_epoch);
+        let (had_clean_shutdown, kept_marker) = (disk.exists(&marker)?, path.join(CLEAN_SHUTDOWN_AT_START_FILE));
         if had_clean_shutdown {
-            disk.remove_file(&marker)?;
+            disk.rename(&marker, &kept_marker)?;
             disk.sync_dir(&path)?;
         }
+        let clean_shutdown_of = match read_small_file(disk.as_ref(), &kept_marker, MAX_CLEAN_SHUTDOWN_BYTES) {
+            Err(error) if error.kind == DiskErrorKind::TooLarge => None,
+            marked => marked?.as_deref().and_then(clean_shutdown_epoch),
+        };
         let read = |name: &str| -> Result<PartitionOffsets, DiskError> {
             let (offsets, damaged) = read_offset_checkpoint(disk.as_ref(), &path.join(name))?;
             if damaged {
@@ -246,7 +251,8 @@ impl ReplicaFolder {
         remove_damage_marker(self.disk.as_ref(), &self.dir(&at.topic, at.partition))
     }
 
-    /// The broker epoch under which the last run stopped cleanly, if it did and the marker has one.
+    /// The broker epoch under which the last run stopped cleanly, if it did and the marker has one. Starts that were interrupted
+    /// before they opened a log do not count as runs.
     pub fn clean_shutdown_of(&self) -> Option<BrokerEpoch> {
         self.clean_shutdown_of
     }

@@ -8,7 +8,7 @@
 use odradek_disk::{DiskError, DiskErrorKind, read_small_file, remove_if_exists, write_file_durably};
 use odradek_model::LogPosition;
 
-use super::ReplicaFolder;
+use super::{CLEAN_SHUTDOWN_AT_START_FILE, ReplicaFolder};
 
 /// Has the controller epoch and the end offset, separated by a space.
 const FILE: &str = "metadata-at-start";
@@ -42,10 +42,11 @@ impl ReplicaFolder {
         Ok(log_end)
     }
 
-    /// Removes the stored position after the registration. The broker must not be unfenced unless this succeeds: its next
-    /// process would deny that it has led.
+    /// Removes the stored position, and the epoch of the last clean stop, after the registration. The broker must not open its
+    /// logs unless this succeeds: its next process would deny that it has led, and claim that it stopped cleanly.
     pub fn remove_metadata_at_start(&self) -> Result<(), DiskError> {
         remove_if_exists(self.disk.as_ref(), &self.path.join(FILE))?;
+        remove_if_exists(self.disk.as_ref(), &self.path.join(CLEAN_SHUTDOWN_AT_START_FILE))?;
         self.disk.sync_dir(&self.path)
     }
 }
