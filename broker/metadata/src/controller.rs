@@ -20,6 +20,7 @@ mod alter_settings;
 mod broker_state;
 mod capacity;
 mod command_size;
+mod confirmation;
 mod cordoning;
 mod create_partitions;
 mod create_topics;
@@ -28,6 +29,7 @@ mod elect_leaders;
 mod feature_level;
 mod heartbeat;
 mod internal_topics;
+mod log_reports;
 mod maintenance;
 mod manual_assignment;
 mod may_stop;
@@ -69,7 +71,8 @@ pub use create_topics::{CreateTopicError, CreateTopics, CreatedTopic, NewTopic, 
 pub use delete_topics::{DeleteTopicError, DeleteTopics, DeletedTopic, TopicReference};
 pub use elect_leaders::{ElectLeaders, ElectLeadersError, ElectionKind};
 pub use feature_level::{UpdateFeatureLevel, UpdateFeatureLevelError};
-pub use heartbeat::{Heartbeat, LeaderlessLog, ReplicaLogEnd};
+pub use heartbeat::{Heartbeat, LeaderlessLog, ReplicaLog, ReplicaLogEnd};
+pub use log_reports::leaderless_logs;
 pub use may_stop::{AffectedPartition, AffectedPartitions, MayStop, StopReason, StopVerdict, may_stop};
 pub use min_isr::{default_min_isr, default_min_isr_for_replicas, effective_min_isr};
 use odradek_model::{BrokerEpoch, ClusterId, Timestamp, TopicDefaults, TopicOverrides};
@@ -86,7 +89,7 @@ pub use sessions::{
 pub use topic_settings::is_topic_setting_supported;
 pub use transition::BrokerStateReason;
 pub use typed_command::{FeatureLevelTooLow, TypedCommand, typed_reply};
-pub use unclean_recovery::{RecoveredPartition, UNCLEAN_RECOVERY_TIMEOUT_MS, leaderless_logs};
+pub use unclean_recovery::{RecoveredPartition, UNCLEAN_RECOVERY_TIMEOUT_MS};
 
 use crate::{Feature, Image, Record, SUPPORTED_FEATURE_LEVEL};
 

@@ -33,7 +33,7 @@ use rpds::{RedBlackTreeMapSync, VectorSync};
 pub use scram_credentials::ScramUsers;
 use scram_credentials::UserCredentials;
 pub(crate) use scram_credentials::scram_credential_record;
-pub(crate) use snapshot::{acl_record, last_known_record, partition_record};
+pub(crate) use snapshot::{acl_record, doubted_record, last_known_record, partition_record};
 use uuid::Uuid;
 
 use crate::Feature;
@@ -92,6 +92,9 @@ pub struct BrokerImage {
     pub log_dir: String,
     /// What the broker's process can hold.
     pub capacity: BrokerCapacity,
+    /// The offset of the latest registration of this data directory under which the broker was unfenced. A broker is unfenced
+    /// only after it has stored that record, so a data directory that lacks the record is an older copy.
+    pub last_unfenced_registration: Option<Offset>,
     /// Encoded fields that this version does not know.
     unknown: Bytes,
 }
@@ -119,6 +122,20 @@ impl LastKnownReplica {
     pub(crate) fn leaving(broker: BrokerId, was_leader: bool) -> Self {
         Self { broker, was_leader, left_at: LogPosition::default() }
     }
+}
+
+/// Why the log of a replica is not trusted to be complete (replication.md, "Older copies of a volume").
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Doubt {
+    /// The broker restarted without a clean stop. A snapshot of its volume from the same run would look the same, so the
+    /// replica is elected only after its log was compared with the logs of other replicas.
+    Unconfirmed {
+        /// The volume knows nothing about the replicas that left the ISR at this metadata offset or later. Only they can
+        /// have committed records that it lacks.
+        since: Offset,
+    },
+    /// The volume was restored from a copy that is older than the broker's last run.
+    OlderCopy,
 }
 
 /// The state of a partition.
@@ -149,6 +166,11 @@ pub struct PartitionImage {
     /// The replicas that have left the ISR since its leader last changed it, in the order in which they left
     /// (replication.md, "Loss of power").
     pub last_known_isr: Vec<LastKnownReplica>,
+    /// The replicas outside the ISR whose volume is, or may be, an older copy.
+    pub doubted: Box<[(BrokerId, Doubt)]>,
+    /// The leader epoch of the latest election that may have lost committed records. Every later leader must have all records
+    /// that were committed in this epoch or after it.
+    pub unclean_epoch: LeaderEpoch,
     /// Encoded fields that this version does not know.
     unknown: Bytes,
 }
@@ -162,6 +184,21 @@ impl PartitionImage {
     /// Whether the preferred leader is the leader.
     pub fn has_preferred_leader(&self) -> bool {
         self.leader == Some(self.preferred_leader())
+    }
+
+    /// Why the log of the broker's replica is not trusted to be complete, if there is such a reason.
+    pub fn doubt(&self, broker: BrokerId) -> Option<Doubt> {
+        self.doubted.iter().find(|(doubted, _)| *doubted == broker).map(|(_, doubt)| *doubt)
+    }
+
+    /// Whether the replica is in the ELR, but is elected only after its log was compared with the logs of other replicas.
+    pub fn is_unconfirmed(&self, broker: BrokerId) -> bool {
+        self.elr.contains(&broker) && self.doubt(broker).is_some()
+    }
+
+    /// Whether the replica's volume was restored from an older copy, and the replica has not been in sync since.
+    pub fn is_older_copy(&self, broker: BrokerId) -> bool {
+        self.doubt(broker) == Some(Doubt::OlderCopy)
     }
 
     /// Whether a reassignment is in progress.

@@ -34,8 +34,8 @@ pub use controller::{
     MAX_PARTITIONS_PER_REQUEST, MAX_PENDING_REPLIES, MayStop, MonotonicMs, NewPartitions, NewTopic,
     OngoingReassignment, PRODUCER_ID_BLOCK_SIZE, PartitionHealth, PlantedBug, Probe, ProducerIdBlock,
     ProposedPartition, ProposedReplica, Reassignment, ReassignmentError, RecoveredPartition, RegisterBroker,
-    RegisterBrokerError, ReplicaLogEnd, ResourceChanges, SESSION_TIMEOUT_MS, ScramCredentialChange, SettingOperation,
-    SettingsResource, StaleHeartbeat, StopReason, StopVerdict, TopicReference, TypedCommand,
+    RegisterBrokerError, ReplicaLog, ReplicaLogEnd, ResourceChanges, SESSION_TIMEOUT_MS, ScramCredentialChange,
+    SettingOperation, SettingsResource, StaleHeartbeat, StopReason, StopVerdict, TopicReference, TypedCommand,
     UNCLEAN_RECOVERY_TIMEOUT_MS, UnregisterBroker, UpdateFeatureLevel, UpdateFeatureLevelError, bootstrap, decide,
     default_min_isr, default_min_isr_for_replicas, default_replication_factor, effective_min_isr,
     is_topic_setting_supported, leaderless_logs, may_stop, ongoing_reassignments, typed_reply,
@@ -43,8 +43,8 @@ pub use controller::{
 pub use dead_letter_topic::{ACCEPTS_DEAD_LETTERS, creates_dead_letter_topic, dead_letter_topic};
 pub use feature::{Feature, SUPPORTED_FEATURE_LEVEL};
 pub use image::{
-    ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, ControllerImage, Endpoint, Image, LastKnownReplica,
-    PartitionImage, ScramUsers, TopicImage, apply,
+    ApplyError, BrokerCapacity, BrokerImage, BrokerSettingsScope, ControllerImage, Doubt, Endpoint, Image,
+    LastKnownReplica, PartitionImage, ScramUsers, TopicImage, apply,
 };
 pub use log::{
     MAX_BATCH_BYTES, MAX_VOTERS_BYTES, MetadataBatch, MetadataLog, MetadataLogError, MetadataRecoveryReport,

@@ -267,6 +267,12 @@ impl Partition {
         self.log.epoch_at(self.log_end_offset() - 1).or_else(|| self.log.latest_epoch())
     }
 
+    /// The largest leader epoch in the log at or below `epoch`, and the offset at which it ends. `None` if `epoch` is negative or
+    /// above the latest one.
+    pub fn epoch_end_offset(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        if epoch < 0 { None } else { self.log.epoch_end_offset(epoch) }
+    }
+
     /// Records below this offset survive a loss of power.
     pub fn recovery_point(&self) -> Offset {
         self.log.recovery_point()

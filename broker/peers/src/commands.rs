@@ -8,14 +8,14 @@ use odradek_metadata::{
     AffectedPartition, AffectedPartitions, AllocateProducerIds, AllocateProducerIdsError, AlterPartition,
     AlterPartitionError, AlterPartitionRefusal, AlterPartitionReply, AlteredPartition, BrokerCapacity, Endpoint,
     Heartbeat, HeartbeatReply, LeaderlessLog, MayStop, ProducerIdBlock, ProposedPartition, ProposedReplica,
-    RegisterBroker, RegisterBrokerError, ReplicaLogEnd, StaleHeartbeat, StopReason, StopVerdict,
+    RegisterBroker, RegisterBrokerError, ReplicaLog, ReplicaLogEnd, StaleHeartbeat, StopReason, StopVerdict,
 };
 use odradek_model::{BrokerEpoch, BrokerId, ClusterId, DirectoryId, LogPosition, TopicId, TopicIdPartition, TopicName};
 use odradek_wire::private::{
     AffectedPartitionState, AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest,
     AlterPartitionResponse, AlteredPartitionState, BrokerEndpoint, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
-    ControllerResponseHeader, DamagedLog, LeaderlessLogState, MayStopRequest, MayStopResponse, ProposedMember,
-    ProposedPartitionState, RegisterBrokerRequest, RegisterBrokerResponse,
+    ControllerResponseHeader, DamagedLog, EarlierEpoch, LeaderlessLogState, MayStopRequest, MayStopResponse,
+    ProposedMember, ProposedPartitionState, RegisterBrokerRequest, RegisterBrokerResponse,
 };
 
 /// An invalid private request or response: the other broker has a bug or an incompatible version.
@@ -132,12 +132,16 @@ pub(crate) fn decode_register_response(
 }
 
 pub(crate) fn heartbeat_request(heartbeat: &Heartbeat) -> BrokerHeartbeatRequest {
-    let log = |log: &LeaderlessLog| LeaderlessLogState {
-        topic_id: log.key.topic.0,
-        partition: log.key.partition,
-        leader_epoch: log.leader_epoch,
+    let earlier = |end: &ReplicaLogEnd| EarlierEpoch { leader_epoch: end.last_epoch, end_offset: end.offset };
+    let log = |LeaderlessLog { key, leader_epoch, log }: &LeaderlessLog| LeaderlessLogState {
+        topic_id: key.topic.0,
+        partition: key.partition,
+        leader_epoch: *leader_epoch,
         last_epoch: log.end.last_epoch,
         log_end: log.end.offset,
+        log_start: log.log_start,
+        high_watermark: log.high_watermark,
+        earlier_epochs: log.earlier_epochs.iter().map(earlier).collect(),
     };
     BrokerHeartbeatRequest {
         broker_id: heartbeat.broker_id.0,
@@ -150,10 +154,16 @@ pub(crate) fn heartbeat_request(heartbeat: &Heartbeat) -> BrokerHeartbeatRequest
 }
 
 pub fn decode_heartbeat_request(request: &BrokerHeartbeatRequest) -> Heartbeat {
+    let earlier = |epoch: &EarlierEpoch| ReplicaLogEnd { last_epoch: epoch.leader_epoch, offset: epoch.end_offset };
     let log = |log: &LeaderlessLogState| LeaderlessLog {
         key: TopicIdPartition { topic: TopicId(log.topic_id), partition: log.partition },
         leader_epoch: log.leader_epoch,
-        end: ReplicaLogEnd { last_epoch: log.last_epoch, offset: log.log_end },
+        log: ReplicaLog {
+            end: ReplicaLogEnd { last_epoch: log.last_epoch, offset: log.log_end },
+            log_start: log.log_start,
+            high_watermark: log.high_watermark,
+            earlier_epochs: log.earlier_epochs.iter().take(ReplicaLog::MAX_EARLIER_EPOCHS).map(earlier).collect(),
+        },
     };
     Heartbeat {
         broker_id: BrokerId(request.broker_id),

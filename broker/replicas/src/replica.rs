@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 
 use odradek_log::{LogAppendInfo, LogReader, ProducerDescription};
-use odradek_metadata::ReplicaLogEnd;
+use odradek_metadata::ReplicaLog;
 use odradek_model::{LeaderEpoch, MonotonicTime, Offset, TopicId, TopicIdPartition, TopicName, TopicSettings};
 use odradek_partition::{
     AppendError, DeleteOutcome, Isolation, IsrChange, LeadershipError, Partition, PartitionEffect, PartitionView,
@@ -276,10 +276,9 @@ impl Replica {
         self.lock().log_end_offset()
     }
 
-    /// Where the log ends, for the election of the most advanced replica.
-    pub fn log_end_position(&self) -> ReplicaLogEnd {
-        let partition = self.lock();
-        ReplicaLogEnd { last_epoch: partition.last_record_epoch().unwrap_or(-1), offset: partition.log_end_offset() }
+    /// Describes the log for the election of the most advanced replica.
+    pub fn describe_log(&self) -> ReplicaLog {
+        odradek_replication::replica_log(&self.lock())
     }
 
     /// The offsets for the checkpoints.

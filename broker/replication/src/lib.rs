@@ -36,6 +36,7 @@ mod lane;
 mod leadership_confirmations;
 mod metadata_delta;
 mod planted;
+mod replica_log;
 mod session;
 mod throttle;
 
@@ -51,5 +52,6 @@ pub use leadership_confirmations::{
 pub use metadata_delta::{
     CheckpointReason, LocalReplica, MetadataApplier, MetadataDelta, PartitionDelta, ReplicaAction, role_change,
 };
+pub use replica_log::replica_log;
 pub use session::{FetchMetadata, SessionResponse};
 pub use throttle::Throttle;

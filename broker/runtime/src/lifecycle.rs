@@ -56,6 +56,8 @@ pub struct OwnRegistration {
     pub active: bool,
     /// Whether no other broker is registered.
     pub is_only_broker: bool,
+    /// The number of partitions without a leader in the whole cluster.
+    pub leaderless: usize,
 }
 
 impl OwnRegistration {
@@ -67,6 +69,7 @@ impl OwnRegistration {
             epoch: own.map(|own| own.epoch),
             active: own.is_some_and(|own| own.is_active()),
             is_only_broker: image.brokers().count() <= 1,
+            leaderless: image.leaderless_count(),
         }
     }
 }
@@ -141,6 +144,8 @@ pub struct BrokerLifecycle {
     next_heartbeat_at: u64,
     /// Metadata offset, `wants_fence` and `wants_shutdown` of the last heartbeat.
     last_sent: Option<(Offset, bool, bool)>,
+    /// Whether partitions have lost their leader since the last heartbeat. Their election may wait for this broker's report.
+    has_new_leaderless: bool,
     /// Deadline of the controlled shutdown.
     shutdown_deadline: Option<u64>,
     /// Last response to a heartbeat during a controlled shutdown, or its start.
@@ -167,6 +172,7 @@ impl BrokerLifecycle {
             heartbeat_in_flight: false,
             next_heartbeat_at: u64::MAX,
             last_sent: None,
+            has_new_leaderless: false,
             shutdown_deadline: None,
             last_contact_at: 0,
             now: 0,
@@ -195,7 +201,10 @@ impl BrokerLifecycle {
                 self.phase = Phase::Registering;
                 self.next_registration_at = self.now;
             }
-            LifecycleInput::ImageApplied(applied) => self.applied = applied,
+            LifecycleInput::ImageApplied(applied) => {
+                self.has_new_leaderless |= applied.leaderless > self.applied.leaderless;
+                self.applied = applied;
+            }
             LifecycleInput::HeartbeatCompleted(answer) => self.handle_heartbeat_result(answer),
             LifecycleInput::Stop => {
                 if self.shutdown_deadline.is_none() {
@@ -328,13 +337,14 @@ impl BrokerLifecycle {
             Some((end, fence, shutdown)) => {
                 let is_fenced = self.phase == Phase::Serving && !self.applied.active && !wants_shutdown;
                 let progress = (self.phase == Phase::CatchingUp || is_fenced) && self.applied.end > end;
-                progress || (fence, shutdown) != (wants_fence, wants_shutdown)
+                progress || self.has_new_leaderless || (fence, shutdown) != (wants_fence, wants_shutdown)
             }
         };
         if self.heartbeat_in_flight || !(is_urgent || self.now >= self.next_heartbeat_at) {
             return;
         }
         self.heartbeat_in_flight = true;
+        self.has_new_leaderless = false;
         let metadata_end = self.applied.end;
         self.last_sent = Some((metadata_end, wants_fence, wants_shutdown));
         let broker_id = self.broker_id;

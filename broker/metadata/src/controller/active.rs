@@ -23,10 +23,11 @@ use std::collections::VecDeque;
 
 use odradek_model::{BrokerId, ControllerEpoch, Offset, ProbeOutcome, Timestamp};
 
+use super::log_reports::LogReports;
 use super::register_broker::logs_after_restart;
 use super::sessions::{BrokerSessions, BrokerStateChange, HeartbeatReply, Probe, StaleHeartbeat};
 use super::transition::{BrokerBefore, TransitionCause};
-use super::unclean_recovery::{self, LogReports, RecoveredPartition};
+use super::unclean_recovery::{self, RecoveredPartition};
 use super::{
     AlterPartitionRefusal, BrokerState, ChangeBrokerState, CommandProgress, ControllerCommand, ControllerReply,
     ControllerSettings, Decision, Heartbeat, MonotonicMs, RegisterBrokerError, decide, internal_topics,
@@ -37,7 +38,7 @@ use crate::{Image, Record};
 /// Maximum number of replies that wait for the commit point. Each belongs to one request, and a commit takes
 /// milliseconds, so this many are seconds of work.
 pub const MAX_PENDING_REPLIES: usize = 4096;
-/// Maximum number of batches that one event produces. With 60,000 changes per batch this exceeds the partitions of
+/// Maximum number of batches that one event produces. With 45,000 changes per batch this exceeds the partitions of
 /// any cluster.
 const MAX_BATCHES_PER_EVENT: usize = 64;
 /// Interval of periodic maintenance. Kafka's defaults of `leader.imbalance.check.interval.seconds` and
@@ -339,7 +340,7 @@ impl ActiveController {
         reply
     }
 
-    /// Elects leaders for partitions whose replicas all lost power, once enough of them have reported their logs.
+    /// Elects leaders for partitions without a replica that is known to be complete, once enough of them have reported their logs.
     fn recover_partitions(&mut self, heartbeat: &Heartbeat, now: MonotonicMs, effects: &mut Vec<ControllerEffect>) {
         let timeout_ms = self.settings.unclean_recovery_timeout_ms;
         let reported = self.log_reports.add(&self.image, heartbeat, timeout_ms, now);

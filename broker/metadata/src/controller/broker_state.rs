@@ -8,7 +8,8 @@
 use odradek_model::{BrokerEpoch, BrokerId, LogPosition, TopicName};
 use thiserror::Error;
 
-use super::partition_updates::{self, PartitionUpdates};
+use super::partition_updates::{self, PartitionUpdates, Restart};
+use super::previous_process::LogsAfterRestart;
 use super::{CommandProgress, ControllerSettings, Decision};
 use crate::records::{BrokerChangeRecord, UnregisterBrokerRecord};
 use crate::{BrokerImage, Image};
@@ -143,8 +144,9 @@ pub(super) fn unregister(
         let (topic, partition) = (topic.name.clone(), key.partition);
         return refuse(BrokerStateError::OnlyInSyncReplica { broker: broker.id, topic, partition });
     }
-    let newly_lost = |key| image.partition(key).is_some_and(|partition| !partition.lost_logs.contains(&broker.id));
-    let changes = partition_updates::leave_isr_and_elr(image, settings, broker.id, newly_lost, None);
+    // For its partitions this is the same as a restart with an empty data directory.
+    let restart = Restart { broker: broker.id, logs: LogsAfterRestart::Lost, metadata: LogPosition::default() };
+    let changes = partition_updates::after_restart(image, settings, &restart, |_| false);
     finish(changes, || UnregisterBrokerRecord { broker_id: broker.id.0, broker_epoch: broker.epoch }.into())
 }
 

@@ -16,20 +16,59 @@ pub struct Heartbeat {
     pub wants_fence: bool,
     /// The broker asks for a controlled shutdown.
     pub wants_shutdown: bool,
-    /// Where the broker's logs of partitions without a leader end, if it is in their
-    /// [last known ISR](crate::PartitionImage::last_known_isr).
+    /// The broker's logs of the partitions without a leader for whose election it is a candidate.
     pub leaderless_logs: Vec<LeaderlessLog>,
 }
 
 /// A broker's log of a partition without a leader.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LeaderlessLog {
     /// The partition.
     pub key: TopicIdPartition,
     /// The partition's leader epoch. The log does not change while the partition has this epoch.
     pub leader_epoch: LeaderEpoch,
+    /// The state of the log.
+    pub log: ReplicaLog,
+}
+
+/// What the controller compares of the logs of a partition's replicas.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ReplicaLog {
     /// Where the log ends.
     pub end: ReplicaLogEnd,
+    /// The log start offset; 0 if the broker's version does not report it.
+    pub log_start: Offset,
+    /// The replica knows that the records below this offset are committed; 0 if the broker's version does not report it.
+    pub high_watermark: Offset,
+    /// Where the leader epochs before the last one end in this log, the latest first; at most [`Self::MAX_EARLIER_EPOCHS`].
+    pub earlier_epochs: Vec<ReplicaLogEnd>,
+}
+
+impl ReplicaLog {
+    /// Keeps the heartbeat of a broker with 100,000 leaderless partitions near 10 MB. A log that is further behind than this
+    /// is recognised by the high watermark of the other log.
+    pub const MAX_EARLIER_EPOCHS: usize = 4;
+
+    /// Orders logs by how advanced they are. Of two logs with the same end, the one with the higher start is the newer one: the
+    /// other one still has records that were deleted.
+    pub(super) fn progress(&self) -> (ReplicaLogEnd, Offset) {
+        (self.end, self.log_start)
+    }
+
+    /// Whether `other` is known to be a prefix of this log. A leader epoch has one leader, so two logs that have the same epoch
+    /// at an offset are equal up to there.
+    pub(super) fn contains(&self, other: &Self) -> bool {
+        let ReplicaLogEnd { last_epoch, offset } = other.end;
+        let mut epochs = std::iter::once(&self.end).chain(&self.earlier_epochs);
+        offset == 0 || epochs.any(|own| own.last_epoch == last_epoch && own.offset >= offset)
+    }
+}
+
+impl From<ReplicaLogEnd> for ReplicaLog {
+    /// A log of which only the end is known.
+    fn from(end: ReplicaLogEnd) -> Self {
+        Self { end, log_start: 0, high_watermark: 0, earlier_epochs: Vec::new() }
+    }
 }
 
 /// The end of a replica's log. The greater of two ends belongs to the more advanced log, as in Raft.

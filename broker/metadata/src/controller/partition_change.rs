@@ -8,6 +8,7 @@
 //!    incomplete after a restart.
 //! 3. Replicas that leave the ISR are remembered until a leader changes it ([`PartitionImage::last_known_isr`]).
 //! 4. A leader is elected ([`Election`]). Differences from Kafka: the last known leader is not elected automatically.
+//!    A member of the ELR that may be an older copy ([`Doubt`]) waits for a comparison with the other replicas.
 //!    The only replica of a partition is elected if its log is intact; it is then
 //!    [recovering](PartitionImage::recovering).
 //! 5. The leader epoch rises with each change of leader, also to none, and when a reassignment removes a replica. The
@@ -20,7 +21,7 @@ use odradek_model::{BrokerId, LogPosition, TopicIdPartition};
 
 use super::min_isr::TopicElectionSettings;
 use super::{ControllerSettings, PlantedBug};
-use crate::image::{LastKnownReplica, last_known_record};
+use crate::image::{Doubt, LastKnownReplica, doubted_record, last_known_record};
 use crate::records::PartitionRecord;
 use crate::{PartitionImage, Record, TopicImage};
 
@@ -36,12 +37,15 @@ pub(super) enum Election {
     /// Like [`Election::Online`]; if no replica is eligible, this one. It has the most advanced log after all replicas
     /// lost power.
     MostAdvanced(BrokerId),
+    /// This replica. A comparison of the logs has shown that it has all records of an unconfirmed member of the ELR.
+    Confirmed(BrokerId),
 }
 
 /// A change of a partition. The fields hold the wanted next state.
 pub(super) struct PartitionChange<'a> {
     key: TopicIdPartition,
-    partition: &'a PartitionImage,
+    /// The state before the change.
+    pub(super) partition: &'a PartitionImage,
     topic_settings: TopicElectionSettings,
     settings: &'a ControllerSettings,
     pub(super) election: Election,
@@ -58,7 +62,9 @@ pub(super) struct PartitionChange<'a> {
     pub(super) applied: Option<LogPosition>,
     /// Without the replicas that leave the ISR with this change.
     pub(super) last_known_isr: Vec<LastKnownReplica>,
+    pub(super) doubted: Vec<(BrokerId, Doubt)>,
     elr: Vec<BrokerId>,
+    is_unclean: bool,
 }
 
 impl<'a> PartitionChange<'a> {
@@ -86,7 +92,9 @@ impl<'a> PartitionChange<'a> {
             lost_log: None,
             applied: None,
             last_known_isr: partition.last_known_isr.clone(),
+            doubted: partition.doubted.to_vec(),
             elr: partition.elr.clone(),
+            is_unclean: false,
         }
     }
 
@@ -101,6 +109,7 @@ impl<'a> PartitionChange<'a> {
         // After an unclean election the leader's log is the partition's log, even if it was marked as lost.
         lost_logs.retain(|broker| !self.isr.contains(broker));
         self.update_last_known_isr();
+        self.drop_settled_doubts(&lost_logs);
         let removes_replica = old.replicas.iter().any(|broker| !self.replicas.contains(broker));
         let from_elr = leader.is_some_and(|leader| old.elr.contains(&leader));
         let keeps_epoch = from_elr && self.settings.has(PlantedBug::LeaderEpochNotRaised);
@@ -113,18 +122,22 @@ impl<'a> PartitionChange<'a> {
             && same_members(&self.removing, &old.removing)
             && self.recovering == old.recovering
             && same_members(&lost_logs, &old.lost_logs)
-            && self.last_known_isr == old.last_known_isr;
+            && self.last_known_isr == old.last_known_isr
+            && self.doubted.len() == old.doubted.len()
+            && self.doubted.iter().all(|doubted| old.doubted.contains(doubted));
         if unchanged {
             return None;
         }
         let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
+        let leader_epoch = old.leader_epoch + i32::from(raises_epoch);
+        let unclean_epoch = if self.is_unclean { leader_epoch } else { old.unclean_epoch };
         let record = PartitionRecord {
             topic_id: Bytes::copy_from_slice(self.key.topic.0.as_bytes()),
             partition: self.key.partition,
             replicas: ids(&self.replicas),
             isr: ids(&self.isr),
             leader: leader.map_or(-1, |leader| leader.0),
-            leader_epoch: old.leader_epoch + i32::from(raises_epoch),
+            leader_epoch,
             partition_epoch: old.partition_epoch + 1,
             elr: ids(&self.elr),
             adding: ids(&self.adding),
@@ -132,6 +145,8 @@ impl<'a> PartitionChange<'a> {
             recovering: self.recovering,
             lost_logs: ids(&lost_logs),
             last_known_isr: self.last_known_isr.iter().map(last_known_record).collect(),
+            doubted: self.doubted.iter().map(doubted_record).collect(),
+            unclean_epoch: Some(unclean_epoch).filter(|epoch| *epoch != leader_epoch),
         };
         Some(record.into())
     }
@@ -192,6 +207,21 @@ impl<'a> PartitionChange<'a> {
         leave_elr(&mut self.last_known_isr, &from_elr);
     }
 
+    /// A doubt ends when the replica is in sync again. An unconfirmed replica matters only while it is eligible, or while its
+    /// damaged log holds up an election.
+    fn drop_settled_doubts(&mut self, lost_logs: &[BrokerId]) {
+        self.doubted.retain(|(broker, doubt)| match doubt {
+            Doubt::OlderCopy => self.replicas.contains(broker) && !self.isr.contains(broker),
+            Doubt::Unconfirmed { .. } => {
+                self.elr.contains(broker) || (self.isr.is_empty() && lost_logs.contains(broker))
+            }
+        });
+    }
+
+    fn is_doubted(&self, broker: BrokerId) -> bool {
+        self.doubted.iter().any(|(doubted, _)| *doubted == broker)
+    }
+
     /// The replicas with a lost log. A log counts as lost until its replica is in the ISR again.
     fn lost_logs(&self) -> Vec<BrokerId> {
         let is_lost = |broker: &BrokerId| {
@@ -217,16 +247,24 @@ impl<'a> PartitionChange<'a> {
         self.elr.clear();
         self.last_known_isr.clear();
         self.recovering = true;
+        self.is_unclean = true;
         Some(leader)
     }
 
     fn clean_leader(&self, may_lead: &impl Fn(BrokerId) -> bool) -> Option<BrokerId> {
+        if let Election::Confirmed(leader) = self.election {
+            return Some(leader).filter(|leader| may_lead(*leader));
+        }
+        let is_in_elr = |broker: &BrokerId| self.isr.is_empty() && self.elr.contains(broker) && may_lead(*broker);
         let eligible = |broker: &BrokerId| {
-            (self.isr.contains(broker) || (self.isr.is_empty() && self.elr.contains(broker))) && may_lead(*broker)
+            (self.isr.contains(broker) && may_lead(*broker)) || (is_in_elr(broker) && !self.is_doubted(*broker))
         };
         let preferred = Some(self.replicas[0]).filter(|_| self.election == Election::Preferred);
         let order = preferred.into_iter().chain(self.partition.leader).chain(self.replicas.iter().copied());
-        order.into_iter().find(eligible)
+        // An unclean election does not wait for the comparison of the logs, and an unconfirmed replica is its best choice.
+        let unconfirmed =
+            || self.replicas.iter().copied().find(is_in_elr).filter(|_| self.election == Election::Unclean);
+        order.into_iter().find(eligible).or_else(unconfirmed)
     }
 
     /// Elects a replica that may lack committed records: the only replica if its log is intact; the most advanced one
@@ -240,7 +278,8 @@ impl<'a> PartitionChange<'a> {
         let is_allowed =
             self.election == Election::Unclean || self.settings.has(PlantedBug::UncleanElectionWithoutPermission);
         if is_allowed {
-            active().find(is_intact).or_else(|| active().next())
+            let is_current = |broker: &BrokerId| is_intact(broker) && !self.is_doubted(*broker);
+            active().find(is_current).or_else(|| active().find(is_intact)).or_else(|| active().next())
         } else {
             active().find(|broker| (is_sole || is_most_advanced(broker)) && is_intact(broker))
         }

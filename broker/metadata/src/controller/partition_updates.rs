@@ -4,14 +4,14 @@
 
 use odradek_model::{BrokerId, LogPosition, TopicIdPartition};
 
-use super::ControllerSettings;
 use super::partition_change::PartitionChange;
-use super::previous_process::PreviousProcess;
-use crate::{Image, PartitionImage, Record};
+use super::previous_process::{LogsAfterRestart, PreviousProcess};
+use super::{ControllerSettings, PlantedBug};
+use crate::{Doubt, Image, PartitionImage, Record};
 
-/// Maximum number of partitions that one decision changes. A record with ten replicas is under 260 bytes, so a
-/// batch is under 16 MB, within [`MAX_BATCH_BYTES`](crate::MAX_BATCH_BYTES).
-pub(super) const MAX_CHANGES: usize = 60_000;
+/// Maximum number of partitions that one decision changes. A record with ten replicas is under 360 bytes, so a
+/// batch is under 16 MiB, within [`MAX_BATCH_BYTES`](crate::MAX_BATCH_BYTES).
+pub(super) const MAX_CHANGES: usize = 45_000;
 
 /// Records that change partitions.
 pub(super) struct PartitionUpdates {
@@ -35,20 +35,6 @@ pub(super) fn leave_isr(
     })
 }
 
-/// Like [`leave_isr`] for a broker that has restarted, and marks the logs as lost for which `is_lost` holds.
-pub(super) fn leave_isr_with_lost_logs(
-    image: &Image,
-    settings: &ControllerSettings,
-    leaving: BrokerId,
-    is_lost: impl Fn(TopicIdPartition) -> bool,
-) -> PartitionUpdates {
-    let affected = |key, partition: &PartitionImage| partition.isr.contains(&leaving) || is_lost(key);
-    change_partitions_on(image, settings, leaving, affected, |key, change| {
-        change.isr.retain(|broker| *broker != leaving);
-        change.lost_log = is_lost(key).then_some(leaving);
-    })
-}
-
 /// Marks the broker's logs as lost for which `is_lost` holds, and removes it from ISR and ELR of these partitions.
 pub(super) fn mark_logs_lost(
     image: &Image,
@@ -68,34 +54,82 @@ pub(super) fn mark_logs_lost(
     )
 }
 
-/// Removes the broker from all ISRs and ELRs, since its logs may be incomplete. It stays eligible for topics that
-/// fsync each record (`flush.messages=1`). Marks the logs as lost for which `is_lost` holds. `previous` is the broker's
-/// process that has ended, if its logs still exist.
-pub(super) fn leave_isr_and_elr(
+/// The start of another process of a broker.
+pub(super) struct Restart {
+    pub(super) broker: BrokerId,
+    pub(super) logs: LogsAfterRestart,
+    /// The end of the metadata log in its data directory. The previous process has applied nothing above it.
+    pub(super) metadata: LogPosition,
+}
+
+/// Removes the broker from all ISRs, and from the ELRs where its log may be incomplete. After a loss of power it stays eligible
+/// for topics that fsync each record (`flush.messages=1`). Marks the logs as lost for which `is_damaged` holds, or all of them
+/// if the data directory is lost.
+pub(super) fn after_restart(
     image: &Image,
     settings: &ControllerSettings,
-    leaving: BrokerId,
-    is_lost: impl Fn(TopicIdPartition) -> bool,
-    previous: Option<&PreviousProcess<'_>>,
+    &Restart { broker, logs, metadata }: &Restart,
+    is_damaged: impl Fn(TopicIdPartition) -> bool,
 ) -> PartitionUpdates {
-    let corrected = |partition: &PartitionImage| previous?.correct_last_known_isr(partition);
+    // A position below the registration proves nothing. It may be from a file that an older version has not removed.
+    let before = image.broker(broker).filter(|before| metadata.end > before.registered_at);
+    let previous = before
+        .filter(|_| logs == LogsAfterRestart::MaybeIncomplete)
+        .map(|before| PreviousProcess { before, applied: metadata });
+    let corrected = |partition: &PartitionImage| previous.as_ref()?.correct_last_known_isr(partition);
+    let is_newly_lost = |key, partition: &PartitionImage| {
+        is_damaged(key) || (logs == LogsAfterRestart::Lost && !partition.lost_logs.contains(&broker))
+    };
     let affected = |key, partition: &PartitionImage| {
-        partition.isr.contains(&leaving)
-            || partition.elr.contains(&leaving)
-            || is_lost(key)
+        partition.isr.contains(&broker)
+            || (partition.elr.contains(&broker) && logs != LogsAfterRestart::Complete)
+            || logs == LogsAfterRestart::OlderCopy
+            || is_newly_lost(key, partition)
             || corrected(partition).is_some()
     };
-    change_partitions_on(image, settings, leaving, affected, |key, change| {
-        let is_lost = is_lost(key);
-        let is_complete = image.topic_by_id(key.topic).is_some_and(|topic| topic.always_flushed) && !is_lost;
-        change.isr.retain(|broker| *broker != leaving);
-        change.maybe_incomplete = (!is_complete).then_some(leaving);
-        change.applied = previous.map(|previous| previous.applied);
-        if let Some(last_known_isr) = image.partition(key).and_then(|partition| corrected(partition)) {
+    change_partitions_on(image, settings, broker, affected, |key, change| {
+        let partition = change.partition;
+        let is_eligible = match logs {
+            LogsAfterRestart::Complete | LogsAfterRestart::Unconfirmed => true,
+            LogsAfterRestart::MaybeIncomplete => image.topic_by_id(key.topic).is_some_and(|topic| topic.always_flushed),
+            LogsAfterRestart::OlderCopy | LogsAfterRestart::Lost => false,
+        };
+        change.isr.retain(|member| *member != broker);
+        change.maybe_incomplete = (!is_eligible).then_some(broker);
+        change.lost_log = is_newly_lost(key, partition).then_some(broker);
+        change.applied = previous.as_ref().map(|previous| previous.applied);
+        if let Some(last_known_isr) = corrected(partition) {
             change.last_known_isr = last_known_isr;
         }
-        change.lost_log = is_lost.then_some(leaving);
+        let doubt = match logs {
+            LogsAfterRestart::Lost => None,
+            LogsAfterRestart::OlderCopy => Some(Doubt::OlderCopy),
+            // A later start does not make the volume any newer, although its metadata log has caught up meanwhile.
+            _ if partition.doubt(broker).is_some() => partition.doubt(broker),
+            LogsAfterRestart::Complete => None,
+            _ if !is_eligible || settings.has(PlantedBug::KilledReplicaTrusted) => None,
+            _ => doubt_after_unclean_stop(image, partition, broker, metadata),
+        };
+        change.doubted.retain(|(doubted, _)| *doubted != broker);
+        change.doubted.extend(doubt.map(|doubt| (broker, doubt)));
     })
+}
+
+/// The doubt about an eligible replica whose volume has the metadata up to `metadata`. There is none if that includes the
+/// removal of all other replicas from the ISR: even a snapshot of the volume then has all committed records that they have.
+fn doubt_after_unclean_stop(
+    image: &Image,
+    partition: &PartitionImage,
+    broker: BrokerId,
+    metadata: LogPosition,
+) -> Option<Doubt> {
+    let left_unseen = |other: &BrokerId| match partition.last_known_isr.iter().find(|known| known.broker == *other) {
+        Some(known) => (known.left_at > metadata).then_some(known.left_at.end),
+        None => (partition.isr.contains(other) || partition.elr.contains(other)).then_some(image.end_offset()),
+    };
+    let others = partition.replicas.iter().filter(|other| **other != broker && !partition.lost_logs.contains(other));
+    let was_eligible = partition.isr.contains(&broker) || partition.elr.contains(&broker);
+    others.filter_map(left_unseen).min().filter(|_| was_eligible).map(|since| Doubt::Unconfirmed { since })
 }
 
 /// Elects leaders for partitions without one that have a replica on the broker, which is about to be unfenced.

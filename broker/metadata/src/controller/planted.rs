@@ -27,6 +27,10 @@ pub enum PlantedBug {
     ReassignmentCompletedEarly,
     /// After a loss of power the first replica is elected, whatever the others have.
     LogEndsIgnored,
+    /// A volume from before the broker's last run is not recognised, and the kernel's boot id proves its logs complete.
+    OlderCopyTrusted,
+    /// A replica is elected after a kill without a comparison with the other replicas.
+    KilledReplicaTrusted,
     /// A broker gets more replicas than it can open.
     ReplicasUnlimited,
     /// The metadata grows without a limit.
@@ -38,6 +42,9 @@ pub enum PlantedBug {
 impl PlantedBug {
     /// The planted bugs with which clients can make a cluster unusable. Random commands of clients find them.
     pub const OF_LIMITS: [Self; 3] = [Self::ReplicasUnlimited, Self::MetadataUnlimited, Self::InternalNamesNotReserved];
+
+    /// The planted bugs that only a restored volume shows. The simulation of clusters finds them.
+    pub const OF_RESTORES: [Self; 2] = [Self::OlderCopyTrusted, Self::KilledReplicaTrusted];
 
     /// All other planted bugs. Histories with failures of brokers find them.
     pub const ALL: [Self; 10] = [

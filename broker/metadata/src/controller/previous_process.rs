@@ -1,10 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the metadata log of a restarted broker proves about the last known ISR (replication.md, "Loss of power").
+//! What is known about the previous process of a restarted broker: whether its logs are complete, and what its metadata log
+//! proves about the last known ISR (replication.md, "Loss of power").
 
 use odradek_model::LogPosition;
 
 use super::partition_change::has_missed_an_earlier_leader;
 use crate::{BrokerImage, LastKnownReplica, PartitionImage};
+
+/// What the controller knows about the logs of a broker that registers again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum LogsAfterRestart {
+    /// All records are there: the clean-shutdown marker names the previous registration.
+    Complete,
+    /// All records are there, unless the data directory is a snapshot from the previous run, which looks the same. Either the
+    /// kernel's boot id is unchanged, and a killed process loses nothing that it has written; or the broker stopped cleanly, and
+    /// the starts since then were interrupted before they opened a log.
+    Unconfirmed,
+    /// The data folder is the same, but records that were not fsynced may be lost. Topics that fsync each record
+    /// (`flush.messages=1`) are complete.
+    MaybeIncomplete,
+    /// The data directory was restored from a copy that is older than the broker's last run.
+    OlderCopy,
+    /// The data folder is another one, or the broker was not registered before.
+    Lost,
+}
 
 /// The process of a broker that ended without proof of a clean stop.
 #[derive(Debug)]

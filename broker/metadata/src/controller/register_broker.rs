@@ -20,9 +20,8 @@ use odradek_model::{BrokerEpoch, BrokerId, ClusterId, DirectoryId, LogPosition, 
 use thiserror::Error;
 use uuid::Uuid;
 
-pub(super) use self::stop_proof::{LogsAfterRestart, logs_after_restart};
-use super::partition_updates::{self, PartitionUpdates};
-use super::previous_process::PreviousProcess;
+pub(super) use self::stop_proof::logs_after_restart;
+use super::partition_updates::{self, PartitionUpdates, Restart};
 use super::{ControllerSettings, Decision, cordoning};
 use crate::records::{EndpointRecord, RegisterBrokerRecord};
 use crate::{BrokerCapacity, BrokerImage, Endpoint, Feature, Image};
@@ -41,7 +40,7 @@ pub struct RegisterBroker {
     /// Advertised addresses; at least one.
     pub endpoints: Vec<Endpoint>,
     pub rack: Option<String>,
-    /// The kernel's boot id, empty if unknown. If it and the directory id are unchanged, the logs are complete.
+    /// The kernel's boot id, empty if unknown. If it and the directory id are unchanged, no write was lost.
     pub boot_id: String,
     /// The broker epoch in the clean-shutdown marker. If it is the previous epoch, the logs are complete.
     pub clean_shutdown_of: Option<BrokerEpoch>,
@@ -181,6 +180,9 @@ pub(super) fn decide(
         log_dir: command.log_dir.clone(),
         max_replicas: command.capacity.max_replicas,
         max_metadata_bytes: command.capacity.max_metadata_bytes,
+        last_unfenced_registration: before
+            .filter(|before| before.directory_id == command.directory_id)
+            .and_then(|before| before.last_unfenced_registration),
     };
     records.push(record.into());
     Decision { records, reply: Ok(broker_epoch) }
@@ -223,33 +225,19 @@ fn hand_over(
     before: Option<&BrokerImage>,
     command: &RegisterBroker,
 ) -> PartitionUpdates {
-    let newly_lost = |key| is_newly_lost(image, command, key);
-    let is_damaged = newly_damaged(image, command);
-    match logs_after_restart(settings, before, command) {
-        LogsAfterRestart::Complete => {
-            partition_updates::leave_isr_with_lost_logs(image, settings, command.broker_id, is_damaged)
-        }
-        LogsAfterRestart::MaybeIncomplete => {
-            // A position below the registration proves nothing. It may be from a file that an older version has not removed.
-            let applied = command.metadata_at_start;
-            let before = before.filter(|before| applied.end > before.registered_at);
-            let previous = before.map(|before| PreviousProcess { before, applied });
-            partition_updates::leave_isr_and_elr(image, settings, command.broker_id, is_damaged, previous.as_ref())
-        }
-        LogsAfterRestart::Lost => {
-            partition_updates::leave_isr_and_elr(image, settings, command.broker_id, newly_lost, None)
-        }
-    }
-}
-
-fn is_newly_lost(image: &Image, command: &RegisterBroker, key: TopicIdPartition) -> bool {
-    image.partition(key).is_some_and(|partition| !partition.lost_logs.contains(&command.broker_id))
+    let restart = Restart {
+        broker: command.broker_id,
+        logs: logs_after_restart(settings, before, command),
+        metadata: command.metadata_at_start,
+    };
+    partition_updates::after_restart(image, settings, &restart, newly_damaged(image, command))
 }
 
 /// A test for logs that the command reports as damaged and the image does not know as lost yet.
 fn newly_damaged(image: &Image, command: &RegisterBroker) -> impl Fn(TopicIdPartition) -> bool {
     let damaged: BTreeSet<TopicIdPartition> = command.damaged_logs.iter().copied().collect();
-    move |key| damaged.contains(&key) && is_newly_lost(image, command, key)
+    let is_known = move |key| image.partition(key).is_none_or(|known| known.lost_logs.contains(&command.broker_id));
+    move |key| damaged.contains(&key) && !is_known(key)
 }
 
 fn check_endpoints(endpoints: &[Endpoint]) -> Result<(), String> {

@@ -10,6 +10,7 @@ mod elections;
 mod history;
 mod internal_topics;
 mod may_stop;
+mod older_copies;
 mod partitions;
 mod power_loss;
 mod reassignment;
@@ -93,6 +94,7 @@ impl Cluster {
     pub(super) fn restart(&mut self, id: i32, change: impl FnOnce(&mut RegisterBroker)) {
         let mut command = start_of(id);
         command.incarnation = Uuid::from_u128(self.image.end_offset() as u128 + 1000);
+        command.metadata_at_start = LogPosition { epoch: self.image.epoch(), end: self.image.end_offset() };
         change(&mut command);
         self.register(&command).expect("registers");
     }

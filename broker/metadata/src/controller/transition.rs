@@ -13,7 +13,7 @@ use std::sync::Arc;
 use odradek_model::{BrokerEpoch, BrokerId};
 use tracing::{info, warn};
 
-use super::register_broker::LogsAfterRestart;
+use super::previous_process::LogsAfterRestart;
 use super::{BrokerState, MonotonicMs};
 use crate::{BrokerImage, Image};
 
@@ -169,6 +169,12 @@ impl BrokerTransition {
             TransitionCause::StateChange(_, reason) => reason.to_string(),
             TransitionCause::FirstRegistration => "this broker id was not registered before".to_owned(),
             TransitionCause::Registration(LogsAfterRestart::Complete) => "logs are complete".to_owned(),
+            TransitionCause::Registration(LogsAfterRestart::Unconfirmed) => {
+                "no write was lost; without a leader, its logs are compared with the other replicas".to_owned()
+            }
+            TransitionCause::Registration(LogsAfterRestart::OlderCopy) => {
+                "the data directory is an older copy: its logs count as incomplete until they are in sync".to_owned()
+            }
             TransitionCause::Registration(LogsAfterRestart::MaybeIncomplete) => {
                 "same data folder, but records that were not fsynced may be lost".to_owned()
             }

@@ -13,14 +13,14 @@ use thiserror::Error;
 use uuid::Uuid;
 
 use super::{
-    BrokerCapacity, BrokerImage, BrokerSettingsScope, ControllerImage, Endpoint, FLUSH_EACH, FLUSH_MESSAGES, Image,
-    LastKnownReplica, PartitionImage, TopicImage,
+    BrokerCapacity, BrokerImage, BrokerSettingsScope, ControllerImage, Doubt, Endpoint, FLUSH_EACH, FLUSH_MESSAGES,
+    Image, LastKnownReplica, PartitionImage, TopicImage,
 };
 use crate::SUPPORTED_FEATURE_LEVEL;
 use crate::records::{
-    AclRecord, BrokerChangeRecord, BrokerSettingRecord, ClusterRecord, ControllerChangeRecord, LastKnownReplicaRecord,
-    PartitionRecord, ProducerIdsRecord, Record, RecordBody, RegisterBrokerRecord, TopicRecord, TopicSettingRecord,
-    UnregisterBrokerRecord,
+    AclRecord, BrokerChangeRecord, BrokerSettingRecord, ClusterRecord, ControllerChangeRecord, DoubtedReplicaRecord,
+    LastKnownReplicaRecord, PartitionRecord, ProducerIdsRecord, Record, RecordBody, RegisterBrokerRecord, TopicRecord,
+    TopicSettingRecord, UnregisterBrokerRecord,
 };
 
 /// Why a record cannot be applied: the log is corrupt or was written by a newer version. No record is skipped.
@@ -149,6 +149,7 @@ impl Image {
         {
             return Err(inconsistent(format!("broker epoch {} belongs to another broker", record.broker_epoch)));
         }
+        let registered_at = record.registered_at.unwrap_or(self.end_offset);
         let broker = BrokerImage {
             id: BrokerId(record.broker_id),
             epoch: record.broker_epoch,
@@ -158,7 +159,12 @@ impl Image {
             rack: record.rack.clone(),
             boot_id: record.boot_id.clone(),
             fenced: record.fenced,
-            registered_at: record.registered_at.unwrap_or(self.end_offset),
+            registered_at,
+            last_unfenced_registration: if record.fenced {
+                record.last_unfenced_registration
+            } else {
+                Some(registered_at)
+            },
             shutting_down_at: record.shutting_down_at,
             cordoned: record.cordoned,
             supported_feature_level: record.supported_feature_level,
@@ -185,6 +191,9 @@ impl Image {
         let mut broker = self.registered(record.broker_id, record.broker_epoch)?;
         let changed = Arc::make_mut(&mut broker);
         changed.fenced = record.fenced.unwrap_or(changed.fenced);
+        if !changed.fenced {
+            changed.last_unfenced_registration = Some(changed.registered_at);
+        }
         changed.cordoned = record.cordoned.unwrap_or(changed.cordoned);
         if record.shutting_down {
             changed.shutting_down_at = changed.shutting_down_at.or(Some(self.end_offset));
@@ -298,6 +307,10 @@ impl Image {
                 end => LogPosition { epoch: replica.left_at_epoch, end },
             },
         };
+        let doubted = |replica: &DoubtedReplicaRecord| {
+            let doubt = replica.unconfirmed_since.map_or(Doubt::OlderCopy, |since| Doubt::Unconfirmed { since });
+            (BrokerId(replica.broker_id), doubt)
+        };
         let partition = Arc::new(PartitionImage {
             replicas: brokers(&record.replicas),
             isr: brokers(&record.isr),
@@ -310,6 +323,8 @@ impl Image {
             recovering: record.recovering,
             lost_logs: brokers(&record.lost_logs),
             last_known_isr: record.last_known_isr.iter().map(last_known).collect(),
+            doubted: record.doubted.iter().map(doubted).collect(),
+            unclean_epoch: record.unclean_epoch.unwrap_or(record.leader_epoch),
             unknown: unknown.clone(),
         });
         let old = topic.partitions.get(index).cloned();

@@ -3,14 +3,15 @@
 //! know.
 
 use bytes::Bytes;
-use odradek_model::{ControllerEpoch, Offset};
+use odradek_model::{BrokerId, ControllerEpoch, Offset};
 use odradek_security::acl::Acl;
 
 use super::apply::{acl_key, broker_setting_key, setting_key};
-use super::{ApplyError, BrokerImage, Image, LastKnownReplica, PartitionImage, TopicImage};
+use super::{ApplyError, BrokerImage, Doubt, Image, LastKnownReplica, PartitionImage, TopicImage};
 use crate::records::{
-    AclRecord, ClusterRecord, ControllerChangeRecord, EndpointRecord, FeatureLevelRecord, LastKnownReplicaRecord,
-    PartitionRecord, ProducerIdsRecord, Record, RegisterBrokerRecord, TopicRecord, TopicSettingRecord,
+    AclRecord, ClusterRecord, ControllerChangeRecord, DoubtedReplicaRecord, EndpointRecord, FeatureLevelRecord,
+    LastKnownReplicaRecord, PartitionRecord, ProducerIdsRecord, Record, RegisterBrokerRecord, TopicRecord,
+    TopicSettingRecord,
 };
 
 impl Image {
@@ -145,6 +146,8 @@ fn broker_record(broker: &BrokerImage) -> Record {
         log_dir: broker.log_dir.clone(),
         max_replicas: broker.capacity.max_replicas,
         max_metadata_bytes: broker.capacity.max_metadata_bytes,
+        // An unfenced registration implies it.
+        last_unfenced_registration: broker.last_unfenced_registration.filter(|_| broker.fenced),
     });
     Record { unknown: broker.unknown.clone(), ..record }
 }
@@ -158,9 +161,17 @@ pub(crate) fn last_known_record(replica: &LastKnownReplica) -> LastKnownReplicaR
     }
 }
 
+pub(crate) fn doubted_record((broker, doubt): &(BrokerId, Doubt)) -> DoubtedReplicaRecord {
+    let unconfirmed_since = match doubt {
+        Doubt::Unconfirmed { since } => Some(*since),
+        Doubt::OlderCopy => None,
+    };
+    DoubtedReplicaRecord { broker_id: broker.0, unconfirmed_since }
+}
+
 /// The record for this state of a partition.
 pub(crate) fn partition_record(topic_id: &Bytes, partition: i32, image: &PartitionImage) -> Record {
-    let ids = |brokers: &[odradek_model::BrokerId]| brokers.iter().map(|broker| broker.0).collect();
+    let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
     let record = Record::from(PartitionRecord {
         topic_id: topic_id.clone(),
         partition,
@@ -175,6 +186,8 @@ pub(crate) fn partition_record(topic_id: &Bytes, partition: i32, image: &Partiti
         recovering: image.recovering,
         lost_logs: ids(&image.lost_logs),
         last_known_isr: image.last_known_isr.iter().map(last_known_record).collect(),
+        doubted: image.doubted.iter().map(doubted_record).collect(),
+        unclean_epoch: Some(image.unclean_epoch).filter(|epoch| *epoch != image.leader_epoch),
     });
     Record { unknown: image.unknown.clone(), ..record }
 }

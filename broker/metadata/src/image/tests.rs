@@ -9,9 +9,9 @@ use crate::Record;
 use crate::SUPPORTED_FEATURE_LEVEL;
 use crate::records::{
     AclRecord, BrokerChangeRecord, BrokerSettingRecord, ClientQuotaRecord, ClusterRecord, ControllerChangeRecord,
-    EndpointRecord, FeatureLevelRecord, GroupSettingRecord, LastKnownReplicaRecord, PartitionRecord, ProducerIdsRecord,
-    QuotaEntityRecord, RegisterBrokerRecord, RemoveScramCredentialRecord, RemoveTopicRecord, ScramCredentialRecord,
-    TopicRecord, TopicSettingRecord, UnregisterBrokerRecord,
+    DoubtedReplicaRecord, EndpointRecord, FeatureLevelRecord, GroupSettingRecord, LastKnownReplicaRecord,
+    PartitionRecord, ProducerIdsRecord, QuotaEntityRecord, RegisterBrokerRecord, RemoveScramCredentialRecord,
+    RemoveTopicRecord, ScramCredentialRecord, TopicRecord, TopicSettingRecord, UnregisterBrokerRecord,
 };
 
 fn id(byte: u8) -> Bytes {
@@ -344,6 +344,11 @@ fn record() -> impl Strategy<Value = Record> {
                     recovering: bits & 1 == 1,
                     lost_logs: others(!(bits >> 2)),
                     last_known_isr: others(!(bits >> 2)).into_iter().map(last_known).collect(),
+                    doubted: others(bits >> 3)
+                        .into_iter()
+                        .map(|id| DoubtedReplicaRecord { broker_id: id, unconfirmed_since: (id > 2).then_some(7) })
+                        .collect(),
+                    unclean_epoch: (bits & 2 == 0).then_some(epoch / 2),
                     leader_epoch: epoch,
                     partition_epoch: epoch,
                     isr,

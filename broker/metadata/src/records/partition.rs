@@ -44,6 +44,23 @@ pub struct PartitionRecord {
     /// The replicas that have left the ISR since its leader last changed it, in the order in which they left. Level 2.
     #[prost(message, repeated, tag = "13")]
     pub last_known_isr: Vec<LastKnownReplicaRecord>,
+    /// The replicas whose volume is, or may be, an older copy. Earlier versions ignore the field and drop it.
+    #[prost(message, repeated, tag = "14")]
+    pub doubted: Vec<DoubtedReplicaRecord>,
+    /// The leader epoch of the latest election that may have lost committed records. If it is absent, it is the leader epoch
+    /// of this record, which is the safe assumption for the records of earlier versions.
+    #[prost(int32, optional, tag = "15")]
+    pub unclean_epoch: Option<i32>,
+}
+
+/// A replica whose volume is, or may be, an older copy.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct DoubtedReplicaRecord {
+    #[prost(int32, tag = "1")]
+    pub broker_id: i32,
+    /// The offset of [`Doubt::Unconfirmed`](crate::Doubt::Unconfirmed). Absent if the volume is known to be an older copy.
+    #[prost(int64, optional, tag = "2")]
+    pub unconfirmed_since: Option<i64>,
 }
 
 /// A replica that has left the ISR.

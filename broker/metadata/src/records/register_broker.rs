@@ -68,4 +68,7 @@ pub struct RegisterBrokerRecord {
     /// Maximum size of the metadata that it can hold; 0 if unknown.
     #[prost(uint32, tag = "16")]
     pub max_metadata_bytes: u32,
+    /// The offset of the latest registration of this data directory under which the broker was unfenced, if any.
+    #[prost(int64, optional, tag = "17")]
+    pub last_unfenced_registration: Option<i64>,
 }

@@ -36,6 +36,7 @@ fn one_of_each() -> Vec<Record> {
             log_dir: "/data".into(),
             max_replicas: 7,
             max_metadata_bytes: 8,
+            last_unfenced_registration: Some(3),
         }
         .into(),
         TopicRecord { id: id(3), name: "t".into(), always_flushed: true }.into(),
@@ -59,6 +60,8 @@ fn one_of_each() -> Vec<Record> {
                 left_at_epoch: 7,
                 left_at_end: 99,
             }],
+            doubted: vec![DoubtedReplicaRecord { broker_id: 2, unconfirmed_since: Some(98) }],
+            unclean_epoch: Some(0),
         }
         .into(),
         RemoveTopicRecord { id: id(3) }.into(),

@@ -190,8 +190,7 @@ impl Partition {
         last_epoch: LeaderEpoch,
     ) -> Result<Option<(LeaderEpoch, Offset)>, ReadError> {
         let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
-        let known = if last_epoch < 0 { None } else { self.log.epoch_end_offset(last_epoch) };
-        match known {
+        match self.epoch_end_offset(last_epoch) {
             Some((epoch, epoch_end)) if fetch_offset >= start => {
                 Ok((epoch < last_epoch || epoch_end < fetch_offset).then_some((epoch, epoch_end)))
             }

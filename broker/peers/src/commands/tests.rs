@@ -82,7 +82,12 @@ fn heartbeats_and_replies_survive_a_round_trip() {
         leaderless_logs: vec![LeaderlessLog {
             key: key(7),
             leader_epoch: 5,
-            end: ReplicaLogEnd { last_epoch: -1, offset: 1 << 40 },
+            log: ReplicaLog {
+                end: ReplicaLogEnd { last_epoch: 4, offset: 1 << 40 },
+                log_start: 3,
+                high_watermark: 9,
+                earlier_epochs: vec![ReplicaLogEnd { last_epoch: 2, offset: 8 }],
+            },
         }],
     };
     assert_eq!(decode_heartbeat_request(&heartbeat_request(&command)), command);

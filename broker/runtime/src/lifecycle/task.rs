@@ -207,8 +207,8 @@ async fn send_heartbeat(broker: &Broker, mut heartbeat: Heartbeat) -> LifecycleI
         return LifecycleInput::HeartbeatCompleted(Err(HeartbeatError::NoResponse));
     }
     // While its logs are being recovered, the broker has no replicas.
-    let log_end = |key| broker.replicas.replica(key).map(|replica| replica.log_end_position());
-    heartbeat.leaderless_logs = leaderless_logs(&broker.image(), broker.id, log_end);
+    let log_of = |key| broker.replicas.replica(key).map(|replica| replica.describe_log());
+    heartbeat.leaderless_logs = leaderless_logs(&broker.image(), broker.id, log_of);
     LifecycleInput::HeartbeatCompleted(match broker.controller_client.heartbeat(&heartbeat, REQUEST_TIMEOUT).await {
         Ok((_, Ok(reply))) => Ok(reply),
         Ok((_, Err(stale))) => {

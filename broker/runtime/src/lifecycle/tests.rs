@@ -6,7 +6,7 @@ use super::*;
 const ID: BrokerId = BrokerId(1);
 
 fn own(end: Offset, epoch: Option<BrokerEpoch>, active: bool) -> OwnRegistration {
-    OwnRegistration { end, epoch, active, is_only_broker: false }
+    OwnRegistration { end, epoch, active, is_only_broker: false, leaderless: 0 }
 }
 
 fn heartbeat(metadata_end: Offset, wants_fence: bool, wants_shutdown: bool) -> LifecycleEffect {

@@ -252,14 +252,14 @@ impl NodeThread {
             if missing.is_empty() {
                 tracing::warn!(
                     %topic, ?partitions,
-                    "all replicas restarted after a loss of power; elected the most advanced one: records \
-                     that were on no disk are lost"
+                    "no replica is known to be complete after a loss of power or a restore; elected the most advanced \
+                     one: records that are on no disk are lost"
                 );
             } else {
                 tracing::warn!(
                     %topic, ?partitions, ?missing,
-                    "not all replicas returned after a loss of power; elected the most advanced one: \
-                     records that only the missing brokers have on disk are lost"
+                    "not all replicas returned with their logs after a loss of power or a restore; elected the most \
+                     advanced one: records that only the missing brokers had are lost"
                 );
             }
         }

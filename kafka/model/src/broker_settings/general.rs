@@ -538,6 +538,6 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "120000",
         "If all replicas of a partition lost power, the controller waits this long for those that are \
          missing. Then it elects the most advanced replica that is present, if the last leader is present \
-         too.",
+         too. If all replicas were killed, it waits at most this long to compare their logs.",
     ),
 ];

@@ -35,6 +35,23 @@ pub struct LeaderlessLogState {
     pub last_epoch: i32,
     /// Log end offset.
     pub log_end: i64,
+    /// Log start offset.
+    #[wire(tag = 0, tagged = "0+")]
+    pub log_start: i64,
+    /// The replica's high watermark.
+    #[wire(tag = 1, tagged = "0+")]
+    pub high_watermark: i64,
+    /// The leader epochs before the last one, the latest first.
+    #[wire(tag = 2, tagged = "0+")]
+    pub earlier_epochs: Vec<EarlierEpoch>,
+}
+
+/// A leader epoch in a log.
+#[derive(Clone, Debug, PartialEq, Wire)]
+pub struct EarlierEpoch {
+    pub leader_epoch: i32,
+    /// The offset after its last record.
+    pub end_offset: i64,
 }
 
 /// State of the broker.

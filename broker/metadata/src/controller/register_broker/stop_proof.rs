@@ -4,20 +4,8 @@
 
 use super::RegisterBroker;
 use crate::BrokerImage;
+use crate::controller::previous_process::LogsAfterRestart;
 use crate::controller::{ControllerSettings, PlantedBug};
-
-/// What the controller knows about the logs of a broker that registers again.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::controller) enum LogsAfterRestart {
-    /// All records are there. Either the clean-shutdown marker names the previous registration, or the data folder
-    /// and the kernel's boot id are unchanged: a killed process loses nothing that it has written.
-    Complete,
-    /// The data folder is the same, but records that were not fsynced may be lost. Topics that fsync each record
-    /// (`flush.messages=1`) are complete.
-    MaybeIncomplete,
-    /// The data folder is another one, or the broker was not registered before.
-    Lost,
-}
 
 /// Compares a registration with the previous one of the same broker.
 pub(in crate::controller) fn logs_after_restart(
@@ -31,10 +19,19 @@ pub(in crate::controller) fn logs_after_restart(
     if before.directory_id != registration.directory_id {
         return LogsAfterRestart::Lost;
     }
-    let clean_stop = registration.clean_shutdown_of == Some(before.epoch);
     let same_kernel = !before.boot_id.is_empty() && before.boot_id == registration.boot_id;
-    if clean_stop || same_kernel || settings.has(PlantedBug::StopProofNotChecked) {
+    let last_run = before.last_unfenced_registration;
+    if last_run.is_some_and(|record| registration.metadata_at_start.end <= record) {
+        let is_trusted = same_kernel && settings.has(PlantedBug::OlderCopyTrusted);
+        return if is_trusted { LogsAfterRestart::Complete } else { LogsAfterRestart::OlderCopy };
+    }
+    // A broker epoch is at least the offset of its registration, and lower than the offset of the next one.
+    let stopped_after_last_run =
+        registration.clean_shutdown_of.zip(last_run).is_some_and(|(stopped, record)| stopped >= record);
+    if registration.clean_shutdown_of == Some(before.epoch) || settings.has(PlantedBug::StopProofNotChecked) {
         LogsAfterRestart::Complete
+    } else if same_kernel || stopped_after_last_run {
+        LogsAfterRestart::Unconfirmed
     } else {
         LogsAfterRestart::MaybeIncomplete
     }

@@ -12,7 +12,8 @@ mod data;
 use data::{Log, Pending, Process, Random};
 use odradek_model::TopicOverrides;
 
-use super::super::unclean_recovery::{self, LogReports};
+use super::super::log_reports::LogReports;
+use super::super::unclean_recovery;
 use super::*;
 use crate::{PartitionImage, TopicImage};
 
@@ -423,8 +424,11 @@ impl RandomHistory {
             let topic = process.image.topic_by_id(key.topic)?;
             let index = TOPICS.iter().position(|(name, ..)| topic.name.as_str() == *name)?;
             let records = &process.logs[index].records;
-            let last_epoch = records.last().map_or(-1, |(epoch, _)| *epoch);
-            Some(ReplicaLogEnd { last_epoch, offset: records.len() as i64 })
+            let is_last_of_epoch = |at: &usize| records.get(at + 1).is_none_or(|next| next.0 != records[*at].0);
+            let end_at = |at: usize| ReplicaLogEnd { last_epoch: records[at].0, offset: at as i64 + 1 };
+            let mut ends = (0..records.len()).rev().filter(is_last_of_epoch).map(end_at);
+            let end = ends.next().unwrap_or(ReplicaLogEnd { last_epoch: -1, offset: 0 });
+            Some(ReplicaLog { earlier_epochs: ends.take(ReplicaLog::MAX_EARLIER_EPOCHS).collect(), ..end.into() })
         };
         let heartbeat = Heartbeat {
             broker_id: BrokerId(id),

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! All replicas of a partition lose power, and restart one after another.
 
-use super::super::unclean_recovery::{LogReports, decide};
+use super::super::log_reports::LogReports;
+use super::super::unclean_recovery::decide;
 use super::*;
 
 /// The brokers 1 to 3 with the topic `t`, led by 2. The controller notices one after another that they have lost power.
@@ -68,7 +69,7 @@ impl PowerLoss {
             metadata_end: self.cluster.image.end_offset(),
             wants_fence: false,
             wants_shutdown: false,
-            leaderless_logs: leaderless_logs(&self.cluster.image, BrokerId(id), |_| Some(end)),
+            leaderless_logs: leaderless_logs(&self.cluster.image, BrokerId(id), |_| Some(end.into())),
         };
         self.handle(&heartbeat)
     }
@@ -245,10 +246,12 @@ fn reports_count_only_for_their_registration_and_leader_epoch() {
         metadata_end: 0,
         wants_fence: false,
         wants_shutdown: false,
-        leaderless_logs: leaderless_logs(&image, BrokerId(1), |_| Some(ReplicaLogEnd { last_epoch: 0, offset: 1 }))
-            .into_iter()
-            .map(|log| LeaderlessLog { leader_epoch: log.leader_epoch - 1, ..log })
-            .collect(),
+        leaderless_logs: leaderless_logs(&image, BrokerId(1), |_| {
+            Some(ReplicaLogEnd { last_epoch: 0, offset: 1 }.into())
+        })
+        .into_iter()
+        .map(|log| LeaderlessLog { leader_epoch: log.leader_epoch - 1, ..log })
+        .collect(),
     };
     assert_eq!(test.handle(&outdated), None);
     assert_eq!(test.report(1, 0, 70), Some(vec![]));
@@ -261,8 +264,6 @@ fn a_lost_log_is_no_candidate() {
     let damaged = vec![test.cluster.key("t", 0)];
     test.boot_all(&[2, 3]);
     test.boot_with(1, |start| start.damaged_logs = damaged);
-    assert_eq!([1, 2, 3].map(|id| test.report(id, 0, 100 - i64::from(id))), [None, None, None]);
-    test.now += UNCLEAN_RECOVERY_TIMEOUT_MS;
-    assert_eq!(test.report(3, 0, 97), Some(vec![1]));
+    assert_eq!([1, 2, 3].map(|id| test.report(id, 0, 100 - i64::from(id))), [None, None, Some(vec![1])]);
     assert_eq!(test.leader(), Some(2));
 }

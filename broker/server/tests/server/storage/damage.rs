@@ -125,7 +125,7 @@ fn a_start_without_enough_open_files_fails_and_damages_no_log() {
         rig.disk.set_shortage(None);
         rig.kill();
         let (next, damaged) = rig.try_start(&image).unwrap();
-        assert_eq!((damaged, next.replica("orders").log_end_position().offset), (vec![], 1), "{after}");
+        assert_eq!((damaged, next.replica("orders").log_end()), (vec![], 1), "{after}");
         if rig.disk.counts().shortages == before {
             break;
         }

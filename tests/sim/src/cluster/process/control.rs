@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use odradek_metadata::{
     AlterPartition, AlterPartitionReply, ControllerCommand, ControllerReply, CorrelationId, Heartbeat, Image,
-    ReplicaLogEnd, leaderless_logs,
+    leaderless_logs,
 };
 use odradek_model::{BrokerId, TRANSACTIONS_TOPIC, TopicIdPartition, TopicPartition};
 use odradek_partition::IsrChangeOutcome;
@@ -196,12 +196,6 @@ impl Process {
         }
     }
 
-    fn log_end(&self, key: TopicIdPartition) -> Option<ReplicaLogEnd> {
-        let partition = &self.replicas.get(&key)?.partition;
-        let last_epoch = partition.last_record_epoch().unwrap_or(-1);
-        Some(ReplicaLogEnd { last_epoch, offset: partition.log_end_offset() })
-    }
-
     fn own_registration(&self, image: &Image) -> OwnRegistration {
         OwnRegistration::of(image, &self.registration)
     }
@@ -221,7 +215,10 @@ impl Process {
                     self.out.push(Output::After(after, Input::Recover));
                 }
                 LifecycleEffect::Heartbeat(mut heartbeat) => {
-                    heartbeat.leaderless_logs = leaderless_logs(&self.applied, self.id, |key| self.log_end(key));
+                    let log_of = |key| {
+                        self.replicas.get(&key).map(|replica| odradek_replication::replica_log(&replica.partition))
+                    };
+                    heartbeat.leaderless_logs = leaderless_logs(&self.applied, self.id, log_of);
                     self.request_controller(ControllerRequest::Heartbeat(heartbeat), OwnRequest::Heartbeat);
                 }
                 LifecycleEffect::Serve => self.is_serving = true,

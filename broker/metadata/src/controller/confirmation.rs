@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Confirms that an eligible replica is not an older copy before it is elected (replication.md, "Older copies of a volume").
+//!
+//! A volume that was restored from a snapshot of the broker's last run looks exactly like the volume of a killed broker. Only
+//! the other replicas can tell the two apart. This comparison must not make a real kill any worse, so another replica is elected
+//! in place of the eligible one only if it provably has every committed record of that one.
+
+use odradek_model::BrokerId;
+
+use super::log_reports::{Report, ReportedLogs};
+use crate::{Doubt, Image, PartitionImage};
+
+/// Once a second replica has reported, the controller waits only this fraction of `unclean.recovery.timeout.ms` for the rest:
+/// 30 seconds by default. The rest have more records only if that second replica had fallen behind as well.
+const SHORTER_WAIT_DIVISOR: i64 = 4;
+
+/// The replica to elect for a partition whose active members of the ELR are all unconfirmed. `None` while the controller waits
+/// for reports.
+pub(super) fn confirmed_leader(image: &Image, partition: &PartitionImage, logs: &ReportedLogs) -> Option<BrokerId> {
+    // The last of equal logs wins below, and that should be the first in the order of assignment.
+    let present = || partition.replicas.iter().rev().filter_map(|id| Some((*id, logs.of_candidate(image, *id)?)));
+    let eligible = || present().filter(|(broker, _)| partition.elr.contains(broker));
+    let has_waited_enough = |(broker, report): (BrokerId, &Report)| {
+        let awaited = partition.replicas.iter().copied().filter(|other| {
+            is_unseen(partition, broker, *other)
+                && !partition.lost_logs.contains(other)
+                && image.broker(*other).is_some()
+        });
+        let (reported, absent): (Vec<_>, Vec<_>) =
+            awaited.partition(|other| logs.of_candidate(image, *other).is_some());
+        let has_witness = reported.iter().any(|other| !partition.is_older_copy(*other));
+        let timeout_ms = if has_witness { logs.timeout_ms / SHORTER_WAIT_DIVISOR } else { logs.timeout_ms };
+        absent.is_empty() || logs.age_ms(report) >= timeout_ms
+    };
+    if !eligible().any(has_waited_enough) {
+        return None;
+    }
+    // Each member of the ELR that is not an older copy has all committed records, so the most advanced one is a safe choice.
+    let (best, Report { log: own, .. }) = eligible().max_by_key(|(_, report)| report.log.progress())?;
+    let is_ahead = |(other, Report { log, .. }): &(BrokerId, &Report)| {
+        let proves_a_loss = log.high_watermark > own.end.offset;
+        // With a lower log start it would bring back records that DeleteRecords has deleted.
+        let has_all_records = log.contains(own) && log.log_start >= own.log_start;
+        is_unseen(partition, best, *other) && log.progress() > own.progress() && (proves_a_loss || has_all_records)
+    };
+    Some(present().filter(is_ahead).max_by_key(|(_, report)| report.log.progress()).map_or(best, |(other, _)| other))
+}
+
+/// Whether the volume of the unconfirmed replica `broker` does not know that `other` has left the ISR. The broker then committed
+/// nothing without `other`, unless the volume is an older copy; and in that case `other` may have the records that it lacks.
+pub(super) fn is_unseen(partition: &PartitionImage, broker: BrokerId, other: BrokerId) -> bool {
+    let Some(Doubt::Unconfirmed { since }) = partition.doubt(broker) else { return false };
+    let left = partition.last_known_isr.iter().find(|replica| replica.broker == other);
+    other != broker && left.map_or(partition.elr.contains(&other), |left| left.left_at.end >= since)
+}

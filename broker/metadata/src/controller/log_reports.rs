@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The logs of partitions without a leader, which brokers report with each heartbeat until there is a leader. The controller
+//! compares them before it elects a replica that is not known to be complete. Takes no decisions.
+
+use std::collections::BTreeMap;
+
+use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, TopicIdPartition};
+
+use super::partition_updates::is_active;
+use super::{Heartbeat, LeaderlessLog, MonotonicMs, ReplicaLog};
+use crate::{Image, PartitionImage};
+
+/// The reports of a broker for its next heartbeat. `log_of` returns the broker's log of a partition, or `None` if the log
+/// cannot be read.
+pub fn leaderless_logs(
+    applied: &Image,
+    broker: BrokerId,
+    log_of: impl Fn(TopicIdPartition) -> Option<ReplicaLog>,
+) -> Vec<LeaderlessLog> {
+    let is_candidate = |partition: &PartitionImage| {
+        partition.last_known_isr.iter().any(|replica| replica.broker == broker)
+            || (!partition.doubted.is_empty() && partition.replicas.contains(&broker))
+    };
+    let logs = applied.leaderless_partitions().filter(|(_, _, partition)| is_candidate(partition));
+    logs.filter_map(|(key, _, partition)| {
+        Some(LeaderlessLog { key, leader_epoch: partition.leader_epoch, log: log_of(key)? })
+    })
+    .collect()
+}
+
+/// One replica's report.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Report {
+    pub(super) log: ReplicaLog,
+    /// The report is valid for this registration of the broker.
+    broker_epoch: BrokerEpoch,
+    /// When the broker first made it.
+    first_at: MonotonicMs,
+}
+
+/// The valid reports of one partition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct ReportedLogs {
+    pub(super) key: TopicIdPartition,
+    reports: BTreeMap<BrokerId, Report>,
+    now: MonotonicMs,
+    /// The time since the first report of any replica.
+    pub(super) waited_ms: i64,
+    /// How long the controller waits for the other replicas.
+    pub(super) timeout_ms: i64,
+}
+
+impl ReportedLogs {
+    /// The broker's report, even if its log is damaged.
+    pub(super) fn of(&self, broker: BrokerId) -> Option<&Report> {
+        self.reports.get(&broker)
+    }
+
+    /// The broker's report, if the broker is active and its log is not lost, so that it can be elected.
+    pub(super) fn of_candidate(&self, image: &Image, broker: BrokerId) -> Option<&Report> {
+        let is_intact = image.partition(self.key).is_some_and(|partition| !partition.lost_logs.contains(&broker));
+        self.of(broker).filter(|_| is_intact && is_active(image, broker))
+    }
+
+    /// How long the broker of this report has waited for an election.
+    pub(super) fn age_ms(&self, report: &Report) -> i64 {
+        self.now - report.first_at
+    }
+}
+
+#[derive(Debug)]
+struct PartitionReports {
+    leader_epoch: LeaderEpoch,
+    first_at: MonotonicMs,
+    reports: BTreeMap<BrokerId, Report>,
+}
+
+/// The reports that this controller has received. Volatile, since brokers repeat them.
+#[derive(Debug, Default)]
+pub(super) struct LogReports {
+    /// At most twice as many as there are partitions without a leader.
+    by_partition: BTreeMap<TopicIdPartition, PartitionReports>,
+}
+
+impl LogReports {
+    /// Adds the reports of a heartbeat with the current broker epoch. Returns what is known of the same partitions.
+    pub(super) fn add(
+        &mut self,
+        image: &Image,
+        heartbeat: &Heartbeat,
+        timeout_ms: i64,
+        now: MonotonicMs,
+    ) -> Vec<ReportedLogs> {
+        let epoch_without_leader =
+            |key| image.partition(key).filter(|partition| partition.leader.is_none()).map(|p| p.leader_epoch);
+        if self.by_partition.len() > 2 * image.leaderless_count() {
+            self.by_partition.retain(|key, reports| epoch_without_leader(*key) == Some(reports.leader_epoch));
+        }
+        let mut reported = Vec::new();
+        for LeaderlessLog { key, leader_epoch, log } in &heartbeat.leaderless_logs {
+            if epoch_without_leader(*key) != Some(*leader_epoch) {
+                continue;
+            }
+            let new = || PartitionReports { leader_epoch: *leader_epoch, first_at: now, reports: BTreeMap::new() };
+            let known = self.by_partition.entry(*key).or_insert_with(new);
+            if known.leader_epoch != *leader_epoch {
+                *known = new();
+            }
+            known
+                .reports
+                .retain(|id, report| image.broker(*id).is_some_and(|broker| broker.epoch == report.broker_epoch));
+            let first_at = known.reports.get(&heartbeat.broker_id).map_or(now, |earlier| earlier.first_at);
+            let report = Report { log: log.clone(), broker_epoch: heartbeat.broker_epoch, first_at };
+            known.reports.insert(heartbeat.broker_id, report);
+            let (reports, waited_ms) = (known.reports.clone(), now - known.first_at);
+            reported.push(ReportedLogs { key: *key, reports, now, waited_ms, timeout_ms });
+        }
+        reported
+    }
+}

@@ -1,0 +1,194 @@
+// SPDX-License-Identifier: Apache-2.0
+//! All brokers are down, and the volume of one of them is restored from an older copy.
+
+use super::super::log_reports::LogReports;
+use super::super::unclean_recovery::decide;
+use super::*;
+
+const ORDERS: [[i32; 3]; 6] = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
+
+/// The brokers 1 to 3 with the topic `t`. All of them were killed at the same time.
+struct Outage {
+    cluster: Cluster,
+    reports: LogReports,
+    /// The end of the metadata at that time.
+    metadata_end: LogPosition,
+    now: MonotonicMs,
+}
+
+impl Outage {
+    fn new(settings: &[(&str, &str)]) -> Self {
+        let mut cluster = Cluster::of(3);
+        cluster.topic("t", &[&[1, 2, 3]], settings);
+        let metadata_end = LogPosition { epoch: cluster.image.epoch(), end: cluster.image.end_offset() };
+        Self { cluster, reports: LogReports::default(), metadata_end, now: 0 }
+    }
+
+    fn start(&mut self, id: i32, change: impl FnOnce(&mut RegisterBroker)) {
+        let metadata_end = self.metadata_end;
+        self.cluster.restart(id, |start| {
+            start.metadata_at_start = metadata_end;
+            change(start);
+        });
+        self.cluster.set(id, BrokerState::Unfenced);
+    }
+
+    fn start_all(&mut self, order: &[i32]) {
+        for id in order {
+            self.start(*id, |_| {});
+        }
+    }
+
+    /// A heartbeat reports the broker's log. Returns the leader.
+    fn report(&mut self, id: i32, log: &ReplicaLog) -> Option<i32> {
+        let image = &self.cluster.image;
+        let heartbeat = Heartbeat {
+            broker_id: BrokerId(id),
+            broker_epoch: self.cluster.epoch(id),
+            metadata_end: image.end_offset(),
+            wants_fence: false,
+            wants_shutdown: false,
+            leaderless_logs: leaderless_logs(image, BrokerId(id), |_| Some(log.clone())),
+        };
+        let reported = self.reports.add(image, &heartbeat, UNCLEAN_RECOVERY_TIMEOUT_MS, self.now);
+        let (records, _) = decide(image, &self.cluster.settings, &reported);
+        self.cluster.apply(&records).expect("the invariants hold");
+        self.cluster.partition("t", 0).leader.map(|leader| leader.0)
+    }
+}
+
+/// A log with these leader epochs and their end offsets.
+fn log(epochs: &[(i32, Offset)]) -> ReplicaLog {
+    let mut ends = epochs.iter().rev().map(|&(last_epoch, offset)| ReplicaLogEnd { last_epoch, offset });
+    let end = ends.next().expect("an epoch");
+    ReplicaLog { earlier_epochs: ends.collect(), ..end.into() }
+}
+
+#[test]
+fn a_restored_volume_never_wins_whichever_broker_starts_first() {
+    let topics: [&[_]; 3] = [&[], &[("min.insync.replicas", "1")], &[("flush.messages", "1")]];
+    for (settings, order) in topics.into_iter().flat_map(|settings| ORDERS.map(|order| (settings, order))) {
+        for is_from_earlier_run in [false, true] {
+            let mut test = Outage::new(settings);
+            let registered_at = test.cluster.image.broker(BrokerId(1)).expect("registered").registered_at;
+            for id in order {
+                test.start(id, |start| {
+                    if id == 1 && is_from_earlier_run {
+                        start.metadata_at_start.end = registered_at;
+                    }
+                });
+            }
+            assert_eq!(test.cluster.partition("t", 0).is_older_copy(BrokerId(1)), is_from_earlier_run);
+            let (old, complete) = (log(&[(0, 1)]), log(&[(0, 5), (1, 10)]));
+            let leaders = order.map(|id| test.report(id, if id == 1 { &old } else { &complete }));
+            assert!(matches!(leaders, [None, None | Some(2 | 3), Some(2 | 3)]), "{settings:?} {order:?}: {leaders:?}");
+        }
+    }
+}
+
+#[test]
+fn the_election_after_a_kill_is_not_unclean() {
+    let mut test = Outage::new(&[]);
+    test.start_all(&[1, 2, 3]);
+    assert_eq!([1, 2, 3].map(|id| test.report(id, &log(&[(0, 10)]))), [None, None, Some(2)]);
+    let partition = test.cluster.partition("t", 0);
+    assert_eq!((partition.recovering, partition.unclean_epoch), (false, 0));
+    test.cluster.propose("t", &[1, 2, 3]).expect("accepted");
+    assert_eq!(*test.cluster.partition("t", 0).doubted, []);
+}
+
+#[test]
+fn a_longer_log_replaces_the_eligible_one_only_if_that_loses_nothing() {
+    let own = ReplicaLog { log_start: 2, ..log(&[(0, 10)]) };
+    for (other, leader) in [
+        (ReplicaLog { log_start: 2, ..log(&[(0, 10), (1, 12)]) }, 2),
+        // The offsets 8 and 9 of the eligible replica may have been committed after epoch 1.
+        (ReplicaLog { log_start: 2, ..log(&[(0, 8), (1, 12)]) }, 3),
+        // Unless the other replica knows that more was committed than the eligible one has.
+        (ReplicaLog { high_watermark: 11, ..log(&[(0, 8), (1, 12)]) }, 2),
+        // The offsets 0 and 1 are deleted.
+        (log(&[(0, 12)]), 3),
+    ] {
+        let mut test = Outage::new(&[("min.insync.replicas", "1")]);
+        test.start_all(&[1, 2, 3]);
+        assert_eq!((test.report(1, &own), test.report(2, &other)), (None, None));
+        assert_eq!(test.report(3, &own), Some(leader), "{other:?}");
+    }
+}
+
+#[test]
+fn the_wait_for_absent_replicas_is_bounded_and_outlasts_a_restart() {
+    for (present, wait_ms) in [(&[3][..], UNCLEAN_RECOVERY_TIMEOUT_MS), (&[2, 3], UNCLEAN_RECOVERY_TIMEOUT_MS / 4)] {
+        let mut test = Outage::new(&[]);
+        test.cluster.set(1, BrokerState::Fenced);
+        test.cluster.set(2, BrokerState::Fenced);
+        test.start_all(present);
+        // By now the broker's metadata log is up to date, and its partitions are as old as before.
+        let epoch = test.cluster.epoch(3);
+        test.cluster.restart(3, |start| start.clean_shutdown_of = Some(epoch));
+        test.cluster.set(3, BrokerState::Unfenced);
+        let report = |test: &mut Outage| present.iter().filter_map(|id| test.report(*id, &log(&[(0, 10)]))).next();
+        assert_eq!(report(&mut test), None);
+        test.now = wait_ms - 1;
+        assert_eq!(report(&mut test), None);
+        test.now = wait_ms;
+        assert_eq!(report(&mut test), Some(present[0]));
+    }
+}
+
+#[test]
+fn replicas_whose_removal_the_broker_has_seen_are_not_waited_for() {
+    let mut cluster = Outage::new(&[]).cluster;
+    cluster.set(1, BrokerState::Fenced);
+    cluster.set(2, BrokerState::Fenced);
+    cluster.restart(3, |_| {});
+    cluster.set(3, BrokerState::Unfenced);
+    assert_eq!(cluster.partition("t", 0).leader, Some(BrokerId(3)));
+}
+
+#[test]
+fn a_recognised_copy_waits_for_the_other_replicas_without_a_limit() {
+    let mut test = Outage::new(&[("min.insync.replicas", "1")]);
+    // The leader removes the others one by one, which leaves only the last of them in the last known ISR.
+    test.cluster.propose("t", &[1, 2]).expect("accepted");
+    test.cluster.propose("t", &[1]).expect("accepted");
+    test.start(1, |start| start.metadata_at_start = LogPosition::default());
+    assert_eq!(test.report(1, &log(&[(0, 1)])), None);
+    test.now += 10 * UNCLEAN_RECOVERY_TIMEOUT_MS;
+    assert_eq!(test.report(1, &log(&[(0, 1)])), None);
+    assert_eq!(test.report(2, &log(&[(0, 9)])), Some(2));
+    let partition = test.cluster.partition("t", 0);
+    assert_eq!(partition.unclean_epoch, partition.leader_epoch, "the leader may have committed more");
+}
+
+#[test]
+fn an_interrupted_start_is_no_restore_and_keeps_the_clean_stop() {
+    let mut test = Outage::new(&[]);
+    test.cluster.set(1, BrokerState::Fenced);
+    test.cluster.set(2, BrokerState::Fenced);
+    let (stopped, metadata_at_start) =
+        (test.cluster.epoch(3), LogPosition { epoch: 1, end: test.cluster.image.end_offset() });
+    for boot in ["second", "third"] {
+        test.cluster.restart(3, |start| {
+            (start.boot_id, start.clean_shutdown_of) = (boot.into(), Some(stopped));
+            start.metadata_at_start = metadata_at_start;
+        });
+    }
+    test.cluster.set(3, BrokerState::Unfenced);
+    assert_eq!(test.cluster.show("t"), "1,2,3 | 3 @ 4.4 | 3 | 2");
+}
+
+#[test]
+fn a_damaged_last_leader_is_replaced_only_if_it_cannot_have_had_more_records() {
+    for (has_led_alone, own_end, leader) in [(false, 3, Some(1)), (true, 10, Some(1)), (true, 3, None)] {
+        let mut test = Outage::new(&[("min.insync.replicas", "1")]);
+        test.start_all(&[1, 2]);
+        if has_led_alone {
+            test.metadata_end.end = test.cluster.image.end_offset();
+        }
+        let damaged = vec![test.cluster.key("t", 0)];
+        test.start(3, |start| start.damaged_logs = damaged);
+        test.report(3, &log(&[(0, own_end)]));
+        assert_eq!([1, 2].map(|id| test.report(id, &log(&[(0, 10)]))), [None, leader]);
+    }
+}

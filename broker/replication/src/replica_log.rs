@@ -1,0 +1,19 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Describes a replica's log for the controller, which compares the logs of a partition before it elects a replica that is not
+//! known to be complete.
+
+use odradek_metadata::{ReplicaLog, ReplicaLogEnd};
+use odradek_partition::Partition;
+
+/// The description of the partition's log.
+pub fn replica_log(partition: &Partition) -> ReplicaLog {
+    let end =
+        ReplicaLogEnd { last_epoch: partition.last_record_epoch().unwrap_or(-1), offset: partition.log_end_offset() };
+    let log_start = partition.log_start_offset();
+    let previous = |later: &ReplicaLogEnd| {
+        let (last_epoch, offset) = partition.epoch_end_offset(later.last_epoch - 1)?;
+        (offset > log_start).then_some(ReplicaLogEnd { last_epoch, offset })
+    };
+    let earlier_epochs = std::iter::successors(previous(&end), previous).take(ReplicaLog::MAX_EARLIER_EPOCHS).collect();
+    ReplicaLog { end, log_start, high_watermark: partition.high_watermark(), earlier_epochs }
+}
