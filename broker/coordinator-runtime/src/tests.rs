@@ -167,7 +167,8 @@ impl Broker {
         let topic_partition = TopicPartition { topic: TopicName::new(Sum::TOPIC).expect("a name"), partition: 0 };
         let id = NamedPartition { id: TopicId::ZERO, topic_partition };
         let local = LocalBroker { id: BrokerId(0), replica_lag_time_max_ms: 10_000, brokers: Arc::new(AllAlive) };
-        let settings = PartitionSettings { min_insync_replicas: 2, flush_messages: None };
+        let settings =
+            PartitionSettings { min_insync_replicas: 2, flush_messages: None, unclean_leader_election: false };
         let journal = Partition::new(id, local, settings, log, 0);
         let mut broker = Self { journal, coordinator: Coordinator::new((), 1), replies: Vec::new() };
         broker.lead(1);
@@ -189,6 +190,7 @@ impl Broker {
             leader_epoch,
             partition_epoch: leader_epoch,
             is_fully_replicated: false,
+            unclean_epoch: 0,
         };
         let effects = self.journal.become_follower(followership, NOW);
         self.report(effects);

@@ -7,6 +7,8 @@ use odradek_log::LogError;
 use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
 use thiserror::Error;
 
+use crate::follower::RefusedTruncation;
+
 use crate::waits::WaitError;
 
 /// The leader epoch of a request does not match (client-contract.md, "Leader epochs").
@@ -185,6 +187,13 @@ pub enum FollowError {
         /// What is wrong.
         message: Arc<str>,
     },
+    /// The leader lacks committed records that this replica has, and there was no unclean election. The log is unchanged.
+    #[error(
+        "the leader, broker {}, lacks the committed offsets {} to {} without an unclean election, so this replica keeps them \
+         and stops following; see \"A follower refuses to truncate\" in the guide to recovery",
+        .0.leader, .0.offsets.start, .0.offsets.end - 1
+    )]
+    CommittedRecords(RefusedTruncation),
     /// The follower's own log failed. Unless the disk is only full, the replica is closed now, and the effects are
     /// those of [`crate::Partition::close`].
     #[error(transparent)]

@@ -2,6 +2,8 @@
 //! State of a follower: its leader, the next request, and where to truncate a log that diverges
 //! (`AbstractFetcherThread`). Decides only; must not touch the log.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use odradek_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch};
 
@@ -15,6 +17,17 @@ pub struct Followership {
     pub partition_epoch: PartitionEpoch,
     /// Whether the ISR has all replicas.
     pub is_fully_replicated: bool,
+    /// The leader epoch of the latest election that may have lost committed records.
+    pub unclean_epoch: LeaderEpoch,
+}
+
+/// Committed records that a follower keeps although its leader lacks them (replication.md, "Older copies of a volume").
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct RefusedTruncation {
+    /// The leader that lacks the records.
+    pub leader: BrokerId,
+    /// From where the leader's log differs, up to the follower's high watermark.
+    pub offsets: Range<Offset>,
 }
 
 /// Identifies a request to the leader. Only the response to the latest request counts: a late one could truncate
@@ -97,6 +110,8 @@ pub enum LeaderFetchResponse {
 pub struct LeaderOffsets {
     /// The leader's log start offset.
     pub log_start: Offset,
+    /// The leader epoch at that offset, if the leader knows it.
+    pub start_epoch: Option<LeaderEpoch>,
     /// The leader's log end offset, committed or not.
     pub log_end: Offset,
 }
@@ -106,6 +121,8 @@ pub(crate) enum Phase {
     Fetching,
     /// The last fetch was out of range.
     OutOfRange,
+    /// The leader has said that the logs diverge at offset 0. The start of its log tells whether it has compacted its log, or lost it.
+    DivergesAtStart,
     /// The leader has a newer leader epoch.
     Fenced,
 }
@@ -120,11 +137,13 @@ pub(crate) struct Follower {
     /// Where the log will be truncated. The checkpoints have no higher offsets: if the process ended between the
     /// truncation and the checkpoints after it, the next start would take the log for damaged.
     pub(crate) planned_end: Option<Offset>,
+    /// Boxed, since it is rare and every idle replica would pay for its size.
+    pub(crate) refused: Option<Box<RefusedTruncation>>,
 }
 
 impl Follower {
     pub(crate) fn new(following: Followership) -> Self {
-        Self { following, phase: Phase::Fetching, pending: None, planned_end: None }
+        Self { following, phase: Phase::Fetching, pending: None, planned_end: None, refused: None }
     }
 }
 

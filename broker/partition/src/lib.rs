@@ -62,7 +62,8 @@ pub use error::{
     TransactionRefusal,
 };
 pub use follower::{
-    FetchPlan, FollowerStep, Followership, LeaderFetchResponse, LeaderOffsets, OffsetsPlan, RequestNumber,
+    FetchPlan, FollowerStep, Followership, LeaderFetchResponse, LeaderOffsets, OffsetsPlan, RefusedTruncation,
+    RequestNumber,
 };
 pub use isolation::Isolation;
 pub use leader::{IsrChange, IsrChangeOutcome, IsrMember, Leadership};

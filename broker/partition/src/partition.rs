@@ -65,12 +65,18 @@ pub struct PartitionSettings {
     /// `flush.messages`. With 1, only flushed records become visible and are acknowledged to `acks=all`. With more,
     /// a flush is requested after that many records. `None` leaves it to the operating system.
     pub flush_messages: Option<u64>,
+    /// `unclean.leader.election.enable`. With it a follower gives up committed records that its leader lacks.
+    pub unclean_leader_election: bool,
 }
 
 impl PartitionSettings {
     /// The settings of a topic.
     pub fn new(settings: &TopicSettings) -> Self {
-        Self { min_insync_replicas: settings.min_insync_replicas, flush_messages: settings.flush_messages }
+        Self {
+            min_insync_replicas: settings.min_insync_replicas,
+            flush_messages: settings.flush_messages,
+            unclean_leader_election: settings.unclean_leader_election,
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use odradek_model::{LeaderEpoch, Offset, Timestamp};
 
 use crate::LogReader;
 use crate::error::{LeadershipError, ListOffsetsError, ReadError};
+use crate::follower::LeaderOffsets;
 use crate::isolation::Isolation;
 use crate::planted::{Planted, PlantedBug};
 
@@ -302,6 +303,15 @@ impl PartitionView {
                 self.check_committed()?;
                 Ok(self.reader.offset_for_time(timestamp, up_to)?.map_or(ListedOffset::NONE, ListedOffset::from))
             }
+        }
+    }
+
+    /// Both ends of the log, as a follower asks for them.
+    pub fn leader_offsets(&self) -> LeaderOffsets {
+        LeaderOffsets {
+            log_start: self.log_start_offset(),
+            start_epoch: self.log_start_epoch,
+            log_end: self.log_end_offset(),
         }
     }
 

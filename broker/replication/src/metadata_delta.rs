@@ -282,7 +282,13 @@ pub fn role_change(local: BrokerId, partition: &PartitionImage) -> RoleChange {
         }
         Some(leader) => {
             let is_fully_replicated = partition.isr.len() == partition.replicas.len();
-            RoleChange::Follower(Followership { leader, leader_epoch, partition_epoch, is_fully_replicated })
+            RoleChange::Follower(Followership {
+                leader,
+                leader_epoch,
+                partition_epoch,
+                is_fully_replicated,
+                unclean_epoch: partition.unclean_epoch,
+            })
         }
         None => RoleChange::Leaderless,
     }

@@ -9,7 +9,8 @@ use super::follower_job::{CompletedResponse, FollowerJob, FollowerWork, invalid_
 use super::{Partition, PartitionEffect, ProduceOutcome, Role};
 use crate::error::FollowError;
 use crate::follower::{
-    FetchPlan, FollowerStep, LeaderFetchResponse, LeaderOffsets, OffsetsPlan, Phase, RequestNumber, truncation_offset,
+    FetchPlan, FollowerStep, LeaderFetchResponse, LeaderOffsets, OffsetsPlan, Phase, RefusedTruncation, RequestNumber,
+    truncation_offset,
 };
 use crate::planted::PlantedBug;
 
@@ -45,7 +46,9 @@ impl Partition {
         let leader_epoch = follower.following.leader_epoch;
         self.next_request_number += 1;
         let step = match follower.phase {
-            Phase::OutOfRange => FollowerStep::ListOffsets(OffsetsPlan { number, leader, leader_epoch }),
+            Phase::OutOfRange | Phase::DivergesAtStart => {
+                FollowerStep::ListOffsets(OffsetsPlan { number, leader, leader_epoch })
+            }
             Phase::Fetching | Phase::Fenced => FollowerStep::Fetch(FetchPlan {
                 number,
                 leader,
@@ -116,6 +119,7 @@ impl Partition {
         response: LeaderFetchResponse,
     ) -> Result<Option<FollowerJob>, FollowError> {
         let accepts_late_responses = self.planted.has(PlantedBug::LateResponsesAccepted);
+        let keeps_committed = matches!(response, LeaderFetchResponse::Diverging { .. }) && self.keeps_records_from(0);
         let Role::Follower(follower) = &mut self.role else {
             return Ok(None);
         };
@@ -125,10 +129,18 @@ impl Partition {
         follower.pending = None;
         let work = match response {
             LeaderFetchResponse::Records { records, high_watermark, log_start_offset } => {
+                follower.refused = None;
                 let leader_epoch = plan.leader_epoch;
                 FollowerWork::Append { leader_epoch, records, high_watermark, log_start_offset }
             }
-            LeaderFetchResponse::Diverging { epoch, end_offset } => self.plan_truncation(plan, epoch, end_offset)?,
+            LeaderFetchResponse::Diverging { epoch, end_offset } => {
+                let may_ask_for_copy = end_offset == 0 && plan.last_fetched_epoch == Some(epoch);
+                if may_ask_for_copy && keeps_committed {
+                    follower.phase = Phase::DivergesAtStart;
+                    return Ok(None);
+                }
+                self.plan_truncation(plan, epoch, end_offset)?
+            }
             LeaderFetchResponse::OutOfRange => {
                 follower.phase = Phase::OutOfRange;
                 return Ok(None);
@@ -165,8 +177,19 @@ impl Partition {
                 leader.log_start, leader.log_end
             )));
         }
-        follower.phase = Phase::Fetching;
+        let diverges_at_start = std::mem::replace(&mut follower.phase, Phase::Fetching) == Phase::DivergesAtStart;
         let log_end = self.log.log_end_offset();
+        if diverges_at_start {
+            // A leader that asks for a new copy has the same history as this log. A leader that has lost its log starts at offset 0
+            // with a later epoch.
+            if leader.log_start == 0 && leader.start_epoch > self.log.latest_epoch() {
+                self.check_truncation(0)?;
+            }
+            return Ok(Some(self.follower_job(FollowerWork::Truncate { to: 0, diverging_epoch: None })));
+        }
+        if log_end > leader.log_end {
+            self.check_truncation(leader.log_end)?;
+        }
         let TopicPartition { topic, partition } = &self.id.topic_partition;
         let work = if log_end > leader.log_end {
             tracing::warn!(
@@ -190,7 +213,12 @@ impl Partition {
     }
 
     /// Where to truncate the log if the leader says that it diverges. The next fetch tells whether that was enough.
-    fn plan_truncation(&self, plan: &FetchPlan, epoch: LeaderEpoch, end: Offset) -> Result<FollowerWork, FollowError> {
+    fn plan_truncation(
+        &mut self,
+        plan: &FetchPlan,
+        epoch: LeaderEpoch,
+        end: Offset,
+    ) -> Result<FollowerWork, FollowError> {
         if epoch < 0 || end < 0 || plan.last_fetched_epoch.is_none_or(|requested| epoch > requested) {
             return Err(invalid_response(format!(
                 "divergence at offset {end} of epoch {epoch}, for a fetch with last epoch {:?}",
@@ -199,6 +227,7 @@ impl Partition {
         }
         let log_end = self.log.log_end_offset();
         let to = truncation_offset((epoch, end), self.log.epoch_end_offset(epoch), log_end);
+        self.check_truncation(to)?;
         let TopicPartition { topic, partition } = &self.id.topic_partition;
         if to < self.high_watermark {
             let high_watermark = self.high_watermark;
@@ -206,6 +235,45 @@ impl Partition {
         }
         tracing::info!(%topic, partition, epoch, end, log_end, to, "log diverges from the leader's; truncating");
         Ok(FollowerWork::Truncate { to, diverging_epoch: Some(epoch) })
+    }
+
+    /// Whether a truncation to `offset` would remove committed records that every leader must have. That holds if the last of
+    /// them is not older than the latest unclean election, and the topic does not allow the loss of committed records.
+    fn keeps_records_from(&self, offset: Offset) -> bool {
+        let Role::Follower(follower) = &self.role else { return false };
+        let is_after_unclean_election = |epoch| epoch >= follower.following.unclean_epoch;
+        offset.max(self.log.log_start_offset()) < self.high_watermark
+            && self.log.epoch_at(self.high_watermark - 1).is_some_and(is_after_unclean_election)
+            && !self.settings.unclean_leader_election
+    }
+
+    /// The last defence against a leader whose loss of records was not noticed: this log may have the only copy of them.
+    fn check_truncation(&mut self, to: Offset) -> Result<(), FollowError> {
+        let is_refused = self.keeps_records_from(to);
+        let Role::Follower(follower) = &mut self.role else { return Ok(()) };
+        if !is_refused {
+            follower.refused = None;
+            return Ok(());
+        }
+        let offsets = to.max(self.log.log_start_offset())..self.high_watermark;
+        let refused = RefusedTruncation { leader: follower.following.leader, offsets };
+        if follower.refused.replace(Box::new(refused.clone())).is_none() {
+            let TopicPartition { topic, partition } = &self.id.topic_partition;
+            tracing::error!(
+                %topic, partition, leader = %refused.leader, offsets = ?refused.offsets,
+                "the leader lacks committed records although there was no unclean election; this replica keeps them and \
+                 stays out of sync"
+            );
+        }
+        Err(FollowError::CommittedRecords(refused))
+    }
+
+    /// The committed records that this follower keeps although its leader has told it to truncate them, if any.
+    pub fn refused_truncation(&self) -> Option<&RefusedTruncation> {
+        match &self.role {
+            Role::Follower(follower) => follower.refused.as_deref(),
+            Role::Idle | Role::Leader(_) => None,
+        }
     }
 
     fn follower_job(&mut self, work: FollowerWork) -> FollowerJob {

@@ -190,7 +190,8 @@ fn partition(broker: BrokerId, log: &MemoryLog, metadata: &Arc<AppliedMetadata>,
             NamedPartition { id: TopicId::ZERO, topic_partition: TopicPartition { topic, partition: 0 } }
         };
     }
-    let settings = PartitionSettings { min_insync_replicas: min_in_sync, flush_messages: None };
+    let settings =
+        PartitionSettings { min_insync_replicas: min_in_sync, flush_messages: None, unclean_leader_election: false };
     Partition::new(ID.with(Clone::clone), local_broker(broker, metadata), settings, log.clone(), 0)
 }
 
@@ -296,7 +297,13 @@ impl Cluster {
             Some(leader) => {
                 let (leader_epoch, partition_epoch) = (metadata.leader_epoch, metadata.partition_epoch);
                 partition.become_follower(
-                    Followership { leader, leader_epoch, partition_epoch, is_fully_replicated: false },
+                    Followership {
+                        leader,
+                        leader_epoch,
+                        partition_epoch,
+                        is_fully_replicated: false,
+                        unclean_epoch: leader_epoch,
+                    },
                     now,
                 )
             }

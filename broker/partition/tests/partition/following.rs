@@ -522,12 +522,12 @@ fn invalid_responses_truncate_nothing() {
         let FollowerStep::ListOffsets(plan) = replicas.on(1).next_step() else {
             panic!("expected a ListOffsets request")
         };
-        let offsets = odradek_partition::LeaderOffsets { log_start, log_end };
+        let offsets = odradek_partition::LeaderOffsets { log_start, start_epoch: None, log_end };
         let (_, result) = replicas.on(1).handle_offsets_response(&plan, offsets, NOW);
         assert!(matches!(result, Err(FollowError::InvalidResponse { .. })), "{log_start} {log_end}");
         // Requested again, and this time in range.
         if let FollowerStep::ListOffsets(plan) = replicas.on(1).next_step() {
-            let offsets = odradek_partition::LeaderOffsets { log_start: 0, log_end: 3 };
+            let offsets = odradek_partition::LeaderOffsets { log_start: 0, start_epoch: None, log_end: 3 };
             let (_, result) = replicas.on(1).handle_offsets_response(&plan, offsets, NOW);
             assert!(matches!(result, Err(FollowError::InvalidResponse { .. })), "backs off before the next request");
         }
@@ -596,7 +596,10 @@ fn a_follower_continues_after_a_lack_of_open_files() {
 
 #[test]
 fn with_flush_messages_1_a_follower_fetches_only_after_its_flush() {
-    let mut replicas = Replicas::new(2, PartitionSettings { min_insync_replicas: 2, flush_messages: Some(1) });
+    let mut replicas = Replicas::new(
+        2,
+        PartitionSettings { min_insync_replicas: 2, flush_messages: Some(1), unclean_leader_election: false },
+    );
     replicas.elect(0, 1, 1, &[0, 1]);
     replicas.append(0, 2);
     let round = replicas.round(1);
@@ -627,4 +630,53 @@ fn a_leader_that_becomes_follower_wakes_all_requests() {
         [PartitionEffect::WakeFetch(WaitToken(2)), PartitionEffect::WakeProduce { token: WaitToken(1), outcome }];
     assert_eq!(replicas.become_follower(0, 1, 2, 2), expected);
     assert_eq!(replicas.become_follower(0, 1, 2, 3), [], "the leader is the same");
+}
+
+/// Broker 1 has committed offsets up to 4. Broker 0 has only the first `kept` batches, and is elected in epoch 1.
+fn after_unnoticed_loss(kept: usize, unclean_epoch: i32) -> Replicas {
+    let mut replicas = Replicas::new(3, plain(1));
+    replicas.unclean_epoch = Some(0);
+    replicas.elect(2, 0, 0, &[2]);
+    for batch in 1..=4 {
+        replicas.append(2, 1);
+        if batch <= kept {
+            replicas.catch_up(0);
+        }
+    }
+    replicas.catch_up(1);
+    assert_eq!((replicas.end(0), replicas.high_watermark(1)), (kept as i64, 4));
+    replicas.unclean_epoch = Some(unclean_epoch);
+    replicas.elect(0, 1, 100, &[0]);
+    replicas
+}
+
+#[test]
+fn a_follower_keeps_committed_records_that_its_leader_has_lost() {
+    for kept in [0, 1, 3] {
+        let mut replicas = after_unnoticed_loss(kept, 0);
+        // That holds even if the leader's log has become the longer one.
+        for _ in 0..3 {
+            replicas.append(0, 5);
+            replicas.round(1).result.ok();
+            let result = replicas.round(1).result;
+            assert!(matches!(result, Err(FollowError::CommittedRecords(_))), "{kept}: {result:?}");
+        }
+        assert_eq!(replicas.on(1).refused_truncation().map(|refused| refused.offsets.clone()), Some(kept as i64..4));
+        assert_eq!(replicas.end(1), 4);
+
+        let settings = odradek_model::TopicSettings { unclean_leader_election: true, ..Default::default() };
+        replicas.on(1).update_settings(&settings);
+        replicas.catch_up(1);
+        assert_eq!(replicas.batches(1), replicas.batches(0), "the administrator has given the records up");
+        assert_eq!(replicas.on(1).refused_truncation(), None);
+    }
+}
+
+#[test]
+fn a_follower_gives_up_committed_records_after_an_unclean_election() {
+    for kept in [0, 1, 3] {
+        let mut replicas = after_unnoticed_loss(kept, 1);
+        replicas.catch_up(1);
+        assert_eq!(replicas.end(1), kept as i64);
+    }
 }

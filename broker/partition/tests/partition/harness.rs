@@ -12,8 +12,8 @@ use odradek_model::{
 };
 use odradek_partition::{
     Acks, BrokerStatus, Brokers, FetchPlan, FollowError, FollowerFetch, FollowerFetchError, FollowerFetchOutcome,
-    FollowerStep, Followership, IsrChange, LeaderFetchResponse, LeaderOffsets, Leadership, LocalBroker, Partition,
-    PartitionEffect, PartitionSettings,
+    FollowerStep, Followership, IsrChange, LeaderFetchResponse, Leadership, LocalBroker, Partition, PartitionEffect,
+    PartitionSettings,
 };
 use odradek_records::{BatchBuilder, BatchOptions, Batches, ValidatedBatch};
 
@@ -53,6 +53,8 @@ pub(crate) struct Replicas {
     pub(crate) each: Vec<Replica>,
     pub(crate) now: MonotonicTime,
     pub(crate) settings: PartitionSettings,
+    /// The epoch of the last unclean election. Without one, every election may be unclean.
+    pub(crate) unclean_epoch: Option<LeaderEpoch>,
     compaction: Option<CompactionSettings>,
 }
 
@@ -66,7 +68,7 @@ pub(crate) struct Round {
 }
 
 pub(crate) fn plain(min_insync_replicas: i32) -> PartitionSettings {
-    PartitionSettings { min_insync_replicas, flush_messages: None }
+    PartitionSettings { min_insync_replicas, flush_messages: None, unclean_leader_election: false }
 }
 
 pub(crate) fn batch(records: usize) -> ValidatedBatch {
@@ -119,7 +121,8 @@ impl Replicas {
         let status = |broker: i32| BrokerStatus { epoch: 10 + i64::from(broker), fenced: false, shutting_down: false };
         let registered = (0..count).map(|broker| (id(broker), status(broker))).collect();
         let registered = Arc::new(Registered(Mutex::new(registered)));
-        let mut replicas = Self { registered, each: Vec::new(), now: MonotonicTime(0), settings, compaction };
+        let mut replicas =
+            Self { registered, each: Vec::new(), now: MonotonicTime(0), settings, unclean_epoch: None, compaction };
         for broker in 0..count {
             let disk = SimulatedDisk::new(1);
             let partition = replicas.open(broker, &disk, 0);
@@ -180,9 +183,15 @@ impl Replicas {
         leader_epoch: LeaderEpoch,
         partition_epoch: i32,
     ) -> Vec<PartitionEffect> {
-        let now = self.now;
+        let (now, unclean_epoch) = (self.now, self.unclean_epoch.unwrap_or(leader_epoch));
         self.on(follower).become_follower(
-            Followership { leader: id(leader), leader_epoch, partition_epoch, is_fully_replicated: false },
+            Followership {
+                leader: id(leader),
+                leader_epoch,
+                partition_epoch,
+                is_fully_replicated: false,
+                unclean_epoch,
+            },
             now,
         )
     }
@@ -261,7 +270,7 @@ impl Replicas {
             }
             FollowerStep::ListOffsets(plan) => {
                 let leader = self.on(plan.leader.0);
-                let offsets = LeaderOffsets { log_start: leader.log_start_offset(), log_end: leader.log_end_offset() };
+                let offsets = leader.view(None).expect("it leads").leader_offsets();
                 self.on(follower).handle_offsets_response(&plan, offsets, NOW)
             }
             FollowerStep::AwaitCheckpoint => {

@@ -9,7 +9,8 @@ use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicSettings};
 use odradek_partition::{
     CheckpointTicket, DeleteOutcome, DeleteRecordsError, FetchPlan, FollowError, FollowerFetch, FollowerFetchError,
     FollowerFetchOutcome, FollowerJob, FollowerStep, Followership, IsrChange, IsrChangeOutcome, LeaderFetchResponse,
-    LeaderOffsets, LeadershipError, OffsetsPlan, PartitionView, ReadError, ReadQuorum, RoleChange, WaitError, Waiting,
+    LeaderOffsets, LeadershipError, OffsetsPlan, PartitionView, ReadError, ReadQuorum, RefusedTruncation, RoleChange,
+    WaitError, Waiting,
 };
 use odradek_replication::LeadershipCheck;
 use tokio::sync::{Notify, oneshot};
@@ -249,6 +250,12 @@ impl Replica {
         let job = partition.start_offsets_response(plan, leader);
         self.release(partition);
         self.run_response(job)
+    }
+
+    /// The committed records that this follower keeps although its leader has told it to truncate them. Takes the partition's
+    /// lock only if there are such records.
+    pub fn refused_truncation(&self) -> Option<RefusedTruncation> {
+        self.status().refuses_truncation.then(|| self.lock().refused_truncation().cloned()).flatten()
     }
 
     /// Applies a response to the log without the partition's lock.

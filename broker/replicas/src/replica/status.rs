@@ -23,6 +23,8 @@ pub struct ReplicaStatus {
     pub is_leader: bool,
     /// Whether a panic or a failed log has closed it.
     pub is_offline: bool,
+    /// Whether it keeps committed records that its leader has told it to truncate ([`Replica::refused_truncation`]).
+    pub refuses_truncation: bool,
     /// The effective `min.insync.replicas`.
     pub min_insync_replicas: i32,
     /// The first readable offset.
@@ -42,6 +44,7 @@ pub struct ReplicaStatus {
 pub(super) struct PublishedStatus {
     is_leader: AtomicBool,
     is_offline: AtomicBool,
+    refuses_truncation: AtomicBool,
     min_insync_replicas: AtomicI32,
     high_watermark: AtomicI64,
     producer_count: AtomicUsize,
@@ -56,6 +59,7 @@ impl PublishedStatus {
         self.high_watermark.store(partition.high_watermark(), Ordering::Relaxed);
         self.min_insync_replicas.store(partition.settings().min_insync_replicas, Ordering::Relaxed);
         self.is_offline.store(partition.is_offline(), Ordering::Relaxed);
+        self.refuses_truncation.store(partition.refused_truncation().is_some(), Ordering::Relaxed);
         // Last, so that a reader that finds a new leader also finds its values.
         self.is_leader.store(partition.leadership().is_some(), Ordering::Release);
     }
@@ -145,6 +149,7 @@ impl Replica {
         ReplicaStatus {
             is_leader,
             is_offline: status.is_offline.load(Ordering::Relaxed),
+            refuses_truncation: status.refuses_truncation.load(Ordering::Relaxed),
             min_insync_replicas: status.min_insync_replicas.load(Ordering::Relaxed),
             log_start_offset: self.reader.log_start_offset(),
             high_watermark: status.high_watermark.load(Ordering::Relaxed),

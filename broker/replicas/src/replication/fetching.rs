@@ -389,7 +389,7 @@ impl FetchRound<'_> {
 
     /// Requests both ends of the leader's logs. That takes two requests, as one may not name a partition twice.
     async fn list_offsets(&self, requests: Vec<PartitionRequest<OffsetsPlan>>) {
-        let mut ends: HashMap<TopicIdPartition, [Option<i64>; 2]> = HashMap::new();
+        let mut ends: HashMap<TopicIdPartition, [Option<(i64, i32)>; 2]> = HashMap::new();
         let named = requests.iter().filter_map(|request| {
             let replica = self.replicas.replica(request.key)?;
             Some(((replica.topic.to_string(), replica.index), request.key))
@@ -402,7 +402,7 @@ impl FetchRound<'_> {
                     for topic in response.topics {
                         for partition in topic.partitions.into_iter().filter(|partition| partition.error_code == 0) {
                             if let Some(key) = named.get(&(topic.name.to_string(), partition.partition_index)) {
-                                ends.entry(*key).or_default()[place] = Some(partition.offset);
+                                ends.entry(*key).or_default()[place] = Some((partition.offset, partition.leader_epoch));
                             }
                         }
                     }
@@ -418,8 +418,8 @@ impl FetchRound<'_> {
                 .iter()
                 .map(|request| {
                     let offsets = match ends.get(&request.key) {
-                        Some([Some(log_start), Some(log_end)]) => {
-                            Some(LeaderOffsets { log_start: *log_start, log_end: *log_end })
+                        Some(&[Some((log_start, epoch)), Some((log_end, _))]) => {
+                            Some(LeaderOffsets { log_start, start_epoch: (epoch >= 0).then_some(epoch), log_end })
                         }
                         _ => None,
                     };

@@ -84,8 +84,13 @@ fn a_replica_is_updated_for_its_own_changes_and_for_settings() {
     let delta = MetadataDelta::new(LOCAL, &before, &elected, &defaults());
     let first = &delta.changes[0];
     assert_eq!(first.action(LocalReplica::Open(&applied)), ReplicaAction::Update);
-    let following =
-        Followership { leader: BrokerId(2), leader_epoch: 1, partition_epoch: 1, is_fully_replicated: true };
+    let following = Followership {
+        leader: BrokerId(2),
+        leader_epoch: 1,
+        partition_epoch: 1,
+        is_fully_replicated: true,
+        unclean_epoch: 1,
+    };
     assert_eq!(first.role_change(), RoleChange::Follower(following));
     let shrunk = changed(&before, [PartitionRecord { isr: vec![1, 2], ..partition(7, 0, &[1, 2, 3], 2, 1) }.into()]);
     let delta = MetadataDelta::new(LOCAL, &before, &shrunk, &defaults());

@@ -23,6 +23,7 @@ pub(super) struct Snapshot {
     /// The topics with replicas on this broker, ordered by name.
     pub(super) topics: Vec<LocalTopic>,
     pub(super) offline_replicas: usize,
+    pub(super) replicas_refusing_truncation: usize,
     pub(super) producer_ids: usize,
     pub(super) late_transactions: usize,
     /// `None` unless this broker is the active controller.
@@ -87,6 +88,7 @@ impl Snapshot {
             traffic: broker.metrics.replicas.traffic(),
             topics: Vec::new(),
             offline_replicas: 0,
+            replicas_refusing_truncation: 0,
             producer_ids: 0,
             late_transactions: 0,
             cluster: is_controller.then(|| ClusterFacts::of(&image)),
@@ -104,6 +106,7 @@ impl Snapshot {
             for replica in topic.partitions.iter().flatten() {
                 let status = replica.status();
                 snapshot.offline_replicas += usize::from(status.is_offline);
+                snapshot.replicas_refusing_truncation += usize::from(status.refuses_truncation);
                 snapshot.producer_ids += status.producer_count;
                 snapshot.late_transactions +=
                     usize::from(status.oldest_transaction_timestamp.is_some_and(|at| at < late));

@@ -77,6 +77,7 @@ fn snapshot(topics: usize, partitions: i32) -> Snapshot {
         traffic: TopicTraffic { total: [1; 7], topics: used().map(counts).collect() },
         topics: [journal].into_iter().chain((0..topics).map(local)).collect(),
         offline_replicas: 0,
+        replicas_refusing_truncation: 0,
         producer_ids: 0,
         late_transactions: 0,
         cluster: Some(ClusterFacts { topics: facts.collect(), ..ClusterFacts::default() }),

@@ -117,6 +117,11 @@ fn write_counts(text: &mut Exposition, snapshot: &Snapshot) {
     for (name, help, count) in counts {
         text.gauge(&format!("kafka_server_replicamanager_{name}"), help).value(count);
     }
+    text.gauge(
+        "odradek_replicas_refusing_truncation",
+        "Followers that keep committed records which their leader lacks",
+    )
+    .value(snapshot.replicas_refusing_truncation);
 }
 
 fn write_states(text: &mut Exposition, snapshot: &Snapshot) {

@@ -128,7 +128,13 @@ async fn a_former_leader_names_the_new_leader_at_once() {
     let (broker, partition) = (cluster.broker(0), cluster.shared.partition());
     let replica = broker.replicas.replica(KEY).expect("it has one");
     let (leader_epoch, partition_epoch) = (partition.leader_epoch + 1, partition.partition_epoch + 1);
-    let following = Followership { leader: BrokerId(1), leader_epoch, partition_epoch, is_fully_replicated: false };
+    let following = Followership {
+        leader: BrokerId(1),
+        leader_epoch,
+        partition_epoch,
+        is_fully_replicated: false,
+        unclean_epoch: leader_epoch,
+    };
     // The state just before a new image is published.
     replica.change_role(RoleChange::Follower(following), &replica.settings()).expect("it follows");
     let response = answered::<ProduceRequest>(start(&broker, &produce("b", -1), 13)).await;

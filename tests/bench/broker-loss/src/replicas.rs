@@ -99,7 +99,13 @@ fn update_replica(
         }
         Some(leader) => {
             replica.become_follower(
-                Followership { leader, leader_epoch, partition_epoch, is_fully_replicated: false },
+                Followership {
+                    leader,
+                    leader_epoch,
+                    partition_epoch,
+                    is_fully_replicated: false,
+                    unclean_epoch: leader_epoch,
+                },
                 now,
             );
             Ok(false)

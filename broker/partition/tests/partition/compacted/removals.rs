@@ -148,7 +148,13 @@ fn a_tombstone_stays_on_all_replicas_while_one_is_away_and_then_goes_without_fur
     }
     sync(&mut replicas, 2, 0);
     assert_eq!(records(&mut replicas, 2), ["value", "tombstone"], "it has continued its log");
-    let following = Followership { leader: id(0), leader_epoch: 1, partition_epoch: 3, is_fully_replicated: true };
+    let following = Followership {
+        leader: id(0),
+        leader_epoch: 1,
+        partition_epoch: 3,
+        is_fully_replicated: true,
+        unclean_epoch: 1,
+    };
     let now = replicas.now;
     replicas.on(1).become_follower(following, now);
     for broker in [0, 1] {

@@ -114,6 +114,7 @@ impl Writer {
             leader_epoch: self.epoch,
             partition_epoch: self.epoch,
             is_fully_replicated: true,
+            unclean_epoch: i32::MAX,
         };
         lock(&self.shared).partition.become_follower(following, MonotonicTime(0));
     }
@@ -140,9 +141,10 @@ impl Writer {
             let after_end = partition.log_end_offset() + 3;
             match partition.next_step() {
                 FollowerStep::Fetch(plan) => partition.start_fetch_response(&plan, response(plan.last_fetched_epoch)),
-                FollowerStep::ListOffsets(plan) => {
-                    partition.start_offsets_response(&plan, LeaderOffsets { log_start: after_end, log_end: after_end })
-                }
+                FollowerStep::ListOffsets(plan) => partition.start_offsets_response(
+                    &plan,
+                    LeaderOffsets { log_start: after_end, start_epoch: None, log_end: after_end },
+                ),
                 step => panic!("{step:?}"),
             }
         };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use odradek_model::{BrokerId, Offset, TopicIdPartition, TransactionVersion};
 use odradek_partition::{
     Acks, BatchSequence, FetchPlan, FollowerFetch, FollowerFetchError, FollowerFetchOutcome, LeaderFetchResponse,
-    LeaderOffsets, LeadershipError, OffsetSpec, PartitionEffect, ProduceOutcome, ReadError, WaitToken, Waiting,
+    LeadershipError, OffsetSpec, PartitionEffect, ProduceOutcome, ReadError, WaitToken, Waiting,
 };
 use odradek_records::{BatchHeader, ProduceRules, validate_produced};
 use odradek_replication::PartitionRequest;
@@ -85,10 +85,7 @@ impl Process {
             Request::LeaderOffsets(partitions) => {
                 let offsets = partitions.into_iter().map(|asked| {
                     let view = self.replicas.get(&asked.key).map(|r| r.partition.view(Some(asked.plan.leader_epoch)));
-                    let offsets = view.and_then(Result::ok).map(|view| LeaderOffsets {
-                        log_start: view.log_start_offset(),
-                        log_end: view.log_end_offset(),
-                    });
+                    let offsets = view.and_then(Result::ok).map(|view| view.leader_offsets());
                     (asked, offsets)
                 });
                 let offsets = offsets.collect();
