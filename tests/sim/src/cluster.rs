@@ -4,7 +4,8 @@
 //!
 //! A run creates a cluster and its topics, then has a time of faults, then a time without. Processes are killed, paused
 //! and stopped, one by one and in rolling restarts. Machines lose power, one or all of them, or their folders. Disks
-//! are full, and crash in the middle of calls; logs are damaged while their broker is down. Links are cut in one or
+//! are full, and crash in the middle of calls; logs are damaged while their broker is down, and volumes are
+//! restored from snapshots. Links are cut in one or
 //! both directions and are slow; messages are lost and late, and leaders read fetches long after the followers have
 //! given them up. The API server is unreachable, throttles, loses responses and applies writes late; the Lease is
 //! deleted, restored from a backup, and overwritten by other software. Clocks step. Brokers join, and are removed.
@@ -24,6 +25,9 @@
 //! power, its folder or a part of one log, if each partition had another replica in sync and nothing else breaks
 //! until the machine is back. Meanwhile every replica that may be elected has all records that a client knows to be
 //! committed, and none whose deletion was acknowledged.
+//!
+//! It also holds after the volume of one broker was restored from an earlier snapshot, even if all brokers were down meanwhile,
+//! provided that the other replicas and another voter were complete and nothing else breaks until the broker is in sync.
 //!
 //! More losses of power, also of all machines at once, may cost records that no replica has fsynced, except for
 //! topics with `flush.messages=1`. Every partition gets a leader again, which has all committed records that any

@@ -103,6 +103,10 @@ happenings! {
         /// A replica without proof that its log is complete became leader, as no replica had one.
         LeaderRecovered,
         FolderLostBeyondBudget,
+        /// A broker's volume was replaced by an older copy while the other brokers went on.
+        VolumeRestored,
+        /// The same while all brokers were down.
+        VolumeRestoredInOutage,
         /// A log was damaged while its broker was down and every partition had another replica in sync.
         LogDamaged,
         LogDamagedBeyondBudget,

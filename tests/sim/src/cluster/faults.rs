@@ -2,11 +2,13 @@
 //! The faults of a run, chosen at random within its budget (see [`super`]).
 
 mod damage;
+mod restore;
 
 use odradek_disk::Outage;
 use odradek_metadata::PartitionImage;
 use odradek_model::{BrokerId, TopicIdPartition, Voter};
 
+pub(super) use self::restore::Restore;
 use super::links::BYTES_PER_SECOND;
 use super::process::{Input, Process};
 use super::profile::Emphasis;
@@ -54,6 +56,10 @@ pub(super) enum Fault {
     LosePower(usize, u32),
     LoseFolder(usize, u32),
     DamageLog(usize, u32),
+    /// Copies the volume of a broker, for [`Self::Restore`].
+    Snapshot,
+    /// The next step of the restore of that copy.
+    Restore(u32),
     /// The next step of the removal of a broker.
     Leave(usize),
     /// A broker stays away for longer than `delete.retention.ms`, and later the next one.
@@ -70,6 +76,9 @@ impl World {
         self.schedule_fault(self.profile.pause_ms, Fault::Random);
         if self.profile.absences {
             self.schedule_absence(0);
+        }
+        if self.profile.restores {
+            self.plan_snapshot();
         }
         if self.profile.emphasis == Emphasis::Links {
             self.schedule_fault((duration_ms / 2, duration_ms * 3 / 4), Fault::SlowDownForGood);
@@ -104,7 +113,7 @@ impl World {
         if self.sim.is_healed() && !matches!(fault, Fault::Start(_)) {
             return;
         }
-        if self.sim.now < self.quiet_until && !is_repair {
+        if self.sim.now < self.quiet_until && !is_repair && !matches!(fault, Fault::Restore(_)) {
             self.sim.schedule(self.quiet_until - self.sim.now, Event::Fault(fault));
             return;
         }
@@ -139,6 +148,8 @@ impl World {
             Fault::LosePower(id, attempts) => self.lose_power(id, attempts),
             Fault::LoseFolder(id, attempts) => self.lose_folder(id, attempts),
             Fault::DamageLog(id, attempts) => self.damage_log(id, attempts),
+            Fault::Snapshot => self.take_snapshot(),
+            Fault::Restore(attempts) => self.continue_restore(attempts),
             Fault::Leave(id) => self.leave(id),
             Fault::Absence(id, attempts) => self.begin_absence(id, attempts),
             Fault::SlowDownForGood => self.sim.slow_down_all(BYTES_PER_SECOND, u64::MAX),

@@ -153,6 +153,8 @@ pub struct Profile {
     pub compacts_transactions: bool,
     /// Whether one broker after another stays away for longer than that.
     pub absences: bool,
+    /// Whether volumes are restored from snapshots.
+    pub restores: bool,
     /// Chance that a fetch is slow if the follower is not in sync.
     pub slow_copies: u64,
     /// Whether there is another topic, whose partitions have one replica each.
@@ -247,6 +249,7 @@ impl Profile {
             delete_retention_ms: random.pick(&[1_500, 6_000, 86_400_000]),
             compacts_transactions: false,
             absences: false,
+            restores: emphasis != Emphasis::Faultless && Random::new(seed ^ 0x5a47).per_mille(400),
             slow_copies: 0,
             slow_flushes: false,
             sole: brokers > 1 && random.per_mille(200),

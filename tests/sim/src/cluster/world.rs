@@ -30,7 +30,7 @@ use self::damage::Damage;
 use self::deleted_records::DeletedRecords;
 use self::eligible::changed_partitions;
 use self::last_known_isr::EndedProcesses;
-use super::faults::Fault;
+use super::faults::{Fault, Restore};
 use super::folder::{DATA, METADATA};
 use super::links::MetadataWatch;
 use super::message::{CallId, Message, Request};
@@ -96,6 +96,7 @@ pub(super) struct World {
     pub(super) quiet_until: u64,
     /// Brokers that wait for their next start.
     pub(super) restarting: BTreeSet<usize>,
+    pub(super) restore: Restore,
     pub(super) metadata_watch: MetadataWatch,
     /// The partition that was stalled last, and until when.
     stall: Option<(TopicIdPartition, u64)>,
@@ -125,6 +126,7 @@ impl World {
             leaderless_since: BTreeMap::new(),
             quiet_until: 0,
             restarting: BTreeSet::new(),
+            restore: Restore::None,
             metadata_watch: MetadataWatch::default(),
             stall: None,
             last_requests: BTreeMap::new(),
@@ -248,6 +250,9 @@ impl World {
                 SimulationEvent::LeaseWritten { .. } => {}
                 SimulationEvent::Own(Event::MessageArrives { from, to, message }) => self.deliver(from, to, message),
                 SimulationEvent::Own(Event::CallFails(call)) => self.fail_call(call),
+                SimulationEvent::Own(Event::WakeClient(0)) if self.is_restoring() => {
+                    self.sim.schedule(100, Event::WakeClient(0));
+                }
                 SimulationEvent::Own(Event::WakeClient(client)) => {
                     let outputs = self.clients[client].wake(self.sim.now, self.machines.len());
                     self.apply_client_outputs(client, outputs);

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Random histories of clusters. `ODRADEK_CLUSTER_SEEDS=from..to` runs others, and `ODRADEK_EMPHASIS` gives all
 //! seeds one emphasis, by its name. With `ODRADEK_TRANSACTIONS` all have transactions, with
-//! `ODRADEK_DELETIONS` a client that deletes records, with `ODRADEK_MEMBERS` a consumer group or a streams group. `histories`
+//! `ODRADEK_DELETIONS` a client that deletes records, with `ODRADEK_RESTORES` restored volumes,
+//! with `ODRADEK_MEMBERS` a consumer group or a streams group. `histories`
 //! has more variables.
 
 use odradek_coordinator_runtime::PlantedBug as CoordinatorBug;
@@ -25,6 +26,7 @@ fn profile_of(seed: u64) -> Profile {
     };
     let profile =
         Profile { deletes_records: profile.deletes_records || std::env::var("ODRADEK_DELETIONS").is_ok(), ..profile };
+    let profile = Profile { restores: profile.restores || std::env::var("ODRADEK_RESTORES").is_ok(), ..profile };
     let profile = if std::env::var("ODRADEK_MEMBERS").is_ok() {
         profile.with_group(&GroupProfile::of_seed(seed))
     } else {
@@ -143,6 +145,17 @@ fn every_mistake_about_links_is_found() {
 fn every_mistake_about_damaged_logs_is_found() {
     let all = [Planted::DamageNotReported, Planted::DamageForgotten];
     find_mistakes(all.map(|planted| (planted, Emphasis::Disks)));
+}
+
+#[test]
+#[ignore = "minutes: make sim-mistakes"]
+fn every_mistake_about_restored_volumes_is_found() {
+    let profile_of = |seed, bug, is_planted: bool| Profile {
+        planted: is_planted.then_some(Planted::Controller(bug)),
+        restores: true,
+        ..Profile::with(seed, Emphasis::Restarts)
+    };
+    crate::histories::find_mistakes(ControllerBug::OF_RESTORES, profile_of, run);
 }
 
 #[test]

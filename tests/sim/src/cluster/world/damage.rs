@@ -42,7 +42,7 @@ impl World {
     pub(in crate::cluster) fn note_fault_after_damage(&mut self) {
         for broker in self.newest_image.brokers() {
             let id = broker.id.0 as usize;
-            let has_unreported = self.damage.unreported.keys().any(|(of, _)| *of == id);
+            let has_unreported = self.has_any_unreported_damage(id);
             let is_damaged = has_unreported && !self.sim.is_running(id);
             if is_damaged || broker.directory_id != self.machines[id].voter.directory_id {
                 self.damage.beyond_budget.insert(broker.id);
@@ -111,6 +111,11 @@ impl World {
 
     pub(super) fn was_ever_damaged(&self, id: usize, key: TopicIdPartition) -> bool {
         self.damage.all.contains(&(id, key))
+    }
+
+    /// Whether one of the broker's logs is damaged and the controller does not know.
+    pub(in crate::cluster) fn has_any_unreported_damage(&self, id: usize) -> bool {
+        self.damage.unreported.keys().any(|(broker, _)| *broker == id)
     }
 
     /// Whether the log is damaged and the controller does not know.

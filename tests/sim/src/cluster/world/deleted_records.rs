@@ -56,6 +56,11 @@ impl World {
         self.deleted_records.in_sync.retain(|(other, id), _| *other != key || replicas.contains(&BrokerId(*id as i32)));
     }
 
+    /// The broker's volume is an older copy, with older log starts.
+    pub(in crate::cluster) fn forget_log_starts(&mut self, id: usize) {
+        self.deleted_records.in_sync.retain(|(_, broker), _| *broker != id);
+    }
+
     /// Checks the logs that a new process has opened.
     pub(super) fn check_recovered_log_starts(&mut self, id: usize, opened: &[TopicIdPartition]) {
         for key in opened {

@@ -58,7 +58,9 @@ impl World {
 
     fn check_eligible(&mut self, key: TopicIdPartition, partition: &PartitionImage) {
         for broker in partition.isr.iter().chain(&partition.elr) {
-            if let Some(end) = self.known_end(key, *broker) {
+            // The controller compares the logs before it elects this one.
+            let awaits_comparison = self.is_restored(*broker) && partition.is_unconfirmed(*broker);
+            if let Some(end) = self.known_end(key, *broker).filter(|_| !awaits_comparison) {
                 self.sim.check(self.oracle.records.check_eligible(key, *broker, end, partition));
                 self.check_log_start(key, *broker);
             }
@@ -91,6 +93,11 @@ impl World {
             let may_lose_records = self.may_lose_records.contains(&key) && !topic.always_flushed;
             let has_timed_out = since.is_some_and(|since| self.sim.now - since >= RECOVERY_TIMEOUT_MS);
             if !may_lose_records && !self.may_stay_leaderless.contains(&key) {
+                // The controller cannot know that the other replicas are complete if the last leader has lost records. As
+                // below, `check_eligible` demands all committed records from the new leader.
+                if !earlier.lost_logs.is_empty() || earlier.replicas.iter().any(|broker| self.is_restored(*broker)) {
+                    continue;
+                }
                 // The last leader returns while its successor, which has never led, stays unreachable. No record is given
                 // up, so `check_eligible` demands all committed ones from it.
                 let last_leader = earlier.last_known_isr.iter().rfind(|replica| replica.was_leader);
@@ -118,9 +125,11 @@ impl World {
 
     /// Whether the machine has kept everything since its broker registered. The controller still has to learn of
     /// other machines that they have lost records.
-    pub(super) fn is_as_registered(&self, broker: BrokerId) -> bool {
+    pub(in crate::cluster) fn is_as_registered(&self, broker: BrokerId) -> bool {
         self.registered(broker).is_some_and(|(registered, machine)| {
-            registered.boot_id == machine.boot_id && registered.directory_id == machine.voter.directory_id
+            registered.boot_id == machine.boot_id
+                && registered.directory_id == machine.voter.directory_id
+                && !self.was_restored_since(broker, registered.epoch)
         })
     }
 
