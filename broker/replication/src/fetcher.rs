@@ -506,6 +506,19 @@ impl Fetcher {
         self.restart_session();
     }
 
+    /// Records how a response ended that was handed to another thread. The caller does not wait for a slow thread, and has
+    /// then reported the response as applied. But the next request may void it first. The leader does not repeat a high
+    /// watermark, so the partition has to be added to the session again.
+    pub fn complete_deferred(&mut self, key: TopicIdPartition, outcome: PartitionFetchOutcome) {
+        if !matches!(outcome, PartitionFetchOutcome::Applied { .. })
+            && let Some(partition) = self.partitions.get_mut(&key)
+            && partition.in_session.take().is_some()
+        {
+            self.to_forget.insert(key);
+            self.dirty.insert(partition.position, key);
+        }
+    }
+
     /// Records how request `number` for a partition ended. An outcome of an older request is ignored.
     pub fn complete_request(
         &mut self,

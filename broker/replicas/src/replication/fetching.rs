@@ -122,7 +122,7 @@ pub(super) async fn run(
 struct FetchRound<'a> {
     replicas: Arc<Replicas>,
     context: &'a TaskContext,
-    fetcher: &'a SharedFetcher,
+    fetcher: &'a Arc<SharedFetcher>,
     settings: FetchSettings,
     /// The leader and the lane.
     id: FetcherId,
@@ -375,13 +375,20 @@ impl FetchRound<'_> {
             {
                 outcomes.push(work());
             } else {
-                applying.push((request, bytes, threads.append(work)));
+                let fetcher = Arc::clone(self.fetcher);
+                let deferred = move || {
+                    let (request, outcome) = work();
+                    fetcher.lock().complete_deferred(request.key, outcome);
+                    (request, outcome)
+                };
+                applying.push((request, bytes, threads.append(deferred)));
             }
         }
         drop(turn);
         let deadline = Instant::now() + SLOW_WRITE;
         for (request, bytes, applied) in applying {
-            // A slow write continues, and then resumes the partition. The others go on.
+            // A slow write continues, and then resumes the partition, or reports that it has not applied the response. The
+            // other partitions go on.
             let applied = timeout_at(deadline, finished(applied)).await;
             outcomes.push(applied.unwrap_or((request, PartitionFetchOutcome::Applied { bytes })));
         }

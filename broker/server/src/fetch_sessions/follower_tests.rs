@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A follower's fetcher with the leader's sessions, in random histories of metadata changes, disk waits and lost
-//! responses. In the end the follower has all records and high watermarks. A leader sends each change once, so a
+//! A follower's fetcher with the leader's sessions, in random histories of metadata changes, disk waits, slow threads
+//! and lost responses. In the end the follower has all records and high watermarks. A leader sends each change once, so a
 //! discarded response must not lose it.
 use std::collections::{BTreeMap, HashMap};
 
@@ -54,6 +54,10 @@ enum Event {
     Add(i32),
     Send,
     Deliver,
+    /// Delivers the response, but the thread for this partition is slow.
+    DeliverSlowly(i32),
+    /// The slow threads apply their responses.
+    FinishSlow,
     Lose,
     Supplementary,
     LeaderRestarts,
@@ -70,7 +74,9 @@ fn event() -> impl Strategy<Value = Event> {
         1 => at.clone().prop_map(Event::Block),
         1 => at.clone().prop_map(Event::Ready),
         1 => at.clone().prop_map(Event::Remove),
-        1 => at.prop_map(Event::Add),
+        1 => at.clone().prop_map(Event::Add),
+        3 => at.prop_map(Event::DeliverSlowly),
+        2 => Just(Event::FinishSlow),
         8 => Just(Event::Send),
         8 => Just(Event::Deliver),
         1 => Just(Event::Lose),
@@ -91,6 +97,8 @@ struct World {
     watchers: BTreeMap<i32, (Arc<ChangeList>, usize)>,
     /// The request in flight and its response.
     in_flight: Option<(FetcherRequest, Result<LeaderResponse, ErrorCode>)>,
+    /// The responses that wait for a thread, and that the fetcher takes for applied.
+    slow: Vec<(PartitionRequest<FetchPlan>, PartitionData)>,
 }
 
 struct LeaderResponse {
@@ -110,6 +118,7 @@ impl World {
             now: 0,
             watchers: BTreeMap::new(),
             in_flight: None,
+            slow: Vec::new(),
         };
         for partition in 0..PARTITIONS {
             world.add(partition);
@@ -236,8 +245,8 @@ impl World {
         PartitionFetchOutcome::Applied { bytes }
     }
 
-    /// Handles a response like the fetcher's task.
-    fn deliver(&mut self) {
+    /// Handles a response like the fetcher's task, which does not wait for the `slow` partition.
+    fn deliver(&mut self, slow: Option<i32>) {
         let Some((fetch, response)) = self.in_flight.take() else { return };
         let now = MonotonicTime(self.now);
         match response {
@@ -248,7 +257,12 @@ impl World {
                     response.partitions.iter().map(|(at, _)| self.fetcher.current_request(key(*at))).collect();
                 for (request, (_, data)) in requests.into_iter().zip(&response.partitions) {
                     let Some(request) = request else { continue };
-                    let outcome = self.take(&request, data);
+                    let outcome = if slow == Some(request.key.partition) {
+                        self.slow.push((request, data.clone()));
+                        PartitionFetchOutcome::Applied { bytes: data.records.as_ref().map_or(0, Records::len) }
+                    } else {
+                        self.take(&request, data)
+                    };
                     self.fetcher.complete_request(request.key, request.plan.number, outcome, now);
                 }
                 assert!(!fetch.session.is_full() || response.partitions.len() == fetch.named.len());
@@ -329,7 +343,14 @@ impl World {
                 self.add(at);
             }
             Event::Send => self.send(),
-            Event::Deliver => self.deliver(),
+            Event::Deliver => self.deliver(None),
+            Event::DeliverSlowly(at) => self.deliver(Some(at)),
+            Event::FinishSlow => {
+                for (request, data) in std::mem::take(&mut self.slow) {
+                    let outcome = self.take(&request, &data);
+                    self.fetcher.complete_deferred(request.key, outcome);
+                }
+            }
             Event::Lose => {
                 if self.in_flight.take().is_some() {
                     self.fetcher.fail_request(MonotonicTime(self.now));
@@ -355,10 +376,11 @@ proptest! {
         for partition in 0..PARTITIONS {
             world.apply(&Event::Ready(partition));
         }
+        world.apply(&Event::FinishSlow);
         let most = world.led.values().map(|led| led.end).max().unwrap_or(0);
         for _ in 0..most + 6 {
             world.apply(&Event::Time);
-            world.deliver();
+            world.deliver(None);
             world.send();
         }
         for (partition, replica) in world.replicas.iter().filter(|(_, replica)| replica.is_followed) {
@@ -366,7 +388,7 @@ proptest! {
             prop_assert_eq!((replica.end, replica.high_watermark), (led.end, led.high_watermark), "{}", partition);
         }
         // Then the requests are empty.
-        world.deliver();
+        world.deliver(None);
         let followed = world.replicas.values().filter(|replica| replica.is_followed).count();
         if followed > 0 {
             let fetch = world.next(false).expect("it goes on");
