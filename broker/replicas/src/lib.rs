@@ -26,5 +26,5 @@ pub use replica::{
     ReplicaContext, ReplicaParts, ReplicaStatus, ReplicaWatch, Replicator, RequestWait, StartedResponse,
     VerificationQueue,
 };
-pub use replica_manager::{ReplicaManager, ReplicaManagerParts};
+pub use replica_manager::{LOGS_PER_CREATION_STEP, ReplicaManager, ReplicaManagerParts};
 pub use replicas::{Replicas, TopicReplicas};

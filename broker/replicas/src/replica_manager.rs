@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Opens, changes and closes the replicas of this broker as the metadata requires (`ReplicaManager`), and runs their
 //! periodic tasks.
+mod creations;
 mod metadata_applier;
 mod shortages;
 
@@ -24,6 +25,8 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::creations::DeferredCreations;
+pub use self::creations::LOGS_PER_CREATION_STEP;
 use self::metadata_applier::Applier;
 use self::shortages::Shortages;
 use crate::folder::{FolderReplicas as _, ReplicaFolder};
@@ -62,6 +65,8 @@ pub struct ReplicaManager {
     damaged: Mutex<Vec<TopicIdPartition>>,
     /// Replicas that could not be opened for lack of resources.
     shortages: Mutex<Shortages>,
+    /// New replicas of the published image whose logs are still to be created.
+    deferred_creations: Mutex<DeferredCreations>,
     /// The settings of the replica that was last opened or changed.
     last_settings: Mutex<Arc<TopicSettings>>,
 }
@@ -118,6 +123,7 @@ impl ReplicaManager {
             failed_role_changes: Mutex::default(),
             damaged: Mutex::default(),
             shortages: Mutex::default(),
+            deferred_creations: Mutex::default(),
             last_settings: Mutex::default(),
         }
     }
@@ -170,7 +176,7 @@ impl ReplicaManager {
 
     /// Applies a new image to the replicas and publishes it. Images must be applied one after another. `is_new` is false
     /// for the first image of a process, whose replicas may have logs. `update_coordinators` is called before the image
-    /// is published. Blocks on the disk.
+    /// is published. If a later image has many new replicas, [`Self::create_next_logs`] has to follow. Blocks on the disk.
     pub fn apply(&self, delta: &MetadataDelta<'_>, image: &Arc<Image>, is_new: bool, update_coordinators: impl Fn()) {
         delta.apply(&mut Applier::new(self, image, is_new, update_coordinators));
         self.replication.leadership_changed();

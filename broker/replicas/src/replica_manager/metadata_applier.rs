@@ -140,6 +140,7 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
 
     fn update_replicas(&mut self, changes: &[(&PartitionDelta<'_>, ReplicaAction)]) -> bool {
         let (manager, is_new, is_retry) = (self.manager, self.is_new, self.is_retry);
+        let changes = &if is_new && !is_retry { manager.defer_creations(changes) } else { changes.to_vec() };
         let opened: Vec<_> = changes.iter().filter(|(_, action)| *action == ReplicaAction::Open).collect();
         for step in opened.chunks(LOGS_PER_STEP).filter(|step| step.len() > 1 && !is_retry) {
             manager.health.begin_step(VitalThread::MetadataPublisher);

@@ -260,7 +260,7 @@ fn recover(parts: &mut LifecycleParts, event_sender: &mpsc::Sender<LifecycleEven
         // metadata node.
         while recovered && runtime.block_on(images.changed()).is_ok() {
             let image = Arc::clone(&images.borrow_and_update());
-            broker.publish(image);
+            broker.publish_until(&image, || images.has_changed().unwrap_or(true));
         }
     });
     if let Err(error) = spawned {

@@ -69,6 +69,19 @@ async fn leaders_accept_the_first_record_of_a_new_partition() {
         }
         refused.push(write(&mut leaders, &named, 0).await);
     }
+    // Brokers create the logs of a large topic after they have published it.
+    let topic =
+        CreatableTopic { name: "large".into(), num_partitions: 900, replication_factor: 1, ..Default::default() };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
+    let begun = Instant::now();
+    assert_eq!(client.call(request).await.unwrap().topics[0].error_code, 0);
+    // The response waits for the leaders at most 5 s.
+    if begun.elapsed() < Duration::from_secs(5) {
+        let named = metadata(&mut client, "large").await;
+        for partition in 897..900 {
+            refused.push(write(&mut leaders, &named, partition).await);
+        }
+    }
     refused.retain(|code| *code != 0);
     assert!(refused.is_empty(), "{} first records were refused: {refused:?}", refused.len());
     cluster.kill_all().await;

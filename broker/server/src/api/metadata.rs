@@ -164,8 +164,13 @@ struct View<'a> {
 
 impl View<'_> {
     fn topic(&self, topic: &TopicImage) -> MetadataResponseTopic {
+        let is_creating = self.broker.replica_manager.is_creating(topic.id);
+        let created = is_creating.then(|| self.broker.replicas.topic_by_id(topic.id)).flatten();
         let partitions = topic.partitions.iter().enumerate().map(|(index, partition)| {
-            let alive = partition.leader.and_then(|id| self.image.broker(id)).filter(|leader| !leader.fenced);
+            // This broker would reject requests until it has created the log.
+            let lacks_log = created.as_ref().is_some_and(|created| created.partition(index as i32).is_none());
+            let serving = partition.leader.filter(|id| !(lacks_log && *id == self.broker.id));
+            let alive = serving.and_then(|id| self.image.broker(id)).filter(|leader| !leader.fenced);
             let reachable = |leader: &&BrokerImage| self.broker.endpoint(leader, self.listener).is_some();
             let leader = alive.map(|leader| &**leader).filter(reachable);
             let code = match (alive, leader) {

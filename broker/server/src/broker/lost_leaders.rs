@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Delays responses that name leaders until these can serve requests. Must not depend on the wire protocol.
+//! Delays responses that name leaders until these can serve requests. Must not depend on the requests of clients.
 //!
 //! Brokers apply new metadata at slightly different times. A leader refuses requests for a partition that it does not
 //! know yet, so it is first asked whether it has applied the metadata.
@@ -10,17 +10,19 @@
 //! old leader, and librdkafka retries only a second later. So the same request checks whether the leaders are alive,
 //! and the response waits for the election if one of them is lost. It costs one round trip, which concurrent requests
 //! share.
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_metadata::{BrokerImage, Image, TypedCommand};
+use odradek_metadata::{BrokerImage, Image, TopicImage, TypedCommand};
 use odradek_model::{BrokerId, TopicId};
 use odradek_net::Flow;
 use odradek_peers::controller::ControllerError;
-use odradek_replicas::APPLY_TIMEOUT;
+use odradek_replicas::replication::{MAX_PARTITIONS, ReplicaClient as _};
+use odradek_replicas::{APPLY_TIMEOUT, LOGS_PER_CREATION_STEP};
+use odradek_wire::private::{ConfirmLeadershipRequest, LedPartition};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::Broker;
 
@@ -36,6 +38,9 @@ const LISTED_AFTER_LOSS: Duration = Duration::from_secs(5);
 /// Maximum wait for the leaders of new partitions, if the request allows it: a third of the timeout of forwarded
 /// requests, which leaves time for the commit. A leader opens thousands of logs in that time.
 const MAX_CREATION_WAIT: Duration = Duration::from_secs(5);
+
+/// Interval of the checks whether another leader has created its logs: about one of its steps.
+const CREATION_CHECK_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The topics whose leaders are needed.
 #[derive(Debug)]
@@ -144,11 +149,49 @@ impl Broker {
         let committed = self.controller.execute_for(client, command).await?;
         let wait = Duration::from_millis(timeout_ms.max(0) as u64).min(MAX_CREATION_WAIT);
         let deadline = Instant::now() + wait;
+        let local_deadline = deadline.max(Instant::now() + APPLY_TIMEOUT);
         if self.metadata.applies_within(committed.end, wait.max(APPLY_TIMEOUT)).await {
-            let topics = TopicSelection::created(&committed.reply);
-            self.check_leaders(&self.image(), &topics, deadline).await;
+            let (image, topics) = (self.image(), TopicSelection::created(&committed.reply));
+            let created = committed.reply.iter().filter(|(_, outcome)| outcome.is_ok());
+            let created: Vec<_> = created.filter_map(|(name, _)| image.topic(name).cloned()).collect();
+            // In both cases the topics exist after the deadline, and clients retry until the leaders have the logs.
+            _ = timeout_at(local_deadline, self.await_local_logs(&created)).await;
+            self.check_leaders(&image, &topics, deadline).await;
+            if topics.partitions(&image) > LOGS_PER_CREATION_STEP {
+                _ = timeout_at(deadline, self.await_remote_logs(&created)).await;
+            }
         }
         Ok(committed.reply)
+    }
+
+    /// Waits until this broker has created its logs of these topics.
+    async fn await_local_logs(&self, topics: &[Arc<TopicImage>]) {
+        let mut applied = self.metadata.applied();
+        for topic in topics {
+            while self.replica_manager.is_creating(topic.id) && applied.changed().await.is_ok() {}
+        }
+    }
+
+    /// Waits until the other leaders that respond have created their logs of these topics. A broker creates the logs of a
+    /// topic in order, so it is asked only for the last partition that it leads.
+    async fn await_remote_logs(&self, topics: &[Arc<TopicImage>]) {
+        let mut last_led: BTreeMap<BrokerId, BTreeMap<TopicId, i32>> = BTreeMap::new();
+        for topic in topics {
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                if let Some(leader) = partition.leader.filter(|leader| *leader != self.id) {
+                    last_led.entry(leader).or_default().insert(topic.id, index);
+                }
+            }
+        }
+        for (leader, led) in last_led {
+            let led = led.into_iter().map(|(topic, partition)| LedPartition { topic_id: topic.0, partition });
+            let request = ConfirmLeadershipRequest { partitions: led.take(MAX_PARTITIONS).collect(), metadata_end: 0 };
+            while let Ok(known) = self.peers.confirm_leadership(leader, request.clone(), APPLY_TIMEOUT).await
+                && known.partitions.len() < request.partitions.len()
+            {
+                sleep(CREATION_CHECK_INTERVAL).await;
+            }
+        }
     }
 
     /// Checks all leaders of these topics at the same time. Repeats the check of a live leader until it has applied the

@@ -25,10 +25,30 @@ impl Broker {
         self.replica_manager.complete_recovery()
     }
 
-    /// Applies a new image: opens, updates and deletes replicas, then publishes it. Blocks on the disk.
+    /// Applies a new image: opens, updates and deletes replicas, and publishes it. Blocks on the disk.
     #[allow(clippy::needless_pass_by_value, reason = "callers do not need it afterwards")]
     pub fn publish(&self, image: Arc<Image>) {
-        self.apply(&image, true);
+        self.publish_until(&image, || false);
+    }
+
+    /// As [`Self::publish`], but stops creating the logs of large topics once `has_newer_image` returns true. The call for
+    /// the next image continues with them. Each call makes at least one step, so the logs are created even if images never
+    /// stop arriving.
+    pub fn publish_until(&self, image: &Arc<Image>, has_newer_image: impl Fn() -> bool) {
+        self.apply(image, true);
+        while self.create_next_logs() && !has_newer_image() {}
+    }
+
+    /// Returns false if no log was waiting for its creation.
+    fn create_next_logs(&self) -> bool {
+        let _one_at_a_time = self.publishing.lock().unwrap_or_else(PoisonError::into_inner);
+        let has_created = self.replica_manager.create_next_logs();
+        if has_created {
+            // Wakes the requests and tasks that wait for the new replicas.
+            self.metadata.set_applied(self.image().end_offset());
+            self.health.end_steps(VitalThread::MetadataPublisher);
+        }
+        has_created
     }
 
     /// Whether an image is being applied.

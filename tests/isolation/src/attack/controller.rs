@@ -9,13 +9,13 @@ use crate::requests::EncodedRequests;
 use anyhow::{Context, Result, bail, ensure};
 use odradek_wire::messages::{
     AlterConfigsResource, AlterableConfig, ConfigResourceType, CreatableTopic, CreatableTopicConfig,
-    CreateTopicsRequest, IncrementalAlterConfigsRequest, MetadataRequest, MetadataRequestTopic,
+    CreateTopicsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest,
 };
 use odradek_wire::{ErrorCode, Text};
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Timeout of each request that builds the state.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,7 +30,8 @@ const MAX_REQUESTS: usize = 200;
 const GROUPS_PER_REQUEST: usize = 2_000;
 /// A version of CreateTopics whose response does not repeat the settings.
 const CREATE_VERSION: i16 = 4;
-const METADATA_VERSION: i16 = 9;
+/// The last version of DeleteTopics that has only names.
+const DELETE_VERSION: i16 = 5;
 
 /// The state, and what is then repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +39,9 @@ const METADATA_VERSION: i16 = 9;
 pub(crate) enum ControllerAttack {
     /// Validations of a topic with 10,000 partitions, 50 bytes each.
     CheapCommands,
-    /// A topic with many partitions and the longest settings, and changes of another setting.
+    /// Creations and deletions of a topic with many partitions, one after another.
+    WideTopics,
+    /// A topic with many partitions and the longest settings, and changes of another setting while its logs are created.
     SettingsTimesPartitions,
     /// Topics with the longest settings until the controller refuses them, and requests that name them all.
     FullMetadata,
@@ -47,8 +50,9 @@ pub(crate) enum ControllerAttack {
 }
 
 impl ControllerAttack {
-    pub(crate) const ALL: [(&str, Self); 4] = [
+    pub(crate) const ALL: [(&str, Self); 5] = [
         ("cheap-commands", Self::CheapCommands),
+        ("wide-topics", Self::WideTopics),
         ("settings-times-partitions", Self::SettingsTimesPartitions),
         ("full-metadata", Self::FullMetadata),
         ("group-configs", Self::GroupConfigs),
@@ -62,10 +66,16 @@ impl ControllerAttack {
                 let request = CreateTopicsRequest { topics, validate_only: true, ..CreateTopicsRequest::default() };
                 Ok(EncodedRequests { bytes: encode(&request, CREATE_VERSION)?, count: 1 })
             }
+            Self::WideTopics => {
+                let wide = CreatableTopic { configs: Vec::new(), ..topic(0, WIDE_PARTITIONS) };
+                let delete = DeleteTopicsRequest { topic_names: vec![wide.name.clone()], ..Default::default() };
+                let create = CreateTopicsRequest { topics: vec![wide], ..CreateTopicsRequest::default() };
+                let bytes = [encode(&create, CREATE_VERSION)?, encode(&delete, DELETE_VERSION)?].concat();
+                Ok(EncodedRequests { bytes, count: 2 })
+            }
             Self::SettingsTimesPartitions => {
                 let created = create(connection, vec![topic(0, WIDE_PARTITIONS)])?;
                 ensure!(!created.is_empty(), "the topic is refused");
-                wait_until_applied(connection, &created[0])?;
                 Ok(EncodedRequests {
                     bytes: [alter(&created, "1", false)?, alter(&created, "2", false)?].concat(),
                     count: 2,
@@ -97,7 +107,9 @@ pub(super) fn build_and_repeat(sources: Vec<Ipv4Addr>, attack: ControllerAttack)
     Box::new(move |endpoints, has_effect| {
         let mut connection = Connection::scram(Ipv4Addr::LOCALHOST, endpoints.scram, Account::Member, STEP_TIMEOUT)?;
         let requests = attack.build(&mut connection).with_context(|| format!("building the state of {attack:?}"))?;
-        logged_in::keep_requests_in_flight(CONNECTIONS, sources, Account::Member, requests)(endpoints, has_effect)
+        // Other connections would delete the topic before its logs exist.
+        let connections = if attack == ControllerAttack::WideTopics { 1 } else { CONNECTIONS };
+        logged_in::keep_requests_in_flight(connections, sources, Account::Member, requests)(endpoints, has_effect)
     })
 }
 
@@ -116,27 +128,14 @@ fn topic(number: usize, num_partitions: i32) -> CreatableTopic {
     }
 }
 
-/// Returns the names of the created topics. The others have exceeded a limit.
+/// Returns the names of the created topics, without waiting for all of their logs. The others have exceeded a limit.
 fn create(connection: &mut Connection, topics: Vec<CreatableTopic>) -> Result<Vec<Text>> {
-    let request = CreateTopicsRequest { topics, timeout_ms: 5_000, ..CreateTopicsRequest::default() };
+    let request = CreateTopicsRequest { topics, timeout_ms: 0, ..CreateTopicsRequest::default() };
     let mut results = connection.call(&request, CREATE_VERSION)?.topics;
     results.retain(|topic| topic.error_code != ErrorCode::PolicyViolation.code());
     let failed = results.iter().find(|topic| topic.error_code != 0);
     ensure!(failed.is_none(), "CreateTopics: {failed:?}");
     Ok(results.into_iter().map(|topic| topic.name).collect())
-}
-
-/// CreateTopics may respond while the broker still creates the logs. Until it has them, all responses of the controller wait
-/// for some seconds, with or without an attack.
-fn wait_until_applied(connection: &mut Connection, topic: &Text) -> Result<()> {
-    let topics = vec![MetadataRequestTopic { name: Some(topic.clone()), ..MetadataRequestTopic::default() }];
-    let request = MetadataRequest { topics: Some(topics), allow_auto_topic_creation: false, ..Default::default() };
-    let deadline = Instant::now() + STEP_TIMEOUT;
-    while connection.call(&request, METADATA_VERSION)?.topics.iter().any(|topic| topic.error_code != 0) {
-        ensure!(Instant::now() < deadline, "the broker does not list the topic {topic}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    Ok(())
 }
 
 fn fill_group_configs(connection: &mut Connection) -> Result<()> {

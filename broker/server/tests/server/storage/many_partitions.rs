@@ -8,6 +8,10 @@ const PARTITIONS: i32 = 200;
 const DAY_MS: Timestamp = 86_400_000;
 
 fn wide_topic(settings: &[(&str, &str)], replicas: &[i32]) -> Image {
+    topic_with(PARTITIONS, settings, replicas)
+}
+
+fn topic_with(partitions: i32, settings: &[(&str, &str)], replicas: &[i32]) -> Image {
     let id = || bytes::Bytes::from(vec![1; 16]);
     let topic = TopicRecord { id: id(), name: "wide".to_owned(), ..TopicRecord::default() };
     let setting = |&(name, value): &(&str, &str)| {
@@ -26,7 +30,7 @@ fn wide_topic(settings: &[(&str, &str)], replicas: &[i32]) -> Image {
     };
     changed(
         &Image::empty(),
-        [topic.into()].into_iter().chain(settings.iter().map(setting)).chain((0..PARTITIONS).map(partition)),
+        [topic.into()].into_iter().chain(settings.iter().map(setting)).chain((0..partitions).map(partition)),
     )
 }
 
@@ -131,6 +135,50 @@ fn creation_stop_start_and_deletion_need_no_fsync_for_each_partition() {
     let records: Offset = last.broker.replicas.all().iter().map(|replica| replica.log_end()).sum();
     assert_eq!((damaged, records), (vec![], PARTITIONS.into()));
     with_few_fsyncs("deletion", &|| last.broker.publish(Arc::new(without_topic(&image, 1))));
+}
+
+#[test]
+fn later_images_do_not_wait_for_the_logs_of_a_large_topic() {
+    let rig = Rig::new();
+    let started = rig.start(&Image::empty());
+    let broker = &started.broker;
+    let interrupted = |image: &Image| broker.publish_until(&Arc::new(image.clone()), || true);
+    let logs = || broker.replicas.topic("wide").unwrap().partitions.iter().flatten().count();
+    let large = topic_with(1_000, &[], &[1]);
+    interrupted(&large);
+    assert_eq!((broker.image().end_offset(), logs()), (large.end_offset(), 128));
+
+    // A small topic is usable at once. The logs that are created later get the settings of the newest image.
+    let (name, value) = ("retention.ms".to_owned(), Some("1000".to_owned()));
+    let setting = TopicSettingRecord { topic_id: vec![1; 16].into(), name, value };
+    let later = with_topic(&changed(&large, [Record::from(setting)]), 2, "small", None);
+    interrupted(&later);
+    append(&started.replica("small"), 0);
+    assert_eq!(logs(), 256);
+    broker.publish(Arc::new(later));
+    let wide = broker.replicas.topic("wide").unwrap();
+    let first = started.replica("wide").settings();
+    assert!(wide.partitions.iter().flatten().all(|replica| replica.is_leader() && replica.settings() == first));
+    assert_eq!((logs(), broker.replica_manager.is_creating(wide.id)), (1_000, false));
+}
+
+#[test]
+fn a_stop_or_a_deletion_may_interrupt_the_creation_of_a_large_topic() {
+    let (rig, large) = (Rig::new(), topic_with(400, &[], &[1]));
+    let first = rig.start(&Image::empty());
+    first.broker.publish_until(&Arc::new(large.clone()), || true);
+    first.broker.replica_manager.close();
+    rig.kill();
+    let (second, damaged) = rig.try_start(&large).unwrap();
+    assert_eq!((damaged, second.broker.replicas.all().len()), (vec![], 400));
+
+    let rig = Rig::new();
+    let started = rig.start(&Image::empty());
+    started.broker.publish_until(&Arc::new(large.clone()), || true);
+    started.broker.publish(Arc::new(with_topic(&without_topic(&large, 1), 2, "wide", None)));
+    append(&started.replica("wide"), 0);
+    assert_eq!(started.broker.replicas.all().len(), 1);
+    assert!(![1, 399].iter().any(|index| rig.disk.exists(Path::new(&format!("/data/wide-{index}"))).unwrap()));
 }
 
 #[test]
