@@ -48,8 +48,8 @@ pub const IN_FLIGHT_BYTES: usize = 8 * 1024 * 1024;
 /// The client must read a response within this time, plus its size divided by [`SLOWEST_BYTES_PER_SECOND`].
 const WRITE_TIME: Duration = Duration::from_secs(30);
 const SLOWEST_BYTES_PER_SECOND: u64 = 256 * 1024;
-/// Interval of the checks whether a throttled client has closed its connection.
-const THROTTLED_CHECK: Duration = Duration::from_secs(1);
+/// Interval of the checks whether a client from which the broker does not read has closed its connection.
+const CLOSED_CHECK: Duration = Duration::from_secs(1);
 /// Responses up to this size are part of the memory of each connection (docs/design/memory.md, "A broker").
 const UNCHARGED_RESPONSE: usize = 64 * 1024;
 /// Number of pipelined requests after which a connection lets others run. A client can send thousands of short ones at once; each takes
@@ -189,6 +189,13 @@ impl<'a> Pipeline<'a> {
             && (self.requests.is_empty() || (self.requests.len() < IN_FLIGHT_REQUESTS && self.bytes < IN_FLIGHT_BYTES))
     }
 
+    /// Whether no further request is read until one that changes nothing has finished. A Fetch can wait for minutes.
+    fn is_held_up_by_read(&self) -> bool {
+        let is_waiting_read =
+            |oldest: &InFlight| oldest.effect == RequestEffect::Reads && matches!(oldest.state, State::Pending(_));
+        !self.has_room() && self.requests.front().is_some_and(is_waiting_read)
+    }
+
     /// Whether all unanswered requests are acknowledged appends, whose responses may wait for one more.
     fn may_join_more(&self) -> bool {
         let is_acknowledged = |request: &InFlight| {
@@ -289,6 +296,22 @@ impl<'a> Pipeline<'a> {
 
     async fn next(&mut self) -> Option<RequestOutcome> {
         std::future::poll_fn(|context| self.poll_next(context)).await
+    }
+
+    /// Finishes the start of an append after its client has left, and returns `reason`. A producer with `acks=0` may close its
+    /// connection as soon as it has sent its last request.
+    async fn end(&mut self, reason: CloseReason) -> CloseReason {
+        let is_starting = |request: &InFlight| {
+            request.effect == RequestEffect::Appends && matches!(request.state, State::Starting(_))
+        };
+        let started = std::future::poll_fn(|context| {
+            if self.requests.iter().any(is_starting) {
+                self.advance(context);
+            }
+            if self.requests.iter().any(is_starting) { Poll::Pending } else { Poll::Ready(()) }
+        });
+        _ = timeout(DRAIN_TIME, started).await;
+        reason
     }
 
     /// Continues the started requests during a write or another wait. A request that is not polled keeps what it is given
@@ -439,15 +462,15 @@ async fn serve_requests<S: Service>(
                     }
                 }
                 Err(error) => match failed_read(&error) {
-                    FailedRead::Lost(reason) => return reason,
+                    FailedRead::Lost(reason) => return pipeline.end(reason).await,
                     FailedRead::Refused(reason) => read_end = Some(reason),
                 },
             },
             () = std::future::ready(()), if joins => must_write = true,
             reason = connection.eviction.requested(), if permit.is_new() || reader.in_frame() => return reason,
-            () = wait(throttled), if throttled.is_some() => {
-                if !reader.has_received() && transport.is_closed_by_client().await {
-                    return CloseReason::Client;
+            () = wait(throttled), if throttled.is_some() || pipeline.is_held_up_by_read() => {
+                if has_left(transport, throttled.is_some(), reader.has_received()).await {
+                    return pipeline.end(CloseReason::Client).await;
                 }
             }
         }
@@ -476,7 +499,17 @@ fn next_alarm(
 
 /// Waits for the end of a throttle, or for the next check of the connection.
 async fn wait(throttled: Option<Duration>) {
-    sleep(throttled.unwrap_or_default().min(THROTTLED_CHECK)).await;
+    sleep(throttled.unwrap_or(CLOSED_CHECK).min(CLOSED_CHECK)).await;
+}
+
+/// Whether to give up a connection from which the broker does not read. The requests that a throttled client has sent before
+/// it left are still served, since they may contain records with `acks=0`.
+async fn has_left(transport: &Transport, is_throttled: bool, has_received: bool) -> bool {
+    if is_throttled {
+        !has_received && transport.is_closed_by_client().await
+    } else {
+        transport.has_client_left().await
+    }
 }
 
 /// As [`write_response`], and notes if the response cannot have reached the client. While the broker does not read, it has

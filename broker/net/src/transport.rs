@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, BytesMut};
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, Interest, ReadBuf};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, Interest, ReadBuf, Ready};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -72,6 +72,12 @@ impl Transport {
         };
         // Pending if nothing was received.
         timeout(Duration::ZERO, is_closed).await.is_ok_and(|is_closed| is_closed.unwrap_or(true))
+    }
+
+    /// Whether the client has closed the connection, even if some of its requests are still unread. Does not wait.
+    pub(super) async fn has_client_left(&self) -> bool {
+        let ready = timeout(Duration::ZERO, self.socket().ready(Interest::READABLE)).await;
+        ready.is_ok_and(|ready| ready.map_or(true, Ready::is_read_closed))
     }
 
     /// Ends the stream, as far as that is possible without waiting.

@@ -27,7 +27,7 @@ use tokio_util::task::TaskTracker;
 /// MiB, `h` never responds, `x` panics, `t` echoes it and throttles the connection for its second byte in tenths of a
 /// second, `T` for longer than any test. `r`, `p` and `m` read, append and modify; they are echoed after
 /// [`Self::finish`]. `R` is like `r`, with a response of 64 MiB. `a` appends and is echoed at once, in one part.
-/// `f` finishes all unfinished requests, and `s` stops the broker.
+/// `d` appends, but starts only after 300 ms. `f` finishes all unfinished requests, and `s` stops the broker.
 #[derive(Default)]
 struct ByFirstByte {
     started: AtomicUsize,
@@ -54,7 +54,7 @@ impl ByFirstByte {
 impl Service for ByFirstByte {
     fn effect(&self, frame: &[u8]) -> RequestEffect {
         match frame[0] {
-            b'p' | b'a' => RequestEffect::Appends,
+            b'p' | b'a' | b'd' => RequestEffect::Appends,
             b'm' => RequestEffect::Modifies,
             _ => RequestEffect::Reads,
         }
@@ -79,6 +79,14 @@ impl Service for ByFirstByte {
                 tokio::time::sleep(Duration::from_millis(300)).await;
                 reply(bytes)
             })),
+            b'd' => {
+                let count = Arc::clone(&self.finished);
+                StartedRequest::Starting(Box::pin(async move {
+                    tokio::time::sleep(Duration::from_millis(300)).await;
+                    count.fetch_add(1, Ordering::SeqCst);
+                    StartedRequest::Complete(RequestOutcome::NoResponse)
+                }))
+            }
             b'b' => StartedRequest::Complete(reply(Bytes::from(vec![0; 64 << 20]))),
             b't' => {
                 peer.throttle.throttle(i64::from(bytes[1]) * 100);
@@ -379,6 +387,27 @@ async fn a_slow_reader_is_closed_and_its_memory_released() {
     stream.write_all(&frame(b'b', 0, 8)).await.unwrap();
     server.wait_for(CloseReason::SlowReader).await;
     assert_eq!((server.requests.used(), responses.used()), (0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_leaves_behind_a_full_pipeline_of_waiting_requests_is_noticed() {
+    let server = Server::start(|_| {}, 100).await;
+    let mut stream = server.connect().await;
+    stream.write_all(&frame(b'h', 0, 8).repeat(2 * IN_FLIGHT_REQUESTS)).await.unwrap();
+    let is_full = || server.service.started.load(Ordering::SeqCst) == IN_FLIGHT_REQUESTS;
+    wait_until_async("the pipeline is full", is_full).await;
+    drop(stream);
+    server.wait_for(CloseReason::Client).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn appends_with_a_slow_start_are_not_dropped_when_their_client_leaves() {
+    let server = Server::start(|_| {}, 100).await;
+    let mut stream = server.connect().await;
+    stream.write_all(&frame(b'd', 0, 8).repeat(2)).await.unwrap();
+    drop(stream);
+    server.wait_for(CloseReason::Client).await;
+    assert_eq!(server.service.finished.load(Ordering::SeqCst), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
