@@ -2,6 +2,7 @@
 //! A range of an open file, to be sent or read later.
 
 use crate::{DiskError, DiskFile};
+use std::fmt::Debug;
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
@@ -16,12 +17,20 @@ pub struct FileRegion {
     len: usize,
     /// A counter and its value: the region is revoked once they differ.
     revocations: Option<(Arc<AtomicU64>, u64)>,
+    /// See [`Self::with_permit`].
+    _permit: Option<Arc<dyn Debug + Send + Sync>>,
 }
 
 impl FileRegion {
     /// `len` bytes of `file` from `offset`.
     pub fn new(file: Arc<dyn DiskFile>, offset: u64, len: usize) -> Self {
-        Self { file, offset, len, revocations: None }
+        Self { file, offset, len, revocations: None, _permit: None }
+    }
+
+    /// A region that keeps `permit` alive for as long as it keeps its file open, so that the caller can count such files.
+    #[must_use]
+    pub fn with_permit(self, permit: impl Debug + Send + Sync + 'static) -> Self {
+        Self { _permit: Some(Arc::new(permit)), ..self }
     }
 
     /// A region that behaves as if its file was truncated once this counter has changed. The file's writer raises it before

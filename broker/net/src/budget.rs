@@ -268,6 +268,19 @@ impl Budget {
         self.unread_of(flow) > self.total / 2
     }
 
+    /// How many bytes of records the next response to a flow may contain: half of the budget, less the flow's unread
+    /// responses. `None` if it must not even contain the first batch, which is otherwise always allowed: the flow leaves three
+    /// quarters of the budget unread, or has a part in a flood of unread responses.
+    pub fn read_allowance(&self, flow: &Flow) -> Option<usize> {
+        // Usually little is unread, and the look-up with its lock is not needed.
+        let unread = if self.unread.load(Ordering::Relaxed) > self.total / 8 { self.unread_of(flow) } else { 0 };
+        let is_withheld = unread > self.total / 4 * 3 || (unread > 0 && self.is_flooded_with_unread());
+        // Reads in progress do not count for their flow yet, and two large ones could take the whole budget. So its last
+        // eighth is given out in small parts, which are enough for twice as many reads as there are blocking threads.
+        let available = self.total.saturating_sub(self.used()).saturating_sub(self.total / 8).max(self.total / 256);
+        (!is_withheld).then(|| (self.total / 2).saturating_sub(unread).min(available))
+    }
+
     /// Whether the unread responses of all flows take more than twice the budget. All expensive requests then wait, until
     /// these responses are read or their connections closed.
     pub fn is_flooded_with_unread(&self) -> bool {

@@ -271,13 +271,21 @@ impl<'a> Pipeline<'a> {
         if self.may_start() { Poll::Ready(None) } else { Poll::Pending }
     }
 
-    /// Also those with a charge of their own, such as records: that one does not count towards the client's share.
+    /// Replaces the charges that responses have for their records, which do not count towards the client's share.
     fn charge_held_responses(&mut self) {
         let held = |request: &InFlight| match &request.state {
             State::Complete(outcome) => outcome.bytes_in_memory(),
             State::Starting(_) | State::Pending(_) => 0,
         };
-        self.held.set_bytes(self.requests.iter().map(held).sum());
+        let bytes = self.requests.iter().map(held).sum();
+        self.held.set_bytes(bytes);
+        if bytes > UNCHARGED_RESPONSE {
+            for request in &mut self.requests {
+                if let State::Complete(RequestOutcome::Reply(response)) = &mut request.state {
+                    response.charge = None;
+                }
+            }
+        }
     }
 
     /// Adds the next complete responses, so that they take one write: a follower's fetch commits several batches. Those
@@ -551,13 +559,14 @@ async fn write_response(
         Ok(false) => {}
         Err(_) => return Some(CloseReason::Io),
     }
-    let stalled = Stalled { after: limits.stall_timeout(), memory: &limits.responses };
-    let unread = writer.bytes_in_memory();
-    let is_charged = charge.is_some() || unread <= UNCHARGED_RESPONSE;
-    let unread = (!is_charged).then(|| limits.responses.charge_unread(connection.flow(), unread));
+    let (flow, unread) = (connection.flow(), writer.bytes_in_memory());
+    let stalled = Stalled { after: limits.stall_timeout(), memory: &limits.responses, flow: &flow };
+    // Unlike the response's own charge, this one covers all of its bytes and counts towards the client's share.
+    let unread = (unread > UNCHARGED_RESPONSE).then(|| limits.responses.charge_unread(flow.clone(), unread));
+    drop(charge);
     let time = limits.write_time + Duration::from_secs(writer.len() as u64 / limits.slowest_bytes_per_second);
     let written = timeout(time, writer.write(transport, stalled)).await;
-    drop((charge, unread));
+    drop(unread);
     match written {
         Ok(Ok(())) => close,
         Ok(Err(error)) if error.kind() != io::ErrorKind::TimedOut => Some(CloseReason::Io),

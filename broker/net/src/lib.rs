@@ -17,6 +17,7 @@ pub mod log_rate_limiter;
 mod outgoing;
 pub mod peer_auth;
 pub mod sasl_session;
+pub mod shared_limit;
 pub mod throttle;
 pub mod tls;
 pub mod token_keys;
@@ -68,6 +69,8 @@ pub struct ConnectionContext {
     pub end: Arc<ConnectionEnd>,
     /// Decides when the connection lets others go first.
     pub work: Arc<ConnectionWork>,
+    /// Set by the service while a request waits in the memory that each connection may have without a charge.
+    pub has_uncharged_wait: Arc<AtomicBool>,
     /// Why the client was refused, for the log.
     refusal: Arc<OnceLock<String>>,
     /// See [`Self::reconnects_when_broker_silent`].
@@ -93,6 +96,7 @@ impl ConnectionContext {
             eviction: Arc::default(),
             end: Arc::default(),
             work: Arc::default(),
+            has_uncharged_wait: Arc::default(),
             refusal: Arc::default(),
             reconnects_when_broker_silent: Arc::default(),
             principal: Arc::default(),
@@ -165,7 +169,7 @@ impl ConnectionContext {
 pub struct EncodedResponse {
     /// Size prefix, header and body.
     pub parts: Vec<ResponsePart>,
-    /// The memory charge of the response, held until it is written.
+    /// The memory charge of the response, held until it is written or counts as unread.
     pub charge: Option<Charge>,
 }
 

@@ -21,6 +21,7 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::Flow;
 use super::budget::Budget;
 use super::transport::Transport;
 
@@ -211,8 +212,9 @@ impl ResponseWriter {
 pub(super) struct Stalled<'a> {
     /// The client has read nothing for this time.
     pub(super) after: Duration,
-    /// And the budget for responses is exceeded.
+    /// And the budget for responses is exceeded, or its flow gets no more records.
     pub(super) memory: &'a Budget,
+    pub(super) flow: &'a Flow,
 }
 
 impl Stalled<'_> {
@@ -222,7 +224,9 @@ impl Stalled<'_> {
         loop {
             match timeout(self.after, step.as_mut()).await {
                 Ok(written) => return written,
-                Err(_) if self.memory.is_exceeded() => return Err(io::ErrorKind::TimedOut.into()),
+                Err(_) if self.memory.is_exceeded() || self.memory.read_allowance(self.flow).is_none() => {
+                    return Err(io::ErrorKind::TimedOut.into());
+                }
                 Err(_) => {}
             }
         }
@@ -266,8 +270,8 @@ mod tests {
 
     #[tokio::test]
     async fn parts_are_written_in_order() {
-        let memory = Budget::new(0);
-        let stalled = Stalled { after: Duration::from_secs(5), memory: &memory };
+        let (memory, flow) = (Budget::new(0), Flow::new(None, [127, 0, 0, 1].into()));
+        let stalled = Stalled { after: Duration::from_secs(5), memory: &memory, flow: &flow };
         let stored: Vec<u8> = (0..3_000_000u32).map(|at| (at % 253) as u8).collect();
         let file = file(&stored);
         let part = |from: usize, len| ResponsePart::File(FileRegion::new(Arc::clone(&file), from as u64, len));
@@ -300,8 +304,8 @@ mod tests {
 
     #[tokio::test]
     async fn truncated_file_fails_the_response() {
-        let memory = Budget::new(0);
-        let stalled = Stalled { after: Duration::from_secs(5), memory: &memory };
+        let (memory, flow) = (Budget::new(0), Flow::new(None, [127, 0, 0, 1].into()));
+        let stalled = Stalled { after: Duration::from_secs(5), memory: &memory, flow: &flow };
         let (mut socket, _client) = pair().await;
         let mut writer = ResponseWriter::new(vec![ResponsePart::File(FileRegion::new(file(b"short"), 3, 10))]);
         let error = writer.write(&mut socket, stalled).await.unwrap_err();

@@ -25,6 +25,7 @@ use odradek_peers::controller::{self, ControllerHandle};
 use odradek_process::health::Phase;
 use odradek_replicas::folder::ReplicaFolder;
 use odradek_server::broker::{Broker, BrokerParts};
+use odradek_server::fetch_limits::FetchLimits;
 use odradek_server::metrics::Metrics;
 use odradek_server::transactions;
 use odradek_wire::ApiKey;
@@ -151,6 +152,7 @@ fn new_broker(
         controller,
         peers,
         reads: Budget::new(process.memory.reads),
+        fetch_limits: FetchLimits::new(process.memory.waiting_fetches, process.open_files.responses),
         coordinator_memory: process.memory.coordinators,
         folder: Arc::new(folder),
         runtime: process.runtime.clone(),

@@ -23,6 +23,8 @@ pub(crate) struct OpenFilePlan {
     pub(crate) broker_connections: usize,
     pub(crate) active_segments: usize,
     pub(crate) sealed_segments: usize,
+    /// Segments that responses send from. They stay open even if they leave their cache or are deleted.
+    pub(crate) responses: usize,
 }
 
 impl OpenFilePlan {
@@ -34,7 +36,8 @@ impl OpenFilePlan {
             client_connections: part(2),
             broker_connections: part(8),
             active_segments: part(4 * brokers),
-            sealed_segments: part(16 * brokers),
+            sealed_segments: part(32 * brokers),
+            responses: part(32 * brokers),
         }
     }
 }
@@ -64,9 +67,9 @@ mod tests {
 
     #[test]
     fn connections_and_segments_together_leave_open_files() {
-        let OpenFilePlan { client_connections, broker_connections, active_segments, sealed_segments } =
+        let OpenFilePlan { client_connections, broker_connections, active_segments, sealed_segments, responses } =
             OpenFilePlan::new(4096, 1);
-        assert_eq!(client_connections + broker_connections + active_segments + sealed_segments, 4096 - 256);
+        assert_eq!(client_connections + broker_connections + active_segments + sealed_segments + responses, 4096 - 256);
         assert_eq!(OpenFilePlan::new(4096, 4).active_segments, active_segments / 4);
     }
 }

@@ -13,6 +13,8 @@ pub struct MemoryPlan {
     pub private_requests: usize,
     /// For records that are read for clients.
     pub reads: usize,
+    /// For the partitions of Fetch requests that wait for records or for the disk.
+    pub waiting_fetches: usize,
     /// For groups with their offsets, and as much again for transactional ids.
     pub coordinators: usize,
     /// Maximum number of connections whose clients have not authenticated themselves.
@@ -39,7 +41,9 @@ impl MemoryPlan {
         // A quarter: a broker of three takes over half of another one's journals, and all that is loaded must still fit.
         // At least enough for one group of maximum size.
         let coordinators = usize::try_from(limit / 4).unwrap_or(usize::MAX).max(64 << 20);
-        Self { requests: part, private_requests: 16 << 20, reads: part, coordinators, new_connections }
+        // An eighth without an upper bound, since it has to grow with the number of replicas that the limit allows.
+        let waiting_fetches = usize::try_from((limit / 8).max(MIN)).unwrap_or(usize::MAX);
+        Self { requests: part, private_requests: 16 << 20, reads: part, waiting_fetches, coordinators, new_connections }
     }
 }
 

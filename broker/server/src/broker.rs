@@ -44,6 +44,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::client_quotas::ClientQuotas;
+use crate::fetch_limits::FetchLimits;
 use crate::fetch_sessions::FetchSessions;
 use crate::metrics::Metrics;
 use crate::producer_ids::ProducerIdManager;
@@ -101,6 +102,8 @@ pub struct Broker {
     /// Allocates producer ids.
     pub producer_ids: ProducerIdManager,
     pub fetch_sessions: FetchSessions,
+    /// The memory of waiting fetches, and the files that their responses keep open.
+    pub(crate) fetch_limits: FetchLimits,
     pub client_quotas: ClientQuotas,
     /// Memory budget for responses.
     pub reads: Arc<Budget>,
@@ -170,6 +173,7 @@ pub struct BrokerParts {
     pub controller: ControllerHandle,
     pub peers: Arc<Peers>,
     pub reads: Arc<Budget>,
+    pub fetch_limits: FetchLimits,
     /// Bytes of memory for all groups, as many for all transactional ids, and half as many for stored share partitions.
     pub coordinator_memory: usize,
     pub folder: Arc<ReplicaFolder>,
@@ -233,6 +237,7 @@ impl Broker {
             peers: parts.peers,
             producer_ids: ProducerIdManager::default(),
             fetch_sessions,
+            fetch_limits: parts.fetch_limits,
             client_quotas,
             request_threads: RequestThreads::new(Arc::clone(&parts.reads)),
             lag_thread: ThreadPool::new("lag", 1),

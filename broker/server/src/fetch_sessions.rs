@@ -27,6 +27,7 @@ use odradek_model::{MonotonicTime, TopicName};
 use odradek_replicas::ChangeList;
 use odradek_wire::messages::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use odradek_wire::{ErrorCode, Text};
+use tokio::sync::Notify;
 use uuid::Uuid;
 
 use self::cache::SessionCache;
@@ -137,6 +138,18 @@ impl FetchContext {
         self.with_watch(|watch| Arc::clone(&watch.changes))
     }
 
+    /// Whether a later request of the session has arrived.
+    pub(crate) fn is_superseded(&self) -> bool {
+        matches!(self, Self::Incremental { epoch, session, .. } if lock(session).epoch() != *epoch)
+    }
+
+    /// Notifies `notify` once a later request of the session has arrived.
+    pub(crate) fn notify_when_superseded(&self, notify: &Arc<Notify>) {
+        let Self::Incremental { epoch, session, .. } = self else { return };
+        let mut session = lock(session);
+        if session.epoch() == *epoch { session.set_waiting(notify) } else { notify.notify_one() }
+    }
+
     /// The error and the session id of a response without partitions, because the consumer is throttled
     /// (`FetchContext.getThrottledResponse`). It opens no session, as the client does not know the partitions' offsets
     /// yet.
@@ -214,6 +227,12 @@ impl FetchSessions {
     /// The number of sessions and of their partitions.
     pub fn counts(&self) -> SessionCounts {
         self.cache().counts()
+    }
+
+    /// The number of partitions in the session that a request continues; 0 for a full request.
+    pub(crate) fn partitions_of(&self, request: &FetchRequest) -> usize {
+        let is_full = request.session_epoch == OPEN || request.session_epoch == CLOSE;
+        if is_full { 0 } else { self.cache().partitions_of(request.session_id) }
     }
 
     /// Starts a request. Returns the partitions to read, in order.

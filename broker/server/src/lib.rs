@@ -16,6 +16,7 @@ pub mod collector;
 mod consumer_lag;
 pub mod dispatch;
 mod error_table;
+pub mod fetch_limits;
 pub mod fetch_sessions;
 pub mod http;
 pub mod metrics;

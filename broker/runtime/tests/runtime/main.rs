@@ -6,6 +6,7 @@ mod cluster;
 mod compaction;
 mod cordoning;
 mod discovery;
+mod fetch_limits;
 mod groups;
 mod hostile;
 mod losses;

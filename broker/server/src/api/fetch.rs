@@ -7,7 +7,8 @@
 //! Followers read up to the log end. The first pass over the partitions also updates the leader's state of the
 //! follower.
 //!
-//! A waiting request has no memory charge except for its own bytes. It is woken by appends to its partitions.
+//! A waiting request holds no records, and needs a permit for the memory of its partitions ([`crate::fetch_limits`]). It is
+//! woken by appends to them, and by the next request of its fetch session.
 mod read_pass;
 mod resolved;
 
@@ -15,14 +16,15 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_model::TopicId;
+use odradek_model::{BrokerId, TopicId};
 use odradek_net::direct_wake::wake_directly;
 use odradek_partition::WaitError;
 use odradek_replicas::RequestWait;
 use odradek_wire::messages::{FetchRequest, FetchResponse, FetchableTopicResponse, NodeEndpoint, PartitionData};
 use odradek_wire::{ErrorCode, Records};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::read_pass::SEND_FROM;
@@ -33,12 +35,22 @@ use self::resolved::{FetchClient, ResolvedFetch};
 use super::current_leader;
 use crate::authorization::Authorize;
 use crate::broker::Broker;
+use crate::fetch_limits::WaitPermit;
 use crate::fetch_sessions::{IncludedPartitions, SessionRequest};
 use crate::metrics::GaugeGuard;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
+use crate::request_threads::FEW_PARTITIONS;
 
 /// Upper limit of `fetch.max.wait.ms`. Above the request timeout of all clients.
 pub(super) const LONGEST_WAIT: Duration = Duration::from_mins(5);
+
+/// A pass over a partition without records takes as long as sending this many bytes: less than a microsecond.
+const PARTITION_WORK_BYTES: u64 = 512;
+/// A consumer that is woken before it has `fetch.min.bytes` pauses for this multiple of the time that the pass took. A request
+/// with thousands of partitions would otherwise occupy a thread for as long as small records keep arriving.
+const PAUSE_FACTOR: u32 = 4;
+/// Shorter pauses are added up, since timers count in milliseconds.
+const MIN_PAUSE: Duration = Duration::from_millis(1);
 
 /// The session may have further partitions, so each one is checked when it is resolved.
 impl Authorize for FetchRequest {}
@@ -50,24 +62,52 @@ pub(crate) fn handle(
 ) -> HandlerOutcome<FetchResponse> {
     let replica_id = if context.version >= 15 { request.replica_state.replica_id } else { request.replica_id };
     let follower = context.connection.auth.follower(replica_id);
-    let session_request =
-        SessionRequest { version: context.version, request: &request, is_follower: follower.is_some() };
+    if follower.is_some() || broker.fetch_sessions.partitions_of(&request) <= FEW_PARTITIONS {
+        return start(broker, context, &request, follower);
+    }
+    // The request is short, but it costs as much as one that names all partitions of its session.
+    let RequestContext { version, request_bytes, .. } = *context;
+    let (header, connection, access) = (context.header.clone(), context.connection.clone(), context.access.clone());
+    let broker = Arc::clone(broker);
+    HandlerOutcome::Expensive(Box::new(move || {
+        let context = RequestContext { version, header: &header, connection: &connection, request_bytes, access };
+        start(&broker, &context, &request, None)
+    }))
+}
+
+/// Makes the first pass, and responds unless the request has to wait and may.
+fn start(
+    broker: &Arc<Broker>,
+    context: &RequestContext<'_>,
+    request: &FetchRequest,
+    follower: Option<BrokerId>,
+) -> HandlerOutcome<FetchResponse> {
+    let session_request = SessionRequest { version: context.version, request, is_follower: follower.is_some() };
     let requested = match broker.fetch_sessions.begin(&session_request, broker.clock.monotonic()) {
         Ok(requested) => requested,
         Err(code) => {
             return HandlerOutcome::ready(FetchResponse { error_code: code.code(), ..FetchResponse::default() });
         }
     };
-    let fetch = ResolvedFetch::new(broker, context, &request, follower, requested);
+    let fetch = ResolvedFetch::new(broker, context, request, follower, requested);
+    if follower.is_none() {
+        context.connection.work.add(fetch.partitions.len() as u64 * PARTITION_WORK_BYTES);
+    }
     let wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(LONGEST_WAIT);
     let deadline = Instant::now() + wait;
     let sources = find_sources(broker, &fetch, ReadPass::First);
     let first = match try_read(broker, &fetch, &sources, DiskAccess::CachedOnly) {
-        None => FirstRead::NotCached(sources),
+        None => match fetch.permit_disk_read(broker) {
+            Some(permit) => FirstRead::NotCached(sources, permit),
+            None => return HandlerOutcome::Ready(without_partitions(&fetch)),
+        },
         Some(read) if read.is_complete(&fetch) || wait.is_zero() => {
             return HandlerOutcome::Ready(finish(broker, &fetch, read));
         }
-        Some(read) => FirstRead::Incomplete(read),
+        Some(read) => match fetch.permit_wait(broker) {
+            Some(permit) => FirstRead::Incomplete(read, permit),
+            None => return HandlerOutcome::Ready(finish(broker, &fetch, read)),
+        },
     };
     let stopping = context.connection.stopping.clone();
     HandlerOutcome::Pending(Box::pin(wait_and_read(Arc::clone(broker), fetch, first, deadline, stopping)))
@@ -76,9 +116,9 @@ pub(crate) fn handle(
 /// The result of the first pass if the response is not ready.
 enum FirstRead {
     /// The records are not in the page cache.
-    NotCached(Vec<PartitionSource>),
+    NotCached(Vec<PartitionSource>, WaitPermit),
     /// There are not enough records.
-    Incomplete(ReadResult),
+    Incomplete(ReadResult, WaitPermit),
 }
 
 /// Builds the response: adds current leaders, lets the session select the partitions and updates the metrics.
@@ -86,7 +126,7 @@ fn finish(broker: &Broker, fetch: &ResolvedFetch, read: ReadResult) -> PreparedR
     if let Some(client) = fetch.quota_client.as_ref().filter(|_| read.bytes > 0)
         && !broker.client_quotas.admit_fetch(client, read.bytes)
     {
-        return throttled(fetch);
+        return without_partitions(fetch);
     }
     let ReadResult { mut partitions, charge, mut files, revisits, .. } = read;
     fetch.session.with_watch(|watch| revisits.into_iter().for_each(|(slot, when)| watch.revisit(slot, when)));
@@ -115,7 +155,7 @@ fn finish(broker: &Broker, fetch: &ResolvedFetch, read: ReadResult) -> PreparedR
         count(fetch, &partitions);
     }
     let response = FetchResponse {
-        throttle_time_ms: fetch.throttle.time_ms(),
+        throttle_time_ms: fetch.account.throttle.time_ms(),
         error_code: outcome.error.code(),
         session_id: outcome.session_id,
         responses: by_topic(fetch, partitions, &outcome.included),
@@ -124,11 +164,11 @@ fn finish(broker: &Broker, fetch: &ResolvedFetch, read: ReadResult) -> PreparedR
     PreparedResponse { response, charge, files, waited: Duration::ZERO }
 }
 
-/// The response to a consumer that would exceed its quota: it has no records, and the client repeats its request after
-/// the throttle.
-fn throttled(fetch: &ResolvedFetch) -> PreparedResponse<FetchResponse> {
+/// The response to a consumer that would exceed its quota or its share, and repeats its request after the throttle. Also
+/// the error for a request whose fetch session has continued without it.
+fn without_partitions(fetch: &ResolvedFetch) -> PreparedResponse<FetchResponse> {
     let (error, session_id) = fetch.session.throttled();
-    let throttle_time_ms = fetch.throttle.time_ms();
+    let throttle_time_ms = fetch.account.throttle.time_ms();
     FetchResponse { throttle_time_ms, error_code: error.code(), session_id, ..FetchResponse::default() }.into()
 }
 
@@ -175,7 +215,8 @@ fn by_topic(
     responses
 }
 
-/// Waits for appends until there are enough records, the deadline has passed, or the broker stops.
+/// Waits for appends until there are enough records, the deadline has passed, or the broker stops. At most one pass starts
+/// after the deadline.
 async fn wait_and_read(
     broker: Arc<Broker>,
     fetch: ResolvedFetch,
@@ -185,29 +226,43 @@ async fn wait_and_read(
 ) -> PreparedResponse<FetchResponse> {
     let (notify, changes) = (Arc::<Notify>::default(), fetch.session.changes());
     let mut fetch = Arc::new(fetch);
-    let mut read = match first {
-        FirstRead::NotCached(sources) => read_or_block(&broker, &fetch, sources).await,
-        FirstRead::Incomplete(read) => read,
-    };
-    let _counted = (!read.is_complete(&fetch)).then(|| GaugeGuard::new(broker.metrics.waiting_fetches.clone()));
-    let mut waited = Duration::ZERO;
-    while !read.is_complete(&fetch) {
-        let waits = match register_waits(&fetch, &read, &notify) {
-            Ok(Some(waits)) => waits,
-            // Records were appended or deleted since the last pass.
-            Ok(None) => {
-                read = read_again(&broker, &fetch).await;
-                continue;
+    let (mut read, _permit) = match first {
+        FirstRead::NotCached(sources, permit) => {
+            let read = read_or_block(&broker, &fetch, sources).await;
+            drop(permit);
+            let must_wait = !read.is_complete(&fetch) && Instant::now() < deadline;
+            match must_wait.then(|| fetch.permit_wait(&broker)).flatten() {
+                Some(permit) => (read, permit),
+                None => return finish(&broker, &fetch, read),
             }
-            // Too many requests wait for the partition: respond at once.
-            Err(_) => break,
+        }
+        FirstRead::Incomplete(read, permit) => (read, permit),
+    };
+    let _counted = GaugeGuard::new(broker.metrics.waiting_fetches.clone());
+    if changes.is_none() {
+        fetch.session.notify_when_superseded(&notify);
+    }
+    let (mut waited, mut pause, mut woken_at) = (Duration::ZERO, Duration::ZERO, None);
+    loop {
+        let Ok(waits) = register_waits(&fetch, &read, &notify) else {
+            // Too many requests wait for the partition.
+            fetch.account.back_off();
+            break;
         };
         drop(read);
         let waiting_since = Instant::now();
+        if let (Some(woken_at), FetchClient::Consumer { .. }) = (woken_at, &fetch.client) {
+            pause += waiting_since.duration_since(woken_at) * PAUSE_FACTOR;
+        }
         let woken = async {
+            if pause >= MIN_PAUSE {
+                sleep(std::mem::take(&mut pause)).await;
+            }
             match &changes {
                 Some(changes) => wake_directly(poll_fn(|context| changes.poll_urgent(context))).await,
-                None => notify.notified().await,
+                None if waits.is_some() => notify.notified().await,
+                // Records were appended or deleted during the last pass.
+                None => yield_now().await,
             }
         };
         let is_last = tokio::select! {
@@ -215,11 +270,15 @@ async fn wait_and_read(
             () = sleep_until(deadline) => true,
             () = stopping.cancelled() => true,
         };
-        waited += waiting_since.elapsed();
+        let now = Instant::now();
+        (waited, woken_at) = (waited + now.duration_since(waiting_since), Some(now));
         drop(waits);
+        if changes.is_none() && fetch.session.is_superseded() {
+            return PreparedResponse { waited, ..without_partitions(&fetch) };
+        }
         Arc::get_mut(&mut fetch).expect("no read is in progress").add_changed(&broker);
         read = read_again(&broker, &fetch).await;
-        if is_last {
+        if is_last || read.is_complete(&fetch) || Instant::now() >= deadline {
             break;
         }
     }

@@ -21,11 +21,12 @@ use odradek_wire::messages::{
 use tokio::time::{Instant, timeout};
 
 use self::acquisition::{Acquisition, Fetch};
-use super::fetch::LONGEST_WAIT;
+use super::fetch::{LONGEST_WAIT, SEND_FROM};
 use super::share_sessions::{Acknowledgements, CLOSING_EPOCH, Failure, OPENING_EPOCH, Session, by_topic};
 use crate::authorization::Authorize;
 use crate::broker::Broker;
 use crate::client_quotas::QuotaClient;
+use crate::fetch_limits::FetchAccount;
 use crate::request::{HandlerOutcome, PreparedResponse, RequestContext};
 
 /// [`Session`] checks the group, and each topic of the session.
@@ -72,26 +73,35 @@ pub(crate) fn handle(
     let max_bytes = (request.max_bytes.max(0) as usize)
         .min(broker.settings.number("fetch.max.bytes") as usize)
         .min(quota.as_ref().map_or(usize::MAX, |client| broker.client_quotas.largest_fetch(client)));
+    let account = FetchAccount::new(context.connection, false);
+    // A client beyond its share does not wait, and one with too many unread responses gets no records.
+    let permit = (!wait.is_zero()).then(|| broker.fetch_limits.permit_wait(&account, partitions.len()));
+    let allowance = broker.reads.read_allowance(&account.flow);
+    let is_limited = matches!(permit, Some(None)) || allowance.is_none();
+    let max_bytes = max_bytes.min(allowance.unwrap_or(0).max(SEND_FROM));
     let fetch = Fetch {
         session,
         partitions,
-        max_records: request.max_records,
+        max_records: if allowance.is_some() { request.max_records } else { 0 },
         is_record_limit: request.share_acquire_mode == ShareAcquireMode::RecordLimit as i8,
         min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
         max_bytes,
-        deadline: Instant::now() + wait,
-        flow: context.connection.flow(),
+        deadline: Instant::now() + if is_limited { Duration::ZERO } else { wait },
+        account,
         stopping,
     };
-    let throttle = Arc::clone(&context.connection.throttle);
     HandlerOutcome::pending(async move {
         let failures = stored.await;
         let mut acquisition = fetch.acquire().await;
+        drop(permit);
+        if is_limited && acquisition.deliveries.is_empty() {
+            fetch.account.back_off();
+        }
         if let Some(client) = &quota {
             apply_quota(&fetch.session, client, &mut acquisition);
         }
         let mut prepared = respond(&fetch.session, &named, failures, acquisition);
-        prepared.response.throttle_time_ms = throttle.time_ms();
+        prepared.response.throttle_time_ms = fetch.account.throttle.time_ms();
         prepared
     })
 }

@@ -80,6 +80,11 @@ impl SessionCache {
             .map(|cached| Arc::clone(&cached.session))
     }
 
+    /// The number of partitions in a session at its last use; 0 if it does not exist.
+    pub(super) fn partitions_of(&self, id: i32) -> usize {
+        self.sessions.get(&id).map_or(0, |cached| cached.partitions)
+    }
+
     /// Adds a session if there is space or another one can be evicted. Returns its id.
     pub(super) fn insert(
         &mut self,

@@ -2,9 +2,11 @@
 //! A fetch session (`FetchSession`): its partitions in the order in which they are read, and the data that the client
 //! already has.
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use odradek_wire::messages::{FetchTopic, ForgottenTopic, PartitionData};
 use odradek_wire::{ErrorCode, Records};
+use tokio::sync::Notify;
 
 use super::watch::PartitionWatch;
 use super::{FetchPosition, RequestedPartition, RequestedTopic};
@@ -39,6 +41,8 @@ pub(crate) struct Session {
     bytes: usize,
     /// The watch of a follower's session, between two requests.
     watch: Option<PartitionWatch>,
+    /// Wakes the request of the current epoch, if it has waited.
+    waiting: Option<Arc<Notify>>,
 }
 
 impl Session {
@@ -48,7 +52,17 @@ impl Session {
         read: impl Iterator<Item = (&'a RequestedPartition, &'a PartitionData)>,
     ) -> Self {
         let (slots, partitions, free_slots) = (HashMap::new(), Vec::new(), Vec::new());
-        let mut session = Self { epoch: 1, by_id, slots, partitions, free_slots, next_place: 0, bytes: 0, watch: None };
+        let mut session = Self {
+            epoch: 1,
+            by_id,
+            slots,
+            partitions,
+            free_slots,
+            next_place: 0,
+            bytes: 0,
+            watch: None,
+            waiting: None,
+        };
         let mut topic: Option<RequestedTopic> = None;
         for (requested, data) in read {
             let own = topic.take().filter(|own| *own == requested.topic).unwrap_or_else(|| detached(&requested.topic));
@@ -83,8 +97,16 @@ impl Session {
         self.bytes
     }
 
-    /// Advances the epoch and returns it.
+    /// Lets the next call of [`Self::advance_epoch`] wake a request.
+    pub(super) fn set_waiting(&mut self, notify: &Arc<Notify>) {
+        self.waiting = Some(Arc::clone(notify));
+    }
+
+    /// Advances the epoch and returns it. Wakes the previous request, whose response can only be an error now.
     pub(super) fn advance_epoch(&mut self) -> i32 {
+        if let Some(previous) = self.waiting.take() {
+            previous.notify_one();
+        }
         self.epoch = if self.epoch == i32::MAX { 1 } else { self.epoch + 1 };
         self.epoch
     }

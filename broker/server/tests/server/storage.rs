@@ -33,6 +33,7 @@ use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_replicas::folder::{FolderReplicas, ReplicaFolder, ReplicaOffsets};
 use odradek_replicas::{AppendFailure, Replica};
 use odradek_server::broker::{Broker, BrokerParts};
+use odradek_server::fetch_limits::FetchLimits;
 use odradek_server::metrics::Metrics;
 use odradek_wire::messages::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use tokio::runtime::{Builder, Runtime};
@@ -192,6 +193,7 @@ impl Rig {
                 self.runtime.handle().clone(),
             ),
             reads: Budget::new(1 << 20),
+            fetch_limits: FetchLimits::new(1 << 20, 128),
             coordinator_memory: usize::MAX,
             folder: Arc::new(folder),
             runtime: self.runtime.handle().clone(),

@@ -35,6 +35,7 @@ use odradek_replicas::{Replica, ReplicaContext, ReplicaParts, TopicReplicas};
 use odradek_server::broker::{Broker, BrokerParts};
 use odradek_server::collector::{Collector, Format};
 use odradek_server::dispatch::Dispatcher;
+use odradek_server::fetch_limits::FetchLimits;
 use odradek_server::metrics::Metrics;
 use odradek_wire::private::PeerRequest;
 use odradek_wire::{Request, RequestHeader, frame};
@@ -212,6 +213,7 @@ impl Folder {
             controller,
             peers,
             reads: Budget::new(64 << 20),
+            fetch_limits: FetchLimits::new(64 << 20, 128),
             coordinator_memory: usize::MAX,
             folder: Arc::clone(&self.replicas),
             runtime: Handle::current(),

@@ -2,8 +2,8 @@
 //! One read pass over the partitions of a Fetch request. The first batch is always allowed (KIP-74).
 //!
 //! For consumers, the memory for the largest possible response is charged before the logs are read. The charge is
-//! reduced to the records that stay in memory until they are sent: at most [`SEND_FROM`] bytes of each partition. So
-//! the budget is exceeded by at most one batch for each thread that reads, and by [`SEND_FROM`] for each response.
+//! reduced to the records that stay in memory until they are sent: at most [`SEND_FROM`] bytes of each partition, unless
+//! the client has used up its share of open files. A client with unread responses gets fewer records, and finally none.
 //! Followers are few, and each of their responses has at most `replica.fetch.response.max.bytes`.
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub(super) struct ReadResult {
     pub(super) revisits: Vec<(usize, Revisit)>,
     pub(super) bytes: usize,
     /// Whether a partition requires an immediate response: an error, a diverging epoch, a preferred read replica, or a
-    /// log start for which a follower is awaited.
+    /// log start for which a follower is awaited. Also if the client gets no records because of its unread responses.
     must_respond: bool,
     /// Whether a consumer could read more, but not in this response.
     has_more: bool,
@@ -192,20 +192,26 @@ pub(super) fn try_read(
         .fold(0usize, usize::saturating_add)
         .min(fetch.max_bytes);
     let is_charged = wanted > 0 && matches!(fetch.client, FetchClient::Consumer { .. });
-    let mut charge = is_charged.then(|| broker.reads.charge_available(wanted, wanted.min(SEND_FROM)));
+    let allowance = if is_charged { broker.reads.read_allowance(&fetch.account.flow) } else { Some(wanted) };
+    let is_withheld = allowance.is_none();
+    if is_withheld {
+        fetch.account.back_off();
+    }
+    let (allowed, minimum) = allowance.map_or((0, 0), |allowed| (wanted.min(allowed), wanted.min(SEND_FROM)));
+    let mut charge = is_charged.then(|| broker.reads.charge_available(allowed, minimum));
     let mut left = charge.as_ref().map_or(wanted, Charge::bytes);
     let (mut total, mut copied) = (0, 0);
-    let (mut must_respond, mut has_more, mut throttled_bytes) = (false, false, 0);
+    let (mut must_respond, mut has_more, mut throttled_bytes) = (is_withheld, false, 0);
     let (mut files, mut revisits) = (Vec::new(), Vec::new());
     let mut partitions = Vec::with_capacity(fetch.partitions.len());
     for ((partition, source), visible_end) in fetch.partitions.iter().zip(sources).zip(&visible_ends) {
         let max_bytes = partition.max_bytes.min(left);
-        let located = locate_records(fetch, partition, source, max_bytes);
-        if located.is_none() && disk == DiskAccess::CachedOnly && may_block(fetch, partition, source) {
+        let located = locate_records(broker, fetch, partition, source, max_bytes);
+        if located.is_none() && disk == DiskAccess::CachedOnly && !is_withheld && may_block(fetch, partition, source) {
             return None;
         }
-        let ReadPartition { data, file, next_offset } =
-            located.unwrap_or_else(|| read_partition(fetch, partition, source, max_bytes, total == 0));
+        let ReadPartition { data, file, next_offset } = located
+            .unwrap_or_else(|| read_partition(broker, fetch, partition, source, max_bytes, total == 0 && !is_withheld));
         let bytes = data.records.as_ref().map_or(0, Records::len);
         copied += if file.is_none() { bytes } else { 0 };
         files.extend(file);
@@ -253,8 +259,10 @@ struct ReadPartition {
     next_offset: Offset,
 }
 
-/// The file region of the records, if it is long enough to be sent from the file and in the page cache.
+/// The file region of the records, if it is long enough to be sent from the file and in the page cache, and the client
+/// may keep another file open.
 fn locate_records(
+    broker: &Broker,
     fetch: &ResolvedFetch,
     partition: &ResolvedPartition,
     source: &PartitionSource,
@@ -272,6 +280,7 @@ fn locate_records(
             Located { file: located.0, next_offset: located.1, aborted_transactions: None }
         }
     };
+    let file = broker.fetch_limits.hold_file(&fetch.account, file)?;
     let watermarks = (view.high_watermark(), view.last_stable_offset(), view.log_start_offset());
     let data = partition_data(fetch, partition, watermarks, Records::External(file.len()));
     let data = with_aborted(data, aborted_transactions);
@@ -318,6 +327,7 @@ fn with_aborted(data: PartitionData, aborted: Option<Vec<AbortedTransaction>>) -
 /// Reads the records of a partition. Long ones are in the page cache afterwards and are sent from the file, so that a
 /// response needs little memory however slowly the client receives it.
 fn read_partition(
+    broker: &Broker,
     fetch: &ResolvedFetch,
     partition: &ResolvedPartition,
     source: &PartitionSource,
@@ -326,7 +336,7 @@ fn read_partition(
 ) -> ReadPartition {
     let (data, next_offset) = read_records(fetch, partition, source, max_bytes, first);
     let bytes = data.records.as_ref().map_or(0, Records::len);
-    let located = locate_records(fetch, partition, source, bytes);
+    let located = locate_records(broker, fetch, partition, source, bytes);
     located.unwrap_or(ReadPartition { data, file: None, next_offset })
 }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId};
-use odradek_net::throttle::ConnectionThrottle;
 use odradek_partition::{FollowerFetch, Isolation, PartitionView};
 use odradek_replicas::{Replica, TopicReplicas};
 use odradek_security::acl::Operation;
@@ -14,6 +13,7 @@ use crate::api::isolation;
 use crate::authorization::Access;
 use crate::broker::{Broker, replica_of};
 use crate::client_quotas::QuotaClient;
+use crate::fetch_limits::{FetchAccount, WaitPermit};
 use crate::fetch_sessions::{FetchContext, RequestedPartition, RequestedTopic};
 use crate::request::RequestContext;
 
@@ -41,7 +41,7 @@ pub(super) struct ResolvedFetch {
     pub(super) min_bytes: usize,
     pub(super) version: i16,
     pub(super) listener: Arc<str>,
-    pub(super) throttle: Arc<ConnectionThrottle>,
+    pub(super) account: FetchAccount,
     /// The consumer, if it may have a quota.
     pub(super) quota_client: Option<QuotaClient>,
     access: Access,
@@ -90,7 +90,7 @@ impl ResolvedFetch {
             min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
             version,
             listener: Arc::clone(&context.connection.listener),
-            throttle: Arc::clone(&context.connection.throttle),
+            account: FetchAccount::new(context.connection, follower.is_some()),
             quota_client,
             access: context.access.clone(),
         };
@@ -142,6 +142,25 @@ impl ResolvedFetch {
     pub(super) fn add_changed(&mut self, broker: &Broker) {
         let changed = self.session.take_changed(self.partitions.iter().map(|partition| partition.requested.slot));
         self.add(broker, changed);
+    }
+
+    /// Permits the request to wait for records. Otherwise throttles the client, which has to get its response now.
+    pub(super) fn permit_wait(&self, broker: &Broker) -> Option<WaitPermit> {
+        self.back_off_without(broker.fetch_limits.permit_wait(&self.account, self.partitions.len()))
+    }
+
+    /// As [`Self::permit_wait`], for a read from the disk.
+    pub(super) fn permit_disk_read(&self, broker: &Broker) -> Option<WaitPermit> {
+        let unknown = self.partitions.iter().filter(|partition| partition.replica.is_err());
+        let name_bytes = unknown.map(|partition| partition.requested.topic.name.len()).sum();
+        self.back_off_without(broker.fetch_limits.permit_disk_read(&self.account, self.partitions.len(), name_bytes))
+    }
+
+    fn back_off_without(&self, permit: Option<WaitPermit>) -> Option<WaitPermit> {
+        if permit.is_none() {
+            self.account.back_off();
+        }
+        permit
     }
 
     /// The end of the records that the client may read.

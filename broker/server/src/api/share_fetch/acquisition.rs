@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use odradek_disk::FileRegion;
 use odradek_model::{Offset, ShareGroupConfig, TopicIdPartition};
-use odradek_net::Flow;
 use odradek_partition::{Isolation, ReadError};
 use odradek_replicas::Replica;
 use odradek_share::{Acquired, Demand, ShareError};
@@ -22,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::read::{MAX_READ_BYTES, Read, Thread};
 use crate::api::share_sessions::{Failure, Session};
 use crate::error_table::read_code;
+use crate::fetch_limits::FetchAccount;
 use crate::metrics::GaugeGuard;
 use crate::share::{LedLog, Subscription, group_config};
 
@@ -41,7 +41,7 @@ pub(super) struct Fetch {
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
     pub(super) deadline: Instant,
-    pub(super) flow: Flow,
+    pub(super) account: FetchAccount,
     pub(super) stopping: CancellationToken,
 }
 
@@ -169,7 +169,7 @@ impl Pass<'_> {
     }
 
     async fn visit(&mut self, partition: TopicIdPartition) -> Result<(), Failure> {
-        let Fetch { session, flow, max_bytes, max_records, .. } = self.fetch;
+        let Fetch { session, account, max_bytes, max_records, .. } = self.fetch;
         let (broker, key) = (&session.driver.broker, session.key(partition));
         let log = LedLog::new(session.replica(partition)?, &self.config)?;
         let bounds = log.bounds();
@@ -191,7 +191,7 @@ impl Pass<'_> {
         let found = match read.run(broker, Thread::Connection) {
             Ok(found) => found,
             Err(_) if self.has_records() => return Ok(()),
-            Err(thread) => read.run_elsewhere(broker, flow, thread).await,
+            Err(thread) => read.run_elsewhere(broker, &account.flow, thread).await,
         };
         let found = match found {
             Ok(found) => found,
@@ -216,7 +216,8 @@ impl Pass<'_> {
         if acquired.is_empty() {
             self.next = self.next.max(Next::Repeat);
         } else {
-            let (records, file) = found.records_of(&acquired, &read.log);
+            let (records, file) =
+                found.records_of(&acquired, &read.log, |file| broker.fetch_limits.hold_file(account, file));
             self.result.bytes += records.len();
             self.result.deliveries.insert(partition, Delivery { replica: read.log.replica, acquired, records, file });
         }

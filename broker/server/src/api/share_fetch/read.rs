@@ -160,8 +160,13 @@ impl Read {
 
 impl Found {
     /// The batches that have these ascending records. A long run is sent from the file, so that the response needs
-    /// little memory however slowly the client receives it.
-    pub(super) fn records_of(&self, acquired: &[Acquired], log: &LedLog) -> (Records, Option<FileRegion>) {
+    /// little memory however slowly the client receives it, unless `hold_file` returns `None`.
+    pub(super) fn records_of(
+        &self,
+        acquired: &[Acquired],
+        log: &LedLog,
+        hold_file: impl FnOnce(FileRegion) -> Option<FileRegion>,
+    ) -> (Records, Option<FileRegion>) {
         let is_needed = |(first, last, _): &&(Offset, Offset, Bytes)| {
             acquired
                 .get(acquired.partition_point(|range| range.last < *first))
@@ -172,8 +177,9 @@ impl Found {
         if let (Some(range), Some((_, last, _))) = (acquired.first(), needed.last())
             && let Some(located) = log.view.locate(range.first, bytes, Isolation::ReadUncommitted, SEND_FROM)
             && (located.file.len(), located.next_offset) == (bytes, last + 1)
+            && let Some(file) = hold_file(located.file)
         {
-            return (Records::External(bytes), Some(located.file));
+            return (Records::External(bytes), Some(file));
         }
         // A copy, since slices would keep all that was read in memory.
         let parts: Vec<&[u8]> = needed.iter().map(|(_, _, bytes)| &bytes[..]).collect();
