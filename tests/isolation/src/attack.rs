@@ -8,6 +8,7 @@
 
 mod consumer_groups;
 mod controller;
+mod fetches;
 mod held_connections;
 mod large_state;
 mod logged_in;
@@ -21,6 +22,7 @@ use crate::requests::encoded_requests;
 use anyhow::{Context, Result, ensure};
 pub(crate) use consumer_groups::ConsumerGroupAttack;
 pub(crate) use controller::ControllerAttack;
+pub(crate) use fetches::FetchAttack;
 pub(crate) use large_state::LargeState;
 use odradek_harness::launched_by;
 use odradek_wire::ApiKey;
@@ -57,6 +59,8 @@ pub(crate) enum Attack {
     StalledRequests { account: Account },
     /// Sends requests and does not read the responses.
     UnreadResponses { account: Account },
+    /// Sends Fetch requests that wait, or does not read their responses.
+    Fetches(FetchAttack),
     /// Builds large state in a coordinator, and repeats small requests about it.
     LargeState(LargeState),
     /// Joins consumer groups, and repeats valid requests that are expensive for their coordinator.
@@ -118,6 +122,8 @@ pub(crate) struct Counters {
     requests: AtomicU64,
     /// Responses that were read completely.
     responses: AtomicU64,
+    /// Responses that did not arrive within the time that their requests had asked for.
+    overdue: AtomicU64,
 }
 
 /// [`Counters`] at the end.
@@ -127,10 +133,15 @@ pub(crate) struct AttackSummary {
     pub(crate) connections: u64,
     pub(crate) requests: u64,
     pub(crate) responses: u64,
+    pub(crate) overdue: u64,
 }
 
-static COUNTERS: Counters =
-    Counters { connections: AtomicU64::new(0), requests: AtomicU64::new(0), responses: AtomicU64::new(0) };
+static COUNTERS: Counters = Counters {
+    connections: AtomicU64::new(0),
+    requests: AtomicU64::new(0),
+    responses: AtomicU64::new(0),
+    overdue: AtomicU64::new(0),
+};
 
 impl Counters {
     fn add(counter: &AtomicU64, count: u64) {
@@ -143,6 +154,7 @@ impl Counters {
             connections: value(&self.connections),
             requests: value(&self.requests),
             responses: value(&self.responses),
+            overdue: value(&self.overdue),
         }
     }
 }
@@ -191,6 +203,7 @@ fn prepare(order: &Order) -> Result<Start> {
             requests.extend(encoded_requests(ApiKey::ApiVersions, None)?);
             logged_in::leave_responses_unread(sources, account, requests)
         }
+        Attack::Fetches(attack) => fetches::build_and_repeat(sources, attack),
         Attack::LargeState(state) => large_state::build_and_repeat(sources, state),
         Attack::ConsumerGroups(attack) => consumer_groups::build_and_repeat(sources, attack),
         Attack::StreamsGroups(attack) => streams_groups::build_and_repeat(sources, attack),

@@ -2,7 +2,9 @@
 //! The cases of a check: each has an attack, and clients that must not notice it.
 
 use crate::accounts::Account;
-use crate::attack::{Attack, ConsumerGroupAttack, ControllerAttack, LargeState, ShareGroupAttack, StreamsGroupAttack};
+use crate::attack::{
+    Attack, ConsumerGroupAttack, ControllerAttack, FetchAttack, LargeState, ShareGroupAttack, StreamsGroupAttack,
+};
 use crate::requests::request_names;
 use crate::victim::Operation;
 use odradek_wire::api_versions;
@@ -75,6 +77,9 @@ pub(crate) fn all(separately: bool) -> Vec<Case> {
                 add(api.name(), Attack::Requests { key, account, only: None });
             }
         }
+    }
+    for (name, attack) in FetchAttack::ALL {
+        cases.push(Case::new(format!("fetches/{name}"), Some(Attack::Fetches(attack)), Operation::WITH_CONSUMER));
     }
     for (name, state) in LargeState::ALL {
         cases.push(Case::new(format!("large-state/{name}"), Some(Attack::LargeState(state)), Operation::WITH_GROUP));

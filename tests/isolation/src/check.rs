@@ -36,6 +36,11 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64, lat
     let order = |attack| Order { attack, sources: case.sources.clone(), seconds };
     let mut attacker = case.attack.clone().map(order).map(|order| Attacker::prepare(&order)).transpose()?;
     let mut cluster = start()?;
+    if let Some(Attack::Fetches(attack)) = case.attack
+        && let Some(open_files) = attack.open_files()
+    {
+        cluster.limit_open_files(open_files)?;
+    }
     let victims = case.victims.iter().map(|operation| Victim::prepare(*operation, &cluster.endpoints, latencies));
     let victims: Vec<Victim> = victims.collect::<Result<_>>()?;
     let duration = Duration::from_secs(seconds);
@@ -59,6 +64,9 @@ pub(crate) fn run(case: &Case, start: fn() -> Result<Cluster>, seconds: u64, lat
     }
     let attack = attacker.map_or_else(|| Ok(AttackSummary::default()), |attacker| attacker.finish(FINISH_TIMEOUT))?;
     let mut failures: Vec<String> = victims.iter().filter_map(|victim| victim.exceeded.clone()).collect();
+    if attack.overdue > 0 && latencies == Latencies::Compared {
+        failures.push(format!("{} responses to the attacker were overdue", attack.overdue));
+    }
     let (memory_mib, limit_mib) = (memory >> 20, cluster.memory_limit >> 20);
     if memory_mib > limit_mib {
         failures.push(format!("memory: {memory_mib} MiB, at most {limit_mib}"));

@@ -102,6 +102,17 @@ impl Cluster {
         Ok(())
     }
 
+    /// Restarts the broker with a limit of open files. Does nothing with `odradek dev`.
+    ///
+    /// # Errors
+    /// As for [`Self::restart`].
+    pub(crate) fn limit_open_files(&mut self, limit: u64) -> Result<()> {
+        let mut launcher = ending_with_this_process()?;
+        launcher.insert(launcher.len() - 1, format!("--open-files={limit}").into());
+        self.builder = self.builder.take().map(|builder| builder.launcher(launcher));
+        self.restart()
+    }
+
     fn wait_until_ready(&mut self) -> Result<()> {
         self.process.eventually(TIMEOUT, || {
             ensure!(http::get(self.endpoints.http, "/readyz")?.status == 200, "the broker is not ready");
@@ -133,7 +144,8 @@ impl Cluster {
         let log = std::fs::read(self.process.log()).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);
         // docs/guides/operating.md, "A broker is fenced or unfenced".
-        let fenced = log.lines().find(|line| line.contains("broker fenced"));
+        // A restart by the check itself also fences the previous process.
+        let fenced = log.lines().find(|line| line.contains("broker fenced") && !line.contains("a new process"));
         let panics = log.lines().find(|line| line.contains("panicked"));
         let exit = self
             .process

@@ -19,7 +19,7 @@ use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand, ValueEnum};
 use cluster::Cluster;
 use odradek_wire::api_versions;
-use rustix::process::{Signal, set_parent_process_death_signal};
+use rustix::process::{Resource, Rlimit, Signal, set_parent_process_death_signal, setrlimit};
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
@@ -86,6 +86,9 @@ enum Internal {
     /// Runs a program that ends with the process that has started this one.
     #[command(hide = true)]
     Child {
+        /// The program's limit of open files.
+        #[arg(long)]
+        open_files: Option<u64>,
         #[arg(last = true, required = true)]
         command: Vec<OsString>,
     },
@@ -97,7 +100,7 @@ enum Internal {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let outcome = match &arguments.internal {
-        Some(Internal::Child { command }) => run_child(command),
+        Some(Internal::Child { open_files, command }) => run_child(*open_files, command),
         Some(Internal::Attack { order }) => attack::perform(order),
         None => check(&arguments),
     };
@@ -110,7 +113,10 @@ fn main() -> ExitCode {
     }
 }
 
-fn run_child(command: &[OsString]) -> Result<()> {
+fn run_child(open_files: Option<u64>, command: &[OsString]) -> Result<()> {
+    if open_files.is_some() {
+        setrlimit(Resource::Nofile, Rlimit { current: open_files, maximum: open_files })?;
+    }
     set_parent_process_death_signal(Some(Signal::KILL))?;
     let (program, arguments) = command.split_first().context("no program")?;
     // Returns only after an error.

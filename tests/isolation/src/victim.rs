@@ -12,8 +12,9 @@ use bytes::Bytes;
 use odradek_harness::{TIMEOUT, http};
 use odradek_records::{BatchBuilder, BatchOptions};
 use odradek_wire::messages::{
-    AcknowledgeType, ApiVersionsRequest, CreatableTopic, CreateTopicsRequest, OffsetCommitRequest,
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic, PartitionProduceData, ProduceRequest, TopicProduceData,
+    AcknowledgeType, ApiVersionsRequest, CreatableTopic, CreateTopicsRequest, FetchPartition, FetchRequest, FetchTopic,
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, PartitionProduceData, ProduceRequest,
+    TopicProduceData,
 };
 use odradek_wire::{ErrorCode, Message as _};
 use serde::Serialize;
@@ -35,6 +36,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const RECORD_BYTES: usize = 20_000;
 /// The last version of Produce that names topics.
 const PRODUCE_VERSION: i16 = 12;
+/// The last version of Fetch that names topics.
+pub(crate) const FETCH_VERSION: i16 = 12;
 /// Operations before each measurement, so that it does not contain their first, slower use.
 const WARM_UP: u32 = 3;
 
@@ -46,6 +49,8 @@ pub(crate) enum Operation {
     ApiVersions,
     /// Writes 20 KB on an open connection.
     Produce,
+    /// Reads the first records of its topic on an open connection, and must not be throttled.
+    Fetch,
     /// Commits an offset on an open connection.
     OffsetCommit,
     /// Writes a job, and accepts it as a member of a share group in a new session: four requests on an open connection.
@@ -82,6 +87,8 @@ pub(crate) struct Limit {
 impl Operation {
     /// Those of a client that has logged in.
     pub(crate) const WITH_ACCOUNT: &[Self] = &[Self::ApiVersions, Self::Produce];
+    /// Those of a client that also consumes, and needs a file descriptor for each login.
+    pub(crate) const WITH_CONSUMER: &[Self] = &[Self::ApiVersions, Self::Produce, Self::Fetch, Self::ScramLogin];
     /// Those of a client that also uses a group coordinator.
     pub(crate) const WITH_GROUP: &[Self] = &[Self::ApiVersions, Self::Produce, Self::OffsetCommit];
     /// Those of a client that also has a share group.
@@ -99,6 +106,7 @@ impl Operation {
         match self {
             Self::ApiVersions => "ApiVersions",
             Self::Produce => "Produce",
+            Self::Fetch => "Fetch",
             Self::OffsetCommit => "OffsetCommit",
             Self::Job => "job",
             Self::CreateTopics => "CreateTopics",
@@ -111,7 +119,7 @@ impl Operation {
 
     pub(crate) fn limit(self) -> Limit {
         match self {
-            Self::ApiVersions | Self::Produce | Self::OffsetCommit => {
+            Self::ApiVersions | Self::Produce | Self::Fetch | Self::OffsetCommit => {
                 Limit { percentile: 99, latency: Duration::from_millis(250) }
             }
             Self::Job | Self::CreateTopics | Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => {
@@ -123,7 +131,7 @@ impl Operation {
 
     fn interval(self, duration: Duration) -> Duration {
         match self {
-            Self::ApiVersions | Self::Produce | Self::OffsetCommit => REQUEST_INTERVAL,
+            Self::ApiVersions | Self::Produce | Self::Fetch | Self::OffsetCommit => REQUEST_INTERVAL,
             Self::Job | Self::CreateTopics | Self::ScramLogin | Self::PlainLogin | Self::CertificateLogin => {
                 LOGIN_INTERVAL
             }
@@ -145,6 +153,7 @@ impl Operation {
                 let records = batch(&vec![b'x'; RECORD_BYTES]);
                 on_open_connection(scram, move |connection| produce(connection, VICTIM_TOPIC, 0, &records))
             }
+            Self::Fetch => on_open_connection(scram, fetch_first_records),
             Self::OffsetCommit => {
                 scram()?.with_coordinator(VICTIM_GROUP, false, commit_offset)?;
                 on_open_connection(scram, commit_offset)
@@ -215,7 +224,7 @@ pub(crate) fn now_ms() -> i64 {
 }
 
 /// A batch with one record.
-fn batch(value: &[u8]) -> Bytes {
+pub(crate) fn batch(value: &[u8]) -> Bytes {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.append(now_ms(), None, Some(value), &[]);
     batch.build()
@@ -229,6 +238,19 @@ pub(crate) fn produce(connection: &mut Connection, topic: &str, index: i32, reco
     let errors = response.responses.iter().flat_map(|topic| &topic.partition_responses).map(|answer| answer.error_code);
     let errors: Vec<i16> = errors.collect();
     ensure!(errors == [0], "Produce: errors {errors:?}");
+    Ok(())
+}
+
+/// Reads three of the records that [`Operation::Produce`] has written during its warm-up. That is more than a broker grants
+/// once the memory for reads is used up.
+fn fetch_first_records(connection: &mut Connection) -> Result<()> {
+    let partitions = vec![FetchPartition { partition_max_bytes: 7 * RECORD_BYTES as i32 / 2, ..Default::default() }];
+    let topics = vec![FetchTopic { topic: VICTIM_TOPIC.into(), partitions, ..FetchTopic::default() }];
+    let response = connection.call(&FetchRequest { min_bytes: 1, topics, ..FetchRequest::default() }, FETCH_VERSION)?;
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    let bytes: usize = partitions.filter_map(|partition| Some(partition.records.as_ref()?.len())).sum();
+    let throttle_ms = response.throttle_time_ms;
+    ensure!(bytes > 3 * RECORD_BYTES && throttle_ms == 0, "Fetch: {bytes} bytes, and a throttle of {throttle_ms} ms");
     Ok(())
 }
 

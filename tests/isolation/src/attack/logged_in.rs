@@ -110,7 +110,7 @@ fn read_responses(stream: TcpStream) -> Result<()> {
     }
 }
 
-fn skip_response(stream: &mut impl Read) -> Result<()> {
+pub(super) fn skip_response(stream: &mut impl Read) -> Result<()> {
     let mut size = [0; frame::SIZE_LENGTH];
     stream.read_exact(&mut size)?;
     io::copy(&mut stream.take(u64::from(u32::from_be_bytes(size))), &mut io::sink())?;
