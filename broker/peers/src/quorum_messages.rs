@@ -328,6 +328,8 @@ fn lease(view: &LeaseView) -> QuorumLease {
         voters: view.voters.iter().map(voter).collect(),
         cluster_id: view.cluster_id.as_str().into(),
         version: (&view.version).into(),
+        committed_epoch: view.committed.epoch,
+        committed_end: view.committed.end,
     }
 }
 
@@ -338,6 +340,7 @@ fn decode_lease(wire: &QuorumLease) -> Decoded<LeaseView> {
         sequence: wire.sequence,
         holder: wire.holder.as_ref().map(decode_holder).transpose()?,
         voters: decode_voters(&wire.voters)?,
+        committed: LogPosition { epoch: wire.committed_epoch, end: wire.committed_end },
         cluster_id: ClusterId::new(&wire.cluster_id).or(invalid("cluster id"))?,
         version: (&wire.version).into(),
     })
@@ -418,6 +421,7 @@ mod tests {
                 sequence: 10,
                 holder: None,
                 voters,
+                committed: LogPosition { epoch: 9, end: 77 },
                 cluster_id: ClusterId::new("c").unwrap(),
                 version: "123".into(),
             }),

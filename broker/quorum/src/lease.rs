@@ -10,7 +10,7 @@ use std::fmt::Debug;
 pub use file::FileLease;
 pub use in_process::InProcessLease;
 use odradek_disk::DiskError;
-use odradek_model::{BrokerIncarnation, ClusterId, ControllerEpoch, Voter};
+use odradek_model::{BrokerIncarnation, ClusterId, ControllerEpoch, LogPosition, Voter};
 use thiserror::Error;
 
 /// The state of the Lease at one moment.
@@ -26,6 +26,9 @@ pub struct LeaseView {
     pub holder: Option<BrokerIncarnation>,
     /// The voters of the metadata quorum; empty before the first controller.
     pub voters: Vec<Voter>,
+    /// A position up to which the metadata log is committed; zero if no controller has recorded one (coordination.md,
+    /// "Older copies of a voter").
+    pub committed: LogPosition,
     /// The cluster.
     pub cluster_id: ClusterId,
     /// `resourceVersion` in Kubernetes: compared by compare-and-set, but not ordered.
@@ -67,6 +70,8 @@ pub struct LeaseChange {
     pub holder: Option<BrokerIncarnation>,
     /// The new voters.
     pub voters: Vec<Voter>,
+    /// The new value of [`LeaseView::committed`].
+    pub committed: LogPosition,
 }
 
 /// The outcome of a write.
@@ -135,6 +140,7 @@ fn changed(view: &LeaseView, change: &LeaseChange) -> LeaseView {
         sequence,
         holder: change.holder.clone(),
         voters: change.voters.clone(),
+        committed: change.committed,
         cluster_id: view.cluster_id.clone(),
         version: sequence.to_string(),
     }
@@ -148,6 +154,7 @@ fn created(uid: &str, cluster_id: &ClusterId) -> LeaseView {
         sequence: 0,
         holder: None,
         voters: Vec::new(),
+        committed: LogPosition::default(),
         cluster_id: cluster_id.clone(),
         version: "0".to_owned(),
     }

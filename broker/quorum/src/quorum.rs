@@ -45,8 +45,8 @@
 //!
 //! A member has one fetch in flight. The controller delays one fetch for each broker. A response has
 //! [`QuorumSettings::max_response_bytes`] or, for an older broker, one batch. A member assembles one batch from its
-//! parts, and keeps a few whose parts it sends. Pre-votes and contacts are bounded by the known brokers,
-//! promises and recovery responses by the voters. There are no queues.
+//! parts, and keeps a few whose parts it sends. Pre-votes, promises and contacts are bounded by the known brokers,
+//! recovery responses by the voters. There are no queues.
 
 mod acquire_policy;
 mod batch_parts;

@@ -223,6 +223,7 @@ mod tests {
             sequence,
             holder: None,
             voters: vec![voter(1), voter(2)],
+            committed: odradek_model::LogPosition::default(),
             cluster_id: ClusterId::new("c").unwrap(),
         }
     }

@@ -2,7 +2,7 @@
 //! The controller Lease as an API server stores it: one object, changed by compare-and-set. It can also be deleted,
 //! restored from a backup, and written by clients that are no brokers.
 
-use odradek_model::{BrokerIncarnation, ClusterId};
+use odradek_model::{BrokerIncarnation, ClusterId, LogPosition};
 use odradek_quorum::{LeaseChange, LeaseView, WriteOutcome};
 
 #[derive(Debug)]
@@ -32,7 +32,10 @@ impl ControllerLease {
             lost: None,
             without_compare_and_set: false,
         };
-        lease.write(None, &LeaseChange { epoch: 0, holder: None, voters: Vec::new() });
+        lease.write(
+            None,
+            &LeaseChange { epoch: 0, holder: None, voters: Vec::new(), committed: LogPosition::default() },
+        );
         lease
     }
 
@@ -90,6 +93,7 @@ impl ControllerLease {
             sequence,
             holder: change.holder.clone(),
             voters: change.voters.clone(),
+            committed: change.committed,
             cluster_id: ClusterId::new("simulated").expect("an id"),
             version: self.next_version(),
         };
@@ -146,7 +150,10 @@ mod tests {
         let write = |lease: &mut ControllerLease, epoch| {
             let mut base = lease.object().expect("it is there").clone();
             base.sequence = base.sequence.max(epoch << 32); // as brokers do
-            let outcome = lease.write(Some(&base), &LeaseChange { epoch, holder: None, voters: Vec::new() });
+            let outcome = lease.write(
+                Some(&base),
+                &LeaseChange { epoch, holder: None, voters: Vec::new(), committed: LogPosition::default() },
+            );
             assert!(matches!(outcome, WriteOutcome::Written(_)), "{outcome:?}");
         };
         for epoch in [1, 2, 2] {
@@ -164,7 +171,10 @@ mod tests {
         assert!(!lease.is_lost(), "repaired");
         lease.delete();
         assert!(lease.is_lost(), "there is none");
-        lease.write(None, &LeaseChange { epoch: 5, holder: None, voters: Vec::new() });
+        lease.write(
+            None,
+            &LeaseChange { epoch: 5, holder: None, voters: Vec::new(), committed: LogPosition::default() },
+        );
         assert!(lease.is_lost(), "created, but not repaired yet");
     }
 }

@@ -70,6 +70,8 @@ happenings! {
         Resigned,
         /// A broker whose folder was lost became a voter again, with its new folder.
         ReplacedFolderVotes,
+        /// A voter's storage was replaced by an earlier copy that lacks committed records.
+        VoterRestored,
         /// A change of voters took effect, and the controller did not learn of it.
         VoterChangeAppliedUnseen,
         LeaseRestoredToOtherVoters,

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
-use odradek_model::{ClusterId, ControllerEpoch, Voter};
+use odradek_model::{ClusterId, ControllerEpoch, LogPosition, Voter};
 use odradek_quorum::{LeaseChange, LeaseError, LeaseView};
 
 use crate::fields::{
-    CLUSTER_ID_ANNOTATION, SEQUENCE_ANNOTATION, VOTERS_ANNOTATION, annotation, check_cluster, holder, identity,
-    malformed, malformed_annotation, number,
+    CLUSTER_ID_ANNOTATION, COMMITTED_ANNOTATION, SEQUENCE_ANNOTATION, VOTERS_ANNOTATION, annotation, check_cluster,
+    holder, identity, malformed, malformed_annotation, number,
 };
 use crate::settings::LeaseSettings;
 
@@ -55,9 +55,16 @@ pub(crate) fn view(lease: &Lease, cluster_id: &ClusterId) -> Result<LeaseView, L
         sequence,
         holder: holder(lease)?,
         voters: voters(annotation(lease, VOTERS_ANNOTATION)?)?,
+        committed: committed(lease).unwrap_or_default(),
         cluster_id: cluster_id.clone(),
         version: version.to_owned(),
     })
+}
+
+/// `None` if the annotation is missing or malformed. Elections work without it, and the next controller writes it again.
+fn committed(lease: &Lease) -> Option<LogPosition> {
+    let (epoch, end) = annotation(lease, COMMITTED_ANNOTATION).ok()?.split_once(':')?;
+    Some(LogPosition { epoch: number(epoch)?, end: number(end)? })
 }
 
 fn voters(text: &str) -> Result<Vec<Voter>, LeaseError> {
@@ -99,6 +106,12 @@ pub(crate) fn change(
         (VOTERS_ANNOTATION, voters.join(",")),
     ] {
         annotations.insert(name.to_owned(), text);
+    }
+    if change.committed == LogPosition::default() {
+        annotations.remove(COMMITTED_ANNOTATION);
+    } else {
+        let LogPosition { epoch, end } = change.committed;
+        annotations.insert(COMMITTED_ANNOTATION.to_owned(), format!("{epoch}:{end}"));
     }
     let spec = object.spec.get_or_insert_default();
     let identity = change.holder.as_ref().map(ToString::to_string);

@@ -11,6 +11,8 @@ pub const CLUSTER_ID_ANNOTATION: &str = "odradek.dev/cluster-id";
 pub const SEQUENCE_ANNOTATION: &str = "odradek.dev/sequence";
 /// The voters of the metadata quorum, separated by commas.
 pub const VOTERS_ANNOTATION: &str = "odradek.dev/voters";
+/// The commit point of the metadata log, as `<controller epoch>:<end offset>`. Optional.
+pub(crate) const COMMITTED_ANNOTATION: &str = "odradek.dev/committed";
 /// The uid of the pod that holds a broker Lease.
 pub const POD_UID_ANNOTATION: &str = "odradek.dev/pod-uid";
 /// The id of the data folder of the broker that holds a broker Lease, as in the voters.

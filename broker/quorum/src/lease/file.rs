@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use odradek_disk::{Disk, DiskErrorKind, DiskLock, DiskOperation, read_small_file, write_file_durably};
-use odradek_model::ClusterId;
+use odradek_model::{ClusterId, LogPosition};
 use serde::{Deserialize, Serialize};
 
 use super::{ControllerLease, LeaseChange, LeaseError, LeaseView, WriteOutcome, changed, created};
@@ -38,6 +38,11 @@ struct Stored {
     sequence: i64,
     holder_identity: Option<String>,
     voters: Vec<String>,
+    /// Earlier versions do not write the committed position.
+    #[serde(default)]
+    committed_epoch: i64,
+    #[serde(default)]
+    committed_end: i64,
 }
 
 impl FileLease {
@@ -109,8 +114,8 @@ impl ControllerLease for FileLease {
         if self.read()?.is_some() {
             return Ok(WriteOutcome::Conflict);
         }
-        let LeaseChange { epoch, holder, voters } = change.clone();
-        self.write(LeaseView { epoch, holder, voters, ..created(uid, cluster_id) })
+        let LeaseChange { epoch, holder, voters, committed } = change.clone();
+        self.write(LeaseView { epoch, holder, voters, committed, ..created(uid, cluster_id) })
     }
 }
 
@@ -122,6 +127,8 @@ fn encode(view: &LeaseView) -> Vec<u8> {
         sequence: view.sequence,
         holder_identity: view.holder.as_ref().map(ToString::to_string),
         voters: view.voters.iter().map(ToString::to_string).collect(),
+        committed_epoch: view.committed.epoch,
+        committed_end: view.committed.end,
     };
     serde_json::to_vec_pretty(&stored).expect("texts and numbers have a JSON form")
 }
@@ -140,6 +147,7 @@ fn decode(bytes: &[u8]) -> Result<LeaseView, LeaseError> {
         sequence: stored.sequence,
         holder,
         voters: voters.map_err(|error| malformed(&error))?,
+        committed: LogPosition { epoch: stored.committed_epoch, end: stored.committed_end },
         cluster_id: ClusterId::new(&stored.cluster_id).map_err(|error| malformed(&error))?,
         version: stored.sequence.to_string(),
     })

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use odradek_disk::{Disk, DiskOperation, Fault, OpenMode, Outage, SimulatedDisk};
-use odradek_model::{BrokerId, BrokerIncarnation, DirectoryId, Voter};
+use odradek_model::{BrokerId, BrokerIncarnation, DirectoryId, LogPosition, Voter};
 use uuid::Uuid;
 
 use super::*;
@@ -20,7 +20,7 @@ fn holder(id: i32) -> BrokerIncarnation {
 
 fn change(epoch: i64, id: i32) -> LeaseChange {
     let voter = Voter { broker_id: BrokerId(id), directory_id: DirectoryId(Uuid::from_u128(1)) };
-    LeaseChange { epoch, holder: Some(holder(id)), voters: vec![voter] }
+    LeaseChange { epoch, holder: Some(holder(id)), voters: vec![voter], committed: LogPosition { epoch, end: 7 } }
 }
 
 fn file(disk: &SimulatedDisk) -> FileLease {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_model::{BrokerId, ControllerEpoch, LogPosition, Promise, Voter};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use super::controller::ControllerState;
 use super::fetcher::Fetcher;
@@ -37,6 +37,8 @@ pub(super) struct Candidate {
     pub(super) epoch: ControllerEpoch,
     voters: VoterSet,
     requirement: PromiseRequirement,
+    /// The commit point that the Lease records (coordination.md, "Older copies of a voter").
+    recorded_commit: LogPosition,
     /// The promises of other voters, with the ends of their logs. Those do not change while the promise is the newest.
     promises: BTreeMap<Voter, LogPosition>,
     /// The voter from which the candidate catches up.
@@ -96,10 +98,12 @@ impl<S: QuorumStorage> QuorumMember<S> {
         // An earlier recovery without the excluded voters acquired the Lease, and may have ended before its epoch
         // record was committed.
         let excluded_voters = if voters.is_disjoint(&self.excluded) { self.excluded.clone() } else { VoterSet::new() };
+        let ignores_commit = self.planted.has(PlantedBug::RecordedCommitIgnored);
         self.role = Role::Candidate(Candidate {
             epoch: view.epoch,
             voters,
             requirement,
+            recorded_commit: if ignores_commit { LogPosition::default() } else { view.committed },
             promises: BTreeMap::new(),
             source: None,
             failed_sources: BTreeMap::new(),
@@ -130,6 +134,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
             epoch,
             voters,
             requirement: PromiseRequirement::All(members),
+            recorded_commit: LogPosition::default(),
             promises: BTreeMap::new(),
             source: None,
             failed_sources: BTreeMap::new(),
@@ -144,10 +149,12 @@ impl<S: QuorumStorage> QuorumMember<S> {
         let Role::Candidate(candidate) = &self.role else { return };
         let (epoch, request_at, last_progress_at) = (candidate.epoch, candidate.request_at, candidate.last_progress_at);
         let (others, _) = candidate.required_promises(self.voter);
-        let missing: Vec<_> = others.into_iter().filter(|voter| !candidate.promises.contains_key(voter)).collect();
+        let missing = others.into_iter().filter(|voter| !candidate.promises.contains_key(voter));
+        let mut missing: BTreeSet<_> = missing.map(|voter| voter.broker_id).collect();
+        missing.extend(self.brokers_that_may_have_commit());
         if !missing.is_empty() && self.poll_timer(request_at) {
-            for voter in missing {
-                self.send_request(voter.broker_id, MessageBody::PromiseRequest(epoch));
+            for broker in missing {
+                self.send_request(broker, MessageBody::PromiseRequest(epoch));
             }
             let next = self.now + self.settings.retry_backoff_ms;
             if let Role::Candidate(candidate) = &mut self.role {
@@ -159,6 +166,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
             return;
         }
         if self.poll_timer(last_progress_at + self.settings.candidate_timeout_ms) {
+            self.log_missing_commit();
             self.abandon_candidacy("no progress within the candidate timeout");
             return;
         }
@@ -183,7 +191,8 @@ impl<S: QuorumStorage> QuorumMember<S> {
         let renew_at = self.lease.renew_at;
         if !self.lease.is_writing() && self.poll_timer(renew_at) {
             self.lease.renew_at = self.now + self.settings.retry_backoff_ms;
-            let change = LeaseChange { epoch, holder: Some(self.me.clone()), voters: voters.into_iter().collect() };
+            let (holder, voters) = (Some(self.me.clone()), voters.into_iter().collect());
+            let change = LeaseChange { epoch, holder, voters, committed: LogPosition::default() };
             self.write_lease_from(LeaseWriteKind::Repair, base, change);
         }
     }
@@ -200,7 +209,44 @@ impl<S: QuorumStorage> QuorumMember<S> {
                 .get(*voter)
                 .is_some_and(|position| *position <= own || self.planted.has(PlantedBug::NoCatchUp))
         };
+        // Without the recorded commit point, it leads only if no other broker has a more advanced log.
+        let is_most_advanced = || {
+            candidate.promises.values().all(|position| *position <= own)
+                && self.brokers_that_may_have_commit().is_empty()
+        };
         others.iter().filter(has_caught_up).count() >= needed
+            && (own >= candidate.recorded_commit || is_most_advanced())
+    }
+
+    /// The brokers that have not promised yet, if no known log reaches the commit point that the Lease records. Observers
+    /// count too: the voters may all be older copies.
+    fn brokers_that_may_have_commit(&self) -> BTreeSet<BrokerId> {
+        let Role::Candidate(candidate) = &self.role else { return BTreeSet::new() };
+        let own = self.storage.position();
+        if candidate.promises.values().chain([&own]).any(|position| *position >= candidate.recorded_commit) {
+            return BTreeSet::new();
+        }
+        let mut brokers = self.peers();
+        for voter in candidate.promises.keys().chain(&self.excluded) {
+            brokers.remove(&voter.broker_id);
+        }
+        brokers
+    }
+
+    /// Logs the brokers that a candidate with an older log has waited for in vain, once for each set of them.
+    fn log_missing_commit(&mut self) {
+        let Role::Candidate(candidate) = &self.role else { return };
+        let brokers = self.brokers_that_may_have_commit();
+        if !brokers.is_empty() && brokers != self.logged_awaited {
+            let names: Vec<_> = brokers.iter().map(ToString::to_string).collect();
+            warn!(
+                brokers = names.join(", "),
+                log_end = self.storage.position().end,
+                committed_end = candidate.recorded_commit.end,
+                "this broker lacks committed metadata; there is no controller until one of these brokers provides it"
+            );
+        }
+        self.logged_awaited = brokers;
     }
 
     /// With enough promises but a log that is behind, catches up from the voter with the most advanced log.
@@ -209,11 +255,12 @@ impl<S: QuorumStorage> QuorumMember<S> {
         let now = self.now;
         let Role::Candidate(candidate) = &mut self.role else { return };
         let (others, needed) = candidate.required_promises(self.voter);
-        let promised: Vec<_> =
-            others.iter().filter_map(|voter| Some((*candidate.promises.get(voter)?, voter.broker_id))).collect();
-        if promised.len() < needed {
+        if others.iter().filter(|voter| candidate.promises.contains_key(voter)).count() < needed {
             return;
         }
+        let sources =
+            candidate.promises.iter().filter(|(voter, _)| own < candidate.recorded_commit || others.contains(voter));
+        let promised: Vec<_> = sources.map(|(voter, position)| (*position, voter.broker_id)).collect();
         if let Some(source) = candidate.source
             && promised.iter().any(|(position, broker)| *broker == source && *position > own)
         {
@@ -285,6 +332,14 @@ impl<S: QuorumStorage> QuorumMember<S> {
         let (epoch, voters) = (candidate.epoch, candidate.voters.clone());
         let excluded_voters = candidate.excluded_voters.clone();
         let epoch_start = self.storage.position().end;
+        if self.storage.position() < candidate.recorded_commit {
+            error!(
+                log_end = epoch_start,
+                committed_end = candidate.recorded_commit.end,
+                "no broker has all metadata that the Lease records as committed, as after a restore of all volumes; \
+                 continuing with the most advanced copy: later changes of the metadata are lost"
+            );
+        }
         let me = self.me.clone();
         let outcome = self.storage.append_epoch_record(epoch, &me, &excluded_voters);
         self.log_fails = outcome.is_err();

@@ -279,7 +279,8 @@ impl<S: QuorumStorage> QuorumMember<S> {
         let epoch = state.epoch.max(self.known_controller.epoch).max(found_epoch) + 1;
         let voters = state.voters.iter().copied().collect();
         info!(epoch, "repairing the controller Lease");
-        let change = LeaseChange { epoch, holder: Some(self.me.clone()), voters };
+        let committed = self.commit_to_record().unwrap_or_default();
+        let change = LeaseChange { epoch, holder: Some(self.me.clone()), voters, committed };
         self.write_lease_from(LeaseWriteKind::Repair, found, change);
     }
 

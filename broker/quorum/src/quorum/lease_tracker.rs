@@ -5,7 +5,7 @@
 //! At most one read and one write are in flight. After a write of unknown outcome the Lease is read. If it still
 //! has the same sequence, a renewal settles the outcome.
 
-use odradek_model::{ControllerEpoch, Promise};
+use odradek_model::{ControllerEpoch, LogPosition, Promise};
 use tracing::{debug, info, warn};
 
 use super::candidate::PromiseRequirement;
@@ -70,6 +70,8 @@ pub(super) struct LeaseTracker {
     logged_write_error: Option<String>,
     /// When a holder renews the Lease.
     pub(super) renew_at: u64,
+    /// When the last write began.
+    written_at: u64,
     read: Option<LeaseRead>,
     read_requested: bool,
     last_read_at: Option<u64>,
@@ -131,10 +133,29 @@ impl<S: QuorumStorage> QuorumMember<S> {
         if self.holds_lease()
             && !self.lease.is_writing()
             && self.lease.lost.is_none()
-            && self.poll_timer(self.lease.renew_at)
+            && self.poll_timer(self.next_renewal_at())
         {
             self.lease.renew_at = self.now + self.settings.lease_renew_interval_ms;
             self.write_lease(LeaseWriteKind::Renew, Clone::clone);
+        }
+    }
+
+    /// When the holder renews the Lease. It does so early if the Lease lacks its commit point, unless the Lease is
+    /// unreachable or no other broker could lose records to an older copy of this one.
+    fn next_renewal_at(&self) -> u64 {
+        let recorded = self.lease.newest.as_ref().map(|view| view.committed);
+        let is_early = self.commit_to_record() > recorded && self.lease.is_reachable && self.brokers.len() > 1;
+        let early_at = self.lease.written_at + self.settings.lease_commit_interval_ms;
+        if is_early { self.lease.renew_at.min(early_at) } else { self.lease.renew_at }
+    }
+
+    /// The commit point of an active controller, for the Lease. It is always in the controller's own epoch.
+    pub(super) fn commit_to_record(&self) -> Option<LogPosition> {
+        match &self.role {
+            Role::Controller(state) if state.is_active => {
+                Some(LogPosition { epoch: state.epoch, end: self.commit_end })
+            }
+            _ => None,
         }
     }
 
@@ -155,7 +176,8 @@ impl<S: QuorumStorage> QuorumMember<S> {
     pub(super) fn write_lease(&mut self, kind: LeaseWriteKind, change: impl FnOnce(&LeaseView) -> LeaseView) {
         let base = self.lease.newest.clone().expect("a write is based on a view");
         let next = change(&base);
-        let change = LeaseChange { epoch: next.epoch, holder: next.holder, voters: next.voters };
+        let committed = self.commit_to_record().unwrap_or(base.committed);
+        let change = LeaseChange { epoch: next.epoch, holder: next.holder, voters: next.voters, committed };
         self.write_lease_from(kind, Some(base), change);
     }
 
@@ -163,6 +185,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
     pub(super) fn write_lease_from(&mut self, kind: LeaseWriteKind, base: Option<LeaseView>, change: LeaseChange) {
         assert!(self.lease.write.is_none(), "one write at a time");
         let call = self.new_call_id();
+        self.lease.written_at = self.now;
         self.lease.write = Some(LeaseWrite { call, kind, base: base.clone() });
         // In each epoch the sequence begins above those of all lower epochs, which have fewer than 2^32 writes.
         let base = base.map(|view| LeaseView { sequence: view.sequence.max(change.epoch << 32), ..view });

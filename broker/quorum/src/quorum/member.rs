@@ -148,6 +148,8 @@ pub struct QuorumMember<S: QuorumStorage> {
     pub(super) excluded: BTreeSet<Voter>,
     /// The voters last logged as missing for a recovery.
     pub(super) logged_missing: BTreeSet<Voter>,
+    /// The brokers last logged as awaited for committed records.
+    pub(super) logged_awaited: BTreeSet<BrokerId>,
     pub(super) effects: Vec<QuorumEffect>,
     next_request: RequestId,
     stopped: bool,
@@ -191,6 +193,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
             next_handover_at: 0,
             excluded: BTreeSet::new(),
             logged_missing: BTreeSet::new(),
+            logged_awaited: BTreeSet::new(),
             effects: Vec::new(),
             next_request,
             stopped: false,

@@ -35,6 +35,8 @@ pub enum PlantedBug {
     StalledBrokerNotFenced,
     /// An announcement of the known controller counts as contact, although that controller may receive nothing.
     AnnouncementRenewsContact,
+    /// A candidate leads although its log ends before the commit point that the Lease records.
+    RecordedCommitIgnored,
 }
 
 #[cfg(not(feature = "planted-bugs"))]
@@ -60,6 +62,7 @@ mod absent {
         PartsAreNoProgress,
         StalledBrokerNotFenced,
         AnnouncementRenewsContact,
+        RecordedCommitIgnored,
     }
 }
 

@@ -14,6 +14,9 @@ pub struct QuorumSettings {
     pub lease_duration_ms: u64,
     /// The holder renews the Lease this often: a third of the duration, so that two lost renewals do no harm.
     pub lease_renew_interval_ms: u64,
+    /// After a commit, the controller renews the Lease as soon as its last write is this old, in order to record the
+    /// commit point. So the API server gets at most two writes a second, and only while the metadata changes.
+    pub lease_commit_interval_ms: u64,
     /// How often the Lease is read while in contact with the controller, in case a watch is silent or missing.
     pub lease_poll_interval_ms: u64,
     /// A candidate without progress for this long releases the Lease and backs off.
@@ -49,6 +52,7 @@ impl Default for QuorumSettings {
             silence_ms: 1_000,
             lease_duration_ms: 6_000,
             lease_renew_interval_ms: 2_000,
+            lease_commit_interval_ms: 500,
             lease_poll_interval_ms: 10_000,
             candidate_timeout_ms: 2_000,
             backoff_ms: 500,

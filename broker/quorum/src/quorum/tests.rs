@@ -44,6 +44,7 @@ fn view(epoch: i64, writes: i64, by: Option<i32>, voters: &[i32]) -> LeaseView {
         sequence: sequence(epoch, writes),
         holder: by.map(holder),
         voters: voters.iter().map(|id| voter(*id)).collect(),
+        committed: LogPosition::default(),
         cluster_id: ClusterId::new("c").expect("an id"),
         version: format!("{epoch}-{writes}"),
     }
@@ -68,7 +69,9 @@ struct Harness {
 
 impl Harness {
     fn new(brokers: i32, storage: TestStorage) -> Self {
-        let member = QuorumMember::new(QuorumSettings::default(), holder(1), voter(1), storage, 7);
+        // These tests answer each write of the Lease by hand. Those with a `Cluster` have the early renewals too.
+        let settings = QuorumSettings { lease_commit_interval_ms: u32::MAX.into(), ..QuorumSettings::default() };
+        let member = QuorumMember::new(settings, holder(1), voter(1), storage, 7);
         let mut harness = Self { member, now: 1_000_000, effects: Vec::new() };
         harness.input(known_brokers(brokers, &[]));
         harness.input(QuorumInput::ImageLoaded);
@@ -136,7 +139,7 @@ impl Harness {
         let (call, _, change) = self.last_write().expect("a write");
         let ids: Vec<_> = change.voters.iter().map(|voter| voter.broker_id.0).collect();
         let by = change.holder.map(|holder| holder.broker_id.0);
-        let view = view(change.epoch, writes, by, &ids);
+        let view = LeaseView { committed: change.committed, ..view(change.epoch, writes, by, &ids) };
         self.effects.clear();
         self.input(QuorumInput::LeaseWritten(call, Ok(WriteOutcome::Written(view.clone()))));
         view
@@ -146,8 +149,8 @@ impl Harness {
     fn complete_creation(&mut self) -> &mut Self {
         let (call, base, change) = self.last_write().expect("a write");
         assert_eq!(base, None);
-        let LeaseChange { epoch, holder, voters } = change;
-        let created = LeaseView { epoch, holder, voters, uid: "second".into(), ..view(0, 0, None, &[]) };
+        let LeaseChange { epoch, holder, voters, committed } = change;
+        let created = LeaseView { epoch, holder, voters, committed, uid: "second".into(), ..view(0, 0, None, &[]) };
         self.effects.clear();
         self.input(QuorumInput::LeaseWritten(call, Ok(WriteOutcome::Written(created))))
     }
@@ -200,7 +203,7 @@ fn a_sole_broker_becomes_active_controller_after_one_read_and_one_write() {
     harness.complete_lease_reads(Some(&view(0, 0, None, &[])));
     let (_, base, change) = harness.last_write().expect("it acquires the Lease at once");
     assert_eq!(base.map(|base| base.version), Some(view(0, 0, None, &[]).version));
-    assert_eq!(change, LeaseChange { epoch: 1, holder: Some(holder(1)), voters: vec![voter(1)] });
+    assert_eq!(change, LeaseChange { epoch: 1, holder: Some(holder(1)), voters: vec![voter(1)], committed: at(0, 0) });
     harness.complete_lease_write(1);
     assert_eq!(harness.role(), ACTIVE_CONTROLLER);
     assert!(harness.take_effects().contains(&QuorumEffect::Committed(1)));

@@ -265,4 +265,10 @@ pub struct QuorumLease {
     pub cluster_id: Text,
     /// Resource version, for compare-and-set.
     pub version: Text,
+    /// Controller epoch of the recorded commit point.
+    #[wire(tag = 0, tagged = "0+")]
+    pub committed_epoch: i64,
+    /// End offset of the recorded commit point; 0 if there is none.
+    #[wire(tag = 1, tagged = "0+")]
+    pub committed_end: i64,
 }

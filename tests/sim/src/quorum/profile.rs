@@ -50,6 +50,8 @@ pub struct Profile {
     pub real_log: bool,
     /// Whether data folders are lost.
     pub loses_folders: bool,
+    /// Whether the storage of a broker is replaced by an earlier copy.
+    pub restores_storage: bool,
     /// Whether the Lease is deleted and restored from backups.
     pub loses_lease: bool,
     /// Whether other software writes to the Lease.
@@ -83,6 +85,7 @@ impl Profile {
             loses_folders: random.per_mille(300),
             loses_lease: random.per_mille(300),
             overwrites_lease: random.per_mille(300),
+            restores_storage: false,
             cordons: false,
             planted: None,
         };
@@ -118,7 +121,9 @@ impl Profile {
         };
         // A snapshot of the real log has 10 kB, which no broker would fetch byte by byte within the time for recovery.
         let max_response_bytes = if profile.real_log { 256 } else { profile.max_response_bytes };
-        let profile = Self { cordons: random.per_mille(300), max_response_bytes, ..profile };
+        // A restore relies on the Lease, and on the copy of another broker.
+        let restores_storage = seed.is_multiple_of(2) && !profile.loses_folders && !profile.loses_lease;
+        let profile = Self { cordons: random.per_mille(300), max_response_bytes, restores_storage, ..profile };
         if seed % 8 == 3 {
             return Self {
                 brokers: random.pick(&[2, 3, 3, 4, 5]),

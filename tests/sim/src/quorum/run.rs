@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use odradek_model::{Offset, Voter};
-use odradek_quorum::quorum::QuorumInput;
+use odradek_quorum::quorum::{QuorumInput, QuorumStorage};
 
 use super::Profile;
 use super::slow_links::{BYTES_PER_SECOND, LARGE_BATCH};
@@ -34,6 +34,8 @@ pub(super) enum Fault {
     Kill(usize),
     Pause(usize),
     Isolate(usize),
+    /// The storage of a stopped broker is replaced by an earlier copy, and the broker starts.
+    Restore(usize),
     /// With the number of attempts that are left.
     LoseLease(u32),
 }
@@ -100,6 +102,10 @@ impl World {
             }
             Fault::Pause(id) => self.sim.pause(id, (500, 9_000)),
             Fault::Isolate(id) => self.sim.isolate(id, (500, 10_000)),
+            Fault::Restore(id) => {
+                self.restore_within_budget(id);
+                self.start(id);
+            }
             Fault::LoseLease(attempts) => self.lose_lease(attempts),
         }
     }
@@ -118,6 +124,10 @@ impl World {
         }
         if self.profile.loses_lease && self.sim.random.per_mille(150) {
             self.lose_lease(LEASE_LOSS_ATTEMPTS);
+            return;
+        }
+        if self.profile.restores_storage && self.sim.random.per_mille(250) {
+            self.stop_for_restore(id);
             return;
         }
         if self.profile.overwrites_lease && self.sim.random.per_mille(100) {
@@ -166,6 +176,36 @@ impl World {
         if self.sim.lease.object().is_some() && self.voter_sets_in_use().iter().all(is_safe) {
             self.lose_folder(id);
             self.schedule_fault((50, 5_000), Fault::Start(id));
+        }
+    }
+
+    /// Stops the broker for a restore, and half of the time all others too. Those have their copies for later restores.
+    fn stop_for_restore(&mut self, id: usize) {
+        let stops_all = self.sim.random.per_mille(500);
+        self.kill(id);
+        self.schedule_fault((20, 2_500), Fault::Restore(id));
+        for other in (0..self.profile.brokers).filter(|other| *other != id) {
+            self.back_up(other);
+            if stops_all {
+                self.kill(other);
+                self.schedule_fault((20, 10_000), Fault::Start(other));
+            }
+        }
+    }
+
+    /// The budget (coordination.md, "Older copies of a voter"): the Lease records all that the broker has acknowledged,
+    /// another broker has these records, and no running broker is in an epoch below the promise that is forgotten.
+    fn restore_within_budget(&mut self, id: usize) {
+        let Some(recorded) = self.sim.lease.object().map(|lease| lease.committed) else { return };
+        let position = |id| self.read_storage(id, QuorumStorage::position);
+        let promised = self.read_storage(id, |storage| storage.promised().epoch);
+        let mut others = (0..self.profile.brokers).filter(|other| *other != id);
+        let is_safe = !self.sim.is_running(id)
+            && position(id) <= recorded
+            && others.clone().any(|other| position(other) >= recorded)
+            && others.all(|other| self.status(other).is_none_or(|status| status.controller.epoch >= promised));
+        if is_safe {
+            self.restore(id);
         }
     }
 

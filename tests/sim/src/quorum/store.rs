@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odradek_disk::{Disk, Outage, SimulatedDisk};
+use odradek_disk::{Disk, Outage, SimulatedDisk, read_small_file, write_file_durably};
 use odradek_metadata::records::TopicRecord;
 use odradek_metadata::{Image, MetadataBatch, MetadataLog, Record};
 use odradek_model::{BrokerIncarnation, ControllerEpoch, LogPosition, Offset, Promise};
@@ -61,6 +61,15 @@ fn from_memory<T>(outcome: Result<T, super::memory_storage::Malformed>) -> Resul
     outcome.map_err(|error| StoreError { text: error.to_string(), fatal: false })
 }
 
+fn empty_disk(seed: u64) -> SimulatedDisk {
+    let disk = SimulatedDisk::new(seed);
+    disk.create_dir_all(Path::new(FOLDER)).expect("a folder");
+    for parent in ["/", "/data"] {
+        disk.sync_dir(Path::new(parent)).expect("synced");
+    }
+    disk
+}
+
 impl Store {
     pub(super) fn memory() -> Self {
         Self::Memory(Rc::default())
@@ -68,11 +77,25 @@ impl Store {
 
     /// A formatted metadata log (coordination.md, "Directory identity").
     pub(super) fn log(seed: u64) -> Self {
-        let disk = SimulatedDisk::new(seed);
-        disk.create_dir_all(Path::new("/data")).expect("a folder");
-        disk.sync_dir(Path::new("/")).expect("synced");
+        let disk = empty_disk(seed);
         MetadataLog::format(&disk, Path::new(FOLDER)).expect("formats");
         Self::Log(disk)
+    }
+
+    /// A copy of the present content, as a snapshot of the volume has it.
+    pub(super) fn copy(&self, seed: u64) -> Self {
+        match self {
+            Self::Memory(disk) => Self::Memory(Rc::new(RefCell::new(disk.borrow().clone()))),
+            Self::Log(disk) => {
+                let (copy, folder) = (empty_disk(seed), Path::new(FOLDER));
+                for entry in disk.list(folder).expect("listed") {
+                    let path = folder.join(entry.name);
+                    let bytes = read_small_file(disk, &path, usize::MAX).expect("read").expect("just listed");
+                    write_file_durably(&copy, &path, &bytes).expect("written");
+                }
+                Self::Log(copy)
+            }
+        }
     }
 
     pub(super) fn open(&self) -> Storage {
@@ -98,11 +121,6 @@ impl Store {
         if let Self::Log(disk) = self {
             disk.crash_at(Some(call));
         }
-    }
-
-    /// The stored voter sets, while no process has the disk open.
-    pub(super) fn voter_sets(&self) -> VoterSets {
-        self.open().voter_sets().clone()
     }
 
     pub(super) fn is_crashed(&self) -> bool {

@@ -28,6 +28,8 @@ struct Process {
 struct Broker {
     voter: Voter,
     store: Store,
+    /// An earlier copy of the store.
+    backup: Option<Store>,
     process: Option<Process>,
     /// It was asked to stop, and never leads again.
     is_stopping: bool,
@@ -53,7 +55,14 @@ impl World {
         let mut world = Self { sim, profile, oracle, brokers: Vec::new(), next_record: 0 };
         for id in 0..world.profile.brokers {
             let (voter, store) = (world.sim.new_folder(id), world.new_store());
-            world.brokers.push(Broker { voter, store, process: None, is_stopping: false, is_cordoned: false });
+            world.brokers.push(Broker {
+                voter,
+                store,
+                backup: None,
+                process: None,
+                is_stopping: false,
+                is_cordoned: false,
+            });
         }
         // Such a run has its first fault later.
         world.sim.faults_end = if world.profile.large_batches { 0 } else { world.profile.faults_ms };
@@ -73,9 +82,14 @@ impl World {
 
     /// The voter sets on the broker's disk.
     pub(super) fn voter_sets(&self, id: usize) -> VoterSets {
+        self.read_storage(id, |storage| storage.voter_sets().clone())
+    }
+
+    /// Reads from the broker's disk, whether its process runs or not.
+    pub(super) fn read_storage<T>(&self, id: usize, read: impl FnOnce(&Storage) -> T) -> T {
         match &self.brokers[id].process {
-            Some(process) => process.member.storage().voter_sets().clone(),
-            None => self.brokers[id].store.voter_sets(),
+            Some(process) => read(process.member.storage()),
+            None => read(&self.brokers[id].store.open()),
         }
     }
 
@@ -177,6 +191,25 @@ impl World {
             self.brokers[id].voter = voter;
         }
         self.brokers[id].store = self.new_store();
+    }
+
+    /// Copies the broker's storage, unless there is a copy already.
+    pub(super) fn back_up(&mut self, id: usize) {
+        let broker = &mut self.brokers[id];
+        if broker.backup.is_none() {
+            broker.backup = Some(broker.store.copy(self.sim.random.number()));
+        }
+    }
+
+    /// Replaces the storage of a stopped broker by its earlier copy, under the same directory id.
+    pub(super) fn restore(&mut self, id: usize) {
+        let Some(backup) = self.brokers[id].backup.take() else { return };
+        self.sim.trace(|| format!("{id} is restored from an earlier copy"));
+        self.brokers[id].store = backup;
+        let (position, voter) = (self.read_storage(id, Storage::position), self.brokers[id].voter);
+        if self.sim.lease.object().is_some_and(|lease| lease.voters.contains(&voter) && position < lease.committed) {
+            self.sim.tally.note(Happening::VoterRestored);
+        }
     }
 
     /// Lets the process die in the middle of one of the next changes to its disk.

@@ -27,6 +27,7 @@ fn every_planted_mistake_is_found() {
         PlantedBug::OneWitnessIsEnough,
         PlantedBug::LateResponseDropped,
         PlantedBug::PartsAreNoProgress,
+        PlantedBug::RecordedCommitIgnored,
     ];
     let others = [Planted::LeaseWithoutCompareAndSet, Planted::LostFolderKeepsIdentity];
     let profile_of =

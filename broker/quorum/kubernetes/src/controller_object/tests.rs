@@ -42,12 +42,12 @@ proptest! {
     fn written_changes_are_read_back(
         epoch in 0..=i64::from(i32::MAX), sequence in 0..i64::MAX, holder in holders(), voters in voter_sets()
     ) {
-        let wanted = LeaseChange { epoch, holder, voters };
+        let wanted = LeaseChange { epoch, holder, voters, committed: LogPosition { epoch, end: sequence } };
         let object = initial_controller_lease("c-controller", &cluster());
         let lease = stored(change(object, sequence, &wanted, &cluster(), &LeaseSettings::CONTROLLER, &now()).unwrap());
         let text = serde_json::to_string(&lease).unwrap();
         let view = view(&serde_json::from_str(&text).unwrap(), &cluster()).unwrap();
-        prop_assert_eq!((view.epoch, view.sequence), (wanted.epoch, sequence));
+        prop_assert_eq!((view.epoch, view.sequence, view.committed), (wanted.epoch, sequence, wanted.committed));
         prop_assert_eq!((view.holder, view.voters), (wanted.holder, wanted.voters));
         prop_assert_eq!((view.uid.as_str(), view.version.as_str()), ("u", "7"));
     }
@@ -106,7 +106,8 @@ fn a_write_preserves_fields_of_other_clients_and_too_large_epochs_are_refused() 
     let mut object = stored(initial_controller_lease("c-controller", &cluster()));
     object.metadata.labels = Some([("team".to_owned(), "a".to_owned())].into());
     object.metadata.annotations.as_mut().unwrap().insert("their/own".into(), "b".into());
-    let wanted = LeaseChange { epoch: 1, holder: "1/a".parse().ok(), voters: Vec::new() };
+    let wanted =
+        LeaseChange { epoch: 1, holder: "1/a".parse().ok(), voters: Vec::new(), committed: LogPosition::default() };
     let make =
         |object: Lease, wanted: &LeaseChange| change(object, 1, wanted, &cluster(), &LeaseSettings::CONTROLLER, &now());
     let acquired = make(object.clone(), &wanted).unwrap();

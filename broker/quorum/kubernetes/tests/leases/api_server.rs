@@ -16,7 +16,7 @@ use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use odradek_e2e::control_plane::ControlPlane;
 use odradek_harness::{TIMEOUT, eventually_async};
-use odradek_model::{BrokerIncarnation, ClusterId, DirectoryId};
+use odradek_model::{BrokerIncarnation, ClusterId, DirectoryId, LogPosition};
 use odradek_quorum::{LeaseChange, LeaseError, LeaseView, WriteOutcome};
 use odradek_quorum_kubernetes::{
     BrokerLease, BrokerLeaseOutcome, DIRECTORY_ID_ANNOTATION, KubernetesLease, LeaseSettings, LeaseStore, LeaseWatch,
@@ -40,11 +40,21 @@ fn holder(text: &str) -> BrokerIncarnation {
 }
 
 fn acquisition(view: &LeaseView, by: &str) -> LeaseChange {
-    LeaseChange { epoch: view.epoch + 1, holder: Some(holder(by)), voters: view.voters.clone() }
+    LeaseChange {
+        epoch: view.epoch + 1,
+        holder: Some(holder(by)),
+        voters: view.voters.clone(),
+        committed: view.committed,
+    }
 }
 
 fn renewal(view: &LeaseView) -> LeaseChange {
-    LeaseChange { epoch: view.epoch, holder: view.holder.clone(), voters: view.voters.clone() }
+    LeaseChange {
+        epoch: view.epoch,
+        holder: view.holder.clone(),
+        voters: view.voters.clone(),
+        committed: view.committed,
+    }
 }
 
 fn written(outcome: Result<WriteOutcome, LeaseError>) -> LeaseView {
@@ -189,7 +199,8 @@ async fn a_write_conflicts_if_the_lease_has_changed() {
 
     // Creating conflicts with an existing Lease. A write to a deleted Lease does not create it. A re-created one
     // has another uid.
-    let again = LeaseChange { epoch: 2, holder: Some(holder("1/a")), voters: Vec::new() };
+    let again =
+        LeaseChange { epoch: 2, holder: Some(holder("1/a")), voters: Vec::new(), committed: LogPosition::default() };
     assert_eq!(one.create(&again).await.unwrap(), WriteOutcome::Conflict);
     namespace.leases().delete(NAME, &DeleteParams::default()).await.unwrap();
     let remembers = namespace.lease();
@@ -224,7 +235,8 @@ async fn a_watch_survives_a_deletion_and_an_outage_of_the_api_server() {
 
     namespace.leases().delete(NAME, &DeleteParams::default()).await.unwrap();
     seen(&mut watch, "the deletion", |seen| matches!(seen, LeaseWatchEvent::Missing)).await;
-    let again = LeaseChange { epoch: 2, holder: Some(holder("1/a")), voters: Vec::new() };
+    let again =
+        LeaseChange { epoch: 2, holder: Some(holder("1/a")), voters: Vec::new(), committed: LogPosition::default() };
     let other = written(lease.create(&again).await);
     seen(&mut watch, "the new Lease", |seen| is_view(seen, &other)).await;
 

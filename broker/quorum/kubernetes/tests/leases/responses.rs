@@ -81,7 +81,12 @@ fn status(code: u16, reason: &str, retry_after: u32) -> (u16, Value) {
     (code, body)
 }
 
-const CHANGE: LeaseChange = LeaseChange { epoch: 0, holder: None, voters: Vec::new() };
+const CHANGE: LeaseChange = LeaseChange {
+    epoch: 0,
+    holder: None,
+    voters: Vec::new(),
+    committed: odradek_model::LogPosition { epoch: 0, end: 0 },
+};
 
 #[tokio::test]
 async fn a_write_of_unknown_outcome_is_neither_retried_nor_reported_as_conflict() {

@@ -17,7 +17,7 @@ fn a_candidate_without_progress_releases_the_lease_and_backs_off() {
     let (_, base, change) = harness.last_write().expect("it releases the Lease");
     let voters = VOTERS.iter().map(|id| voter(*id)).collect();
     assert_eq!(base.map(|base| base.sequence), Some(sequence(4, 7)));
-    assert_eq!(change, LeaseChange { epoch: 4, holder: None, voters });
+    assert_eq!(change, LeaseChange { epoch: 4, holder: None, voters, committed: at(0, 0) });
     harness.complete_lease_write(8);
     harness.advance(settings.backoff_ms - 1);
     assert_eq!(harness.last_write(), None, "it backs off");

@@ -229,9 +229,10 @@ impl Cluster {
                 let outcome = if state(&self.lease) == state(&base) {
                     let sequence = base.as_ref().map_or(0, |base| base.sequence + 1);
                     let uid = base.map_or_else(|| format!("life since {}", self.now), |base| base.uid);
-                    let LeaseChange { epoch, holder, voters } = change;
+                    let LeaseChange { epoch, holder, voters, committed } = change;
                     let version = sequence.to_string();
-                    let written = LeaseView { uid, epoch, sequence, holder, voters, version, ..view(0, 0, None, &[]) };
+                    let written =
+                        LeaseView { uid, epoch, sequence, holder, voters, committed, version, ..view(0, 0, None, &[]) };
                     self.lease = Some(written.clone());
                     for other in self.members.keys().copied().collect::<Vec<_>>() {
                         if self.watch && !self.without_lease.contains(&other) {
@@ -291,8 +292,12 @@ impl Cluster {
             Err(AppendError::NotController) => panic!("{id} is not the controller\n{}", self.history()),
         };
         for effect in effects {
-            if let QuorumEffect::Send(to, message) = effect {
-                self.send(to.0, message);
+            match effect {
+                QuorumEffect::Send(to, message) => self.send(to.0, message),
+                QuorumEffect::ReadLease(_) | QuorumEffect::WriteLease { .. } => {
+                    self.schedule(LEASE_MS / 2, Event::AtLease(id, effect));
+                }
+                _ => {}
             }
         }
         Some(end)

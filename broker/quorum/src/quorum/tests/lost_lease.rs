@@ -72,7 +72,10 @@ fn an_active_controller_re_creates_a_deleted_lease_with_a_higher_epoch() {
     let (_, base, change) = harness.last_write().expect("it creates the Lease");
     let voters: Vec<_> = VOTERS.iter().map(|id| voter(*id)).collect();
     assert_eq!(base, None);
-    assert_eq!(change, LeaseChange { epoch: 5, holder: Some(holder(1)), voters });
+    assert_eq!(
+        change,
+        LeaseChange { epoch: 5, holder: Some(holder(1)), voters, committed: at(4, harness.member.status().commit_end) }
+    );
     harness.complete_creation();
     assert_eq!(harness.role(), ACTIVE_CONTROLLER, "the sequence of the created Lease is too low");
     harness.complete_lease_write(1);
@@ -122,7 +125,7 @@ fn without_a_controller_the_most_advanced_voter_recovers_the_lease_with_all_prom
         let (_, base, change) = harness.last_write().expect("it acquires the Lease last");
         assert_eq!(base.map(|base| base.version), found.map(|found| found.version.clone()));
         let voters = [1, 2, 3, 4].map(voter).to_vec();
-        assert_eq!(change, LeaseChange { epoch: 4, holder: Some(holder(1)), voters });
+        assert_eq!(change, LeaseChange { epoch: 4, holder: Some(holder(1)), voters, committed: at(0, 0) });
         if found.is_none() {
             harness.complete_creation();
         }
