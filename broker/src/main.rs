@@ -74,6 +74,29 @@ enum Verb {
         #[arg(long)]
         dry_run: bool,
     },
+    /// List or delete the directories that the broker has set aside. The broker may be running.
+    #[command(subcommand)]
+    SetAside(SetAsideVerb),
+}
+
+#[derive(Debug, Subcommand)]
+enum SetAsideVerb {
+    /// List the directories with their sizes.
+    List {
+        /// The data directory.
+        directory: PathBuf,
+    },
+    /// Delete directories. Their records cannot be brought back.
+    Delete {
+        /// The data directory.
+        directory: PathBuf,
+        /// The directories to delete, as `list` names them.
+        #[arg(required_unless_present = "all")]
+        names: Vec<String>,
+        /// Delete all directories that are set aside.
+        #[arg(long, conflicts_with = "names")]
+        all: bool,
+    },
 }
 
 fn main() -> ExitCode {
@@ -81,6 +104,7 @@ fn main() -> ExitCode {
         Verb::Run { config, check } => run(&config, check),
         Verb::Identity { folder, output } => identity(&folder, output.as_deref()),
         Verb::Recover { config, without, dry_run } => recover(&config, &without, dry_run),
+        Verb::SetAside(verb) => set_aside(verb),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -137,6 +161,17 @@ fn recover(path: &std::path::Path, without: &[String], dry_run: bool) -> anyhow:
     } else {
         plan.write()?;
         writeln!(out, "The request is saved. It takes effect when this broker restarts.")?;
+    }
+    Ok(())
+}
+
+fn set_aside(verb: SetAsideVerb) -> anyhow::Result<()> {
+    let out = &mut std::io::stdout();
+    match verb {
+        SetAsideVerb::List { directory } => odradek_runtime::print_set_aside(&directory, out)?,
+        SetAsideVerb::Delete { directory, names, all } => {
+            odradek_runtime::delete_set_aside(&directory, (!all).then_some(&names), out)?;
+        }
     }
     Ok(())
 }

@@ -251,6 +251,11 @@ fn only_appends_lines(old: &str, new: &str) -> bool {
     new.len() <= MAX_IN_PLACE_BYTES && old_count.len() == new_count.len() && new_lines.starts_with(old_lines)
 }
 
+/// The newest leader epoch of a log that is not open; `None` if it has none, or its file is missing or corrupt.
+pub fn read_latest_leader_epoch(disk: &dyn Disk, dir: &Path) -> Result<Option<LeaderEpoch>, DiskError> {
+    Ok(LeaderEpochCache::load(disk, dir)?.and_then(|epochs| epochs.latest()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -63,7 +63,7 @@ pub use checkpoint::{
 };
 pub use cleaner::{CleanableLog, CleanerOptions, CleaningPass, CleaningState, CleaningStats, CleaningStep};
 pub use damage::{ExpectedLog, remove_damage_marker};
-pub use epochs::{EpochEntry, LeaderEpochs};
+pub use epochs::{EpochEntry, LeaderEpochs, read_latest_leader_epoch};
 pub use error::{AppendError, FlushError, LogError, ReadError};
 pub use flush::{CompletedFlush, FlushHandle};
 pub use log::{AppendResults, DeletedFiles, DeletedSegments, Log, LogAppendInfo, LogOptions, LogState};

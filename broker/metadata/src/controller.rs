@@ -370,7 +370,7 @@ pub fn bootstrap(image: &Image, cluster_id: &ClusterId) -> Vec<Record> {
         return Vec::new();
     }
     vec![
-        ClusterRecord { cluster_id: cluster_id.as_str().to_owned() }.into(),
+        ClusterRecord { cluster_id: cluster_id.as_str().to_owned(), ..ClusterRecord::default() }.into(),
         FeatureLevelRecord { level: INITIAL_FEATURE_LEVEL }.into(),
     ]
 }
@@ -379,7 +379,10 @@ pub fn bootstrap(image: &Image, cluster_id: &ClusterId) -> Vec<Record> {
 #[cfg(test)]
 fn bootstrap_at_level_1(cluster_id: &ClusterId) -> [Record; 2] {
     use crate::records::{ClusterRecord, FeatureLevelRecord};
-    [ClusterRecord { cluster_id: cluster_id.as_str().to_owned() }.into(), FeatureLevelRecord { level: 1 }.into()]
+    [
+        ClusterRecord { cluster_id: cluster_id.as_str().to_owned(), ..ClusterRecord::default() }.into(),
+        FeatureLevelRecord { level: 1 }.into(),
+    ]
 }
 
 #[cfg(test)]

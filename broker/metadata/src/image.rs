@@ -6,6 +6,7 @@
 
 mod apply;
 mod client_quotas;
+mod deleted_topics;
 mod group_settings;
 mod indexes;
 mod recent_changes;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 pub use apply::{ApplyError, apply};
 use bytes::Bytes;
 pub(crate) use client_quotas::client_quota_record;
+use deleted_topics::DeletedTopics;
 use indexes::Indexes;
 use odradek_model::{
     BrokerEpoch, BrokerId, ClusterId, ControllerEpoch, DirectoryId, LeaderEpoch, LogPosition, Offset, PartitionEpoch,
@@ -299,6 +301,7 @@ pub struct Image {
     topic_ids: RedBlackTreeMapSync<TopicName, TopicId>,
     /// Topics by [`TopicName::collision_form`].
     collision_forms: RedBlackTreeMapSync<String, TopicName>,
+    deleted_topics: DeletedTopics,
     partition_count: usize,
     /// See [`Self::size`].
     size: usize,
@@ -380,6 +383,12 @@ impl Image {
     pub fn topics_changed_since(&self, earlier: &Self) -> BTreeSet<TopicId> {
         let recent = self.recent_changes.since(earlier.end_offset);
         recent.unwrap_or_else(|| earlier.topics.keys().chain(self.topics.keys()).copied().collect())
+    }
+
+    /// Topics that were certainly deleted. The list lacks old deletions, and those that reached this broker only in the
+    /// snapshot of an older version.
+    pub fn deleted_topic_ids(&self) -> impl Iterator<Item = TopicId> {
+        self.deleted_topics.iter()
     }
 
     /// Number of topics.

@@ -118,7 +118,7 @@ macro_rules! kinds {
 
 kinds! {
     ControllerChange(ControllerChangeRecord) = 1, fields [1, 2, 3, 4];
-    Cluster(ClusterRecord) = 2, fields [1];
+    Cluster(ClusterRecord) = 2, fields [1, 2];
     FeatureLevel(FeatureLevelRecord) = 3, fields [1];
     RegisterBroker(RegisterBrokerRecord) = 4, fields [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17];
     UnregisterBroker(UnregisterBrokerRecord) = 5, fields [1, 2];

@@ -4,6 +4,8 @@
 mod checkpoint_updates;
 mod metadata_at_start;
 mod partition_dirs;
+mod set_aside;
+mod strays;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -22,6 +24,8 @@ use odradek_partition::{LocalBroker, Partition, PartitionSettings};
 use odradek_process::health::LogRecovery;
 
 use self::partition_dirs::KnownDir;
+pub use self::set_aside::{SetAsideDirectory, delete_set_aside, list_set_aside, set_aside_name};
+pub use self::strays::Strays;
 
 /// The clean-shutdown marker (`CleanShutdownFileHandler`).
 const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
@@ -63,6 +67,8 @@ pub struct ReplicaFolder {
     creating: Mutex<()>,
     /// The folders that this process has listed or created, until their logs are open.
     known_dirs: Mutex<BTreeMap<TopicPartition, KnownDir>>,
+    /// See [`Self::set_aside`].
+    set_aside: Mutex<Arc<[SetAsideDirectory]>>,
 }
 
 /// The offset checkpoints, by topic name and partition.
@@ -197,6 +203,7 @@ impl ReplicaFolder {
             written,
             creating: Mutex::default(),
             known_dirs: Mutex::default(),
+            set_aside: Mutex::default(),
         })
     }
 
@@ -300,7 +307,9 @@ impl ReplicaFolder {
                 producer_id_expiration_ms: spec.producer_id_expiration_ms,
                 ..LogSettings::new(spec.settings)
             },
-            had_clean_shutdown: self.had_clean_shutdown || spec.is_new || is_created,
+            had_clean_shutdown: (self.had_clean_shutdown && known != Some(KnownDir::TakenBack))
+                || spec.is_new
+                || is_created,
             recovery_point,
             log_start_offset,
             expected: (!spec.is_new).then_some(expected),
@@ -446,6 +455,11 @@ impl ReplicaFolder {
     fn dir(&self, topic: &TopicName, index: i32) -> PathBuf {
         self.path.join(format!("{topic}-{index}"))
     }
+}
+
+/// The broker epoch in the clean-shutdown marker of a data folder that is not open yet; `None` without a readable one.
+pub fn read_clean_shutdown_epoch(disk: &dyn Disk, path: &Path) -> Option<BrokerEpoch> {
+    clean_shutdown_epoch(&read_small_file(disk, &path.join(CLEAN_SHUTDOWN_FILE), MAX_CLEAN_SHUTDOWN_BYTES).ok()??)
 }
 
 /// The broker epoch in a marker. A marker without one still stands for a clean stop.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use odradek_disk::DiskError;
 use odradek_metadata::{BrokerSettings, Image};
-use odradek_model::{BrokerId, TopicId, TopicIdPartition, TopicName, TopicPartition, TopicSettings};
+use odradek_model::{BrokerId, TopicIdPartition, TopicPartition, TopicSettings};
 use odradek_partition::LocalBroker;
 use odradek_process::clock::{Clock, Random};
 use odradek_process::disk_threads::DiskThreads;
@@ -29,7 +29,7 @@ use self::creations::DeferredCreations;
 pub use self::creations::LOGS_PER_CREATION_STEP;
 use self::metadata_applier::Applier;
 use self::shortages::Shortages;
-use crate::folder::{FolderReplicas as _, ReplicaFolder};
+use crate::folder::{FolderReplicas as _, ReplicaFolder, Strays};
 use crate::log_cleaner::LogCleaner;
 use crate::metadata_cache::MetadataCache;
 use crate::metrics::ReplicaMetrics;
@@ -44,6 +44,8 @@ const FLUSH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A file is closed after one to two of these intervals without use. By then Linux has written its pages
 /// (`vm.dirty_expire_centisecs`).
 const IDLE_FILE_INTERVAL: Duration = Duration::from_secs(30);
+/// How often the broker looks whether a person has deleted directories that were set aside.
+const SET_ASIDE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub struct ReplicaManager {
@@ -128,19 +130,15 @@ impl ReplicaManager {
         }
     }
 
-    /// Prepares the first image of a process: removes the folders of partitions without a replica here, and reports how
+    /// Prepares the first image of a process: removes or sets aside the folders without a replica here, and reports how
     /// much is to be recovered. [`Self::apply`] and [`Self::complete_recovery`] have to follow. Blocks on the disk.
     pub fn begin_recovery(&self, image: &Image) -> Result<(), DiskError> {
         let (id, folder) = (self.replicas.id, &self.replicas.folder);
         folder.remove_metadata_at_start()?;
-        let is_wanted = |name: &TopicName, topic: TopicId, index: i32| {
-            // Shows that the start is not stuck: without the page cache, 100,000 folders take a while.
-            self.health.begin_step(VitalThread::MetadataPublisher);
-            let topic = image.topic(name).filter(|known| known.id == topic);
-            let partition = topic.zip(usize::try_from(index).ok()).and_then(|(topic, i)| topic.partitions.get(i));
-            partition.is_some_and(|partition| partition.replicas.contains(&id))
-        };
-        let deleted = folder.rename_strays(is_wanted, || self.random.uuid())?;
+        // Shows that the start is not stuck: without the page cache, 100,000 folders take a while.
+        let progress = || self.health.begin_step(VitalThread::MetadataPublisher);
+        let Strays { deleted, displaced } = folder.rename_strays((image, id), progress, || self.random.uuid())?;
+        self.damaged.lock().unwrap_or_else(PoisonError::into_inner).extend(displaced);
         // The delay before their removal ended with the previous process.
         self.remove_folders_later(deleted, Duration::ZERO);
         let logs = image.partitions_on(id).inspect(|_| self.health.begin_step(VitalThread::MetadataPublisher));
@@ -250,6 +248,7 @@ impl ReplicaManager {
                 tracing::warn!(%error, "cannot write the recovery point checkpoint; retrying later");
             }
         });
+        self.schedule(tasks, stopping, SET_ASIDE_CHECK_INTERVAL, |replicas| replicas.folder.refresh_set_aside());
         self.schedule(tasks, stopping, FLUSH_CHECK_INTERVAL, Replicas::flush_due_logs);
         self.schedule(tasks, stopping, every("log.retention.check.interval.ms"), |replicas| {
             replicas.apply_retention(replicas.clock.now_ms());

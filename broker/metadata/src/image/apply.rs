@@ -117,6 +117,7 @@ impl Image {
             return Err(inconsistent(format!("cluster id {cluster_id} after {ours}")));
         }
         self.cluster_id = Some(cluster_id);
+        self.deleted_topics.add_encoded(&record.deleted_topic_ids);
         self.keep_unknown("Cluster", "", unknown);
         Ok(())
     }
@@ -273,6 +274,7 @@ impl Image {
             self.indexes.update(key, Some(partition), None);
         }
         self.topics.remove_mut(&topic.id);
+        self.deleted_topics.add(topic.id);
         self.recent_changes.add(self.end_offset, topic.id);
         self.topic_ids.remove_mut(&topic.name);
         self.collision_forms.remove_mut(&topic.name.collision_form());

@@ -3,7 +3,8 @@
 //!
 //! Each item counts with its texts as they are stored, and with a fixed amount for its structures in memory. An image takes
 //! less than three times its size in memory, and its snapshot about the size at most. Brokers and producer ids do not
-//! count, since clients cannot add them. The size depends only on the content of the image, not on its history.
+//! count, since clients cannot add them; nor do the ids of deleted topics, which have a fixed bound.
+//! The size depends only on the content of the image, not on its history.
 
 use odradek_model::{TopicId, TopicIdPartition};
 use uuid::Uuid;

@@ -30,7 +30,10 @@ impl Image {
             records.push(singleton("ControllerChange", record.into()));
         }
         if let Some(cluster_id) = self.cluster_id() {
-            let record = ClusterRecord { cluster_id: cluster_id.as_str().to_owned() };
+            let record = ClusterRecord {
+                cluster_id: cluster_id.as_str().to_owned(),
+                deleted_topic_ids: self.deleted_topics.encode(),
+            };
             records.push(singleton("Cluster", record.into()));
         }
         if self.feature_level > 0 {

@@ -130,7 +130,7 @@ fn inconsistent_records_are_refused_and_change_nothing() {
         setting(5, "retention.ms", None),
         broker(2, 7),
         ProducerIdsRecord { broker_id: 1, broker_epoch: 7, next_producer_id: 999 }.into(),
-        ClusterRecord { cluster_id: String::new() }.into(),
+        ClusterRecord { cluster_id: String::new(), ..ClusterRecord::default() }.into(),
         UnregisterBrokerRecord { broker_id: 1, broker_epoch: 6 }.into(),
         UnregisterBrokerRecord { broker_id: 2, broker_epoch: 7 }.into(),
         BrokerChangeRecord { broker_id: 1, broker_epoch: 8, fenced: Some(true), ..Default::default() }.into(),
@@ -296,7 +296,7 @@ fn unknown_fields_survive_a_snapshot() {
             }
             .into(),
         ),
-        with(ClusterRecord { cluster_id: "c".into() }.into()),
+        with(ClusterRecord { cluster_id: "c".into(), ..ClusterRecord::default() }.into()),
         with(FeatureLevelRecord { level: 1 }.into()),
         with(broker(1, 7)),
         with(BrokerSettingRecord { broker_id: -1, name: "rate".into(), value: Some("5".into()) }.into()),

@@ -17,7 +17,7 @@ fn one_of_each() -> Vec<Record> {
             excluded_voters: vec!["2:x".into()],
         }
         .into(),
-        ClusterRecord { cluster_id: "c".into() }.into(),
+        ClusterRecord { cluster_id: "c".into(), deleted_topic_ids: id(4) }.into(),
         FeatureLevelRecord { level: 1 }.into(),
         RegisterBrokerRecord {
             broker_id: 1,
@@ -134,7 +134,7 @@ fn the_encoding_does_not_change() {
         })
         .collect();
     assert_eq!(bytes[0], [1, 14, 0x08, 7, 0x10, 1, 0x1a, 3, b'a', b'b', b'c', 0x22, 3, b'2', b':', b'x']);
-    assert_eq!(bytes[1], [2, 3, 0x0a, 1, b'c']);
+    assert_eq!(bytes[1], [&[2, 21, 0x0a, 1, b'c', 0x12, 16][..], &[4; 16]].concat());
     assert_eq!(bytes[2], [3, 2, 0x08, 1]);
     assert_eq!(bytes[8], [10, 7, 0x08, 1, 0x10, 5, 0x18, 0xe8, 7]);
     assert_eq!(bytes[9], [5, 4, 0x08, 1, 0x10, 5]);

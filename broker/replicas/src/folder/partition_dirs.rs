@@ -2,28 +2,24 @@
 //! Creates, finds and removes the folders of partitions.
 //!
 //! A deleted partition's folder is renamed to `<topic>-<partition>.<unique>-delete`, which frees the name at once;
-//! the files are removed after `log.segment.delete.delay.ms`. A folder whose topic id the metadata does not have, or
-//! whose partition has no replica on this broker, is a stray and is removed in the same way.
+//! the files are removed after `log.segment.delete.delay.ms`.
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{MutexGuard, PoisonError};
 
 use odradek_disk::DiskError;
-use odradek_log::{LogError, read_topic_id};
+use odradek_log::LogError;
 use odradek_model::{TopicId, TopicIdPartition, TopicName, TopicPartition};
 use uuid::Uuid;
 
 use super::{ReplicaFolder, ReplicaSpec};
-use crate::parallel::in_parallel;
 
 /// Suffix of folders that are to be removed.
-const DELETED_SUFFIX: &str = "-delete";
+pub(super) const DELETED_SUFFIX: &str = "-delete";
 /// Space of a log without records: a block of 4 KiB each for its folder, its topic id and its leader epochs.
 const EMPTY_LOG_BYTES: u64 = 12 << 10;
 /// Maximum length of a file name in bytes.
-const MAX_FILE_NAME_BYTES: usize = 255;
-/// Several threads read this number of topic ids. One thread needs about a second for them without the page cache.
-const IDS_PER_STEP: usize = 1_024;
+pub(super) const MAX_FILE_NAME_BYTES: usize = 255;
 
 /// What is known about a folder that has exactly the name of its partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +27,8 @@ pub(super) enum KnownDir {
     Present,
     /// The start has read this topic id in it.
     Identified(TopicId),
+    /// It was set aside by an earlier process, so the last stop has not closed its log.
+    TakenBack,
     /// It was just created for this topic. The log is still to be created.
     Prepared(TopicId),
     /// It was just created for this topic, with a durable empty log.
@@ -148,49 +146,5 @@ impl ReplicaFolder {
     /// Removes a renamed folder.
     pub fn remove(&self, renamed: &Path) -> Result<(), DiskError> {
         self.disk.remove_dir_all(renamed)
-    }
-
-    /// Renames the folders of partitions without a replica on this broker. Returns all folders that are to be
-    /// removed.
-    pub fn rename_strays(
-        &self,
-        is_wanted: impl Fn(&TopicName, TopicId, i32) -> bool,
-        mut unique: impl FnMut() -> Uuid,
-    ) -> Result<Vec<PathBuf>, DiskError> {
-        let (mut deleted, mut found, mut strays) = (Vec::new(), Vec::new(), Vec::new());
-        for entry in self.disk.list(&self.path)?.into_iter().filter(|entry| entry.is_dir) {
-            if entry.name.ends_with(DELETED_SUFFIX) {
-                deleted.push(self.path.join(&entry.name));
-                continue;
-            }
-            let Some((topic, index)) = entry.name.rsplit_once('-') else { continue };
-            let (Ok(topic), Ok(index)) = (TopicName::new(topic), index.parse::<i32>()) else { continue };
-            // `orders-01` is not the folder of a partition.
-            if self.dir(&topic, index).ends_with(&entry.name) {
-                found.push(TopicPartition { topic, partition: index });
-            }
-        }
-        let read = |at: &TopicPartition| read_topic_id(self.disk.as_ref(), &self.dir(&at.topic, at.partition));
-        for step in found.chunks(IDS_PER_STEP) {
-            let ids =
-                if step.len() == IDS_PER_STEP { in_parallel(step, read) } else { step.iter().map(read).collect() };
-            for (at, id) in step.iter().zip(ids) {
-                match id? {
-                    Some(id) if !is_wanted(&at.topic, id, at.partition) => {
-                        tracing::warn!(folder = %at, topic_id = %id, "removing a folder without a replica on this broker");
-                        strays.push(at.clone());
-                    }
-                    id => _ = self.known_dirs().insert(at.clone(), id.map_or(KnownDir::Present, KnownDir::Identified)),
-                }
-            }
-        }
-        self.forget(&strays)?;
-        for stray in &strays {
-            deleted.push(self.rename_without_sync(&stray.topic, stray.partition, unique())?);
-        }
-        if !deleted.is_empty() {
-            self.sync()?;
-        }
-        Ok(deleted)
     }
 }

@@ -146,8 +146,10 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
             manager.health.begin_step(VitalThread::MetadataPublisher);
             manager.replicas.folder.create_logs(step.iter().map(|(change, _)| (&change.topic.name, change.key)));
         }
-        let update =
-            |(change, action): &(&PartitionDelta<'_>, ReplicaAction)| manager.update(change, *action, is_new, is_retry);
+        let image = self.image;
+        let update = |(change, action): &(&PartitionDelta<'_>, ReplicaAction)| {
+            manager.update(image, change, *action, is_new, is_retry)
+        };
         let updates = changes.iter().filter(|(_, action)| *action != ReplicaAction::Keep).count();
         let updated = if updates > 1 { in_parallel(changes, update) } else { changes.iter().map(update).collect() };
         let any_stale_checkpoint = updated.iter().any(|updated| updated.has_stale_checkpoint);
@@ -182,6 +184,7 @@ impl ReplicaManager {
     /// Applies a change to this broker's replica. Blocks on the disk.
     fn update(
         &self,
+        image: &Image,
         change: &PartitionDelta<'_>,
         action: ReplicaAction,
         is_new: bool,
@@ -189,7 +192,7 @@ impl ReplicaManager {
     ) -> UpdatedReplica {
         self.health.begin_step(VitalThread::MetadataPublisher);
         if action == ReplicaAction::Open {
-            let (replica, has_stale_checkpoint) = self.open_replica(change, is_new, is_retry);
+            let (replica, has_stale_checkpoint) = self.open_replica(image, change, is_new, is_retry);
             return UpdatedReplica { is_offline: replica.is_none(), has_stale_checkpoint, replica };
         }
         let topic = self.replicas.topic_by_id(change.key.topic);
@@ -275,7 +278,13 @@ impl ReplicaManager {
 
     /// Opens a replica. Returns it, and whether the checkpoints on disk have wrong offsets for it. `None` if it
     /// cannot be opened: it is offline then, without effect on other replicas.
-    fn open_replica(&self, change: &PartitionDelta<'_>, is_new: bool, is_retry: bool) -> (Option<Arc<Replica>>, bool) {
+    fn open_replica(
+        &self,
+        image: &Image,
+        change: &PartitionDelta<'_>,
+        is_new: bool,
+        is_retry: bool,
+    ) -> (Option<Arc<Replica>>, bool) {
         let (topic, index, settings) = (change.topic, change.key.partition, &self.share_settings(&change.settings));
         let at = TopicPartition { topic: topic.name.clone(), partition: index };
         let spec = ReplicaSpec {
@@ -289,7 +298,7 @@ impl ReplicaManager {
             is_new,
         };
         if is_new && !self.replicas.folder.is_prepared(&spec) {
-            self.remove_stray_folder(topic, index);
+            self.remove_stray_folder(image, topic, index);
         }
         let bytes = if is_new { 0 } else { self.replicas.folder.bytes_to_recover(&topic.name, index) };
         let mut recovery = self.health.recovery(bytes);
@@ -364,13 +373,10 @@ impl ReplicaManager {
         self.damaged.lock().unwrap_or_else(PoisonError::into_inner).push(change.key);
     }
 
-    /// Removes a folder with the name of a new replica: it is left from a deleted topic or a moved replica whose
-    /// folder could not be renamed.
-    fn remove_stray_folder(&self, topic: &TopicImage, index: i32) {
-        let renamed = self.replicas.folder.has_partition(&topic.name, index).and_then(|is_there| {
-            is_there.then(|| self.replicas.folder.rename_deleted(&topic.name, index, self.random.uuid())).transpose()
-        });
-        match renamed {
+    /// Removes or sets aside a folder with the name of a new replica. Usually it is left from a deleted topic or a moved
+    /// replica whose folder could not be renamed.
+    fn remove_stray_folder(&self, image: &Image, topic: &TopicImage, index: i32) {
+        match self.replicas.folder.free_name(image, topic, index, self.random.uuid()) {
             Ok(Some(path)) => {
                 tracing::warn!(topic = %topic.name, partition = index, "removing the folder of a deleted partition");
                 self.remove_folders_later(vec![path], Duration::ZERO);

@@ -80,7 +80,7 @@ impl Cluster {
         let clock = ManualClock::new();
         let broker = folder.broker_with(0, Arc::clone(&clock), settings, handle, peers);
         let mut image = Image::empty();
-        let cluster_record = ClusterRecord { cluster_id: "test".to_owned() }.into();
+        let cluster_record = ClusterRecord { cluster_id: "test".to_owned(), ..ClusterRecord::default() }.into();
         for record in [cluster_record, FeatureLevelRecord { level }.into()] {
             image.apply_mut(EPOCH, &record).unwrap();
         }

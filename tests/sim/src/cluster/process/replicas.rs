@@ -155,13 +155,11 @@ fn topic_defaults() -> TopicDefaults {
 impl Process {
     pub(super) fn remove_strays(&mut self, image: &Image) {
         let (id, random) = (self.id, &mut self.random);
-        let is_wanted = |name: &TopicName, topic, index| {
-            let topic = image.topic_by_id(topic).filter(|topic| topic.name == *name);
-            let partition = topic.and_then(|topic| topic.partitions.get(usize::try_from(index).ok()?));
-            partition.is_some_and(|partition| partition.replicas.contains(&id))
-        };
-        let strays = self.folder.rename_strays(is_wanted, || Uuid::from_u128(random.number().into()));
-        let removed = strays.and_then(|strays| strays.iter().try_for_each(|stray| self.folder.remove(stray)));
+        let strays = self.folder.rename_strays((image, id), || {}, || Uuid::from_u128(random.number().into()));
+        let removed = strays.and_then(|strays| {
+            self.damaged.extend(strays.displaced);
+            strays.deleted.iter().try_for_each(|stray| self.folder.remove(stray))
+        });
         if let Err(error) = removed {
             self.fail(error.to_string());
         }
@@ -184,7 +182,8 @@ impl Process {
             forget_replacement(&self.disk, &topic.name, key.partition);
         }
         if is_new {
-            self.delete_folder(&topic.name, key.partition);
+            let unique = Uuid::from_u128(self.random.number().into());
+            self.remove_renamed(self.folder.free_name(&self.newest, topic, key.partition, unique));
         }
         let spec = ReplicaSpec {
             topic: &topic.name,
@@ -267,10 +266,15 @@ impl Process {
     /// Deletes a partition's folder, if there is one.
     fn delete_folder(&mut self, topic: &TopicName, index: i32) {
         let unique = Uuid::from_u128(self.random.number().into());
-        let deleted = self.folder.has_partition(topic, index).and_then(|is_there| {
-            let renamed = is_there.then(|| self.folder.rename_deleted(topic, index, unique)).transpose()?;
-            renamed.map_or(Ok(()), |renamed| self.folder.remove(&renamed))
-        });
+        let renamed = self
+            .folder
+            .has_partition(topic, index)
+            .and_then(|is_there| is_there.then(|| self.folder.rename_deleted(topic, index, unique)).transpose());
+        self.remove_renamed(renamed);
+    }
+
+    fn remove_renamed(&mut self, renamed: Result<Option<std::path::PathBuf>, odradek_disk::DiskError>) {
+        let deleted = renamed.and_then(|renamed| renamed.map_or(Ok(()), |renamed| self.folder.remove(&renamed)));
         if let Err(error) = deleted
             && !error.is_no_space()
         {

@@ -1,0 +1,240 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Decides about directories that belong to no replica of this broker
+//! (docs/decisions/0029-only-proof-deletes-a-directory.md).
+//!
+//! Such a directory is deleted only if the metadata proves that its topic was deleted or that its replica moved away.
+//! Otherwise the metadata may be older than the directory, or the directory's topic id may be damaged, so it is set aside.
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use odradek_disk::DiskError;
+use odradek_log::{read_latest_leader_epoch, read_topic_id};
+use odradek_metadata::{Image, PartitionImage, TopicImage};
+use odradek_model::{BrokerId, TopicId, TopicIdPartition, TopicName, TopicPartition};
+use uuid::Uuid;
+
+use super::ReplicaFolder;
+use super::partition_dirs::{DELETED_SUFFIX, KnownDir};
+use super::set_aside::{former_name, set_aside_name};
+use crate::parallel::in_parallel;
+
+/// Several threads read this number of topic ids. One thread needs about a second for them without the page cache.
+const IDS_PER_STEP: usize = 1_024;
+
+/// The result of [`ReplicaFolder::rename_strays`].
+#[derive(Debug, Default)]
+pub struct Strays {
+    /// The renamed directories that are to be removed.
+    pub deleted: Vec<PathBuf>,
+    /// The replicas of this broker whose directories were set aside for another topic id. They may have lost their records,
+    /// so they count as damaged.
+    pub displaced: Vec<TopicIdPartition>,
+}
+
+/// What happens to a directory with the name of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Keep,
+    Delete,
+    /// With the reason.
+    SetAside(&'static str),
+}
+
+/// The partition with this index, if the topic has one.
+fn partition_of(topic: &TopicImage, index: i32) -> Option<&PartitionImage> {
+    topic.partitions.get(usize::try_from(index).ok()?).map(AsRef::as_ref)
+}
+
+/// The broker's replica that needs the directory with this name.
+fn replica_named(image: &Image, broker: BrokerId, at: &TopicPartition) -> Option<TopicIdPartition> {
+    let topic = image.topic(&at.topic)?;
+    let is_assigned = partition_of(topic, at.partition)?.replicas.contains(&broker);
+    is_assigned.then_some(TopicIdPartition { topic: topic.id, partition: at.partition })
+}
+
+impl ReplicaFolder {
+    /// Compares the directories with the first image of a process: renames those without a replica on this broker, and takes
+    /// back those that were set aside but belong to a replica. `progress` is called for each directory.
+    pub fn rename_strays(
+        &self,
+        (image, broker): (&Image, BrokerId),
+        progress: impl Fn(),
+        mut unique: impl FnMut() -> Uuid,
+    ) -> Result<Strays, DiskError> {
+        let (mut strays, mut found, mut set_aside) = (Strays::default(), Vec::new(), Vec::new());
+        for entry in self.disk.list(&self.path)?.into_iter().filter(|entry| entry.is_dir) {
+            if entry.name.ends_with(DELETED_SUFFIX) {
+                strays.deleted.push(self.path.join(&entry.name));
+            } else if former_name(&entry.name).is_some() {
+                set_aside.push(entry.name);
+            } else {
+                found.extend(self.partition_named(&entry.name));
+            }
+        }
+        let deleted_topics: BTreeSet<_> = image.deleted_topic_ids().collect();
+        let (mut doomed, mut unproven) = (Vec::new(), Vec::new());
+        let read = |at: &TopicPartition| read_topic_id(self.disk.as_ref(), &self.dir(&at.topic, at.partition));
+        for step in found.chunks(IDS_PER_STEP) {
+            let ids =
+                if step.len() == IDS_PER_STEP { in_parallel(step, read) } else { step.iter().map(read).collect() };
+            for (at, id) in step.iter().zip(ids) {
+                progress();
+                let id = id?;
+                match self.judge((image, broker), &deleted_topics, at, id)? {
+                    Verdict::Keep => {
+                        self.known_dirs().insert(at.clone(), id.map_or(KnownDir::Present, KnownDir::Identified));
+                    }
+                    Verdict::Delete => {
+                        tracing::info!(directory = %at, "removing the directory of a deleted topic or a moved replica");
+                        doomed.push(at.clone());
+                    }
+                    Verdict::SetAside(reason) => unproven.push((at.clone(), reason)),
+                }
+            }
+        }
+        // The checkpoints of a displaced replica stay: they tell each later start that its log is missing.
+        let unneeded = unproven.iter().map(|(at, _)| at).filter(|at| replica_named(image, broker, at).is_none());
+        self.forget(&unneeded.chain(&doomed).cloned().collect::<Vec<_>>())?;
+        for at in &doomed {
+            strays.deleted.push(self.rename_without_sync(&at.topic, at.partition, unique())?);
+        }
+        let earlier = set_aside.len();
+        for (at, reason) in &unproven {
+            progress();
+            set_aside.push(self.rename_to_set_aside(at, reason, unique())?);
+            strays.displaced.extend(replica_named(image, broker, at));
+        }
+        let mut kept = set_aside.split_off(earlier);
+        for name in set_aside {
+            progress();
+            if !self.take_back((image, broker), &name, &strays.displaced)? {
+                kept.push(name);
+            }
+        }
+        if earlier > 0 || !kept.is_empty() || !strays.deleted.is_empty() {
+            self.sync()?;
+        }
+        let kept = self.note_set_aside(kept)?;
+        if !kept.is_empty() {
+            tracing::warn!(
+                directories = kept.len(),
+                bytes = kept.iter().map(|directory| directory.bytes).sum::<u64>(),
+                "directories are set aside and take space; `odradek-broker set-aside` lists and deletes them"
+            );
+        }
+        Ok(strays)
+    }
+
+    /// Frees the name of a replica that is new on this broker. Returns a renamed directory that is to be removed: one of a
+    /// deleted topic, of an earlier assignment of this replica, or without records. Any other one is set aside.
+    pub fn free_name(
+        &self,
+        image: &Image,
+        topic: &TopicImage,
+        index: i32,
+        unique: Uuid,
+    ) -> Result<Option<PathBuf>, DiskError> {
+        if !self.has_partition(&topic.name, index)? {
+            return Ok(None);
+        }
+        let dir = self.dir(&topic.name, index);
+        let is_obsolete = match read_topic_id(self.disk.as_ref(), &dir)? {
+            Some(id) => id == topic.id || image.deleted_topic_ids().any(|deleted| deleted == id),
+            None => !self.has_records(&dir)?,
+        };
+        if is_obsolete {
+            return self.rename_deleted(&topic.name, index, unique).map(Some);
+        }
+        let at = TopicPartition { topic: topic.name.clone(), partition: index };
+        let name = self.rename_to_set_aside(&at, "a new topic has its name, and its own topic is unknown", unique)?;
+        self.sync()?;
+        self.note_set_aside(vec![name]).map(|_| None)
+    }
+
+    fn partition_named(&self, name: &str) -> Option<TopicPartition> {
+        let (topic, index) = name.rsplit_once('-')?;
+        let at = TopicPartition { topic: TopicName::new(topic).ok()?, partition: index.parse().ok()? };
+        // `orders-01` is not the directory of a partition.
+        self.dir(&at.topic, at.partition).ends_with(name).then_some(at)
+    }
+
+    /// Decides about the directory of `at`, which contains the topic id `id`.
+    fn judge(
+        &self,
+        (image, broker): (&Image, BrokerId),
+        deleted_topics: &BTreeSet<TopicId>,
+        at: &TopicPartition,
+        id: Option<TopicId>,
+    ) -> Result<Verdict, DiskError> {
+        let replica = replica_named(image, broker, at);
+        if replica.is_some_and(|replica| id.is_none_or(|id| id == replica.topic)) {
+            return Ok(Verdict::Keep);
+        }
+        let dir = self.dir(&at.topic, at.partition);
+        let Some(id) = id else {
+            // Without records it may be the directory of another program.
+            let reason = "its partition.metadata is missing or corrupt, and no replica has its name";
+            return Ok(if self.has_records(&dir)? { Verdict::SetAside(reason) } else { Verdict::Keep });
+        };
+        let Some(topic) = image.topic_by_id(id) else {
+            let reason = "the metadata does not know the topic id in its partition.metadata";
+            return Ok(if deleted_topics.contains(&id) { Verdict::Delete } else { Verdict::SetAside(reason) });
+        };
+        let Some(partition) = partition_of(topic, at.partition).filter(|_| topic.name == at.topic) else {
+            return Ok(Verdict::SetAside("the topic in its partition.metadata has no partition with this name"));
+        };
+        // These lists are all empty after metadata was lost with excluded voters, which also raises the leader epochs.
+        let has_history =
+            !(partition.isr.is_empty() && partition.elr.is_empty() && partition.last_known_isr.is_empty());
+        let latest = read_latest_leader_epoch(self.disk.as_ref(), &dir)?;
+        Ok(if has_history && latest.is_none_or(|latest| latest <= partition.leader_epoch) {
+            Verdict::Delete
+        } else {
+            Verdict::SetAside("the metadata assigns it to other brokers, but may be older than its records")
+        })
+    }
+
+    fn has_records(&self, dir: &Path) -> Result<bool, DiskError> {
+        let is_segment = |name: &str| Path::new(name).extension().is_some_and(|extension| extension == "log");
+        Ok(self.disk.list(dir)?.iter().any(|file| file.len > 0 && is_segment(&file.name)))
+    }
+
+    /// Returns the new name. [`Self::sync`] has to follow.
+    fn rename_to_set_aside(&self, at: &TopicPartition, reason: &str, unique: Uuid) -> Result<String, DiskError> {
+        self.known_dirs().remove(at);
+        let dir = self.dir(&at.topic, at.partition);
+        let name = set_aside_name(&format!("{}-{}", at.topic, at.partition), unique);
+        self.disk.rename(&dir, &self.path.join(&name))?;
+        tracing::warn!(directory = %dir.display(), renamed = name, reason, "set a directory aside; its records are not served");
+        Ok(name)
+    }
+
+    /// Gives a directory its name back if it belongs to a replica of this broker that has no directory. Returns whether it did.
+    fn take_back(
+        &self,
+        (image, broker): (&Image, BrokerId),
+        name: &str,
+        displaced: &[TopicIdPartition],
+    ) -> Result<bool, DiskError> {
+        let from = self.path.join(name);
+        let Some(former) = former_name(name).and_then(|former| self.partition_named(former)) else { return Ok(false) };
+        let topic = read_topic_id(self.disk.as_ref(), &from)?.and_then(|id| image.topic_by_id(id));
+        // The former name may have been shortened.
+        let Some(topic) = topic.filter(|topic| topic.name.as_str().starts_with(former.topic.as_str())) else {
+            return Ok(false);
+        };
+        let at = TopicPartition { topic: topic.name.clone(), partition: former.partition };
+        let to = self.dir(&at.topic, at.partition);
+        if replica_named(image, broker, &at).is_none() || self.disk.exists(&to)? {
+            return Ok(false);
+        }
+        if displaced.contains(&TopicIdPartition { topic: topic.id, partition: at.partition }) {
+            // The checkpoints are those of the directory that had this name until now.
+            self.forget(std::slice::from_ref(&at))?;
+        }
+        self.disk.rename(&from, &to)?;
+        tracing::info!(directory = name, partition = %at, "took a directory back, since the metadata knows its topic");
+        self.known_dirs().insert(at, KnownDir::TakenBack);
+        Ok(true)
+    }
+}
