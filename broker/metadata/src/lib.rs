@@ -47,7 +47,7 @@ pub use image::{
     LastKnownReplica, PartitionImage, ScramUsers, TopicImage, apply,
 };
 pub use log::{
-    MAX_BATCH_BYTES, MAX_VOTERS_BYTES, MetadataBatch, MetadataLog, MetadataLogError, MetadataRecoveryReport,
-    PromiseFile, SnapshotJob, WrittenSnapshot, read_promise,
+    ExpectedMetadata, MAX_BATCH_BYTES, MAX_VOTERS_BYTES, MetadataBatch, MetadataLog, MetadataLogError,
+    MetadataRecoveryReport, PromiseFile, SnapshotJob, WrittenSnapshot, read_promise,
 };
 pub use records::Record;

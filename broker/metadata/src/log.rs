@@ -3,10 +3,10 @@
 //! "Commit" and "Directory identity").
 //!
 //! The folder contains segments `<first offset, 20 digits>.log` of batches ([`batch`]), one valid snapshot at most
-//! (`<end offset>.snapshot`, [`snapshot`]), and the promise file ([`promise`]). At most one write is not yet fsynced.
-//! So damage is either a torn write at the end, which is truncated with a warning, or corruption, which is an error:
-//! the caller then creates a new directory id, and the broker is no longer a voter. After a failed fsync the process
-//! must stop.
+//! (`<end offset>.snapshot`, [`snapshot`]), the promise file ([`promise`]), and a file that says how far these are
+//! fsynced ([`durable_state`]). At most one write is not yet fsynced. So damage is either a torn write beyond that point,
+//! which is truncated with a warning, or an error: the broker must not vote with such a log. After a failed fsync the
+//! process must stop.
 //!
 //! Bound on replay: a snapshot is due when the log has grown by more than the size of the last snapshot and by more
 //! than 1 MiB ([`MetadataLog::is_snapshot_due`]). So a start reads at most the snapshot, the same amount again, 1 MiB
@@ -16,6 +16,7 @@
 //! Must not interpret records except by applying them to an [`Image`], and must not depend on the quorum.
 
 mod batch;
+mod durable_state;
 mod promise;
 mod recovery;
 mod replication;
@@ -27,10 +28,11 @@ use std::sync::Arc;
 
 use batch::Batch;
 pub use batch::MAX_BATCH_BYTES;
-use odradek_disk::{Disk, DiskError, DiskFile, DiskOperation, OpenMode, mark_failed_sync};
+use durable_state::{DurableState, DurableStateFile};
+use odradek_disk::{Disk, DiskError, DiskErrorKind, DiskFile, DiskOperation, OpenMode, mark_failed_sync};
 use odradek_model::{ControllerEpoch, LogPosition, Offset, Promise};
 pub use promise::{MAX_VOTERS_BYTES, PromiseFile, read_promise};
-pub use recovery::MetadataRecoveryReport;
+pub use recovery::{ExpectedMetadata, MetadataRecoveryReport};
 use replication::MAX_RECENT_BATCHES;
 pub use replication::MetadataBatch;
 use thiserror::Error;
@@ -41,6 +43,8 @@ use crate::{ApplyError, Image, Record};
 
 /// Minimum growth of the log between snapshots. Replaying 1 MiB takes milliseconds.
 const MIN_BYTES_BETWEEN_SNAPSHOTS: u64 = 1 << 20;
+/// An empty file that marks a log as the replacement of a damaged one, until it has caught up with a controller.
+const REBUILD_MARKER: &str = "rebuilding";
 
 /// Why the log cannot be used.
 #[derive(Debug, Error)]
@@ -96,6 +100,14 @@ impl MetadataLogError {
             _ => true,
         }
     }
+
+    /// Whether files of the log are missing, corrupt or older than the others.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Disk(error) => error.kind == DiskErrorKind::TooLarge,
+            other => matches!(other, Self::MissingFiles { .. } | Self::Corrupt { .. }),
+        }
+    }
 }
 
 /// Whether the old or the new state may survive a restart after this failure.
@@ -120,6 +132,9 @@ pub struct MetadataLog {
     /// First offset and byte position of the latest batches in the active segment; at most [`MAX_RECENT_BATCHES`].
     recent_batches: VecDeque<(Offset, u64)>,
     promise_file: PromiseFile,
+    durable_state: DurableStateFile,
+    /// See [`Self::is_rebuilding`].
+    is_rebuilding: bool,
     snapshot_epoch: ControllerEpoch,
     snapshot_end: Offset,
     snapshot_bytes: u64,
@@ -167,10 +182,27 @@ impl MetadataLog {
     /// # Errors
     /// [`MetadataLogError::NotEmpty`] if the folder has any file; disk errors.
     pub fn format(disk: &dyn Disk, dir: &Path) -> Result<(), MetadataLogError> {
+        Self::create(disk, dir, false)
+    }
+
+    /// As [`Self::format`], in place of a damaged log. See [`Self::is_rebuilding`].
+    ///
+    /// # Errors
+    /// As [`Self::format`].
+    pub fn format_for_rebuild(disk: &dyn Disk, dir: &Path) -> Result<(), MetadataLogError> {
+        Self::create(disk, dir, true)
+    }
+
+    fn create(disk: &dyn Disk, dir: &Path, is_rebuilding: bool) -> Result<(), MetadataLogError> {
         if disk.exists(dir)? && !disk.list(dir)?.is_empty() {
             return Err(MetadataLogError::NotEmpty(dir.to_owned()));
         }
         disk.create_dir_all(dir)?;
+        if is_rebuilding {
+            // First, so that no crash leaves a log that opens without the marker.
+            disk.open(&dir.join(REBUILD_MARKER), OpenMode::CreateNew)?.sync()?;
+            disk.sync_dir(dir)?;
+        }
         disk.open(&segment_path(dir, 0), OpenMode::CreateNew)?.sync()?;
         promise::write(disk, dir, &PromiseFile::default())?;
         disk.sync_dir(dir)?;
@@ -178,6 +210,37 @@ impl MetadataLog {
             disk.sync_dir(parent)?;
         }
         Ok(())
+    }
+
+    /// Whether this log replaces a damaged one, and may still lack records and promises of its predecessor.
+    pub fn is_rebuilding(&self) -> bool {
+        self.is_rebuilding
+    }
+
+    /// Records that the log has caught up with a controller.
+    ///
+    /// # Errors
+    /// Disk errors; see [`MetadataLogError::is_fatal`].
+    pub fn complete_rebuild(&mut self) -> Result<(), MetadataLogError> {
+        self.check_running()?;
+        let removed = odradek_disk::remove_if_exists(self.disk.as_ref(), &self.dir.join(REBUILD_MARKER));
+        removed.and_then(|()| self.disk.sync_dir(&self.dir)).map_err(|error| self.stop_if_unknown(error))?;
+        self.is_rebuilding = false;
+        Ok(())
+    }
+
+    /// Makes the stored end durable at a stop, so that no later damage passes for a torn write, even after a loss of power.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn sync_stored_end(&self) -> Result<(), MetadataLogError> {
+        self.check_running()?;
+        Ok(self.durable_state.sync()?)
+    }
+
+    /// To be called after the log or the promise was fsynced.
+    fn store_end(&self) {
+        self.durable_state.raise(DurableState { position: self.position(), promised_epoch: self.promised().epoch });
     }
 
     /// The last epoch and the end offset of the log.
@@ -229,6 +292,7 @@ impl MetadataLog {
         self.write_and_sync(&bytes)?;
         self.add_batch(epoch, base, at);
         self.end += records.len() as i64;
+        self.store_end();
         Ok(base)
     }
 
@@ -263,7 +327,7 @@ impl MetadataLog {
     }
 
     /// Stores and fsyncs the caller's data about voters, which is opaque here. It is in the same file as the promise:
-    /// without either, the broker is no longer a voter (coordination.md, "Directory identity").
+    /// without either, the broker must not vote (coordination.md, "Damaged metadata").
     ///
     /// # Errors
     /// Disk errors; see [`MetadataLogError::is_fatal`].
@@ -283,6 +347,7 @@ impl MetadataLog {
     fn write_promise_file(&mut self, next: PromiseFile) -> Result<(), MetadataLogError> {
         promise::write(self.disk.as_ref(), &self.dir, &next).map_err(|error| self.stop_if_unknown(error))?;
         self.promise_file = next;
+        self.store_end();
         Ok(())
     }
 
@@ -313,6 +378,7 @@ impl MetadataLog {
             return Ok(self.end);
         }
         self.stopped = true;
+        self.durable_state.clear()?;
         while self.segments.len() > 1 && self.segments.last().is_some_and(|(start, _)| *start > end) {
             let (start, _) = self.segments.pop().expect("more than one segment");
             self.disk.remove_file(&segment_path(&self.dir, start))?;
@@ -346,6 +412,7 @@ impl MetadataLog {
         // remains. With the epoch of a truncated record, this log would compare as more advanced than it is
         // (coordination.md, "Catching up").
         self.epochs.retain(|(epoch, first)| *epoch <= snapshot_epoch || *first < new_end);
+        self.store_end();
         self.stopped = false;
         Ok(self.end)
     }
@@ -439,6 +506,9 @@ impl MetadataLog {
             // it, the next start would read it as part of the new log.
             self.truncate_to(end)?;
         }
+        if (LogPosition { epoch: image.epoch(), end }) < self.position() {
+            self.durable_state.clear().map_err(|error| self.stop_if_unknown(error))?;
+        }
         self.record_snapshot(self.snapshot_job(&image, true).run())?;
         self.bytes_since_snapshot = 0;
         self.stopped = true;
@@ -453,6 +523,7 @@ impl MetadataLog {
         self.recent_batches.clear();
         self.end = image.end_offset();
         self.epochs = vec![(image.epoch(), image.end_offset())];
+        self.store_end();
         self.delete_obsolete_files()?;
         self.stopped = false;
         Ok(image)

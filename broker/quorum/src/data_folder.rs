@@ -3,7 +3,8 @@
 //!
 //! A folder is only written to if it belongs to this broker. Formatting first writes the identity as incomplete,
 //! then lets the caller prepare the other files, and marks the identity complete last. So a format that was
-//! interrupted is detected and repeated. Must not depend on the content of the other files.
+//! interrupted is detected and repeated. The identity has a checksum, and a second file with the same content
+//! replaces it if it is lost or damaged. Must not depend on the content of the other files.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,8 +15,12 @@ use odradek_model::{BrokerId, ClusterId, DirectoryId};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::checksum::checksum;
+
 /// The file name of the identity.
 pub const IDENTITY_FILE: &str = "odradek-meta.json";
+/// The copy of a complete identity. Older versions ignore it.
+const COPY_FILE: &str = "odradek-meta.copy.json";
 /// The name of the lock file, as in Kafka.
 const LOCK_FILE: &str = ".lock";
 /// The format that this version reads and writes.
@@ -74,7 +79,7 @@ pub enum DataFolderError {
         found: u64,
     },
     /// The identity cannot be read.
-    #[error("{IDENTITY_FILE} in the data folder {} is unreadable: {reason}", path.display())]
+    #[error("{IDENTITY_FILE} in the data folder {} is unreadable, and there is no intact copy: {reason}; restore the file from a backup", path.display())]
     Unreadable {
         /// The folder.
         path: PathBuf,
@@ -82,7 +87,7 @@ pub enum DataFolderError {
         reason: String,
     },
     /// The folder has files but no identity: another program's folder, or the identity was removed.
-    #[error("the data folder {} has no {IDENTITY_FILE} but contains {found:?}: it is not a folder of Odradek", path.display())]
+    #[error("the data folder {} has no {IDENTITY_FILE} but contains {found:?}: it is not a folder of Odradek, or has lost that file; use another folder, or restore the file from a backup", path.display())]
     Foreign {
         /// The folder.
         path: PathBuf,
@@ -134,8 +139,17 @@ struct Stored {
     complete: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     last_holder: Option<String>,
+    /// Of the fields that never change, since older versions preserve it when they change the others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    checksum: Option<u32>,
     #[serde(flatten)]
     other: BTreeMap<String, serde_json::Value>,
+}
+
+impl Stored {
+    fn computed_checksum(&self) -> u32 {
+        checksum(&(FORMAT_VERSION, &self.cluster_id, self.broker_id, &self.directory_id))
+    }
 }
 
 #[derive(Deserialize)]
@@ -147,6 +161,7 @@ struct VersionOnly {
 struct Found {
     identity: Identity,
     complete: bool,
+    has_checksum: bool,
     other: BTreeMap<String, serde_json::Value>,
 }
 
@@ -173,12 +188,13 @@ impl DataFolder {
         }
         disk.create_dir_all(path)?;
         let _lock = lock(disk.as_ref(), path)?;
-        write(disk.as_ref(), path, identity, false, BTreeMap::new())?;
+        write(disk.as_ref(), &path.join(IDENTITY_FILE), identity, false, BTreeMap::new())?;
         if let Some(parent) = path.parent() {
             disk.sync_dir(parent)?;
         }
         prepare(path, is_retry).map_err(|reason| DataFolderError::Prepare { path: path.to_owned(), reason })?;
-        write(disk.as_ref(), path, identity, true, BTreeMap::new())
+        write(disk.as_ref(), &path.join(IDENTITY_FILE), identity, true, BTreeMap::new())?;
+        write(disk.as_ref(), &path.join(COPY_FILE), identity, true, BTreeMap::new())
     }
 
     /// Reads the identity without locking the folder. `None` if it is missing, empty or incompletely formatted.
@@ -226,6 +242,37 @@ impl DataFolder {
         Ok(Self { disk, path: path.to_owned(), identity: found.identity, other: found.other, _lock: lock })
     }
 
+    /// Writes the identity or its copy again if it is missing or damaged, or is from an older version. A full volume
+    /// postpones that to the next start.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn repair_identity(&self) -> Result<(), DataFolderError> {
+        let disk = self.disk.as_ref();
+        for name in [IDENTITY_FILE, COPY_FILE] {
+            let file = self.path.join(name);
+            match read(disk, &self.path, name) {
+                Ok(Some(found)) if found.complete && found.identity.directory_id == self.identity.directory_id => {
+                    if found.has_checksum {
+                        continue;
+                    }
+                }
+                Ok(None) if name == COPY_FILE => {}
+                Err(error @ DataFolderError::Disk(_)) => return Err(error),
+                _ => {
+                    tracing::warn!(file = %file.display(), "an identity file is missing or damaged; writing it again from the other one")
+                }
+            }
+            match write(disk, &file, &self.identity, true, self.other.clone()) {
+                Err(DataFolderError::Disk(error)) if error.is_no_space() => {
+                    tracing::warn!(%error, "cannot write an identity file; the next start retries");
+                }
+                written => written?,
+            }
+        }
+        Ok(())
+    }
+
     /// The identity of the folder.
     pub fn identity(&self) -> &Identity {
         &self.identity
@@ -242,7 +289,7 @@ impl DataFolder {
     /// Disk errors.
     pub fn set_last_holder(&mut self, holder: &str) -> Result<(), DataFolderError> {
         let identity = Identity { last_holder: Some(holder.to_owned()), ..self.identity.clone() };
-        write(self.disk.as_ref(), &self.path, &identity, true, self.other.clone())?;
+        write(self.disk.as_ref(), &self.path.join(IDENTITY_FILE), &identity, true, self.other.clone())?;
         self.identity = identity;
         Ok(())
     }
@@ -255,21 +302,41 @@ fn lock(disk: &dyn Disk, path: &Path) -> Result<Box<dyn DiskLock>, DataFolderErr
     })
 }
 
-/// Reads the identity.
+/// Reads the identity, or its copy if the identity is missing, damaged, or from before the end of the format.
 fn find(disk: &dyn Disk, path: &Path) -> Result<Found, DataFolderError> {
-    let file = path.join(IDENTITY_FILE);
+    let found = read(disk, path, IDENTITY_FILE);
+    if matches!(found, Ok(None | Some(Found { complete: false, .. })) | Err(DataFolderError::Unreadable { .. }))
+        && let Ok(Some(copy)) = read(disk, path, COPY_FILE)
+    {
+        return Ok(copy);
+    }
+    match found? {
+        Some(found) => Ok(found),
+        None => Err(without_identity(disk, path)?),
+    }
+}
+
+/// Reads one of the two identity files; `None` if it does not exist.
+fn read(disk: &dyn Disk, path: &Path, name: &str) -> Result<Option<Found>, DataFolderError> {
+    let file = path.join(name);
     let unreadable = |reason: String| DataFolderError::Unreadable { path: path.to_owned(), reason };
     let bytes = match read_small_file(disk, &file, MAX_BYTES) {
         Ok(Some(bytes)) => bytes,
-        Ok(None) => return Err(without_identity(disk, path)?),
+        Ok(None) => return Ok(None),
         Err(error) if error.kind == DiskErrorKind::TooLarge => return Err(unreadable(error.to_string())),
         Err(error) => return Err(error.into()),
     };
     let version: VersionOnly = serde_json::from_slice(&bytes).map_err(|error| unreadable(error.to_string()))?;
-    if version.format_version > u64::from(FORMAT_VERSION) {
+    let stored = serde_json::from_slice::<Stored>(&bytes);
+    // A newer format has another checksum. With the checksum of this format, the version number is damaged.
+    let matches = stored.as_ref().ok().and_then(|stored| Some(stored.checksum? == stored.computed_checksum()));
+    if version.format_version > u64::from(FORMAT_VERSION) && matches != Some(true) {
         return Err(DataFolderError::NewerFormat { path: path.to_owned(), found: version.format_version });
     }
-    let stored: Stored = serde_json::from_slice(&bytes).map_err(|error| unreadable(error.to_string()))?;
+    let stored = stored.map_err(|error| unreadable(error.to_string()))?;
+    if matches.is_some_and(|matches| !matches || stored.format_version != FORMAT_VERSION) {
+        return Err(unreadable("the checksum is wrong".to_owned()));
+    }
     let identity = Identity {
         cluster_id: ClusterId::new(&stored.cluster_id).map_err(|error| unreadable(error.to_string()))?,
         broker_id: BrokerId(stored.broker_id),
@@ -282,7 +349,7 @@ fn find(disk: &dyn Disk, path: &Path) -> Result<Found, DataFolderError> {
     if identity.broker_id.0 < 0 {
         return Err(unreadable(format!("the broker id is {}", identity.broker_id)));
     }
-    Ok(Found { identity, complete: stored.complete, other: stored.other })
+    Ok(Some(Found { identity, complete: stored.complete, has_checksum: matches.is_some(), other: stored.other }))
 }
 
 /// The error for a folder without identity. A new file system has `lost+found`; an interrupted format may have left the
@@ -302,23 +369,25 @@ fn without_identity(disk: &dyn Disk, path: &Path) -> Result<DataFolderError, Dis
 
 fn write(
     disk: &dyn Disk,
-    path: &Path,
+    file: &Path,
     identity: &Identity,
     complete: bool,
     other: BTreeMap<String, serde_json::Value>,
 ) -> Result<(), DataFolderError> {
-    let stored = Stored {
+    let mut stored = Stored {
         format_version: FORMAT_VERSION,
         cluster_id: identity.cluster_id.as_str().to_owned(),
         broker_id: identity.broker_id.0,
         directory_id: identity.directory_id.to_string(),
         complete,
         last_holder: identity.last_holder.clone(),
+        checksum: None,
         other,
     };
+    stored.checksum = Some(stored.computed_checksum());
     let mut bytes = serde_json::to_vec_pretty(&stored).expect("texts and numbers have a JSON form");
     bytes.push(b'\n');
-    Ok(write_file_durably(disk, &path.join(IDENTITY_FILE), &bytes)?)
+    Ok(write_file_durably(disk, file, &bytes)?)
 }
 
 #[cfg(test)]

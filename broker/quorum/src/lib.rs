@@ -12,6 +12,7 @@
 //! implementation that leaves the process returns within a deadline of its own.
 
 mod broker_lock;
+mod checksum;
 mod data_folder;
 mod lease;
 pub mod quorum;

@@ -63,6 +63,7 @@ mod message;
 mod planted;
 mod promises;
 mod random;
+mod rebuild;
 mod recovery;
 mod replica_state;
 mod settings;

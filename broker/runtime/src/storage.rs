@@ -1,15 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Opens the data folder: locks the broker id, formats an empty folder, checks and locks the folder, and opens the
-//! metadata log. Checks come before changes. All functions block.
+//! metadata log, or replaces a damaged one. Checks come before changes. All functions block.
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_disk::{Disk, DiskError, RealDisk};
-use odradek_metadata::{MetadataLog, MetadataLogError};
+use odradek_metadata::{ExpectedMetadata, MetadataLog, MetadataLogError, read_promise};
 use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId, Voter};
 use odradek_process::clock::Random;
-use odradek_quorum::{BrokerLock, BrokerLockError, DataFolder, DataFolderError, FileLease, Identity, LeaseError};
+use odradek_quorum::quorum::VoterSets;
+use odradek_quorum::{
+    BrokerLock, BrokerLockError, ControllerLease as _, DataFolder, DataFolderError, FileLease, Identity, LeaseError,
+};
+use odradek_replicas::folder::{read_clean_shutdown_epoch, set_aside_name};
 use uuid::Uuid;
 
 use crate::metadata_node::{QuorumLog, QuorumLogError};
@@ -51,6 +55,12 @@ pub enum StorageError {
     /// The metadata log cannot be opened.
     #[error(transparent)]
     Metadata(#[from] MetadataLogError),
+    /// The metadata log is damaged, and no other broker is known to have all of it.
+    #[error(
+        "{0}. No other broker has a complete copy, so this broker does not start; its data is unchanged. Restore the data \
+         directory from a backup, or see docs/guides/operating.md, \"A damaged metadata log\""
+    )]
+    OnlyMetadataDamaged(MetadataLogError),
     /// The stored promise or voters cannot be read.
     #[error("{0}")]
     Quorum(String),
@@ -106,6 +116,8 @@ pub(crate) struct StorageOptions<'a> {
     pub(crate) lease: Option<&'a FileLease>,
     /// The Lease file, if brokers share one. Locks of broker ids are beside it.
     pub(crate) shared_lease_file: Option<&'a Path>,
+    /// Whether this is the only broker of its cluster, with the Lease in its data folder.
+    pub(crate) is_single_broker: bool,
     /// Uid of the pod, on Kubernetes.
     pub(crate) pod_uid: Option<&'a str>,
 }
@@ -133,8 +145,8 @@ impl Storage {
         let storage = Self { folder, incarnation: random.uuid(), _broker_lock: broker_lock };
         let last_holder = storage.folder.identity().last_holder.as_deref();
         let restarted = last_holder.is_some() && last_holder == options.pod_uid;
-        let (log, image, report) = MetadataLog::open(Arc::clone(disk), &path.join(METADATA_FOLDER))?;
-        tracing::debug!(?report, end = image.end_offset(), "opened metadata log");
+        let log = open_metadata_log(disk, options, storage.voter(), random)?;
+        storage.folder.repair_identity()?;
         Ok((storage, QuorumLog::new(log)?, restarted))
     }
 
@@ -162,6 +174,47 @@ impl Storage {
     }
 }
 
+/// Opens the metadata log. A damaged one is set aside and replaced by an empty one, if other brokers can provide the
+/// metadata (docs/protocol/coordination.md, "Damaged metadata").
+fn open_metadata_log(
+    disk: &Arc<dyn Disk>,
+    options: &StorageOptions<'_>,
+    voter: Voter,
+    random: &dyn Random,
+) -> Result<MetadataLog, StorageError> {
+    let dir = options.path.join(METADATA_FOLDER);
+    let own_lease = options.lease.filter(|_| options.is_single_broker).map(FileLease::read).transpose()?.flatten();
+    let expected = ExpectedMetadata {
+        committed: own_lease.map(|lease| lease.committed).unwrap_or_default(),
+        registration: read_clean_shutdown_epoch(disk.as_ref(), options.path),
+    };
+    let error = match MetadataLog::open_expecting(Arc::clone(disk), &dir, expected) {
+        Ok((log, image, report)) => {
+            tracing::debug!(?report, end = image.end_offset(), "opened metadata log");
+            return Ok(log);
+        }
+        Err(error) if error.is_damage() => error,
+        Err(error) => return Err(error.into()),
+    };
+    let sets = read_promise(disk.as_ref(), &dir).ok().and_then(|stored| VoterSets::decode(&stored.voters).ok());
+    // An older copy of the promise file may be from the time when the cluster had one voter.
+    let is_promise_intact = !matches!(&error, MetadataLogError::Corrupt { path, .. } if path.ends_with("promise"));
+    if options.is_single_broker || (is_promise_intact && sets.is_some_and(|sets| sets.has_sole_voter(voter))) {
+        return Err(StorageError::OnlyMetadataDamaged(error));
+    }
+    let kept = options.path.join(set_aside_name(METADATA_FOLDER, random.uuid()));
+    tracing::error!(
+        %error, set_aside = %kept.display(),
+        "the metadata log is damaged; copying it from the controller, and not voting until then"
+    );
+    if disk.exists(&dir)? {
+        disk.rename(&dir, &kept)?;
+        disk.sync_dir(options.path)?;
+    }
+    MetadataLog::format_for_rebuild(disk.as_ref(), &dir)?;
+    Ok(MetadataLog::open(Arc::clone(disk), &dir)?.0)
+}
+
 fn check_space(disk: &dyn Disk, path: &Path, needed: u64) -> Result<(), StorageError> {
     // The data folder may not exist yet, so its nearest existing parent is checked.
     let mut existing = path;
@@ -179,6 +232,11 @@ fn check_space(disk: &dyn Disk, path: &Path, needed: u64) -> Result<(), StorageE
 }
 
 fn format(disk: &Arc<dyn Disk>, options: &StorageOptions<'_>, random: &dyn Random) -> Result<(), StorageError> {
+    // The identity is an older copy from the first start if the log beside it has been used.
+    if read_promise(disk.as_ref(), &options.path.join(METADATA_FOLDER)).is_ok_and(|stored| stored.promise.epoch > 0) {
+        let reason = "it describes an interrupted format, but the metadata log has been used".to_owned();
+        return Err(DataFolderError::Unreadable { path: options.path.to_owned(), reason }.into());
+    }
     let cluster_id = match options.cluster_id {
         Some(id) => id.clone(),
         None => ClusterId::from_random(random.bytes()),
@@ -224,7 +282,6 @@ mod tests {
 
     use super::*;
     use crate::system::SystemRandom;
-    use odradek_quorum::ControllerLease as _;
 
     #[test]
     fn the_folder_of_an_earlier_version_is_closed_to_other_users() {
@@ -237,6 +294,7 @@ mod tests {
                 broker_id: BrokerId(0),
                 lease: None,
                 shared_lease_file: None,
+                is_single_broker: false,
                 pod_uid: None,
             };
             drop(Storage::open(&(Arc::new(RealDisk) as Arc<dyn Disk>), &options, &SystemRandom).unwrap());
@@ -259,6 +317,7 @@ mod tests {
             broker_id: BrokerId(7),
             lease: None,
             shared_lease_file: None,
+            is_single_broker: false,
             pod_uid: None,
         };
         let _opened = Storage::open(&(Arc::new(RealDisk) as Arc<dyn Disk>), &options, &SystemRandom).unwrap();

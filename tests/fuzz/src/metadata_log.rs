@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The files of the metadata log, with any damage, and batches and snapshots from another broker. Opening returns an image
-//! or an error. The snapshot of an image that was accepted can be read again, and gives the same image.
+//! The files of the metadata log, with any damage, and batches and snapshots from another broker. The snapshot of an image
+//! that was accepted can be read again, and gives the same image. If a single file is damaged and no checksum is forged,
+//! opening yields all that was written, or else reports damage and changes nothing.
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
@@ -24,6 +25,7 @@ const FOLDER: &str = "/data/metadata";
 /// The target.
 pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     static VALID: LazyLock<Files> = LazyLock::new(valid_files);
+    check_damaged_file(input, &VALID)?;
     let mut files = VALID.clone();
     let is_from_peer: bool = input.arbitrary()?;
     if !is_from_peer {
@@ -45,6 +47,29 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     disk.restart(Outage::ProcessDeath);
     let (_, again) = open(&disk).expect("a broker reads the snapshot that it has written");
     assert_eq!((encoded(&again), again.end_offset()), (encoded(&image), image.end_offset()));
+    Ok(())
+}
+
+fn check_damaged_file(input: &Unstructured<'_>, valid: &Files) -> Result<()> {
+    let state = |(log, image): (MetadataLog, Image)| (encoded(&image), log.position(), log.promised().clone());
+    let folder = Path::new(FOLDER);
+    // The rest of the target reads the same bytes again, so that its corpus keeps its meaning.
+    let input = &mut Unstructured::new(input.peek_bytes(input.len()).unwrap_or_default());
+    let mut files = valid.clone();
+    let (name, mut bytes) = files.0.clone().into_iter().nth(input.choose_index(valid.0.len())?).expect("a valid index");
+    files.0.remove(&name);
+    if input.ratio(7, 8)? {
+        edit(input, &mut bytes)?;
+        files.0.insert(name, bytes);
+    }
+    let disk = files.to_disk(folder);
+    match MetadataLog::open(Arc::new(disk.clone()), folder) {
+        Ok((log, image, _)) => assert!(Some(state((log, image))) == open(&valid.to_disk(folder)).map(state)),
+        Err(error) => {
+            assert!(error.is_damage(), "{error}");
+            assert!(Files::read(&disk, folder).0 == files.0, "files were changed before this error: {error}");
+        }
+    }
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 //! Random histories of the quorum of the metadata log: the real members, with everything around them simulated.
 //!
 //! A run has a time of faults, then a time without. During the faults members are killed, paused, cut off, stopped
-//! cleanly, lose their folders, and get earlier copies of them;
+//! cleanly, lose their folders or only their metadata logs, and get earlier copies of them;
 //! messages are lost, late, repeated and out of order; the API server is
 //! unreachable, throttles, and loses responses; writes of the Lease take effect late; and the Lease is deleted,
 //! restored from a backup, and overwritten by other software, also with a holder that brokers cannot parse. The

@@ -72,6 +72,8 @@ happenings! {
         ReplacedFolderVotes,
         /// A voter's storage was replaced by an earlier copy that lacks committed records.
         VoterRestored,
+        /// A broker's damaged metadata log was replaced by an empty one.
+        MetadataLogDamaged,
         /// A change of voters took effect, and the controller did not learn of it.
         VoterChangeAppliedUnseen,
         LeaseRestoredToOtherVoters,

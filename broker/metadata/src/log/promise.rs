@@ -34,7 +34,7 @@ pub struct PromiseFile {
     pub voters: Vec<u8>,
 }
 
-fn path(dir: &Path) -> PathBuf {
+pub(super) fn path(dir: &Path) -> PathBuf {
     dir.join("promise")
 }
 
@@ -68,7 +68,7 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<PromiseFile, MetadataL
     let Some(bytes) = read_small_file(disk, &path, MAX_BYTES)? else {
         return Err(MetadataLogError::MissingFiles {
             path: dir.to_owned(),
-            reason: "the promise file is missing".to_owned(),
+            reason: format!("{} is missing", path.display()),
         });
     };
     if bytes.len() < FIXED || ![MAGIC, MAGIC_WITHOUT_VOTERS].iter().any(|magic| bytes[..4] == *magic) {

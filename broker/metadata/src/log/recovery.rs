@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use odradek_disk::{DirEntry, Disk, FAILED_SYNC_MARKER, OpenMode, clear_failed_sync, read_small_file, rewrite_durably};
-use odradek_model::{ControllerEpoch, Offset};
+use odradek_model::{BrokerEpoch, ControllerEpoch, LogPosition, Offset};
 use tracing::warn;
 
 use super::batch::{self, Batch, MAX_BATCH_BYTES};
+use super::durable_state::{self, DurableState, DurableStateFile};
 use super::{
-    MetadataLog, MetadataLogError, apply_error, promise, read_all, record_error, segment_path, snapshot, snapshot_path,
-    sync_segment,
+    MetadataLog, MetadataLogError, PromiseFile, REBUILD_MARKER, apply_error, promise, read_all, record_error,
+    segment_path, snapshot, snapshot_path, sync_segment,
 };
 use crate::Image;
 
@@ -25,6 +26,16 @@ pub struct MetadataRecoveryReport {
     pub replayed_records: u64,
     /// Truncated bytes of a torn write.
     pub torn_bytes: u64,
+}
+
+/// What files outside of the log's directory prove about the log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ExpectedMetadata {
+    /// The commit point in the Lease of a single broker, whose log has to reach it.
+    pub committed: LogPosition,
+    /// The registration in the clean-shutdown marker. The marker has no checksum, so it counts only for a log without a
+    /// stored end, such as the log of an older version.
+    pub registration: Option<BrokerEpoch>,
 }
 
 /// The content of a folder. Reading it changes no file.
@@ -46,10 +57,31 @@ impl MetadataLog {
     /// Opens and replays the log of a formatted folder.
     ///
     /// # Errors
-    /// [`MetadataLogError::MissingFiles`] and [`MetadataLogError::Corrupt`], after which the broker is no longer a
-    /// voter; [`MetadataLogError::UnsupportedVersion`]; disk errors. Errors while reading change no file.
+    /// Those for which [`MetadataLogError::is_damage`] holds; [`MetadataLogError::UnsupportedVersion`]; disk errors.
+    /// Errors while reading change no file.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<(Self, Image, MetadataRecoveryReport), MetadataLogError> {
-        let promise_file = promise::read(disk.as_ref(), dir)?;
+        Self::open_expecting(disk, dir, ExpectedMetadata::default())
+    }
+
+    /// Reads and checks all files as [`Self::open`] does, but changes none.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn verify(disk: &dyn Disk, dir: &Path) -> Result<(Image, MetadataRecoveryReport), MetadataLogError> {
+        read_checked(disk, dir, ExpectedMetadata::default()).map(|(_, replayed)| (replayed.image, replayed.report))
+    }
+
+    /// As [`Self::open`]. A log that falls short of `expected` is damaged.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn open_expecting(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        expected: ExpectedMetadata,
+    ) -> Result<(Self, Image, MetadataRecoveryReport), MetadataLogError> {
+        let (promise_file, mut replayed) = read_checked(disk.as_ref(), dir, expected)?;
+        let is_rebuilding = disk.exists(&dir.join(REBUILD_MARKER))?;
         if disk.exists(&dir.join(FAILED_SYNC_MARKER))? {
             warn!(folder = %dir.display(), "writing the metadata log again after a failed fsync");
             for (start, len) in list_by_offset(&disk.list(dir)?, ".log") {
@@ -57,7 +89,7 @@ impl MetadataLog {
             }
             clear_failed_sync(&*disk, dir)?;
         }
-        let mut replayed = replay(disk.as_ref(), dir)?;
+        let durable_state = DurableStateFile::open(disk.as_ref(), dir)?;
         // A killed process may have renamed a promise or a snapshot into place without an fsync of the folder.
         disk.sync_dir(dir)?;
         for path in &replayed.obsolete {
@@ -92,6 +124,8 @@ impl MetadataLog {
             epochs: replayed.epochs,
             recent_batches: VecDeque::new(),
             promise_file,
+            durable_state,
+            is_rebuilding,
             snapshot_epoch: replayed.snapshot_epoch,
             snapshot_end: replayed.report.snapshot_end,
             snapshot_bytes: replayed.snapshot_bytes,
@@ -99,8 +133,43 @@ impl MetadataLog {
             unfinished_snapshot: None,
             stopped: false,
         };
+        log.store_end();
         Ok((log, image, replayed.report))
     }
+}
+
+/// Reads the promise and the log, and checks that neither ends before a state that is known to have been fsynced.
+fn read_checked(
+    disk: &dyn Disk,
+    dir: &Path,
+    expected: ExpectedMetadata,
+) -> Result<(PromiseFile, Replayed), MetadataLogError> {
+    let stored = DurableState::read(disk, dir)?;
+    let promise_file = promise::read(disk, dir)?;
+    let promised = promise_file.promise.epoch;
+    if let Some(DurableState { promised_epoch, .. }) = stored.filter(|stored| stored.promised_epoch > promised) {
+        let reason = format!("it is an older copy with epoch {promised}, but epoch {promised_epoch} was promised");
+        return Err(MetadataLogError::Corrupt { path: promise::path(dir), position: 0, reason });
+    }
+    let replayed = replay(disk, dir)?;
+    let found = LogPosition { epoch: replayed.image.epoch(), end: replayed.image.end_offset() };
+    let proof = match (stored, expected.registration) {
+        (Some(stored), _) if found < stored.position => {
+            format!("the file `{}` shows that it was fsynced up to offset {}", durable_state::FILE, stored.position.end)
+        }
+        _ if found < expected.committed => {
+            format!("the controller Lease shows that it was committed up to offset {}", expected.committed.end)
+        }
+        (None, Some(epoch))
+            if replayed.image.highest_broker_epoch() < epoch && !disk.exists(&dir.join(REBUILD_MARKER))? =>
+        {
+            format!("the clean-shutdown marker names a later registration with broker epoch {epoch}")
+        }
+        _ => return Ok((promise_file, replayed)),
+    };
+    let (start, position) = replayed.segments.last().copied().unwrap_or((found.end, 0));
+    let reason = format!("the log ends at offset {}, but {proof}", found.end);
+    Err(MetadataLogError::Corrupt { path: segment_path(dir, start), position, reason })
 }
 
 /// The files with this extension: the offset in the name, and the length. Sorted by offset, as [`Disk::list`] sorts
@@ -165,9 +234,12 @@ pub(super) fn replay(disk: &dyn Disk, dir: &Path) -> Result<Replayed, MetadataLo
         replayed.obsolete.push(segment_path(dir, segments.remove(0).0));
     }
     match segments.first() {
-        None => return Err(missing("there is no segment")),
+        None => return Err(missing(&format!("there is no segment such as {snapshot_end:020}.log"))),
         Some((start, _)) if *start > snapshot_end => {
-            return Err(missing(&format!("the log begins at {start}, the snapshot ends at {snapshot_end}")));
+            return Err(missing(&format!(
+                "the log begins with {start:020}.log, but the records from offset {snapshot_end} on are in no earlier \
+                 segment, nor in a snapshot such as {start:020}.snapshot"
+            )));
         }
         Some(_) => {}
     }
@@ -175,14 +247,21 @@ pub(super) fn replay(disk: &dyn Disk, dir: &Path) -> Result<Replayed, MetadataLo
     for (i, (start, _)) in segments.iter().enumerate() {
         let path = segment_path(dir, *start);
         if *start != expected {
-            return Err(missing(&format!("{} begins where {expected} was expected", path.display())));
+            let previous = segments[i - 1].0;
+            return Err(missing(&format!(
+                "{} does not continue {previous:020}.log, which ends at offset {expected}",
+                path.display()
+            )));
         }
         let bytes = read_all(&disk.open(&path, OpenMode::Read)?)?;
         let valid = replayed.apply_segment(&path, &bytes, &mut expected, i + 1 == segments.len())?;
         replayed.segments.push((*start, valid as u64));
     }
     if replayed.image.end_offset() > expected {
-        return Err(missing(&format!("the log ends at {expected}, before its snapshot at {snapshot_end}")));
+        let last = segments[segments.len() - 1].0;
+        return Err(missing(&format!(
+            "{last:020}.log ends at offset {expected}, before the snapshot at {snapshot_end}"
+        )));
     }
     Ok(replayed)
 }

@@ -197,6 +197,7 @@ impl MetadataLog {
             self.add_batch(epoch, base, before + at);
         }
         self.end = position.end;
+        self.store_end();
         Ok(())
     }
 

@@ -192,6 +192,8 @@ fn put(disk: &SimulatedDisk, bytes: &[u8]) {
 #[test]
 fn a_torn_last_write_is_truncated() {
     let (disk, starts, bytes) = three_batches();
+    // The process died before the fsync of that write, so it has not stored the new end.
+    disk.remove_file(&dir().join(durable_state::FILE)).expect("removed");
     for cut in starts[2]..bytes.len() {
         put(&disk, &bytes[..cut]);
         let (log, image, report) = open(&disk);
@@ -199,6 +201,26 @@ fn a_torn_last_write_is_truncated() {
         assert_eq!(image.to_records(), expected(2));
         // The file itself was truncated.
         assert_eq!(open(&disk).2.torn_bytes, 0);
+    }
+}
+
+#[test]
+fn a_damaged_tail_that_was_fsynced_is_no_torn_write() {
+    for outage in [Outage::ProcessDeath, Outage::PowerLossOfAllUnsynced] {
+        let (disk, _, bytes) = three_batches();
+        if outage != Outage::ProcessDeath {
+            open(&disk).0.sync_stored_end().expect("synced");
+        }
+        disk.restart(outage);
+        for kept in 0..bytes.len() {
+            let zeroed = [&bytes[..kept], &vec![0; bytes.len() - kept]].concat();
+            for damaged in [&bytes[..kept], &zeroed] {
+                put(&disk, damaged);
+                let error = MetadataLog::open(arc(&disk), dir()).expect_err("damaged");
+                assert!(error.is_damage() && error.to_string().contains("00000000000000000000.log"), "{error}");
+                assert_eq!(disk.file_len(&segment_path(dir(), 0)).expect("exists"), Some(damaged.len() as u64));
+            }
+        }
     }
 }
 

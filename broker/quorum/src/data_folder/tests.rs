@@ -134,6 +134,33 @@ fn other_folders_are_refused_and_not_changed() {
 }
 
 #[test]
+fn either_identity_file_replaces_the_other() {
+    let simulated = SimulatedDisk::new(1);
+    let disk: Arc<dyn Disk> = Arc::new(simulated.clone());
+    format(&disk).expect("formats");
+    for name in [IDENTITY_FILE, COPY_FILE] {
+        let file = path().join(name);
+        let intact = read_small_file(disk.as_ref(), &file, MAX_BYTES).expect("reads").expect("exists");
+        let check = |damage: &str| {
+            let folder = open(&disk).unwrap_or_else(|error| panic!("{name}, {damage}: {error}"));
+            assert_eq!(*folder.identity(), identity(), "{name}, {damage}");
+            folder.repair_identity().expect("written");
+            let repaired = read(disk.as_ref(), path(), name).expect("reads").expect("exists");
+            assert!(repaired.identity == identity() && repaired.has_checksum, "{name}, {damage}");
+            write_file_durably(disk.as_ref(), &file, &intact).expect("written");
+        };
+        for bit in 0..8 * intact.len() as u64 {
+            simulated.corrupt(&file, bit / 8, 1 << (bit % 8));
+            check(&format!("bit {bit}"));
+        }
+        put(&disk, name, "");
+        check("empty");
+        disk.remove_file(&file).expect("removed");
+        check("deleted");
+    }
+}
+
+#[test]
 fn a_new_file_system_is_an_empty_folder() {
     let disk = disk();
     disk.create_dir_all(&path().join("lost+found")).expect("a folder");

@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The controller Lease of brokers on one machine: a JSON file, replaced atomically while its lock file is locked.
+//!
+//! A damaged file counts as a lost Lease, which the brokers recover (docs/protocol/coordination.md, "Lease recovery").
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use odradek_disk::{Disk, DiskErrorKind, DiskLock, DiskOperation, read_small_file, write_file_durably};
@@ -9,6 +12,7 @@ use odradek_model::{ClusterId, LogPosition};
 use serde::{Deserialize, Serialize};
 
 use super::{ControllerLease, LeaseChange, LeaseError, LeaseView, WriteOutcome, changed, created};
+use crate::checksum::checksum;
 
 /// Longest file. Five voters of 40 bytes, a holder of 80 and the names need far less.
 const MAX_BYTES: usize = 64 << 10;
@@ -20,6 +24,8 @@ pub struct FileLease {
     path: PathBuf,
     /// Excludes brokers of the same process, which share this Lease. The lock file excludes other processes.
     writing: Mutex<()>,
+    /// Whether the last read found the file damaged, so that the warning is not repeated.
+    is_damaged: AtomicBool,
 }
 
 /// Excludes other writers.
@@ -43,26 +49,47 @@ struct Stored {
     committed_epoch: i64,
     #[serde(default)]
     committed_end: i64,
+    /// Of the other fields. Earlier versions do not write it.
+    #[serde(default)]
+    checksum: Option<u32>,
+}
+
+impl Stored {
+    fn computed_checksum(&self) -> u32 {
+        let counts = [self.lease_transitions, self.sequence, self.committed_epoch, self.committed_end];
+        checksum(&(&self.uid, &self.cluster_id, &self.holder_identity, &self.voters, counts))
+    }
 }
 
 impl FileLease {
     /// The Lease in this file, which need not exist yet.
     pub fn at(disk: Arc<dyn Disk>, path: &Path) -> Self {
-        Self { disk, path: path.to_owned(), writing: Mutex::default() }
+        Self { disk, path: path.to_owned(), writing: Mutex::default(), is_damaged: AtomicBool::new(false) }
     }
 
     /// Creates the first Lease, durably. Only when a cluster is formatted: a missing Lease never starts a new cluster.
     ///
     /// # Errors
-    /// [`LeaseError::Exists`]; [`LeaseError::Busy`]; disk errors.
+    /// [`LeaseError::Exists`]; [`LeaseError::Busy`]; [`LeaseError::Malformed`]; disk errors.
     pub fn format(&self, uid: &str, cluster_id: &ClusterId) -> Result<LeaseView, LeaseError> {
         let _lock = self.lock()?;
-        if self.read()?.is_some() {
+        if self.read_file()?.is_some() {
             return Err(LeaseError::Exists);
         }
         let view = created(uid, cluster_id);
         write_file_durably(self.disk.as_ref(), &self.path, &encode(&view))?;
         Ok(view)
+    }
+
+    fn read_file(&self) -> Result<Option<LeaseView>, LeaseError> {
+        let bytes = match read_small_file(self.disk.as_ref(), &self.path, MAX_BYTES) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind == DiskErrorKind::TooLarge => {
+                return Err(LeaseError::Malformed(error.to_string()));
+            }
+            Err(error) => return Err(error.into()),
+        };
+        bytes.map(|bytes| decode(&bytes)).transpose()
     }
 
     fn lock(&self) -> Result<WriteGuard<'_>, LeaseError> {
@@ -90,14 +117,14 @@ impl FileLease {
 
 impl ControllerLease for FileLease {
     fn read(&self) -> Result<Option<LeaseView>, LeaseError> {
-        let bytes = match read_small_file(self.disk.as_ref(), &self.path, MAX_BYTES) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind == DiskErrorKind::TooLarge => {
-                return Err(LeaseError::Malformed(error.to_string()));
-            }
-            Err(error) => return Err(error.into()),
-        };
-        bytes.map(|bytes| decode(&bytes)).transpose()
+        let found = self.read_file();
+        let was_damaged = self.is_damaged.swap(matches!(found, Err(LeaseError::Malformed(_))), Ordering::Relaxed);
+        let Err(LeaseError::Malformed(reason)) = found else { return found };
+        if !was_damaged {
+            let file = self.path.display();
+            tracing::warn!(%file, reason, "the file of the controller Lease is damaged; the Lease counts as lost");
+        }
+        Ok(None)
     }
 
     fn compare_and_set(&self, view: &LeaseView, change: &LeaseChange) -> Result<WriteOutcome, LeaseError> {
@@ -120,7 +147,7 @@ impl ControllerLease for FileLease {
 }
 
 fn encode(view: &LeaseView) -> Vec<u8> {
-    let stored = Stored {
+    let mut stored = Stored {
         uid: view.uid.clone(),
         cluster_id: view.cluster_id.as_str().to_owned(),
         lease_transitions: view.epoch,
@@ -129,13 +156,18 @@ fn encode(view: &LeaseView) -> Vec<u8> {
         voters: view.voters.iter().map(ToString::to_string).collect(),
         committed_epoch: view.committed.epoch,
         committed_end: view.committed.end,
+        checksum: None,
     };
+    stored.checksum = Some(stored.computed_checksum());
     serde_json::to_vec_pretty(&stored).expect("texts and numbers have a JSON form")
 }
 
 fn decode(bytes: &[u8]) -> Result<LeaseView, LeaseError> {
     let malformed = |reason: &dyn ToString| LeaseError::Malformed(reason.to_string());
     let stored: Stored = serde_json::from_slice(bytes).map_err(|error| malformed(&error))?;
+    if stored.checksum.is_some_and(|found| found != stored.computed_checksum()) {
+        return Err(LeaseError::Malformed("the checksum is wrong".to_owned()));
+    }
     if stored.lease_transitions < 0 || stored.sequence < 0 {
         return Err(LeaseError::Malformed("a negative count".to_owned()));
     }

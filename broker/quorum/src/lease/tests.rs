@@ -111,7 +111,7 @@ fn a_failed_sync_leaves_the_outcome_unknown() {
 }
 
 #[test]
-fn a_malformed_lease_is_an_error() {
+fn a_malformed_lease_is_lost_and_never_starts_a_new_cluster() {
     let whole = r#"{"uid":"u","clusterId":"c","leaseTransitions":1,"sequence":1,"holderIdentity":"1/x","voters":[]}"#;
     for (from, to) in [
         ("1/x", "me"),
@@ -124,7 +124,21 @@ fn a_malformed_lease_is_an_error() {
         let disk = file_disk();
         let opened = disk.open(Path::new("/leases/controller.json"), OpenMode::Create).expect("opens");
         opened.write_at(whole.replace(from, to).as_bytes(), 0).expect("written");
-        let error = file(&disk).read().expect_err("malformed");
+        assert_eq!(file(&disk).read().expect("reads"), None, "{to}");
+        let error = file(&disk).format("uid", &cluster()).expect_err("malformed");
         assert!(matches!(error, LeaseError::Malformed(_)), "{to}: {error}");
+    }
+}
+
+#[test]
+fn no_flipped_bit_yields_another_lease() {
+    let (disk, path) = (file_disk(), Path::new("/leases/controller.json"));
+    let lease = file(&disk);
+    let first = lease.format("uid", &cluster()).expect("created");
+    let intact = written(lease.compare_and_set(&first, &change(1, 1)));
+    for bit in 0..8 * disk.file_len(path).expect("reads").expect("exists") {
+        disk.corrupt(path, bit / 8, 1 << (bit % 8));
+        assert!(lease.read().expect("reads").is_none_or(|found| found == intact), "bit {bit}");
+        disk.corrupt(path, bit / 8, 1 << (bit % 8));
     }
 }

@@ -208,6 +208,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
                 }
                 // Only if the logs match are the records below the commit point the same.
                 let matched = outcome.is_match() || self.planted.has(PlantedBug::CommittedWithoutMatch);
+                let is_at_end = matches!(&outcome, FetchOutcome::Batches(batches) if batches.is_empty());
                 let applied = self.apply_fetch_outcome(sender.broker_id, outcome);
                 if self.is_stopped() {
                     return;
@@ -215,6 +216,9 @@ impl<S: QuorumStorage> QuorumMember<S> {
                 self.fetcher.next_fetch_at = if applied { self.now } else { retry_at };
                 if applied && matched && matches!(self.role, Role::Follower(_)) {
                     self.set_committed(response.commit_end.min(self.storage.position().end));
+                    if is_at_end {
+                        self.complete_rebuild();
+                    }
                 }
             }
         }

@@ -59,7 +59,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
     pub(super) fn follower_timers(&mut self) {
         let holder = self.known_controller.holder.as_ref().map(|holder| holder.broker_id);
         let controller = holder.filter(|id| *id != self.me.broker_id);
-        if let Some(controller) = controller.filter(|_| !self.is_sole_voter()) {
+        if let Some(controller) = controller.filter(|_| self.may_follow()) {
             self.fetch_timers(controller, FetchPurpose::Follow);
             self.watch_controller(controller);
         }
@@ -99,7 +99,9 @@ impl<S: QuorumStorage> QuorumMember<S> {
                 }
             }
         }
-        if self.image_is_loaded && !self.is_resigning() && !self.lease.is_writing() {
+        if self.abstains() {
+            self.log_blocked_rebuild();
+        } else if self.image_is_loaded && !self.is_resigning() && !self.lease.is_writing() {
             let backoff_until = self.follower_state().map_or(0, |follower| follower.backoff_until);
             if self.poll_deadline(backoff_until) {
                 if self.lease.lost.is_some() {

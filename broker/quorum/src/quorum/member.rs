@@ -466,6 +466,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
             self.controller_contact_at = None;
         }
         match body {
+            MessageBody::PromiseRequest(_) | MessageBody::StatusRequest if self.abstains() => {}
             MessageBody::FetchRequest(fetch) => self.handle_fetch_request(&sender, voter, request, &fetch),
             MessageBody::FetchResponse(response) => self.handle_fetch_response(&sender, request, response),
             MessageBody::SnapshotRequest(fetch) => self.handle_snapshot_request(&sender, voter, request, &fetch),

@@ -63,7 +63,7 @@ pub struct VoterSets {
 impl VoterSets {
     /// Whether this voter is the sole voter. Its log then has all committed records. Only the sole voter itself can add
     /// another voter, and that set would be pending.
-    pub(super) fn has_sole_voter(&self, voter: Voter) -> bool {
+    pub fn has_sole_voter(&self, voter: Voter) -> bool {
         let only = |set: &StoredVoterSet| set.voters.len() == 1 && set.voters.contains(&voter);
         self.pending.is_empty() && self.newest.as_ref().is_some_and(only)
     }
@@ -117,6 +117,16 @@ pub trait QuorumStorage {
     /// # Errors
     /// [`Self::Error`]
     fn promise(&mut self, epoch: ControllerEpoch, holder: &BrokerIncarnation) -> Result<bool, Self::Error>;
+
+    /// Whether this storage replaces a damaged one, and may lack promises and records that the voter has acknowledged
+    /// (coordination.md, "Damaged metadata").
+    fn is_rebuilding(&self) -> bool;
+
+    /// Records that the log has caught up with a controller, which ends [`Self::is_rebuilding`].
+    ///
+    /// # Errors
+    /// [`Self::Error`]
+    fn complete_rebuild(&mut self) -> Result<(), Self::Error>;
 
     /// The stored voter sets.
     fn voter_sets(&self) -> &VoterSets;

@@ -42,6 +42,7 @@ pub(super) async fn open(process: &Process, lease: Option<&Arc<FileLease>>) -> R
                 Coordination::File(path) => Some(path),
                 _ => None,
             },
+            is_single_broker: matches!(config.coordination, Coordination::SingleBroker),
             pod_uid: pod_uid.as_deref(),
         };
         let (storage, log, restarted) = Storage::open(&disk, &options, random.as_ref())?;

@@ -275,6 +275,13 @@ impl MetadataNode {
         self.member.storage().voter_sets()
     }
 
+    /// Closes the metadata log at a stop.
+    pub(crate) fn close(self) {
+        if let Err(error) = self.member.storage().sync_stored_end() {
+            tracing::debug!(%error, "cannot fsync the stored end of the metadata log");
+        }
+    }
+
     /// Status of the quorum member.
     pub fn member(&self) -> MemberStatus {
         self.member.status()

@@ -107,6 +107,11 @@ impl QuorumLog {
         Ok(self.log.complete_snapshot(written)?)
     }
 
+    /// See [`MetadataLog::sync_stored_end`].
+    pub(super) fn sync_stored_end(&self) -> Result<(), MetadataLogError> {
+        self.log.sync_stored_end()
+    }
+
     /// Writes a snapshot at once. The image must have committed records only.
     ///
     /// # Errors
@@ -148,6 +153,14 @@ impl QuorumStorage for QuorumLog {
 
     fn promise(&mut self, epoch: ControllerEpoch, holder: &BrokerIncarnation) -> Result<bool, QuorumLogError> {
         Ok(self.log.promise(Promise { epoch, holder: Some(holder.clone()) })?)
+    }
+
+    fn is_rebuilding(&self) -> bool {
+        self.log.is_rebuilding()
+    }
+
+    fn complete_rebuild(&mut self) -> Result<(), QuorumLogError> {
+        Ok(self.log.complete_rebuild()?)
     }
 
     fn voter_sets(&self) -> &VoterSets {

@@ -284,7 +284,7 @@ impl NodeThread {
     fn end(self) {
         let Self { parts, commands, heartbeats, stopping, .. } = self;
         let NodeParts { node, inbox, .. } = parts;
-        drop(node);
+        node.close();
         inbox.publish_status(ControllerStatus::default());
         for sender in commands.into_values() {
             let _ = sender.send(Err(ControllerError::Stopped));

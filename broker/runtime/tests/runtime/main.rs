@@ -5,6 +5,7 @@ mod authentication;
 mod cluster;
 mod compaction;
 mod cordoning;
+mod damaged_metadata;
 mod discovery;
 mod fetch_limits;
 mod groups;

@@ -19,6 +19,14 @@ pub(super) struct MemoryDisk {
     /// All records since offset 0; those below `snapshot` are in the snapshot.
     entries: Vec<Entry>,
     snapshot: usize,
+    is_rebuilding: bool,
+}
+
+impl MemoryDisk {
+    /// An empty disk in place of a damaged one.
+    pub(super) fn for_rebuild() -> Self {
+        Self { is_rebuilding: true, ..Self::default() }
+    }
 }
 
 /// Bytes that no member has written.
@@ -112,6 +120,15 @@ impl QuorumStorage for MemoryStorage {
         self.promise = Promise { epoch, holder };
         self.disk.borrow_mut().promise = self.promise.clone();
         Ok(true)
+    }
+
+    fn is_rebuilding(&self) -> bool {
+        self.disk.borrow().is_rebuilding
+    }
+
+    fn complete_rebuild(&mut self) -> Result<(), Malformed> {
+        self.disk.borrow_mut().is_rebuilding = false;
+        Ok(())
     }
 
     fn voter_sets(&self) -> &VoterSets {

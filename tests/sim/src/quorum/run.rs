@@ -167,14 +167,22 @@ impl World {
         stored.chain(self.sim.lease.object().map(|lease| lease.voters.iter().copied().collect())).collect()
     }
 
-    /// The budget: no other voter's folder is lost, and another voter has the same records.
+    /// The budget: no other voter's folder is lost or being rebuilt, and another voter has the same records. A rebuild also
+    /// needs the Lease.
     fn lose_folder_within_budget(&mut self, id: usize) {
         let folders = self.folders();
         let is_safe = |set: &BTreeSet<Voter>| {
             set.iter().all(|voter| folders.contains(voter)) && (set.len() > 1 || !set.contains(&folders[id]))
         };
-        if self.sim.lease.object().is_some() && self.voter_sets_in_use().iter().all(is_safe) {
-            self.lose_folder(id);
+        let is_rebuilding = |other| other != id && self.read_storage(other, QuorumStorage::is_rebuilding);
+        let has_others = self.profile.brokers > 1 && !(0..self.profile.brokers).any(is_rebuilding);
+        let has_voters = self.sim.lease.object().is_some_and(|lease| !lease.voters.is_empty());
+        if self.sim.lease.object().is_some() && has_others && self.voter_sets_in_use().iter().all(is_safe) {
+            if has_voters && !self.profile.loses_lease && self.sim.random.per_mille(500) {
+                self.damage_storage(id);
+            } else {
+                self.lose_folder(id);
+            }
             self.schedule_fault((50, 5_000), Fault::Start(id));
         }
     }

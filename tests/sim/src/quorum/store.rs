@@ -82,6 +82,18 @@ impl Store {
         Self::Log(disk)
     }
 
+    /// The empty storage with which a start replaces this one if it is damaged.
+    pub(super) fn for_rebuild(&self, seed: u64) -> Self {
+        match self {
+            Self::Memory(_) => Self::Memory(Rc::new(RefCell::new(MemoryDisk::for_rebuild()))),
+            Self::Log(_) => {
+                let disk = empty_disk(seed);
+                MetadataLog::format_for_rebuild(&disk, Path::new(FOLDER)).expect("formats");
+                Self::Log(disk)
+            }
+        }
+    }
+
     /// A copy of the present content, as a snapshot of the volume has it.
     pub(super) fn copy(&self, seed: u64) -> Self {
         match self {
@@ -232,6 +244,20 @@ impl QuorumStorage for Storage {
         match self {
             Self::Memory(memory) => from_memory(memory.promise(epoch, holder)),
             Self::Log(storage) => Ok(storage.log.promise(epoch, holder)?),
+        }
+    }
+
+    fn is_rebuilding(&self) -> bool {
+        match self {
+            Self::Memory(memory) => memory.is_rebuilding(),
+            Self::Log(storage) => storage.log.is_rebuilding(),
+        }
+    }
+
+    fn complete_rebuild(&mut self) -> Result<(), StoreError> {
+        match self {
+            Self::Memory(memory) => from_memory(memory.complete_rebuild()),
+            Self::Log(storage) => Ok(storage.log.complete_rebuild()?),
         }
     }
 

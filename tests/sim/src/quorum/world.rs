@@ -193,6 +193,14 @@ impl World {
         self.brokers[id].store = self.new_store();
     }
 
+    /// Replaces the storage by an empty one under the same directory id (coordination.md, "Damaged metadata").
+    pub(super) fn damage_storage(&mut self, id: usize) {
+        self.kill(id);
+        self.sim.trace(|| format!("the storage of {id} is damaged"));
+        self.sim.tally.note(Happening::MetadataLogDamaged);
+        self.brokers[id].store = self.brokers[id].store.for_rebuild(self.sim.random.number());
+    }
+
     /// Copies the broker's storage, unless there is a copy already.
     pub(super) fn back_up(&mut self, id: usize) {
         let broker = &mut self.brokers[id];

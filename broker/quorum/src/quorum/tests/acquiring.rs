@@ -165,3 +165,17 @@ fn a_promise_overrides_the_holder_that_a_rolled_back_lease_named() {
         "it follows broker 3"
     );
 }
+
+#[test]
+fn a_voter_that_rebuilds_its_log_neither_acquires_the_lease_nor_promises() {
+    for is_rebuilding in [false, true] {
+        let mut storage = TestStorage::default();
+        storage.is_rebuilding = is_rebuilding;
+        let mut harness = Harness::new(3, storage);
+        harness.complete_lease_reads(Some(&view(3, 5, None, VOTERS)));
+        assert_eq!(harness.last_write().is_none(), is_rebuilding);
+        harness.receive(2, 1, MessageBody::PromiseRequest(9));
+        let has_answered = harness.sent(2).iter().any(|(_, body)| matches!(body, MessageBody::PromiseResponse(_)));
+        assert_eq!(has_answered, !is_rebuilding);
+    }
+}

@@ -20,6 +20,7 @@ pub(super) struct TestStorage {
     pub(super) large_batches: BTreeMap<Offset, Bytes>,
     /// Whether all writes fail.
     pub(super) is_full: bool,
+    pub(super) is_rebuilding: bool,
     /// Those of the newest epoch record.
     pub(super) excluded_voters: VoterSet,
 }
@@ -81,6 +82,15 @@ impl QuorumStorage for TestStorage {
             self.promise = next;
         }
         Ok(kept)
+    }
+
+    fn is_rebuilding(&self) -> bool {
+        self.is_rebuilding
+    }
+
+    fn complete_rebuild(&mut self) -> Result<(), DiskFull> {
+        self.is_rebuilding = false;
+        Ok(())
     }
 
     fn voter_sets(&self) -> &VoterSets {
