@@ -318,6 +318,11 @@ impl DiskFile for GatedFile {
         self.inner.read_cached(buffer, len, offset)
     }
 
+    fn read_without_caching(&self, buffer: &mut Vec<u8>, len: usize, offset: u64) -> Result<usize, DiskError> {
+        let _guard = self.pass(DiskOperation::Read)?;
+        self.inner.read_without_caching(buffer, len, offset)
+    }
+
     fn is_cached(&self, offset: u64, len: usize) -> bool {
         self.pass(DiskOperation::Read).is_ok_and(|_guard| self.inner.is_cached(offset, len))
     }

@@ -150,6 +150,12 @@ pub trait DiskFile: Send + Sync + Debug {
         Ok(None)
     }
 
+    /// Like [`read_append`](Self::read_append), for bytes that are read only once: those that were not in the page cache
+    /// do not stay there, so a long scan does not displace hot data. Turns off read-ahead for this handle.
+    fn read_without_caching(&self, buffer: &mut Vec<u8>, len: usize, offset: u64) -> Result<usize, DiskError> {
+        self.read_append(buffer, len, offset)
+    }
+
     /// Whether `len` bytes from `offset` are in the page cache. Checks samples: `false` is certain, `true` is
     /// likely.
     fn is_cached(&self, _offset: u64, _len: usize) -> bool {

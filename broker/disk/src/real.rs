@@ -268,6 +268,20 @@ impl DiskFile for RealFile {
     }
 
     #[cfg(target_os = "linux")]
+    fn read_without_caching(&self, buffer: &mut Vec<u8>, len: usize, offset: u64) -> Result<usize, DiskError> {
+        use rustix::fs::{Advice, fadvise};
+        // Advice may fail without harm. With read-ahead, the next read would take its pages for those of another reader.
+        let _ = fadvise(&self.file, 0, None, Advice::Random);
+        let _ = fadvise(&self.file, 0, None, Advice::NoReuse);
+        let was_cached = self.is_cached(offset, len);
+        let read = self.read_append(buffer, len, offset)?;
+        if !was_cached && let Some(len) = std::num::NonZeroU64::new(read as u64) {
+            let _ = fadvise(&self.file, offset, Some(len), Advice::DontNeed);
+        }
+        Ok(read)
+    }
+
+    #[cfg(target_os = "linux")]
     fn is_cached(&self, offset: u64, len: usize) -> bool {
         let last = offset + len.saturating_sub(1) as u64;
         let samples = (offset..last).step_by(SAMPLE_BYTES).chain(std::iter::once(last));
