@@ -9,6 +9,7 @@
 use odradek_model::Offset;
 use odradek_records::{BatchError, BatchHeader};
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// What is known about the next batch of a segment.
 #[derive(Debug, Clone, Copy)]
@@ -55,6 +56,12 @@ impl BatchOrder {
             }
         }
         Err(offsets_error(header).into())
+    }
+
+    /// Whether records are lost if a segment ends at the start of these offsets and the next one starts at their end. A follower
+    /// leaves a gap between segments only if it exceeds the 32-bit offsets of a segment.
+    pub(crate) fn is_hole(offsets: &Range<Offset>) -> bool {
+        !offsets.is_empty() && offsets.end - offsets.start <= i64::from(i32::MAX)
     }
 
     /// Whether the batch ends beyond the end offset, but would fit below it without the gap before it.

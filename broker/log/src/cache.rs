@@ -36,6 +36,7 @@ pub struct SegmentCache {
     segments_max: usize,
     index_bytes_max: usize,
     next_id: AtomicU64,
+    damage_events: AtomicU64,
     /// Each file that stays open for a flush has a reference.
     unflushed: Arc<()>,
     state: Mutex<CacheState>,
@@ -63,7 +64,15 @@ impl SegmentCache {
     pub fn new(segments_max: usize, index_bytes_max: usize) -> Self {
         let (next_id, unflushed, state) = (AtomicU64::new(0), Arc::new(()), Mutex::default());
         let active_files = Arc::new(ActiveFileCache::new(MAX_ACTIVE_FILES));
-        Self { active_files, segments_max, index_bytes_max, next_id, unflushed, state }
+        Self {
+            active_files,
+            segments_max,
+            index_bytes_max,
+            next_id,
+            damage_events: AtomicU64::new(0),
+            unflushed,
+            state,
+        }
     }
 
     /// Limits the files of active and unflushed segments that stay open, including those that responses send from. Each
@@ -92,6 +101,16 @@ impl SegmentCache {
     /// Number of open sealed segments.
     pub fn open_segments(&self) -> usize {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).loaded.len()
+    }
+
+    /// A number that rises whenever one of the logs gets a damaged range or a suspected segment. A caller that polls it
+    /// has to visit the logs only after a change.
+    pub fn damage_events(&self) -> u64 {
+        self.damage_events.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn count_damage_event(&self) {
+        self.damage_events.fetch_add(1, Ordering::AcqRel);
     }
 
     pub(crate) fn next_id(&self) -> u64 {

@@ -163,7 +163,7 @@ impl Log {
         committed: Offset,
         options: CleanerOptions,
     ) -> Result<Option<CleaningPass>, LogError> {
-        let Some(compaction) = self.settings.compaction else { return Ok(None) };
+        let Some(compaction) = self.settings.compaction.filter(|_| !self.shared.is_damaged()) else { return Ok(None) };
         let range = self.dirty_range(now_ms, committed)?;
         if range.end <= range.start && !self.removals.is_due() {
             return Ok(None);
@@ -234,7 +234,7 @@ impl CleaningPass {
     /// I/O errors, or a corrupt batch. The log has not changed, and the pass must be dropped.
     pub fn run_step(&mut self) -> Result<CleaningStep, LogError> {
         self.replaced = None;
-        match std::mem::replace(&mut self.phase, Phase::Failed) {
+        let step = match std::mem::replace(&mut self.phase, Phase::Failed) {
             Phase::Map(from, source) => self.map_keys(from, source),
             Phase::Group(from) => self.start_group(from),
             Phase::Copy(group) => self.copy(group),
@@ -242,7 +242,11 @@ impl CleaningPass {
                 self.phase = ready;
                 Ok(CleaningStep::Commit)
             }
+        };
+        if let Err(LogError::Read(error)) = &step {
+            self.shared.suspect(error);
         }
+        step
     }
 
     /// Sealed segments that end above `from` and start below the end of the map, with their end offsets. Retention may

@@ -10,7 +10,9 @@ use crc_fast::{CrcAlgorithm, Digest};
 use odradek_disk::{Disk, DiskError, DiskFile, OpenMode};
 use odradek_model::Offset;
 use odradek_records::{Batch, BatchHeader, HEADER_BYTES};
-use std::path::Path;
+use std::fmt;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 
 /// Name of the marker. Kafka ignores files with unknown suffixes.
 pub(crate) const MARKER: &str = "damaged";
@@ -18,7 +20,44 @@ pub(crate) const MARKER: &str = "damaged";
 /// Read size of the search for a later batch.
 const SEARCH_BYTES: usize = 1 << 20;
 /// Where the part of a batch begins that its checksum covers. The length field lies before it.
-const CHECKED_FROM: usize = 21;
+pub(crate) const CHECKED_FROM: usize = 21;
+
+/// What has happened to the records of a [`LogDamage`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DamageKind {
+    /// Their segment is missing, empty or shortened.
+    Missing,
+    /// Their bytes have changed, or the device cannot read them.
+    Corrupt,
+    /// Their segment is a copy from before a compaction, which may contain records that were deleted since.
+    Outdated,
+}
+
+/// Offsets that a log cannot serve. The records before and after them remain readable.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogDamage {
+    /// The damaged or missing file.
+    pub file: PathBuf,
+    /// The offsets, which lie between the base offsets of two successive segments. They start and end between batches.
+    pub offsets: Range<Offset>,
+    /// What has happened to the records.
+    pub kind: DamageKind,
+    /// What is wrong with the file, for a person.
+    pub reason: String,
+}
+
+impl fmt::Display for LogDamage {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { file, offsets, reason, .. } = self;
+        write!(
+            formatter,
+            "offsets {} to {} in {} are damaged: {reason}",
+            offsets.start,
+            offsets.end - 1,
+            file.display()
+        )
+    }
+}
 
 /// What a log must contain if an earlier process wrote it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -205,6 +205,21 @@ impl LeaderEpochCache {
         true
     }
 
+    /// Replaces the epochs of some batches, which end at `end_offset`, with those that were `found` in them.
+    pub(crate) fn correct(&mut self, found: &[EpochEntry], end_offset: Offset) {
+        let (Some(first), Some(last)) = (found.first(), found.last()) else { return };
+        let before = self.entries().to_vec();
+        let is_earlier = |entry: &&EpochEntry| entry.start_offset < first.start_offset && entry.epoch <= first.epoch;
+        self.epochs = LeaderEpochs::new(before.iter().filter(is_earlier).copied().collect());
+        for entry in found {
+            self.assign(entry.epoch, entry.start_offset);
+        }
+        for entry in before.iter().filter(|entry| entry.epoch > last.epoch && entry.start_offset > last.start_offset) {
+            self.assign(entry.epoch, entry.start_offset.max(end_offset));
+        }
+        self.mark_file_stale();
+    }
+
     /// Assigns an epoch that has no batch yet, and leaves the write to the next append.
     pub(crate) fn assign_before_append(&mut self, epoch: LeaderEpoch, start_offset: Offset) {
         assert!(epoch >= 0 && start_offset >= 0, "epochs and offsets of a log are not negative");

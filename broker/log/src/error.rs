@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! One error enum per operation. Must not depend on Kafka's error codes: the server maps them.
 
+use crate::damage::LogDamage;
 use odradek_disk::{DiskError, DiskErrorKind};
 use odradek_model::{Offset, ProducerEpoch, ProducerId};
 use odradek_records::BatchError;
@@ -156,6 +157,9 @@ pub enum ReadError {
         /// The file.
         path: PathBuf,
     },
+    /// The read starts in a damaged range, or its result depends on one.
+    #[error("{0}")]
+    Damaged(Box<LogDamage>),
     /// The stored bytes are not a valid batch.
     #[error("corrupt batch in {} at byte {position}: {error}", path.display())]
     CorruptBatch {

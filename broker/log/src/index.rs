@@ -17,6 +17,8 @@ use odradek_records::BatchHeader;
 pub(crate) const OFFSET_ENTRY_BYTES: usize = 8;
 /// Size of a time index entry.
 pub(crate) const TIME_ENTRY_BYTES: usize = 12;
+/// Bytes between the entries of an index that is rebuilt without the topic's settings: the default of `index.interval.bytes`.
+pub(crate) const REBUILT_INDEX_INTERVAL: u32 = 4096;
 
 /// A time index entry: `timestamp` is the largest timestamp up to `offset`, and belongs to the batch that ends at
 /// `offset`.
@@ -100,8 +102,23 @@ impl SegmentIndexes {
 
     /// Position of the first indexed batch after `position`.
     pub(crate) fn position_after(&self, position: u64) -> Option<u64> {
-        let after = self.offsets.partition_point(|entry| u64::from(entry.1) <= position);
-        self.offsets.get(after).map(|entry| u64::from(entry.1))
+        self.entry_after(position).map(|(_, position)| position)
+    }
+
+    /// Last offset and position of the first indexed batch after `position`.
+    pub(crate) fn entry_after(&self, position: u64) -> Option<(Offset, u64)> {
+        self.offset_entry(self.offsets.partition_point(|entry| u64::from(entry.1) <= position))
+    }
+
+    /// Last offset and position of the batch of an offset index entry.
+    pub(crate) fn offset_entry(&self, at: usize) -> Option<(Offset, u64)> {
+        self.offsets.get(at).map(|&(offset, position)| (self.base_offset + i64::from(offset), position.into()))
+    }
+
+    /// A time index entry.
+    pub(crate) fn time_entry(&self, at: usize) -> Option<TimestampOffset> {
+        let &(timestamp, offset) = self.times.get(at)?;
+        Some(TimestampOffset { timestamp, offset: self.base_offset + i64::from(offset) })
     }
 
     /// Offset in the last offset index entry, or the base offset.

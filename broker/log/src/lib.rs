@@ -7,6 +7,9 @@
 //! `.snapshot` files, `leader-epoch-checkpoint` and `partition.metadata`. Kafka's DumpLogSegments can read them. A compacted
 //! log also has `removal-offset-checkpoint` ([`LogReader::removal_offset`]).
 //!
+//! `segment-seals` lets a start notice lost and changed segments. [`SegmentVerification`] finds other damage, and reads fail
+//! in a damaged range ([`LogDamage`]) instead of skipping it.
+//!
 //! An idle log has no open file ([`SegmentCache`]). [`LogVolume`] creates and flushes many logs together.
 //!
 //! Compaction ([`CleaningPass`]) runs beside the writer.
@@ -26,6 +29,7 @@ mod cache;
 mod checkpoint;
 mod cleaner;
 mod damage;
+mod damaged_ranges;
 mod directory;
 mod epochs;
 mod error;
@@ -45,12 +49,14 @@ mod recovery;
 mod recovery_report;
 mod salvage;
 mod scan;
+mod seals;
 mod segment;
 mod segment_check;
 mod segment_replacement;
 mod settings;
 mod truncation_marker;
 mod unread;
+mod verification;
 mod volume;
 mod volume_reserve;
 
@@ -62,7 +68,7 @@ pub use checkpoint::{
     read_offset_checkpoint, write_offset_checkpoint,
 };
 pub use cleaner::{CleanableLog, CleanerOptions, CleaningPass, CleaningState, CleaningStats, CleaningStep};
-pub use damage::{ExpectedLog, remove_damage_marker};
+pub use damage::{DamageKind, ExpectedLog, LogDamage, remove_damage_marker};
 pub use epochs::{EpochEntry, LeaderEpochs, read_latest_leader_epoch};
 pub use error::{AppendError, FlushError, LogError, ReadError};
 pub use flush::{CompletedFlush, FlushHandle};
@@ -75,5 +81,6 @@ pub use producers::{ProducerDescription, UnstableTransactions};
 pub use reader::{HOT_BYTES, LogReader, LogSlice, TimestampAndOffset};
 pub use recovery_report::{LogRecoveryReport, RecoveryProgress};
 pub use settings::{CompactionSettings, LogSettings};
+pub use verification::{SegmentVerification, VerificationStep, VerifiedSegment};
 pub use volume::LogVolume;
 pub use volume_reserve::VolumeReserve;

@@ -57,6 +57,7 @@ impl LogReader {
         }
         let located = self.with_segments(|list| {
             self.shared.check(from)?;
+            let up_to = self.shared.damage.limit_read(from, up_to)?;
             let found = self.find_region(&list.segments, from, max_bytes, up_to, min_bytes);
             Ok(found
                 .map(|(region, next_offset)| (self.shared.guard.hand_out(region, next_offset, receiver), next_offset)))

@@ -3,6 +3,7 @@
 //! leader epochs. Must not depend on readers or on when flushes run.
 
 mod append;
+mod integrity;
 mod leader_epochs;
 mod maintenance;
 #[cfg(test)]
@@ -17,6 +18,7 @@ use self::removals::Removals;
 use crate::active_file::{ActiveFile, BatchEnd};
 use crate::cache::SegmentCache;
 use crate::damage::ExpectedLog;
+use crate::damaged_ranges::DamagedRanges;
 use crate::directory::LogDirectory;
 use crate::epochs::{LeaderEpochCache, LeaderEpochs};
 use crate::error::{FlushError, LogError};
@@ -31,6 +33,7 @@ use crate::read_guard::ReadGuard;
 use crate::reader::{LogReader, SharedState};
 use crate::recovery::LogLoader;
 use crate::recovery_report::{LogRecoveryReport, RecoveryProgress};
+use crate::seals::SealWriter;
 use crate::segment::Segment;
 use crate::settings::LogSettings;
 use crate::volume_reserve::VolumeReserve;
@@ -118,6 +121,7 @@ pub struct Log {
     /// See [`Log::first_dirty_offset`].
     pub(crate) first_dirty_offset: Offset,
     pub(crate) removals: Removals,
+    pub(crate) seals: SealWriter,
     /// The log end offset of the last clean shutdown, if its files were complete at the start.
     pub(crate) closed_end: Option<Offset>,
     /// Files of sealed segments (batches, indexes, producer snapshots) that have not been flushed, oldest first.
@@ -167,7 +171,8 @@ impl Log {
     /// Opens or creates the log. After an unclean shutdown, recovery checks all batches from the segment with the
     /// recovery point on, truncates an invalid tail with a warning, and calls `progress`. If the log lacks
     /// expected records, this and each later start reports damage until
-    /// [`remove_damage_marker`](crate::remove_damage_marker) is called.
+    /// [`remove_damage_marker`](crate::remove_damage_marker) is called. Damage in the middle of the log truncates nothing,
+    /// and is in [`LogReader::damage`] instead of the report.
     ///
     /// # Errors
     /// I/O errors, or a directory with another topic id. Damage is not an error.
@@ -254,8 +259,7 @@ impl Log {
         }
         let mut producers = recovered.producers;
         producers.expire(now_ms, settings.producer_id_expiration_ms);
-        let report = recovered.report;
-        let end = recovered.log_end;
+        let (report, end) = (recovered.report, recovered.log_end);
         let recovery_point = if had_clean_shutdown { end } else { recovery_point.clamp(0, end) };
         let unflushed_files = last_unflushed_segment(&*disk, &cache, &recovered.segments, recovery_point)?;
         let removals =
@@ -271,8 +275,9 @@ impl Log {
             written_end: AtomicI64::new(end),
             removal_offset: AtomicI64::new(removals.stored.unwrap_or(0).min(end)),
             guard: ReadGuard::default(),
+            damage: DamagedRanges::new(),
         });
-        let log = Self {
+        let mut log = Self {
             disk,
             cache,
             dir,
@@ -288,6 +293,7 @@ impl Log {
             recovery_point,
             first_dirty_offset: 0,
             removals,
+            seals: SealWriter::default(),
             closed_end: recovered.is_as_closed.then_some(end),
             unflushed_files,
             dir_version: 1,
@@ -296,6 +302,7 @@ impl Log {
             deleted_files: DeletedFiles::default(),
             planted,
         };
+        log.adopt_integrity(recovered.integrity)?;
         Ok((log, report))
     }
 

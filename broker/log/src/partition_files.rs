@@ -8,6 +8,7 @@ use crate::index::SegmentIndexes;
 use crate::producers::ProducerStateManager;
 use odradek_disk::{
     Disk, DiskError, DiskErrorKind, DiskFile, DiskOperation, OpenMode, read_small_file, remove_if_exists,
+    write_file_durably,
 };
 use odradek_model::Offset;
 use std::io;
@@ -82,6 +83,32 @@ pub(crate) fn read_aborted_index(
         return Err(DiskError::new(DiskOperation::Open, &path, io::ErrorKind::NotFound.into()).into());
     };
     aborted::decode(base, &bytes).ok_or(ReadError::CorruptAbortedIndex { path })
+}
+
+/// Replaces the index files of an fsynced segment. Each replacement is atomic, since no later recovery checks it. The aborted
+/// transactions come first. A full disk is tolerated for the other two, which readers can rebuild.
+pub(crate) fn replace_indexes(
+    disk: &dyn Disk,
+    dir: &Path,
+    base: Offset,
+    indexes: &SegmentIndexes,
+) -> Result<(), DiskError> {
+    let write = |kind: FileKind, bytes: &[u8]| write_file_durably(disk, &kind.path(dir, base), bytes);
+    if indexes.aborted.is_empty() {
+        remove_if_exists(disk, &FileKind::AbortedIndex.path(dir, base))?;
+    } else if !read_aborted_index(disk, dir, base).is_ok_and(|stored| stored == indexes.aborted) {
+        write(FileKind::AbortedIndex, &aborted::encode(&indexes.aborted))?;
+    }
+    let stored = write(FileKind::TimeIndex, &indexes.encode_times())
+        .and_then(|()| write(FileKind::OffsetIndex, &indexes.encode_offsets()));
+    match stored {
+        // The log must open, so that retention can free space.
+        Err(error) if error.is_no_space() => {
+            tracing::warn!(%error, "disk full; failed to write segment indexes, readers will rebuild them");
+            Ok(())
+        }
+        stored => stored,
+    }
 }
 
 /// Deletes partly written index files, since they may look complete, and a wrong largest timestamp would make

@@ -47,6 +47,12 @@ pub enum PlantedBug {
     ClosedFileNotReadBack,
     /// A closed file is opened by its name after a truncation or a replacement.
     RetiredFileReopened,
+    /// A start takes a lost segment for a gap of compaction, or for one that retention has deleted.
+    LostSegmentIsGap,
+    /// A start trusts any index of aborted transactions that it can decode, and takes a missing one for empty.
+    AbortedIndexTrusted,
+    /// Segments are deleted without storing the log start offset first.
+    LogStartNotStored,
 }
 
 /// The planted bug, if any.

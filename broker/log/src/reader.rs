@@ -6,6 +6,7 @@
 use crate::aborted::AbortedTransaction;
 use crate::batch_order::BatchOrder;
 use crate::cache::SegmentCache;
+use crate::damaged_ranges::{DamagedRange, DamagedRanges};
 use crate::directory::LogDirectory;
 use crate::error::ReadError;
 use crate::read_guard::ReadGuard;
@@ -41,9 +42,40 @@ pub(crate) struct SharedState {
     /// See [`LogReader::removal_offset`].
     pub(crate) removal_offset: AtomicI64,
     pub(crate) guard: ReadGuard,
+    pub(crate) damage: DamagedRanges,
 }
 
 impl SharedState {
+    /// Whether a damaged range ends above the log start.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.damage.has_any_from(self.start.load(Ordering::Acquire))
+    }
+
+    /// See [`DamagedRanges::record`].
+    pub(crate) fn record_damage(
+        &self,
+        offsets: &Range<Offset>,
+        found: Vec<DamagedRange>,
+        check: impl FnOnce() -> Result<(), ReadError>,
+    ) -> Result<(), ReadError> {
+        if self.damage.record(&self.directory, offsets, found, check)? {
+            self.cache.count_damage_event();
+        }
+        Ok(())
+    }
+
+    /// Removes these offsets from the damaged ranges, since they were repaired, deleted or truncated.
+    pub(crate) fn forget_damage(&self, offsets: Range<Offset>) {
+        self.damage.forget(&self.directory, offsets);
+    }
+
+    /// Asks for a verification of the segment in which a read has failed, if damage can explain the error.
+    pub(crate) fn suspect(&self, error: &ReadError) {
+        if self.damage.suspect(error) {
+            self.cache.count_damage_event();
+        }
+    }
+
     /// Checks that there is space for `bytes` of records in this file.
     pub(crate) fn check_space(&self, file: &Path, bytes: u64) -> Result<(), DiskError> {
         self.reserve.as_ref().map_or(Ok(()), |reserve| reserve.check(&*self.disk, file, bytes))
@@ -164,7 +196,7 @@ impl LogReader {
             None => read(&list()),
         };
         self.shared.guard.check(generation)?;
-        result
+        result.inspect_err(|error| self.shared.suspect(error))
     }
 
     /// Runs a search of the segments between the log start and `up_to`. Retries it if retention has deleted a segment
@@ -237,7 +269,8 @@ impl LogReader {
         from: Offset,
         to: Offset,
     ) -> Result<Vec<AbortedTransaction>, ReadError> {
-        let SharedState { disk, cache, .. } = &*self.shared;
+        let SharedState { disk, cache, damage, .. } = &*self.shared;
+        damage.check_transactions(from, to)?;
         let found = Self::find_aborted(segments, from, to, |segment, find| {
             segment.with_aborted_transactions(&**disk, cache, find).map(Some)
         });
@@ -249,6 +282,7 @@ impl LogReader {
         let cache = &self.shared.cache;
         let found = self.with_segments(|list| {
             let from = from.max(list.start);
+            self.shared.damage.check_transactions(from, to)?;
             let aborted = Self::find_aborted(&list.segments, from, to, |segment, find| {
                 Ok(segment.with_loaded_aborted_transactions(cache, find))
             });
@@ -291,7 +325,8 @@ impl LogReader {
     /// at or above `up_to`, and at the log end. It never spans segments.
     ///
     /// # Errors
-    /// `OffsetOutOfRange` below the log start or above the log end. Allocates at most `max_bytes` or one batch.
+    /// `OffsetOutOfRange` below the log start or above the log end, and `Damaged` in a damaged range. A read that starts before
+    /// such a range ends there. Allocates at most `max_bytes` or one batch.
     pub fn read(
         &self,
         from: Offset,
@@ -313,6 +348,7 @@ impl LogReader {
         min_one_batch: bool,
     ) -> Result<LogSlice, ReadError> {
         self.shared.check(from)?;
+        let up_to = self.shared.damage.limit_read(from, up_to)?;
         let empty = LogSlice { bytes: Bytes::new(), base_offset: from, next_offset: from };
         if from >= up_to || (max_bytes < HEADER_BYTES && !min_one_batch) {
             return Ok(empty);
@@ -427,12 +463,20 @@ impl LogReader {
     }
 
     /// The first record below `up_to` with a timestamp of at least `timestamp`.
+    ///
+    /// # Errors
+    /// `Damaged` if a damaged range directly precedes the result, since the wanted record is then probably in that range.
     pub fn offset_for_time(
         &self,
         timestamp: Timestamp,
         up_to: Offset,
     ) -> Result<Option<TimestampAndOffset>, ReadError> {
-        self.search(up_to, |segments, start| self.offset_for_time_from(segments, start, timestamp, up_to))
+        self.search(up_to, |segments, start| {
+            let found = self.offset_for_time_from(segments, start, timestamp, up_to)?;
+            let offset = found.map_or(up_to.min(self.log_end_offset()), |found| found.offset);
+            self.shared.damage.limit_read((offset - 1).max(start), up_to)?;
+            Ok(found)
+        })
     }
 
     fn offset_for_time_from(

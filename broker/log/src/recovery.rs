@@ -6,10 +6,12 @@
 //! Batches below the recovery point were fsynced, so mostly only their headers are read (`BatchScanner::verified_control`).
 
 mod closed_segment;
+mod damaged_tail;
 mod listing;
 mod missing_indexes;
 mod oldest_epochs;
 mod replay;
+mod sealed_segments;
 
 use self::listing::ListedFiles;
 use self::replay::ReplayedState;
@@ -17,16 +19,18 @@ use crate::active_file::{ActiveFile, BatchEnd};
 use crate::batch_order::BatchOrder;
 use crate::cache::SegmentCache;
 use crate::damage::{self, ExpectedLog};
+use crate::damaged_ranges::DamagedRange;
 use crate::directory::LogDirectory;
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
-use crate::file_names::FileKind;
+use crate::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT};
 use crate::index::{IndexBuilder, SegmentIndexes};
 use crate::open_transactions::confirm_transactions;
 use crate::partition_files::{remove_indexes, remove_segment_files, write_aborted_index, write_indexes};
 use crate::planted::{Planted, PlantedBug};
 use crate::producers::ProducerStateManager;
 use crate::recovery_report::{LogRecoveryReport, RecoveryProgress};
+use crate::seals::{SegmentSeal, StoredSeals};
 use crate::segment::{ActiveParts, Segment};
 use crate::segment_check::{CheckContext, CheckedSegment, InvalidBatch, check_segment};
 use crate::truncation_marker::{mark_truncation, unmark_truncation};
@@ -40,6 +44,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Inputs of a recovery.
+#[derive(Clone, Copy)]
 pub(crate) struct LogLoader<'a> {
     pub(crate) disk: &'a dyn Disk,
     pub(crate) cache: &'a SegmentCache,
@@ -68,7 +73,39 @@ pub(crate) struct RecoveredLog {
     /// Whether all files are as a clean shutdown has left them.
     pub(crate) is_as_closed: bool,
     pub(crate) has_removal_checkpoint: bool,
+    pub(crate) integrity: Integrity,
     pub(crate) report: LogRecoveryReport,
+}
+
+/// What recovery knows about damage in the middle of the log.
+#[derive(Default)]
+pub(crate) struct Integrity {
+    pub(crate) stored_seals: StoredSeals,
+    /// The offsets in `damaged-segments`.
+    pub(crate) damaged_before: Vec<Offset>,
+    /// Offsets of the segments that have to be verified.
+    pub(crate) suspected: BTreeSet<Offset>,
+    pub(crate) damage: Vec<DamagedRange>,
+}
+
+impl Integrity {
+    fn of(files: ListedFiles) -> Self {
+        let ListedFiles { stored, damaged_before, mut suspected, damage, .. } = files;
+        suspected.extend(&damaged_before);
+        Self { stored_seals: stored, damaged_before, suspected, damage }
+    }
+}
+
+/// The result of one attempt to load the log.
+enum Attempt {
+    Loaded(Box<RecoveredLog>),
+    /// The `damaged` segment is followed by others, and the next attempt validates from the segment `next` on.
+    SkipDamage {
+        damaged: Offset,
+        next: Offset,
+    },
+    /// The file of the leader epochs was wrong and is deleted.
+    RebuildEpochs,
 }
 
 /// The valid part of the log.
@@ -120,22 +157,49 @@ impl LogLoader<'_> {
     }
 
     fn load(&self, on_progress: &mut dyn FnMut(RecoveryProgress)) -> Result<RecoveredLog, LogError> {
+        let (mut suspected, mut lowest_check) = (BTreeSet::new(), 0);
+        // Each further attempt validates fewer segments, or is the first one without the file of the epochs.
+        loop {
+            let mut files = self.list_files()?;
+            files.suspected.clone_from(&suspected);
+            let loader = Self { log_start: self.stored_log_start(&files), ..*self };
+            match loader.attempt(files, lowest_check, on_progress)? {
+                Attempt::Loaded(log) => return Ok(*log),
+                Attempt::SkipDamage { damaged, next } => {
+                    suspected.insert(damaged);
+                    lowest_check = next;
+                }
+                Attempt::RebuildEpochs => {}
+            }
+        }
+    }
+
+    fn attempt(
+        &self,
+        mut files: ListedFiles,
+        lowest_check: Offset,
+        on_progress: &mut dyn FnMut(RecoveryProgress),
+    ) -> Result<Attempt, LogError> {
         let mut report = LogRecoveryReport::default();
-        let mut files = self.list_files()?;
         self.remove_segments_below_log_start(&mut files.sizes)?;
+        self.replace_lost_first_segment(&mut files)?;
         let bases: Vec<Offset> = files.sizes.keys().copied().collect();
         if bases.is_empty() {
             let is_missing = self.expected.is_some_and(|expected| expected.existed);
-            report.damage = is_missing.then(|| "the log is missing".to_owned());
+            report.damage = is_missing.then(|| format!("the log is missing, from {:020}.log on", self.log_start));
             self.update_damage_marker(&files, &mut report)?;
-            return self.create_empty_log(&files, report);
+            return Ok(Attempt::Loaded(Box::new(self.create_empty_log(files, report)?)));
         }
 
-        let check_from = self.first_segment_to_check(&bases);
+        let check_from = self.first_segment_to_check(&bases).max(lowest_check).max(files.end_of_outdated_segments());
+        self.check_sealed_segments(&mut files, check_from, &mut report)?;
         let closed = if self.had_clean_shutdown { self.read_closed_indexes(&files, check_from)? } else { None };
         // Only a replay finds the aborted transactions of a segment without valid indexes. After an unclean shutdown, later
         // snapshots may also cover lost batches.
         let usable = bases[0]..=if closed.is_some() { Offset::MAX } else { check_from };
+        // These are kept for now, in case recovery has to continue after a damaged segment.
+        let later_snapshots =
+            if self.has_all_writes(&files) { files.snapshots.split_off(&(check_from + 1)) } else { BTreeSet::new() };
         let mut state = self.load_state(usable, &mut files, &mut report)?;
         state.producers.set_times(files.modified.values().copied().max().unwrap_or(self.now_ms), self.now_ms);
         let replay_from = state.first_segment_to_replay(&bases).min(check_from);
@@ -145,20 +209,46 @@ impl LogLoader<'_> {
         let mut progress = ProgressReporter { progress: RecoveryProgress { done: 0, total }, on_progress };
         progress.set_done(0);
         self.rebuild_indexes(&unindexed, &mut files, &mut progress, &mut report)?;
-        self.replay_fsynced(&files.sizes, replay_from..check_from, &mut state, &mut progress)?;
+        self.replay_fsynced(&files, replay_from..check_from, &mut state, &mut progress)?;
 
         if files.had_failed_sync {
             // Before the check, which then finds what the page cache has lost already.
             self.rewrite_tail(&files.sizes, check_from)?;
         }
         let valid = self.check_tail(&mut files, check_from, closed, &mut state, &mut progress, &mut report)?;
-        let log_end = valid.active.end_offset;
-        report.log_end_offset = log_end.max(self.log_start);
-        report.damage = self.expected.and_then(|expected| expected.damage(self.had_clean_shutdown, &report));
+        if let Some(next) = self.segment_after_damage(&files, &valid)? {
+            return Ok(Attempt::SkipDamage {
+                damaged: valid.active.end_offset.clamp(valid.active_base, next - 1),
+                next,
+            });
+        }
+        for stale in &later_snapshots - &files.snapshots {
+            self.remove_snapshot(stale, &mut files.snapshots)?;
+        }
+        if state.contradicts_epochs(self.log_start..self.recovery_point) {
+            let path = self.dir.join(LEADER_EPOCH_CHECKPOINT);
+            tracing::warn!(path = %path.display(), "leader epochs contradict the last batch; rebuilding them");
+            self.disk.remove_file(&path)?;
+            return Ok(Attempt::RebuildEpochs);
+        }
+        report.log_end_offset = valid.active.end_offset.max(self.log_start);
+        report.damage = self.find_lost_tail(&files, &valid, &report);
         // Write the marker before truncating: the remaining log may look intact.
         self.update_damage_marker(&files, &mut report)?;
         self.truncate_tail(&files, &valid, &mut report)?;
         progress.set_done(total);
+        Ok(Attempt::Loaded(Box::new(self.complete(files, state, valid, report, on_progress)?)))
+    }
+
+    /// Returns the log after its invalid tail is truncated.
+    fn complete(
+        &self,
+        mut files: ListedFiles,
+        state: ReplayedState,
+        valid: ValidLog,
+        report: LogRecoveryReport,
+        on_progress: &mut dyn FnMut(RecoveryProgress),
+    ) -> Result<RecoveredLog, LogError> {
         if let Some(truncation) = &report.truncation {
             tracing::warn!(
                 dir = %self.dir.display(), reason = truncation, bytes_truncated = report.bytes_truncated,
@@ -177,12 +267,14 @@ impl LogLoader<'_> {
             log.report = LogRecoveryReport { bytes_truncated, segments_removed, truncation, damage, ..log.report };
             return Ok(log);
         }
-        if log_end < self.log_start {
+        if valid.active.end_offset < self.log_start {
             // All records above the log start are lost. Start there again: offsets must not be reused.
             // The new segment comes first: after a crash, the next start must not take the log for missing.
-            let log = self.create_empty_log(&files, report)?;
+            let sizes = std::mem::take(&mut files.sizes);
+            files.damage.clear();
+            let log = self.create_empty_log(files, report)?;
             self.disk.sync_dir(self.dir)?;
-            for (base, _) in files.sizes.range(..=valid.active_base) {
+            for (base, _) in sizes.range(..=valid.active_base) {
                 self.remove_segment(*base)?;
             }
             return Ok(log);
@@ -215,7 +307,7 @@ impl LogLoader<'_> {
     /// invalid batch or gap. Truncates nothing, but writes the indexes of complete segments.
     fn check_tail(
         &self,
-        ListedFiles { sizes, aborted, snapshots, newest_snapshot, .. }: &mut ListedFiles,
+        ListedFiles { sizes, aborted, snapshots, newest_snapshot, seals, stored, .. }: &mut ListedFiles,
         check_from: Offset,
         mut closed: Option<SegmentIndexes>,
         state: &mut ReplayedState,
@@ -237,7 +329,8 @@ impl LogLoader<'_> {
                 break;
             }
             if base != expected_base {
-                report.truncation = Some(format!("segment starts at offset {base}, expected {expected_base}"));
+                report.truncation =
+                    Some(format!("{expected_base:020}.log is missing: the next segment starts at offset {base}"));
                 report.segments_removed = to_check.len() - at;
                 break;
             }
@@ -270,7 +363,7 @@ impl LogLoader<'_> {
             if let Some((base, file, checked)) = active.replace((base, file, checked)) {
                 let has_aborted = !checked.indexes.indexes.aborted.is_empty();
                 sealed.push(SealedSegment { base, size: checked.valid_bytes, has_aborted });
-                self.write_indexes_durably(&*file, checked, base)?;
+                seals.insert(base, stored.continue_with(self.write_indexes_durably(&*file, checked, base)?));
             }
             if let Some((position, error)) = invalid {
                 report.truncation = Some(format!("{base:020}.log at byte {position}: {error}"));
@@ -315,6 +408,9 @@ impl LogLoader<'_> {
         if excess == 0 && report.segments_removed == 0 && !files.was_truncating && !files.had_failed_sync {
             return Ok(());
         }
+        if report.damage.is_some() || !files.damaged_before.is_empty() {
+            self.keep_cut_bytes(files, valid)?;
+        }
         mark_truncation(self.disk, self.dir)?;
         if excess > 0 {
             valid.active_file.truncate(valid_bytes)?;
@@ -334,12 +430,13 @@ impl LogLoader<'_> {
     /// Makes snapshots and leader epochs consistent with the valid batches, and returns the log.
     fn restore(
         &self,
-        files: ListedFiles,
+        mut files: ListedFiles,
         mut state: ReplayedState,
         valid: ValidLog,
         mut report: LogRecoveryReport,
     ) -> Result<RecoveredLog, LogError> {
-        let ListedFiles { modified, mut snapshots, had_failed_sync, has_removal_checkpoint, .. } = files;
+        let ListedFiles { had_failed_sync, has_removal_checkpoint, .. } = files;
+        let (modified, mut snapshots) = (std::mem::take(&mut files.modified), std::mem::take(&mut files.snapshots));
         let ValidLog { sealed, active_base, active_file: handle, active } = valid;
         let log_end = active.end_offset;
         for stale in snapshots.range(log_end + 1..).copied().collect::<Vec<_>>() {
@@ -351,7 +448,9 @@ impl LogLoader<'_> {
             .iter()
             .map(|SealedSegment { base, size, has_aborted }| {
                 let segment = Segment::sealed(self.dir, *base, *size, self.cache.next_id(), modified[base]);
-                Arc::new(segment.with_aborted(*has_aborted))
+                let seal = files.seals.get(base).copied();
+                let has_aborted = *has_aborted || seal.is_some_and(|seal| !seal.matches_aborted(&[]));
+                Arc::new(segment.with_aborted(has_aborted).with_seal(seal))
             })
             .collect();
         let active_file = ActiveFile::new(self.directory, &self.cache.active_files, active_base, active.synced);
@@ -392,6 +491,7 @@ impl LogLoader<'_> {
             epochs: state.epochs,
             producers,
             snapshots,
+            integrity: Integrity::of(files),
             report,
         })
     }
@@ -428,13 +528,13 @@ impl LogLoader<'_> {
     }
 
     /// Creates a log that starts and ends at the log start offset.
-    fn create_empty_log(&self, files: &ListedFiles, mut report: LogRecoveryReport) -> Result<RecoveredLog, LogError> {
+    fn create_empty_log(&self, files: ListedFiles, mut report: LogRecoveryReport) -> Result<RecoveredLog, LogError> {
         let base = self.log_start;
         let mut left = files.snapshots.clone();
         for snapshot in &files.snapshots {
             self.remove_snapshot(*snapshot, &mut left)?;
         }
-        let mut epochs = self.load_epochs(files)?.unwrap_or_else(|| LeaderEpochCache::empty(self.dir));
+        let mut epochs = self.load_epochs(&files)?.unwrap_or_else(|| LeaderEpochCache::empty(self.dir));
         let is_truncated = epochs.truncate_from_end(base);
         epochs.truncate_from_start(base);
         if is_truncated {
@@ -458,6 +558,7 @@ impl LogLoader<'_> {
             epochs,
             producers: ProducerStateManager::default(),
             snapshots: left,
+            integrity: Integrity::of(files),
             report,
         })
     }
@@ -470,7 +571,7 @@ impl LogLoader<'_> {
         file: &dyn DiskFile,
         checked: CheckedSegment,
         base: Offset,
-    ) -> Result<(), LogError> {
+    ) -> Result<SegmentSeal, LogError> {
         file.sync()?;
         let indexes = checked.indexes.seal();
         if let Some(aborted) = write_aborted_index(self.disk, self.dir, base, &indexes)? {
@@ -481,10 +582,11 @@ impl LogLoader<'_> {
         match stored {
             Err(LogError::Disk(error)) if error.is_no_space() => {
                 tracing::warn!(%error, "disk full; failed to write segment indexes, readers will rebuild them");
-                Ok(remove_indexes(self.disk, self.dir, base)?)
+                remove_indexes(self.disk, self.dir, base)?;
             }
-            stored => stored,
+            stored => stored?,
         }
+        Ok(SegmentSeal::of(base, checked.end_offset, checked.valid_bytes, &indexes))
     }
 
     fn remove_segment(&self, base: Offset) -> Result<(), LogError> {

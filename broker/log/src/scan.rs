@@ -58,12 +58,22 @@ pub(crate) struct BatchScanner<'a> {
     chunk: Vec<u8>,
     chunk_position: u64,
     chunk_bytes: usize,
+    /// Whether reads may add to the page cache.
+    is_caching: bool,
 }
 
 impl<'a> BatchScanner<'a> {
     /// Scans headers, skipping most of the data.
     pub(crate) fn headers(file: &'a dyn DiskFile, position: u64, end: u64) -> Self {
-        Self { file, position, end, chunk: Vec::new(), chunk_position: 0, chunk_bytes: HEADER_CHUNK_BYTES }
+        Self {
+            file,
+            position,
+            end,
+            chunk: Vec::new(),
+            chunk_position: 0,
+            chunk_bytes: HEADER_CHUNK_BYTES,
+            is_caching: true,
+        }
     }
 
     /// Scans whole batches, to verify checksums.
@@ -74,6 +84,11 @@ impl<'a> BatchScanner<'a> {
     /// Scans whole batches with the buffer of an earlier scan of the same file.
     pub(crate) fn resume(file: &'a dyn DiskFile, position: u64, end: u64, buffer: ScanBuffer) -> Self {
         Self { chunk: buffer.chunk, chunk_position: buffer.position, ..Self::whole(file, position, end) }
+    }
+
+    /// Reads with [`DiskFile::read_without_caching`].
+    pub(crate) fn without_caching(self) -> Self {
+        Self { is_caching: false, ..self }
     }
 
     /// The buffer, for [`Self::resume`].
@@ -99,7 +114,12 @@ impl<'a> BatchScanner<'a> {
         if self.position < self.chunk_position || self.position + wanted as u64 > chunk_end {
             self.chunk.clear();
             self.chunk_position = self.position;
-            self.file.read_append(&mut self.chunk, wanted.max(self.chunk_bytes).min(left), self.position)?;
+            let len = wanted.max(self.chunk_bytes).min(left);
+            if self.is_caching {
+                self.file.read_append(&mut self.chunk, len, self.position)?;
+            } else {
+                self.file.read_without_caching(&mut self.chunk, len, self.position)?;
+            }
         }
         let from = (self.position - self.chunk_position) as usize;
         Ok(&self.chunk[from..(from + wanted).min(self.chunk.len())])

@@ -10,10 +10,11 @@ use crate::batch_order::BatchOrder;
 use crate::cache::{LoadedSegment, SegmentCache};
 use crate::error::ReadError;
 use crate::file_names::FileKind;
-use crate::index::{IndexBuilder, SegmentIndexes};
+use crate::index::{IndexBuilder, REBUILT_INDEX_INTERVAL, SegmentIndexes};
 use crate::partition_files::{read_aborted_index, read_indexes};
 use crate::salvage::rebuild_indexes;
 use crate::scan::{BatchScanner, ScanError};
+use crate::seals::SegmentSeal;
 use odradek_disk::{Disk, DiskFile, OpenMode};
 use odradek_model::{Offset, Timestamp};
 use odradek_records::BatchHeader;
@@ -55,6 +56,8 @@ pub(crate) struct Segment {
     deleted: AtomicBool,
     /// Whether it is sealed and has an index of aborted transactions.
     has_aborted: AtomicBool,
+    /// What the files of the sealed segment must be like, if that is known.
+    stored_seal: Mutex<Option<SegmentSeal>>,
     /// Its file and indexes after a cleaned segment has replaced it, for readers with the old segment list.
     replaced: OnceLock<Arc<LoadedSegment>>,
     /// Largest timestamp of the first batch; -1 without a batch.
@@ -83,6 +86,7 @@ impl Segment {
             active_file: Weak::new(),
             deleted: AtomicBool::new(false),
             has_aborted: AtomicBool::new(false),
+            stored_seal: Mutex::new(None),
             replaced: OnceLock::new(),
             first_timestamp: OnceLock::new(),
             hints: Mutex::new([(-1, 0); HINTS]),
@@ -133,10 +137,32 @@ impl Segment {
         Self { has_aborted: AtomicBool::new(has_aborted), ..self }
     }
 
+    /// Gives a sealed segment the seal against which its indexes are checked when they are loaded.
+    pub(crate) fn with_seal(self, seal: impl Into<Option<SegmentSeal>>) -> Self {
+        Self { stored_seal: Mutex::new(seal.into()), ..self }
+    }
+
+    pub(crate) fn stored_seal(&self) -> Option<SegmentSeal> {
+        *lock(&self.stored_seal)
+    }
+
     /// Seals the active segment. Readers use its index files from now on.
-    pub(crate) fn seal(&self, has_aborted: bool) {
+    pub(crate) fn seal(&self, seal: SegmentSeal, has_aborted: bool) {
+        *lock(&self.stored_seal) = Some(seal);
         self.has_aborted.store(has_aborted, Ordering::Release);
         *lock(&self.active) = None;
+    }
+
+    /// To be called after the index files of the sealed segment were replaced with these indexes.
+    pub(crate) fn adopt_indexes(&self, seal: SegmentSeal, indexes: &SegmentIndexes, cache: &SegmentCache) {
+        self.seal(seal, !indexes.aborted.is_empty());
+        self.max_timestamp.store(indexes.last_timestamp_entry().timestamp, Ordering::Release);
+        cache.remove(self.id);
+    }
+
+    /// Whether another file has taken the name of this segment, or is about to.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.replaced.get().is_some()
     }
 
     pub(crate) fn is_deleted(&self) -> bool {
@@ -195,21 +221,35 @@ impl Segment {
     fn open(&self, disk: &dyn Disk) -> Result<LoadedSegment, ReadError> {
         let file = disk.open(&self.path, OpenMode::Read)?;
         let dir = self.path.parent().unwrap_or(Path::new("."));
-        let mut indexes = match read_indexes(disk, dir, self.base_offset, self.size())? {
-            Some(indexes) => indexes,
-            None => self.rebuild_indexes(&*file)?,
-        };
-        if self.has_aborted.load(Ordering::Acquire) {
-            indexes.aborted = read_aborted_index(disk, dir, self.base_offset)?;
-        }
+        let stored = read_indexes(disk, dir, self.base_offset, self.size())?;
+        let mut indexes =
+            match stored.filter(|stored| self.stored_seal().is_none_or(|seal| seal.matches_indexes(stored))) {
+                Some(indexes) => indexes,
+                None => self.rebuild_indexes(&*file)?,
+            };
+        indexes.aborted = self.read_aborted(disk)?;
         Ok(LoadedSegment { file, indexes })
+    }
+
+    /// Reads the index of aborted transactions of the sealed segment, and compares it with the seal.
+    pub(crate) fn read_aborted(&self, disk: &dyn Disk) -> Result<Vec<AbortedTransaction>, ReadError> {
+        if !self.has_aborted.load(Ordering::Acquire) {
+            return Ok(Vec::new());
+        }
+        let dir = self.path.parent().unwrap_or(Path::new("."));
+        let aborted = read_aborted_index(disk, dir, self.base_offset)?;
+        if self.stored_seal().is_some_and(|seal| !seal.matches_aborted(&aborted)) {
+            return Err(ReadError::CorruptAbortedIndex { path: FileKind::AbortedIndex.path(dir, self.base_offset) });
+        }
+        Ok(aborted)
     }
 
     /// Rebuilds the indexes of a sealed segment from its batches.
     fn rebuild_indexes(&self, file: &dyn DiskFile) -> Result<SegmentIndexes, ReadError> {
         tracing::warn!(path = %self.path.display(), "segment index is missing or corrupt; rebuilding it");
         let mut scanner = BatchScanner::headers(file, 0, self.size());
-        rebuild_indexes(&mut scanner, BatchOrder::unbounded(self.base_offset, self.size()), 4096, |_, _| Ok(None))
+        let order = BatchOrder::unbounded(self.base_offset, self.size());
+        rebuild_indexes(&mut scanner, order, REBUILT_INDEX_INTERVAL, |_, _| Ok(None))
             .map_err(|error| self.damaged(scanner.position(), error))
     }
 

@@ -50,12 +50,13 @@ impl Log {
         self.assume_removals_in_clean_part();
     }
 
-    /// How much can be compacted. `None` if the topic is not compacted, or there is nothing to do.
+    /// How much can be compacted. `None` if the topic is not compacted, or there is nothing to do. A damaged log is not
+    /// compacted either: a merged segment would make a hole look like a gap.
     ///
     /// Only sealed segments whose records are all below `committed` and older than `min.compaction.lag.ms` are
     /// compacted. `committed` is the high watermark or, with transactions, the last stable offset.
     pub fn cleanable(&self, now_ms: Timestamp, committed: Offset) -> Result<Option<CleanableLog>, LogError> {
-        let Some(compaction) = self.settings.compaction else { return Ok(None) };
+        let Some(compaction) = self.settings.compaction.filter(|_| !self.shared.is_damaged()) else { return Ok(None) };
         let range = self.dirty_range(now_ms, committed)?;
         let is_held = self.removals.is_pending && self.removals.is_held;
         let mut log = CleanableLog { clean_bytes: 0, dirty_bytes: 0, is_overdue: false, is_held, is_due: false };

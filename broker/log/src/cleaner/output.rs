@@ -8,6 +8,7 @@ use crate::error::LogError;
 use crate::file_names::FileKind;
 use crate::index::IndexBuilder;
 use crate::reader::SharedState;
+use crate::seals::SegmentSeal;
 use crate::segment::Segment;
 use odradek_disk::{Disk, DiskError, DiskFile, OpenMode, remove_if_exists};
 use odradek_model::Offset;
@@ -77,6 +78,7 @@ pub(crate) struct CleanedSegment {
     pub(crate) aborted: Option<TemporaryFile>,
     /// Whether the index of aborted transactions has entries.
     pub(crate) has_aborted: bool,
+    pub(crate) seal: SegmentSeal,
 }
 
 impl SegmentWriter {
@@ -144,6 +146,7 @@ impl SegmentWriter {
             index.file.sync()?;
             Ok((kind, index))
         };
+        let seal = SegmentSeal::of(self.base_offset, end_offset, self.written, &indexes).rewritten();
         let has_aborted = !indexes.aborted.is_empty();
         let aborted = if has_aborted || sources.iter().any(|(_, source)| !source.indexes.aborted.is_empty()) {
             Some(write(FileKind::AbortedIndex, &aborted::encode(&indexes.aborted))?.1)
@@ -155,6 +158,16 @@ impl SegmentWriter {
             write(FileKind::TimeIndex, &indexes.encode_times())?,
         ];
         let (base_offset, size) = (self.base_offset, self.written);
-        Ok(CleanedSegment { sources, base_offset, end_offset, size, log: self.log, indexes, aborted, has_aborted })
+        Ok(CleanedSegment {
+            sources,
+            base_offset,
+            end_offset,
+            size,
+            log: self.log,
+            indexes,
+            aborted,
+            has_aborted,
+            seal,
+        })
     }
 }

@@ -21,7 +21,7 @@ pub enum CleaningState {
     Running,
     /// The pass is complete.
     Complete,
-    /// The log was truncated meanwhile, or the pass has failed. Drop it.
+    /// The log was truncated or found damaged meanwhile, or the pass has failed. Drop it.
     Abandoned,
 }
 
@@ -36,7 +36,7 @@ impl Log {
     /// I/O errors. The log may be read-only then ([`Log::has_failed`]).
     pub fn commit_cleaning(&mut self, pass: &mut CleaningPass) -> Result<CleaningState, LogError> {
         self.check_writable()?;
-        if self.truncations != pass.truncations {
+        if self.truncations != pass.truncations || self.shared.is_damaged() {
             return Ok(CleaningState::Abandoned);
         }
         match std::mem::replace(&mut pass.phase, Phase::Failed) {
@@ -103,11 +103,12 @@ impl Log {
         }
         let last_append_ms = sources[sources.len() - 1].0.last_append_ms();
         let segment = Segment::sealed(&self.dir, base, cleaned.size, self.cache.next_id(), last_append_ms);
-        self.segments.splice(replaced, [Arc::new(segment.with_aborted(cleaned.has_aborted))]);
+        self.segments.splice(replaced, [Arc::new(segment.with_aborted(cleaned.has_aborted).with_seal(cleaned.seal))]);
         self.shared.set_segments(&self.segments);
         for (segment, _) in sources {
             segment.mark_deleted(&self.cache);
         }
+        self.store_seal(&cleaned.seal);
         self.remove_snapshots_within(base, end);
         self.dir_version += 1;
         Ok(true)

@@ -12,6 +12,7 @@ use crate::partition_files::{remove_indexes, write_aborted_index, write_indexes,
 use crate::planted::{Planted, PlantedBug};
 use crate::producers::ReplacedProducer;
 use crate::scan::control_record;
+use crate::seals::SegmentSeal;
 use crate::segment::{ActiveParts, Segment};
 use bytes::Bytes;
 use odradek_disk::{DiskError, DiskFile, OpenMode};
@@ -428,7 +429,8 @@ impl Log {
         // The last step that can fail. After an earlier error, smaller batches go into the active segment, beyond
         // `base_offset`.
         let file = self.disk.open(&path, OpenMode::Create)?;
-        sealed.seal(!indexes.aborted.is_empty());
+        let seal = SegmentSeal::of(sealed.base_offset, base_offset, sealed.size(), &indexes);
+        sealed.seal(seal, !indexes.aborted.is_empty());
         let (base, dir_version) = (sealed.base_offset, self.dir_version);
         let batches = FileToSync::Segment(Arc::clone(&self.active_file));
         self.unflushed_files.push(UnflushedFile { base_offset: base, dir_version, file: batches });
@@ -448,6 +450,7 @@ impl Log {
         self.active_file = file;
         self.active_first_timestamp = None;
         self.shared.set_segments(&self.segments);
+        self.store_seal(&seal);
         Ok(())
     }
 

@@ -75,7 +75,7 @@ impl Log {
             }
             let below_start = segment_end <= self.log_start_offset();
             let too_much = self.settings.retention_bytes.is_some() && excess >= size && size > 0;
-            if !(below_start || too_much || self.is_expired(segment, now_ms)) {
+            if !(below_start || too_much || self.is_expired(self.timed_segment(at), now_ms)) {
                 break;
             }
             excess = excess.saturating_sub(size);
@@ -99,7 +99,7 @@ impl Log {
     pub fn retention_due_ms(&self) -> Option<Timestamp> {
         let has_records = self.segments.len() > 1 || self.active().size() > 0;
         let records = self.settings.retention_ms.filter(|_| has_records).map(|retention_ms| {
-            let newest = self.segments[0].newest_timestamp(&*self.disk, &self.cache);
+            let newest = self.timed_segment(0).newest_timestamp(&*self.disk, &self.cache);
             newest.map_or(Timestamp::MIN, |newest| newest.saturating_add(retention_ms))
         });
         let expiration_ms = self.settings.producer_id_expiration_ms;
@@ -131,6 +131,14 @@ impl Log {
         self.roll(self.end, now_ms).inspect_err(|_| {
             active.with_active(|parts| parts.builder.indexes.aborted = aborted.unwrap_or_default());
         })
+    }
+
+    /// The segment whose newest timestamp decides when the segment `at` expires. The timestamps of damaged records are
+    /// unknown, so they stay for as long as the next intact segment: followers would delete their copies too.
+    fn timed_segment(&self, at: usize) -> &Segment {
+        let is_intact =
+            |pair: &&[Arc<Segment>]| self.shared.damage.within(&(pair[0].base_offset..pair[1].base_offset)).is_empty();
+        self.segments[at..].windows(2).find(is_intact).map_or(self.active(), |pair| &pair[0])
     }
 
     /// Whether the newest record of the segment is older than `retention.ms`. A segment that cannot be read is kept for
@@ -168,6 +176,9 @@ impl Log {
         self.shared.start.store(offset, Ordering::Release);
         self.epochs.truncate_from_start(offset);
         let count = self.segments[1..].iter().take_while(|segment| segment.base_offset <= offset).count();
+        if count == 0 {
+            self.store_log_start(false)?;
+        }
         let mut deleted = self.delete_oldest_segments(count)?;
         if offset == self.end && self.active().size() > 0 {
             match self.delete_active_segment(self.active().last_append_ms()) {
@@ -186,7 +197,7 @@ impl Log {
 
     /// Deletes the oldest segments. Readers that have them open can continue.
     ///
-    /// Writes nothing, so it works on a full disk. It is safe to interrupt: files are deleted oldest first, so a
+    /// Needs no free space, so it works on a full disk. It is safe to interrupt: files are deleted oldest first, so a
     /// crash leaves a log that starts later. The epoch checkpoint keeps deleted epochs until the next epoch is
     /// stored; recovery ignores them. After an error, the remaining segments are below the log start, and the next
     /// retention run deletes them.
@@ -197,6 +208,8 @@ impl Log {
         assert!(count < self.segments.len(), "cannot delete the active segment");
         self.shared.start.fetch_max(self.segments[count].base_offset, Ordering::AcqRel);
         self.epochs.truncate_from_start(self.log_start_offset());
+        self.store_log_start(true)?;
+        self.shared.forget_damage(0..self.segments[count].base_offset);
         let mut deleted = DeletedSegments::default();
         let mut outcome = Ok(());
         for segment in &self.segments[..count] {
@@ -269,6 +282,11 @@ impl Log {
         }
         self.truncations += 1;
         self.shared.guard.begin_truncation();
+        // The batch that contains the offset is removed completely, and may contain the log start.
+        let changes_seals = offset <= self.active().base_offset || self.log_start_offset() > self.active().base_offset;
+        if changes_seals {
+            self.discard_seals()?;
+        }
         if offset <= self.segments[0].base_offset {
             self.replace_all_segments(offset.max(0), now_ms)?;
         } else {
@@ -279,8 +297,12 @@ impl Log {
         self.shared.written_end.store(self.end, Ordering::Release);
         self.shared.end.store(self.end, Ordering::Release);
         self.shared.start.fetch_min(self.end, Ordering::AcqRel);
+        self.shared.forget_damage(self.end..Offset::MAX);
         self.truncate_epochs_from(self.end)?;
         self.reload_producers(now_ms)?;
+        if changes_seals {
+            self.store_all_seals();
+        }
         self.dir_version += 1;
         Ok(self.end)
     }
@@ -325,6 +347,7 @@ impl Log {
     fn truncate_all(&mut self, offset: Offset, now_ms: Timestamp) -> Result<(), LogError> {
         self.truncations += 1;
         self.shared.guard.begin_truncation();
+        self.discard_seals()?;
         // Delete snapshots first: after a crash, recovery would use them for the empty log.
         for snapshot in std::mem::take(&mut self.snapshots) {
             remove_if_exists(&*self.disk, &FileKind::ProducerSnapshot.path(&self.dir, snapshot))?;
@@ -360,6 +383,7 @@ impl Log {
             self.disk.rename(&first_path, &path)?;
         }
         let file = self.disk.open(&path, OpenMode::ReadWrite)?;
+        self.shared.forget_damage(0..Offset::MAX);
         self.disk.sync_dir(&self.dir)?;
         let file = self.adopt_file(&file, offset, BatchEnd { position: 0, next_offset: offset });
         let parts = ActiveParts { file: file.clone(), builder: IndexBuilder::new(offset) };

@@ -2,15 +2,18 @@
 //! Finds the files of a log, and deletes those that an interrupted operation has left.
 
 use crate::damage;
+use crate::damaged_ranges::{DAMAGED_SEGMENTS, DamagedRange, read_damaged_segments};
 use crate::error::LogError;
 use crate::file_names::{FileKind, LEADER_EPOCH_CHECKPOINT, REMOVAL_CHECKPOINT};
 use crate::planted::PlantedBug;
 use crate::recovery::LogLoader;
+use crate::seals::{SEALS, SegmentSeal, StoredSeals};
 use crate::segment_replacement::finish_replacements;
 use crate::truncation_marker::TRUNCATION_MARKER;
 use odradek_disk::FAILED_SYNC_MARKER;
 use odradek_model::{Offset, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// The files of a log that a loader uses.
 #[derive(Default)]
@@ -26,6 +29,8 @@ pub(super) struct ListedFiles {
     pub(super) newest_snapshot: Offset,
     /// Base offsets of the segments with an index of aborted transactions.
     pub(super) aborted: BTreeSet<Offset>,
+    /// Base offsets of the segments whose index of aborted transactions is an empty file.
+    pub(super) empty_aborted: BTreeSet<Offset>,
     /// Base offsets of the segments with an offset index and a time index.
     pub(super) indexed: BTreeSet<Offset>,
     /// Base offsets of empty files that are no segments of the log.
@@ -38,6 +43,24 @@ pub(super) struct ListedFiles {
     pub(super) was_damaged: bool,
     pub(super) has_epoch_checkpoint: bool,
     pub(super) has_removal_checkpoint: bool,
+    /// The content of `segment-seals`.
+    pub(super) stored: StoredSeals,
+    /// The seals that the sealed segments get, by base offset.
+    pub(super) seals: BTreeMap<Offset, SegmentSeal>,
+    /// The offsets in `damaged-segments`.
+    pub(super) damaged_before: Vec<Offset>,
+    /// Offsets of further segments that have to be verified.
+    pub(super) suspected: BTreeSet<Offset>,
+    /// The damage that is known without a verification.
+    pub(super) damage: Vec<DamagedRange>,
+}
+
+impl ListedFiles {
+    /// Whether records are known to be missing among these offsets, so that a replay of them is incomplete.
+    pub(super) fn has_damage_within(&self, offsets: Range<Offset>) -> bool {
+        let mut damaged = self.damage.iter().map(|range| &range.damage.offsets);
+        damaged.any(|damaged| damaged.start < offsets.end && offsets.start < damaged.end)
+    }
 }
 
 impl LogLoader<'_> {
@@ -60,6 +83,7 @@ impl LogLoader<'_> {
                 Some((FileKind::OffsetIndex, base)) => drop(files.indexed.insert(base)),
                 Some((FileKind::TimeIndex, base)) => drop(time_indexed.insert(base)),
                 Some((FileKind::AbortedIndex, base)) if entry.len > 0 => drop(files.aborted.insert(base)),
+                Some((FileKind::AbortedIndex, base)) => drop(files.empty_aborted.insert(base)),
                 Some((FileKind::Leftover, _)) => self.disk.remove_file(&self.dir.join(&entry.name))?,
                 _ => {}
             }
@@ -80,6 +104,12 @@ impl LogLoader<'_> {
         files.was_damaged = has(damage::MARKER);
         files.has_epoch_checkpoint = has(LEADER_EPOCH_CHECKPOINT);
         files.has_removal_checkpoint = has(REMOVAL_CHECKPOINT);
+        if has(SEALS) {
+            files.stored = StoredSeals::load(self.disk, self.dir)?;
+        }
+        if has(DAMAGED_SEGMENTS) {
+            files.damaged_before = read_damaged_segments(self.disk, self.dir)?;
+        }
         if !self.planted.has(PlantedBug::FailedRollLeavesSegment) {
             self.set_empty_files_aside(&mut files);
         }

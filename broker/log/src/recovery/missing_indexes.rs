@@ -2,15 +2,15 @@
 //! Rebuilds the indexes of fsynced segments that lack their offset index or time index: after a roll on a full disk, a crash
 //! in compaction, or because an administrator has deleted the files.
 //!
-//! A segment without aborted transactions has no `.txnindex`, so its absence means something only beside the other indexes.
+//! A segment without aborted transactions has no `.txnindex`, so its absence means something only beside the other indexes or
+//! the seal of the segment.
 //! Readers cannot rebuild that index, since a transaction may have begun in an earlier segment.
 
-use crate::aborted;
 use crate::batch_order::BatchOrder;
 use crate::error::LogError;
 use crate::file_names::FileKind;
 use crate::index::SegmentIndexes;
-use crate::partition_files::{read_aborted_index, read_producer_snapshot};
+use crate::partition_files::{read_producer_snapshot, replace_indexes};
 use crate::planted::PlantedBug;
 use crate::producers::{ProducerReplay, ProducerStateManager};
 use crate::recovery::replay::TransactionVerifier;
@@ -18,7 +18,8 @@ use crate::recovery::{ListedFiles, LogLoader, ProgressReporter};
 use crate::recovery_report::LogRecoveryReport;
 use crate::salvage::rebuild_indexes;
 use crate::scan::{BatchScanner, ScanError};
-use odradek_disk::{DiskError, OpenMode, remove_if_exists, write_file_durably};
+use crate::seals::SegmentSeal;
+use odradek_disk::{DiskError, OpenMode};
 use odradek_model::Offset;
 use odradek_records::ControlRecord;
 
@@ -69,6 +70,7 @@ impl LogLoader<'_> {
                 })?;
                 is_complete &= skipped_to.is_none();
             }
+            is_complete &= !files.has_damage_within(replay.from..base);
             let rebuilt = self.index_segment(BatchOrder::of_listed(base, &files.sizes), &mut replay)?;
             is_complete &= rebuilt.as_ref().is_some_and(|rebuilt| rebuilt.is_complete);
             let indexes = match rebuilt {
@@ -93,7 +95,12 @@ impl LogLoader<'_> {
                 files.aborted.insert(base);
             }
             if let Some(indexes) = indexes {
-                self.store_indexes(base, &indexes)?;
+                replace_indexes(self.disk, self.dir, base, &indexes)?;
+                let BatchOrder { size, end_offset, .. } = BatchOrder::of_listed(base, &files.sizes);
+                // A segment before a hole keeps the end offset of its seal, so that the next start finds the hole again.
+                let hole = files.damage.iter().map(|range| &range.damage.offsets).find(|hole| hole.end == end_offset);
+                let seal = SegmentSeal::of(base, hole.map_or(end_offset, |hole| hole.start), size, &indexes);
+                files.seals.insert(base, files.stored.continue_with(seal));
                 report.rebuilt.push(format!("{base:020}.index"));
             }
         }
@@ -141,26 +148,6 @@ impl LogLoader<'_> {
                 );
                 Ok(None)
             }
-        }
-    }
-
-    /// Replaces each file atomically, since no later recovery checks it. The aborted transactions come first.
-    fn store_indexes(&self, base: Offset, indexes: &SegmentIndexes) -> Result<(), DiskError> {
-        let write = |kind: FileKind, bytes: &[u8]| write_file_durably(self.disk, &kind.path(self.dir, base), bytes);
-        if indexes.aborted.is_empty() {
-            remove_if_exists(self.disk, &FileKind::AbortedIndex.path(self.dir, base))?;
-        } else if !read_aborted_index(self.disk, self.dir, base).is_ok_and(|stored| stored == indexes.aborted) {
-            write(FileKind::AbortedIndex, &aborted::encode(&indexes.aborted))?;
-        }
-        let stored = write(FileKind::TimeIndex, &indexes.encode_times())
-            .and_then(|()| write(FileKind::OffsetIndex, &indexes.encode_offsets()));
-        match stored {
-            // The log must open, so that retention can free space.
-            Err(error) if error.is_no_space() => {
-                tracing::warn!(%error, "disk full; failed to write segment indexes, readers will rebuild them");
-                Ok(())
-            }
-            stored => stored,
         }
     }
 }

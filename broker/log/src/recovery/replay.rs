@@ -3,7 +3,7 @@
 
 use crate::aborted::AbortedTransaction;
 use crate::batch_order::BatchOrder;
-use crate::epochs::LeaderEpochCache;
+use crate::epochs::{LeaderEpochCache, LeaderEpochs};
 use crate::error::LogError;
 use crate::file_names::FileKind;
 use crate::partition_files::{read_indexes, read_producer_snapshot, write_producer_snapshot};
@@ -17,7 +17,7 @@ use crate::segment::Segment;
 use odradek_disk::{DiskError, OpenMode};
 use odradek_model::{LeaderEpoch, Offset, ProducerId};
 use odradek_records::{BatchHeader, ControlRecord};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
@@ -28,6 +28,10 @@ pub(super) struct ReplayedState {
     pub(super) epochs_missing: bool,
     /// The latest epoch in the file.
     latest_stored: Option<LeaderEpoch>,
+    /// The epochs in the file.
+    stored: LeaderEpochs,
+    /// Last offset and leader epoch of the last replayed batch.
+    last_batch: Option<(Offset, LeaderEpoch)>,
     pub(super) producers: ProducerReplay,
 }
 
@@ -37,6 +41,16 @@ impl ReplayedState {
         let from = if self.epochs_missing { bases[0] } else { self.producers.from };
         let after = bases.partition_point(|base| *base <= from);
         bases[after.saturating_sub(1)]
+    }
+
+    /// Whether the last batch is among the `fsynced` offsets, and the file of the epochs has another epoch for it. No crash
+    /// explains that, so the file is an older copy or corrupt.
+    pub(super) fn contradicts_epochs(&self, fsynced: Range<Offset>) -> bool {
+        self.last_batch.is_some_and(|(offset, epoch)| {
+            epoch >= 0
+                && fsynced.contains(&offset)
+                && self.stored.epoch_at(offset).is_some_and(|stored| stored != epoch)
+        })
     }
 
     /// Removes the epochs that contradict a batch: a power loss has brought back the file from before a truncation.
@@ -58,6 +72,7 @@ impl ReplayedState {
         control: Option<ControlRecord>,
     ) -> Option<AbortedTransaction> {
         let epoch = header.partition_leader_epoch;
+        self.last_batch = Some((header.last_offset(), epoch));
         if epoch >= 0 && self.epochs.latest().is_none_or(|last| epoch > last) {
             self.epochs.assign(epoch, header.base_offset);
         }
@@ -101,7 +116,8 @@ impl LogLoader<'_> {
         let epochs = stored.unwrap_or_else(|| LeaderEpochCache::empty(self.dir));
         let latest_stored = epochs.latest();
         let producers = self.load_producer_snapshot(usable, &mut files.snapshots, report)?;
-        Ok(ReplayedState { epochs, epochs_missing, latest_stored, producers })
+        let stored = LeaderEpochs::clone(&epochs);
+        Ok(ReplayedState { epochs, epochs_missing, latest_stored, stored, last_batch: None, producers })
     }
 
     /// `None` if the file is lost or corrupt. A log without batches needs none.
@@ -177,11 +193,12 @@ impl LogLoader<'_> {
     /// I/O errors, and `UnknownProducerState` if the producer snapshot does not cover a corrupt batch.
     pub(super) fn replay_fsynced(
         &self,
-        sizes: &BTreeMap<Offset, u64>,
+        files: &ListedFiles,
         bases: Range<Offset>,
         state: &mut ReplayedState,
         progress: &mut ProgressReporter<'_>,
     ) -> Result<(), LogError> {
+        let sizes = &files.sizes;
         for (&base, &size) in sizes.range(bases) {
             let before = progress.progress.done;
             let order = BatchOrder::of_listed(base, sizes);
@@ -190,7 +207,8 @@ impl LogLoader<'_> {
                 progress.set_done(before + position);
             })?;
             progress.set_done(before + size);
-            if skipped_to > Some(state.producers.from) {
+            let has_hole = files.has_damage_within(state.producers.from.max(base)..order.end_offset);
+            if skipped_to > Some(state.producers.from) || (has_hole && state.producers.from < order.end_offset) {
                 return Err(LogError::UnknownProducerState { segment: FileKind::Log.path(self.dir, base) });
             }
         }

@@ -368,6 +368,7 @@ impl ReplicaManager {
     fn record_damage(&self, change: &PartitionDelta<'_>, reason: &str) {
         tracing::error!(
             topic = %change.topic.name, partition = change.key.partition, reason,
+            directory = format!("{}-{}", change.topic.name, change.key.partition),
             "the replica's log is damaged; it cannot lead before it has caught up with the leader"
         );
         self.damaged.lock().unwrap_or_else(PoisonError::into_inner).push(change.key);

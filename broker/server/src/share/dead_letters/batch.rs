@@ -124,7 +124,9 @@ impl<I: Iterator<Item = (Offset, Letter)>> Draft<'_, I> {
                 Err(_) => CORRUPT,
             },
             Err(ReadError::Log(odradek_log::ReadError::OffsetOutOfRange { start, .. })) if offset < start => DELETED,
-            Err(ReadError::Log(odradek_log::ReadError::CorruptBatch { .. })) => CORRUPT,
+            Err(ReadError::Log(odradek_log::ReadError::CorruptBatch { .. } | odradek_log::ReadError::Damaged(_))) => {
+                CORRUPT
+            }
             Err(error) => return Err(format!("cannot read offset {offset}: {error}")),
         };
         self.omit_below(offset + 1, reason);

@@ -173,7 +173,10 @@ impl Target {
         match harm {
             Harm::FlippedBit => {
                 let from = self.recovery_point.max(self.log_start);
-                let Some(batch) = pick(random, &|batch| batch.next_offset > from) else { return false };
+                // Damage in an earlier segment truncates nothing, and needs a repair.
+                let is_in_tail =
+                    |batch: &BatchPosition| batch.next_offset > from && batch.segment + 1 == self.segments.len();
+                let Some(batch) = pick(random, &is_in_tail) else { return false };
                 let mut others = self.batches.iter().filter(|other| other.segment == batch.segment);
                 let has_neighbours = others.clone().any(|other| other.position < batch.position)
                     && others.any(|other| other.position > batch.position);

@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Damage among the segments that recovery validates, which no crash explains. Recovery keeps the intact segments after it if
+//! it can. If it has to truncate the log, it keeps the cut bytes in files `<offset>.log.cut`, since they may be the last copy.
+
+use crate::error::LogError;
+use crate::file_names::FileKind;
+use crate::partition_files::read_producer_snapshot;
+use crate::recovery::{ListedFiles, LogLoader, ValidLog};
+use crate::recovery_report::LogRecoveryReport;
+use odradek_disk::{DiskError, OpenMode, remove_if_exists};
+use odradek_model::Offset;
+use std::path::PathBuf;
+
+/// Bytes that are copied at a time.
+const COPY_BYTES: u64 = 1 << 20;
+
+impl LogLoader<'_> {
+    /// Whether the last process was killed while the kernel kept all of its writes. Then only the last batch can be torn,
+    /// and each producer snapshot is as that process wrote it.
+    pub(super) fn has_all_writes(&self, files: &ListedFiles) -> bool {
+        let writes_survived = self.expected.is_some_and(|expected| expected.writes_survived);
+        writes_survived && !self.had_clean_shutdown && !files.was_truncating && !files.had_failed_sync
+    }
+
+    /// The segment after the damage at which `valid` ends, if recovery can continue there. That needs a producer snapshot,
+    /// since the damaged batches cannot be replayed. Fsyncs the damaged segment, which counts as sealed from then on.
+    pub(super) fn segment_after_damage(
+        &self,
+        files: &ListedFiles,
+        valid: &ValidLog,
+    ) -> Result<Option<Offset>, LogError> {
+        let next = files.sizes.range(valid.active_base + 1..).next().map(|(next, _)| *next);
+        let Some(next) = next.filter(|_| self.has_all_writes(files)) else { return Ok(None) };
+        if read_producer_snapshot(self.disk, self.dir, next)?.is_none() {
+            return Ok(None);
+        }
+        for kind in [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::AbortedIndex] {
+            match self.disk.open(&kind.path(self.dir, valid.active_base), OpenMode::ReadWrite) {
+                Err(error) if error.is_not_found() => {}
+                opened => opened?.sync()?,
+            }
+        }
+        Ok(Some(next))
+    }
+
+    /// Describes how the end of the log differs from the expected one, and names the file.
+    pub(super) fn find_lost_tail(
+        &self,
+        files: &ListedFiles,
+        valid: &ValidLog,
+        report: &LogRecoveryReport,
+    ) -> Option<String> {
+        let (base, end) = (valid.active_base, valid.active.end_offset);
+        let seal = files.stored.latest.get(&base);
+        let was_sealed = seal.is_some_and(|seal| (seal.end_offset, seal.size) == (end, files.sizes[&base]));
+        let missing = format!("{end:020}.log is missing or empty");
+        match self.expected?.damage(self.had_clean_shutdown, report) {
+            Some(damage) if report.truncation.as_ref() == Some(&damage) => Some(damage),
+            Some(damage) if was_sealed || base == end => Some(format!("{damage}: {missing}")),
+            Some(damage) => Some(format!("{damage}: {base:020}.log has lost its end, or {missing}")),
+            None => (was_sealed && self.has_all_writes(files) && report.truncation.is_none()).then_some(missing),
+        }
+    }
+
+    /// Keeps the bytes after the last valid batch, and the later segments, under other names.
+    pub(super) fn keep_cut_bytes(&self, files: &ListedFiles, valid: &ValidLog) -> Result<(), DiskError> {
+        let (from, to) = (valid.active.valid_bytes, files.sizes[&valid.active_base]);
+        let path = self.cut_path(valid.active.end_offset);
+        let copy = || {
+            let (file, mut chunk) = (self.disk.open(&path, OpenMode::Create)?, Vec::new());
+            for position in (from..to).step_by(COPY_BYTES as usize) {
+                chunk.clear();
+                valid.active_file.read_append(&mut chunk, COPY_BYTES.min(to - position) as usize, position)?;
+                file.write_at(&chunk, position - from)?;
+            }
+            file.truncate(to - from)?;
+            file.sync()
+        };
+        match (from < to).then(copy) {
+            // The broker has to start, also on a full volume.
+            Some(Err(error)) if error.is_no_space() => {
+                tracing::error!(%error, "no space to keep the damaged end of a log; discarding it");
+                remove_if_exists(self.disk, &path)?;
+            }
+            copied => copied.unwrap_or(Ok(()))?,
+        }
+        for (base, _) in files.sizes.range(valid.active_base + 1..).filter(|(_, size)| **size > 0) {
+            self.disk.rename(&FileKind::Log.path(self.dir, *base), &self.cut_path(*base))?;
+        }
+        self.disk.sync_dir(self.dir)
+    }
+
+    fn cut_path(&self, offset: Offset) -> PathBuf {
+        self.dir.join(format!("{offset:020}.log.cut"))
+    }
+}
