@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The files of a partition's log, with any damage. Opening the log and reading it return values or errors, and reads end.
-//! A log that was opened stores the next batch, and a second recovery removes nothing more.
+//! A log that was opened stores the next batch, and a second recovery removes nothing more. Lost bytes never make a read
+//! skip records.
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
@@ -11,7 +12,7 @@ use odradek_log::{
     CleanerOptions, CleaningState, CleaningStep, CompactionSettings, Log, LogError, LogOptions, LogSettings,
 };
 use odradek_model::{Offset, ProducerIdAndEpoch, Timestamp, TransactionVersion};
-use odradek_records::{BatchBuilder, BatchOptions, Compression, TransactionMarker, ValidatedBatch};
+use odradek_records::{BatchBuilder, BatchOptions, Batches, Compression, TransactionMarker, ValidatedBatch};
 
 use crate::batches::repair_checksums;
 use crate::edits::{Files, checksum};
@@ -27,10 +28,16 @@ pub fn check(input: &mut Unstructured<'_>) -> Result<()> {
     let (had_clean_shutdown, recovery_point) = (input.arbitrary()?, input.int_in_range(0..=40)?);
     let log_start_offset = input.int_in_range(0..=40)?;
     let mut files = VALID.clone();
+    // The seals have checksums of their own. A log of an earlier version has none.
+    let seals = files.0.remove_entry("segment-seals").filter(|_| log_start_offset % 2 == 0);
     files.edit(input, repair)?;
+    files.0.extend(seals);
     let disk = files.to_disk(Path::new(FOLDER));
     let Ok(mut log) = open(&disk, had_clean_shutdown, recovery_point, log_start_offset) else { return Ok(()) };
     read_all(&log);
+    if files.0.iter().all(|(name, bytes)| VALID.0.get(name).is_some_and(|valid| valid.starts_with(bytes))) {
+        compare_records(&log, &VALID);
+    }
 
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
     assert!(start <= end, "the log starts at {start} and ends at {end}");
@@ -135,6 +142,17 @@ fn read_all(log: &Log) {
         }
     }
     panic!("reads at offset {from} do not reach the log end {end}");
+}
+
+/// After files were only deleted or shortened, a read at each offset returns its original batch or an error.
+fn compare_records(log: &Log, valid: &Files) {
+    let segments = valid.0.iter().filter(|(name, _)| name.rsplit('.').next() == Some("log"));
+    let batches: Vec<_> = segments.flat_map(|(_, bytes)| Batches::new(bytes).map_while(Result::ok)).collect();
+    for offset in log.log_start_offset()..log.log_end_offset() {
+        let Ok(slice) = log.reader().read(offset, 1, Offset::MAX, true) else { continue };
+        let expected = batches.iter().find(|batch| batch.header.last_offset() >= offset).map(|batch| batch.bytes);
+        assert_eq!(Some(&slice.bytes[..]), expected, "a read at offset {offset} returns another batch");
+    }
 }
 
 fn compact(log: &mut Log) -> Result<(), LogError> {

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Each start reports a damaged log until the marker is removed, also if an earlier start was interrupted.
 
-use crate::harness::{DIR, NOW_MS, batch, new_log, open, options, small_settings, try_open};
+use crate::harness::{DIR, NOW_MS, batch, new_log, open, options, read_all, small_settings, try_open};
 use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk};
-use odradek_log::{ExpectedLog, LogOptions, remove_damage_marker};
+use odradek_log::{ExpectedLog, LogOptions, LogSettings, remove_damage_marker};
 use odradek_model::Offset;
 use std::path::{Path, PathBuf};
 
@@ -13,11 +13,11 @@ const OUTAGES: [Outage; 3] = [Outage::ProcessDeath, Outage::PowerLoss, Outage::P
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Harm {
-    /// A flipped bit in a batch in the middle.
+    /// A flipped bit in a batch in the middle. Without producer snapshots, recovery cannot continue after it.
     Flipped,
     /// A flipped bit in the length of a batch in the last segment, which then seems to extend beyond the end.
     Lengthened,
-    /// The second segment is missing.
+    /// The second segment is missing, and so are the producer snapshots.
     Hole,
     /// The last records are missing, and the log ends with a complete batch.
     Short,
@@ -75,6 +75,9 @@ fn harmed(harm: Harm) -> SimulatedDisk {
             }
         }
     }
+    for entry in disk.list(Path::new(DIR)).expect("listed").iter().filter(|entry| entry.name.ends_with("snapshot")) {
+        disk.remove_file(&path(&entry.name)).expect("removed");
+    }
     disk.sync_dir(Path::new(DIR)).expect("synced");
     if harm == Harm::Gone {
         disk.remove_dir_all(Path::new(DIR)).expect("removed");
@@ -122,6 +125,37 @@ fn damage_is_reported_again_after_an_interrupted_start() {
             assert!(call > 2, "{harm:?}: {call} calls");
         }
     }
+}
+
+#[test]
+fn the_bytes_that_recovery_cuts_from_a_damaged_log_are_kept() {
+    for harm in [Harm::Flipped, Harm::Lengthened, Harm::Hole] {
+        let disk = harmed(harm);
+        let (_, report) = open(&disk, expecting(END, true));
+        let listed = disk.list(Path::new(DIR)).expect("listed");
+        let kept: u64 = listed.iter().filter(|entry| entry.name.contains(".log.cut")).map(|entry| entry.len).sum();
+        assert!(kept > 0 && kept == report.bytes_truncated, "{harm:?}: {kept} bytes, {report:?}");
+    }
+}
+
+#[test]
+fn a_hole_outlives_retention_of_earlier_records_and_ends_with_delete_records() {
+    let (disk, mut log) = new_log(LogSettings { retention_ms: Some(1000), ..small_settings() });
+    for i in 0..END {
+        log.append(batch(NOW_MS + i, format!("value {i}").as_bytes()), 0, NOW_MS).expect("appended");
+    }
+    let settings = log.settings().clone();
+    log.close_clean().expect("closed");
+    drop(log);
+    let lost = path(&segments(&disk)[1].0);
+    disk.remove_file(&lost).expect("removed");
+    let (mut log, _) = open(&disk, options(settings, true, END, 0));
+    let damage = log.reader().damage().pop().expect("a hole");
+    assert_eq!(damage.file, lost);
+    assert_eq!(log.apply_retention(NOW_MS + damage.offsets.start + 1000, END).expect("applied").count, 0);
+    log.advance_log_start(damage.offsets.end).expect("deleted");
+    assert_eq!(read_all(&log.reader()).len() as Offset, END - damage.offsets.end);
+    assert!(!log.reader().is_damaged() && !disk.exists(&path("damaged-segments")).expect("readable"));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! A history has appends as leader and as follower, transactions, flushes, checkpoints, retention, DeleteRecords, compaction,
 //! truncations, restarts and readers. At any file operation, also in recovery, the process may be killed, the power may fail,
 //! or the operation may lack space or open files. None of that may count as damage. Other logs compete for a tiny cache
-//! of open files.
+//! of open files. Each history ends with real damage to one file, which must be mended or reported.
 //!
 //! `ODRADEK_LOG_SEEDS=0..100000` chooses the histories, `ODRADEK_THREADS` the number of threads.
 
@@ -20,6 +20,7 @@ macro_rules! ensure {
 
 mod appends;
 mod compare;
+mod damage;
 mod examples;
 mod expected;
 mod history;
@@ -45,7 +46,7 @@ type Verdict = Result<(), String>;
 type Events = BTreeMap<&'static str, u64>;
 
 /// Events that a few hundred histories must have; otherwise the test shows little.
-const EVENTS: [&str; 17] = [
+const EVENTS: [&str; 19] = [
     "active file evicted",
     "idle files closed",
     "lost write found",
@@ -57,12 +58,14 @@ const EVENTS: [&str; 17] = [
     "log start fell",
     "log start in a batch",
     "marker removed",
+    "range damaged",
     "record removed",
     "records lost",
     "recovery lacked a resource",
     "region held",
     "torn write",
     "truncation interrupted",
+    "verification outdated",
 ];
 
 fn seeds(default: Range<u64>) -> Range<u64> {
@@ -146,6 +149,9 @@ fn the_model_finds_planted_bugs() {
         PlantedBug::ClosedFileNotSynced,
         PlantedBug::ClosedFileNotReadBack,
         PlantedBug::RetiredFileReopened,
+        PlantedBug::LostSegmentIsGap,
+        PlantedBug::AbortedIndexTrusted,
+        PlantedBug::LogStartNotStored,
     ] {
         let open = |disk, cache, options, now_ms| Log::open_with_bug(disk, cache, options, now_ms, bug);
         let Err(failure) = run_all(0..20_000, &open) else { panic!("no history finds {bug:?}") };

@@ -2,8 +2,9 @@
 //! Compares everything that a log shows with the model. The model learns from that what compaction has removed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
-use odradek_log::{AbortedTransaction, Log, ProducerDescription};
+use odradek_log::{AbortedTransaction, Log, ProducerDescription, ReadError};
 use odradek_model::Offset;
 use odradek_records::Batches;
 
@@ -18,7 +19,9 @@ impl History<'_> {
         let offsets = (self.log().log_start_offset(), self.log().log_end_offset());
         let expected = (self.model.start, self.model.end);
         ensure!(offsets == expected, "the log has the offsets {offsets:?}, expected {expected:?}");
-        self.compare_batches()?;
+        let damage = self.log().reader().damage();
+        ensure!(damage.is_empty(), "the log counts as damaged: {damage:?}");
+        self.compare_batches(expected.0..expected.1)?;
         self.model.retire_idle_producers(self.now_ms);
         let log = &self.process.as_ref().expect("the process runs").log;
         compare_epochs(log, &self.model, self.epoch)?;
@@ -27,15 +30,22 @@ impl History<'_> {
     }
 
     /// Reads the log as a consumer with `read_committed` does.
-    fn compare_batches(&mut self) -> Verdict {
+    pub(crate) fn compare_batches(&mut self, Range { start: mut from, end }: Range<Offset>) -> Verdict {
         let (reader, max_bytes) = (self.log().reader(), self.random.pick(&[1, 400, 4000, 4000]));
-        let (mut from, end) = (self.model.start, self.model.end);
         let mut at = self.model.batches.partition_point(|batch| batch.next <= from);
         while from < end {
             let slice =
                 reader.read(from, max_bytes, end, true).map_err(|error| format!("a read at {from}: {error}"))?;
+            if slice.next_offset == from && end < self.model.end {
+                // The offsets may end in a gap.
+                break;
+            }
             ensure!(slice.next_offset > from, "nothing to read at {from}");
-            let aborted = reader.aborted_transactions(from, slice.next_offset).map_err(|error| error.to_string())?;
+            let aborted = match reader.aborted_transactions(from, slice.next_offset) {
+                // The marker of one of these batches may be lost.
+                Err(ReadError::Damaged(_)) => return Ok(()),
+                aborted => aborted.map_err(|error| error.to_string())?,
+            };
             let mut consumer = Consumer { aborted, skipped: BTreeSet::new() };
             for found in Batches::new(&slice.bytes) {
                 let found = found.map_err(|error| format!("a read at {from}: {error}"))?;
@@ -62,7 +72,9 @@ impl History<'_> {
             }
             from = slice.next_offset;
         }
-        ensure!(at == self.model.batches.len(), "the last batches are missing");
+        let mut unread = self.model.batches[at..].iter().take_while(|batch| from < end && batch.next <= end);
+        ensure!(unread.all(|batch| batch.presence == Presence::Gone), "the batches before {end} are missing");
+        ensure!(end < self.model.end || at == self.model.batches.len(), "the last batches are missing");
         Ok(())
     }
 
@@ -147,7 +159,7 @@ impl Consumer {
 }
 
 /// An epoch without records may be there or not, since it is as durable as its records.
-fn compare_epochs(log: &Log, model: &ExpectedLog, highest_epoch: i32) -> Verdict {
+pub(crate) fn compare_epochs(log: &Log, model: &ExpectedLog, highest_epoch: i32) -> Verdict {
     let epochs = log.epochs();
     for batch in model.visible() {
         for offset in [batch.base.max(model.start), batch.next - 1] {

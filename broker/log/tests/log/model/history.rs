@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! One history: chooses the steps and their faults. It uses the log as a partition and a data folder do.
 
+use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use std::sync::Arc;
 use odradek_disk::{Disk, Resource, Shortage, SimulatedDisk};
 use odradek_log::{
     CleaningPass, CompactionSettings, FlushHandle, Log, LogError, LogOptions, LogRecoveryReport, LogSettings,
-    SegmentCache,
+    SegmentCache, SegmentVerification,
 };
 use odradek_model::Offset;
 
@@ -40,6 +41,8 @@ enum Step {
     Truncate,
     StartAgain,
     Read,
+    Verify,
+    Backup,
     Wait,
     LoseWrites,
     Stop,
@@ -47,7 +50,7 @@ enum Step {
 }
 
 /// Each step with its weight, and the number of file operations among which a fault is placed.
-const STEPS: [(Step, i64, i64); 17] = [
+const STEPS: [(Step, i64, i64); 19] = [
     (Step::Lead, 24, 12),
     (Step::Follow, 8, 16),
     (Step::Retry, 1, 4),
@@ -61,6 +64,8 @@ const STEPS: [(Step, i64, i64); 17] = [
     (Step::Truncate, 2, 16),
     (Step::StartAgain, 1, 24),
     (Step::Read, 4, 4),
+    (Step::Verify, 5, 6),
+    (Step::Backup, 3, 0),
     (Step::Wait, 2, 0),
     (Step::LoseWrites, 1, 0),
     (Step::Stop, 2, 20),
@@ -93,7 +98,14 @@ pub(crate) struct Process {
     /// A flush that has not run yet, and the log end offset that it covers.
     pub(crate) flush: Option<(FlushHandle, Offset)>,
     pub(crate) held: Vec<HeldRead>,
+    pub(crate) verification: Option<SegmentVerification>,
     pub(crate) is_leader: bool,
+}
+
+impl Process {
+    pub(crate) fn new(log: Log, neighbours: Neighbours) -> Self {
+        Self { log, neighbours, pass: None, flush: None, held: Vec::new(), verification: None, is_leader: false }
+    }
 }
 
 pub(crate) struct History<'a> {
@@ -105,6 +117,9 @@ pub(crate) struct History<'a> {
     pub(crate) model: ExpectedLog,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) interrupted: Interrupted,
+    /// Older copies of the files. They are dropped when records are truncated or lost, since no file would reveal a copy with
+    /// other records at the same offsets.
+    pub(crate) backup: BTreeMap<String, Vec<u8>>,
     /// Whether the log was truncated, so that the checkpoints have to be written before the next step.
     pub(crate) needs_checkpoint: bool,
     /// Whether the model has to learn what compaction has removed.
@@ -146,6 +161,7 @@ impl<'a> History<'a> {
             model: ExpectedLog::default(),
             checkpoints: Checkpoints::default(),
             interrupted: Interrupted::default(),
+            backup: BTreeMap::new(),
             needs_checkpoint: false,
             needs_comparison: false,
             now_ms: NOW_MS,
@@ -194,7 +210,8 @@ impl<'a> History<'a> {
             }
         }
         self.compare()?;
-        self.restart(false)
+        self.restart(false)?;
+        self.damage_a_file()
     }
 
     /// Returns whether the log was closed cleanly.
@@ -213,6 +230,8 @@ impl<'a> History<'a> {
             Step::Truncate => self.truncate()?,
             Step::StartAgain => self.start_again()?,
             Step::Read => self.read()?,
+            Step::Verify => self.verify()?,
+            Step::Backup => self.backup = self.files(),
             Step::Wait => self.now_ms += self.random.pick(&[1000, PRODUCER_EXPIRATION_MS]),
             Step::LoseWrites => self.lose_writes()?,
             Step::Stop => return self.close(),

@@ -128,6 +128,7 @@ impl History<'_> {
     /// Lowers the checkpoints before a truncation to `end`, as a follower does.
     fn plan_truncation(&mut self, end: Offset) {
         self.process().is_leader = false;
+        self.backup.clear();
         self.checkpoints.recovery_point = self.checkpoints.recovery_point.min(end);
         self.checkpoints.high_watermark = self.checkpoints.high_watermark.min(end);
         if let Some((_, flushed)) = &mut self.process().flush {

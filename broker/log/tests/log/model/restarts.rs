@@ -142,7 +142,7 @@ impl History<'_> {
         };
         self.adopt_offsets(&log, &report, has_lost_power)?;
         log.set_first_dirty_offset(self.checkpoints.first_dirty);
-        self.process = Some(Process { log, neighbours, pass: None, flush: None, held: Vec::new(), is_leader: false });
+        self.process = Some(Process::new(log, neighbours));
         let Checkpoints { high_watermark, recovery_point, first_dirty, .. } = self.checkpoints;
         self.needs_checkpoint = high_watermark.max(recovery_point).max(first_dirty) > self.model.end;
         self.compare()
@@ -172,6 +172,9 @@ impl History<'_> {
             if has_occurred {
                 self.count(event);
             }
+        }
+        if has_lost_power {
+            self.backup.clear();
         }
         self.model.cut(end);
         self.model.set_start(start);
