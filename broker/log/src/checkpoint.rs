@@ -1,7 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Kafka's text checkpoint files (`CheckpointFile`): version 0, entry count, one line per entry. Includes the
 //! checkpoints of a data directory with one offset per partition.
+//!
+//! One flipped digit in those could delete segments or commit records, so they end with a checksum. It has the form of an
+//! entry for a partition that cannot exist. So it is replaced atomically with the offsets, and a version that does not know
+//! it reads the file, and leaves it out when it writes the file.
 
+use crc_fast::{CrcAlgorithm, Digest};
 use odradek_disk::{Disk, DiskError, DiskErrorKind, read_small_file, write_file_durably};
 use odradek_model::{Offset, TopicName, TopicPartition};
 use std::collections::BTreeMap;
@@ -19,6 +24,18 @@ pub const HIGH_WATERMARK_CHECKPOINT: &str = "replication-offset-checkpoint";
 
 /// Size limit of a checkpoint: 100,000 partitions with names of 249 characters need 28 MB.
 const MAX_FILE_BYTES: usize = 64 << 20;
+
+/// The topic and the partition of the entry with the checksum.
+const CHECKSUM_ENTRY: &str = "__checksum 2147483647 ";
+
+fn checksum<'a>(lines: impl IntoIterator<Item = &'a str>) -> u64 {
+    let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+    for line in lines {
+        digest.update(line.as_bytes());
+        digest.update(b"\n");
+    }
+    digest.finalize()
+}
 
 /// Encodes a checkpoint.
 pub(crate) fn checkpoint_text(lines: impl ExactSizeIterator<Item = String>) -> String {
@@ -57,9 +74,17 @@ pub fn read_offset_checkpoint(disk: &dyn Disk, path: &Path) -> Result<(Partition
 }
 
 fn parse(bytes: &[u8]) -> Option<PartitionOffsets> {
+    let mut lines: Vec<&str> = checkpoint_lines(bytes)?.collect();
+    // An earlier version that updates single entries moves this one, and no longer updates it.
+    if let Some(stored) = lines.last().and_then(|last| last.strip_prefix(CHECKSUM_ENTRY)) {
+        lines.pop();
+        stored.parse().ok().filter(|stored: &u64| *stored == checksum(lines.iter().copied()))?;
+    }
     // Consecutive entries of a topic share its name.
     let mut last: Option<TopicName> = None;
-    checkpoint_lines(bytes)?
+    lines
+        .into_iter()
+        .filter(|line| !line.starts_with(CHECKSUM_ENTRY))
         .map(|line| {
             let mut fields = line.split(' ');
             let name = fields.next()?;
@@ -75,13 +100,34 @@ fn parse(bytes: &[u8]) -> Option<PartitionOffsets> {
 
 /// Replaces a checkpoint atomically and durably.
 pub fn write_offset_checkpoint(disk: &dyn Disk, path: &Path, offsets: &PartitionOffsets) -> Result<(), DiskError> {
-    let lines = offsets.iter().map(|(of, offset)| format!("{} {} {offset}", of.topic, of.partition));
-    write_file_durably(disk, path, checkpoint_text(lines).as_bytes())
+    write_file_durably(disk, path, encode(offsets).as_bytes())
+}
+
+fn encode(offsets: &PartitionOffsets) -> String {
+    let mut lines: Vec<_> =
+        offsets.iter().map(|(of, offset)| format!("{} {} {offset}", of.topic, of.partition)).collect();
+    if !lines.is_empty() {
+        lines.push(format!("{CHECKSUM_ENTRY}{}", checksum(lines.iter().map(String::as_str))));
+    }
+    checkpoint_text(lines.into_iter())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_flipped_bit_changes_an_offset() {
+        let offsets = parse(b"0\n2\na 0 15\nb 1 270\n").expect("good");
+        let bytes = encode(&offsets).into_bytes();
+        assert_eq!(parse(&bytes).as_ref(), Some(&offsets));
+        for bit in 0..bytes.len() * 8 {
+            let mut flipped = bytes.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            let is_right = |parsed: PartitionOffsets| offsets.iter().all(|(at, offset)| parsed.get(at) == Some(offset));
+            assert!(parse(&flipped).is_none_or(is_right), "bit {bit}");
+        }
+    }
 
     #[test]
     fn checkpoints_match_kafka_and_corrupt_ones_are_rejected() {
