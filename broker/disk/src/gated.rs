@@ -192,6 +192,13 @@ fn gate_error(operation: DiskOperation, path: &Path) -> impl FnOnce(GateClosed) 
     move |closed| DiskError::new(operation, path, io::Error::other(closed))
 }
 
+impl DiskError {
+    /// Whether the call never reached the disk, because its [`Gate`] is closed. That says nothing about the file.
+    pub fn is_gate_closed(&self) -> bool {
+        self.source.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<GateClosed>)
+    }
+}
+
 impl GatedDisk {
     /// Wraps `inner` with an open gate.
     pub fn new(inner: Arc<dyn Disk>) -> Self {

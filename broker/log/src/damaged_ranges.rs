@@ -233,5 +233,6 @@ impl DamagedRanges {
 
 /// Whether a file is missing, or the device cannot read it. A lack of resources is never damage.
 pub(crate) fn is_unreadable(error: &DiskError) -> bool {
-    error.is_not_found() || (error.operation == DiskOperation::Read && !error.is_lack_of_resources())
+    error.is_not_found()
+        || (error.operation == DiskOperation::Read && !error.is_lack_of_resources() && !error.is_gate_closed())
 }
