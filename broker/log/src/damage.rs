@@ -64,21 +64,16 @@ impl fmt::Display for LogDamage {
 pub struct ExpectedLog {
     /// Whether the log is known to have existed.
     pub existed: bool,
-    /// The log contained all records below this offset. 0 if unknown.
+    /// The log contained all records below this offset. Unless the writes have survived, they were fsynced too. 0 if unknown.
     pub end_offset: Offset,
     /// Whether all written data has survived: the previous shutdown was clean, or the same kernel is still
     /// running. Otherwise any unsynced tail may be lost.
     pub writes_survived: bool,
-    /// Whether all records below `end_offset` were fsynced.
-    pub is_fsynced: bool,
 }
 
 impl ExpectedLog {
     /// Describes how the recovered log differs from the expected one.
     pub(crate) fn damage(&self, had_clean_shutdown: bool, report: &LogRecoveryReport) -> Option<String> {
-        if !self.writes_survived && !self.is_fsynced {
-            return None;
-        }
         // A killed process tears at most the batch it was writing, and a clean shutdown tears none. A power loss may
         // corrupt any batch whose fsync had not returned, and keep later ones. No such record was acknowledged, and
         // `end_offset` shows whether older ones are missing.
@@ -169,9 +164,8 @@ mod tests {
 
     #[test]
     fn a_tail_torn_by_the_last_shutdown_is_not_damage() {
-        let kept = ExpectedLog { existed: true, end_offset: 5, writes_survived: true, is_fsynced: false };
+        let kept = ExpectedLog { existed: true, end_offset: 5, writes_survived: true };
         let lost_power = ExpectedLog { writes_survived: false, ..kept };
-        let forced = ExpectedLog { is_fsynced: true, ..lost_power };
         let whole = LogRecoveryReport { log_end_offset: 5, ..LogRecoveryReport::default() };
         let torn = LogRecoveryReport { truncation: Some("torn".to_owned()), is_torn: true, ..whole.clone() };
         let broken = LogRecoveryReport { is_torn: false, ..torn.clone() };
@@ -183,9 +177,7 @@ mod tests {
             (kept, false, &broken, true),
             (kept, false, &short, true),
             (lost_power, false, &broken, false),
-            (lost_power, false, &short, false),
-            (forced, false, &broken, false),
-            (forced, false, &short, true),
+            (lost_power, false, &short, true),
         ] {
             assert_eq!(expected.damage(clean, report).is_some(), is_damaged, "{expected:?}, {clean}, {report:?}");
         }

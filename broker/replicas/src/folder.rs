@@ -134,8 +134,6 @@ pub struct ReplicaSpec<'a> {
     pub index: i32,
     /// The settings of the topic.
     pub settings: &'a TopicSettings,
-    /// Whether the topic has had `flush.messages=1` since its creation.
-    pub always_flushed: bool,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
     /// The metadata of brokers that the replica needs.
@@ -298,7 +296,6 @@ impl ReplicaFolder {
             // records below its high watermark.
             end_offset: if self.writes_survived { high_watermark.max(recovery_point) } else { recovery_point },
             writes_survived: self.writes_survived,
-            is_fsynced: spec.always_flushed,
         };
         let options = LogOptions {
             dir,

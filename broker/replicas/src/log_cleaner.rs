@@ -239,8 +239,10 @@ fn start_dirtiest(
     match replica.start_cleaning(now_ms, options) {
         Ok(pass) => {
             // After a crash and an unclean election, the high watermark tells which records may have replaced earlier ones.
-            if let Err(error) = replicas.folder.checkpoint_high_watermarks(replicas) {
-                tracing::warn!(%error, "cannot write the high watermark checkpoint before a compaction");
+            // The recovery point tells that the loss of such records is damage, and not the work of a loss of power.
+            if let Err(error) = replicas.write_checkpoints() {
+                survey.failures.push((replica, error.into()));
+                return (None, survey);
             }
             (pass.map(|pass| (replica, pass)), survey)
         }

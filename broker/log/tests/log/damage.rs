@@ -34,7 +34,7 @@ fn path(name: &str) -> PathBuf {
 }
 
 fn expecting(end_offset: Offset, writes_survived: bool) -> LogOptions {
-    let expected = ExpectedLog { existed: true, end_offset, writes_survived, is_fsynced: false };
+    let expected = ExpectedLog { existed: true, end_offset, writes_survived };
     LogOptions { expected: Some(expected), ..options(small_settings(), false, 0, 0) }
 }
 
@@ -216,15 +216,15 @@ fn without_an_expected_log_no_damage_is_reported() {
 }
 
 #[test]
-fn after_a_power_failure_an_fsynced_log_is_damaged_if_checkpointed_records_are_missing() {
+fn after_a_power_failure_a_log_is_damaged_if_checkpointed_records_are_missing() {
     for harm in [Harm::Flipped, Harm::Lengthened, Harm::Hole] {
-        for (is_fsynced, end_offset) in [(true, END), (true, 0), (false, END)] {
+        for end_offset in [END, 0] {
             let disk = harmed(harm);
-            let expected = ExpectedLog { existed: true, end_offset, writes_survived: false, is_fsynced };
+            let expected = ExpectedLog { existed: true, end_offset, writes_survived: false };
             let (_, report) = open(&disk, LogOptions { expected: Some(expected), ..expecting(0, false) });
             assert!(report.truncation.is_some(), "{harm:?}");
             // Without a checkpoint the truncated batch may be one whose fsync had not returned.
-            assert_eq!(report.damage.is_some(), is_fsynced && end_offset == END, "{harm:?}, {expected:?}");
+            assert_eq!(report.damage.is_some(), end_offset == END, "{harm:?}, {expected:?}");
         }
     }
 }

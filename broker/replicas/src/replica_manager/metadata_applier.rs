@@ -292,7 +292,6 @@ impl ReplicaManager {
             topic_id: topic.id,
             index,
             settings,
-            always_flushed: topic.always_flushed,
             producer_id_expiration_ms: self.settings.number("producer.id.expiration.ms"),
             local: self.local.clone(),
             is_new,

@@ -155,7 +155,6 @@ impl Folder {
             topic_id,
             index: 0,
             settings: &settings,
-            always_flushed: false,
             local: LocalBroker::alone(BrokerId(0)),
             producer_id_expiration_ms: 86_400_000,
             is_new: !self.disk.exists(&self.replicas.path().join(format!("{topic}-0"))).unwrap(),

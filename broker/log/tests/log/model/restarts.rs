@@ -111,12 +111,7 @@ impl History<'_> {
                 had_clean_shutdown: was_clean,
                 recovery_point,
                 log_start_offset: log_start,
-                expected: Some(odradek_log::ExpectedLog {
-                    existed: !is_new,
-                    end_offset,
-                    writes_survived,
-                    is_fsynced: true,
-                }),
+                expected: Some(odradek_log::ExpectedLog { existed: !is_new, end_offset, writes_survived }),
                 reserve: None,
             };
             self.note(format_args!("opens, recovery point {recovery_point}, log start {log_start}"));

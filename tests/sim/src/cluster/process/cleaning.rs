@@ -106,8 +106,9 @@ impl Process {
             }
         }
         let Some((_, key)) = dirtiest else { return };
-        if let Some(Ok(Some(pass))) = self.maintain_log(key, |job| job.start_cleaning(wall_ms, options)) {
-            self.checkpoint_high_watermarks();
+        if let Some(Ok(Some(pass))) = self.maintain_log(key, |job| job.start_cleaning(wall_ms, options))
+            && self.write_checkpoints()
+        {
             self.cleaner.running = Some((key, pass));
             let high_watermark = self.high_watermark(key);
             let started = ProcessObservation::CompactionStarted { key, high_watermark, wall_ms };

@@ -190,7 +190,6 @@ impl Process {
             topic_id: topic.id,
             index: key.partition,
             settings: &small_segments(&settings),
-            always_flushed: topic.always_flushed,
             producer_id_expiration_ms: LogSettings::default().producer_id_expiration_ms,
             local: self.local.clone(),
             is_new,
@@ -428,11 +427,6 @@ impl Process {
                 true
             }
         }
-    }
-
-    /// As the broker's cleaner does before a pass, which also goes on after an error.
-    pub(super) fn checkpoint_high_watermarks(&self) {
-        drop(self.folder.checkpoint_high_watermarks(&OpenReplicas(&self.replicas)));
     }
 
     /// Closes all logs and writes the clean-shutdown marker.

@@ -110,14 +110,7 @@ impl World {
             let candidates = last_known.chain(earlier.elr.iter().copied());
             let candidates = candidates.filter(|broker| !has_timed_out && image.broker(*broker).is_some());
             let (machines, folder) = (&self.machines, log_folder(&topic.name, key.partition));
-            let on_disk = |broker: BrokerId| entries_on_disk(&machines[broker.0 as usize].disk, &folder);
-            // A loss of power hides damage: the log ends there. If it was compacted beyond that point, it also lacks the
-            // records that the lost ones had replaced. It must still be the longest.
-            let has_holes = self.has_unreported_damage(leader.0 as usize, key) && self.oracle.records.is_compacted(key);
-            let last = has_holes.then(|| on_disk(leader).last().map(|entry| entry.offset)).flatten();
-            let log_of = |broker| {
-                on_disk(broker).into_iter().filter(|entry| broker == leader || Some(entry.offset) > last).collect()
-            };
+            let log_of = |broker: BrokerId| entries_on_disk(&machines[broker.0 as usize].disk, &folder);
             let elected = (leader, earlier.leader_epoch + 1);
             self.sim.check(self.oracle.records.recover(key, elected, candidates, log_of));
         }
