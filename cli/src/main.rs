@@ -38,6 +38,7 @@ mod status;
 mod topic;
 mod transaction;
 mod user;
+mod volume;
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -77,6 +78,8 @@ enum Command {
     User(user::Arguments),
     /// List, create and delete access control lists (ACLs), and show what they allow.
     Acl(acl::Arguments),
+    /// Check the data directory of a broker.
+    Volume(volume::Arguments),
     /// Write lines from the standard input to a topic.
     Produce(produce::Arguments),
     /// Read the records of a topic.
@@ -127,6 +130,7 @@ fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Transaction(arguments) => runtime()?.block_on(transaction::run(arguments)),
         Command::User(arguments) => runtime()?.block_on(user::run(arguments)),
         Command::Acl(arguments) => runtime()?.block_on(acl::run(arguments)),
+        Command::Volume(arguments) => volume::run(arguments),
         Command::Produce(arguments) => runtime()?.block_on(produce::run(arguments)),
         Command::Consume(arguments) => runtime()?.block_on(consume::run(arguments)),
         Command::Copy(arguments) => runtime()?.block_on(copy::run(arguments)),

@@ -2,7 +2,8 @@
 //! Disk access behind the traits [`Disk`] and [`DiskFile`]. [`RealDisk`] is the only code that uses real files.
 //!
 //! Tests and the simulation use [`SimulatedDisk`], which loses unsynced data, tears writes, fills up and reports
-//! errors. [`GatedDisk`] wraps another disk and can block or fail its calls. All calls block the thread.
+//! errors. [`GatedDisk`] wraps another disk and can block or fail its calls. [`ScratchDisk`] wraps one, and keeps all
+//! changes in memory. All calls block the thread.
 //!
 //! Must not depend on what is stored: no topics, records or formats.
 //!
@@ -21,6 +22,7 @@ mod file_store;
 mod gated;
 mod real;
 mod region;
+mod scratch;
 mod simulated;
 
 pub use error::{DiskError, DiskErrorKind, DiskOperation};
@@ -31,6 +33,7 @@ pub use file_store::{
 pub use gated::{Gate, GateClosed, GateGuard, GateState, GatedDisk};
 pub use real::RealDisk;
 pub use region::FileRegion;
+pub use scratch::ScratchDisk;
 pub use simulated::{DiskCall, Fault, OperationCounts, Outage, Resource, Shortage, SimulatedDisk};
 
 use std::fmt::Debug;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The data folder with the logs: opens logs, detects damage, writes checkpoints of offsets and the clean-shutdown
 //! marker, removes deleted partitions. All operations block. Must not depend on the wire protocol.
+mod check;
 mod checkpoint_updates;
 mod metadata_at_start;
 mod partition_dirs;
@@ -23,6 +24,7 @@ use odradek_model::{
 use odradek_partition::{LocalBroker, Partition, PartitionSettings};
 use odradek_process::health::LogRecovery;
 
+pub use self::check::{Consequence, Finding, FolderCheck};
 use self::partition_dirs::KnownDir;
 pub use self::set_aside::{SetAsideDirectory, delete_set_aside, list_set_aside, set_aside_name};
 pub use self::strays::Strays;

@@ -28,6 +28,7 @@ mod storage;
 mod system;
 pub mod threads;
 mod virtual_process;
+pub mod volume_check;
 mod voter_exclusion;
 mod voter_exclusion_plan;
 

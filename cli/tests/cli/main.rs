@@ -35,6 +35,7 @@ mod tokens;
 mod topics;
 mod transactions;
 mod tutorial;
+mod volume_check;
 
 use std::io::Write as _;
 use std::process::{Child, Command, Output, Stdio};
