@@ -23,7 +23,7 @@
 mod cleanable;
 mod filter;
 mod offset_map;
-mod output;
+pub(crate) mod output;
 mod replace;
 mod transactions;
 
@@ -36,6 +36,7 @@ use self::output::{CleanedSegment, SegmentWriter, SourceSegment};
 use self::transactions::{CleanedTransactions, MarkerUse};
 use crate::batch_order::{BatchOrder, offsets_error};
 use crate::error::LogError;
+use crate::file_names::FileKind;
 use crate::index::{SegmentIndexes, TIME_ENTRY_BYTES};
 use crate::log::Log;
 use crate::partition_files::read_producer_snapshot;
@@ -339,7 +340,7 @@ impl CleaningPass {
             end_offset: base_offset,
             source: None,
             copied: Vec::new(),
-            writer: SegmentWriter::create(&self.shared, &self.dir, base_offset, interval)?,
+            writer: SegmentWriter::create(&self.shared, &self.dir, base_offset, interval, FileKind::cleaned_path)?,
             last_epoch: None,
             removed_end: None,
             has_new_batches: false,

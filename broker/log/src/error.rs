@@ -45,7 +45,7 @@ pub enum LogError {
     /// without it would hide committed records, show aborted ones, or accept duplicates, also after the segment is repaired.
     #[error(
         "{} is corrupt and no producer snapshot covers it, so the state of producers and transactions is unknown; \
-         if another replica is in sync, delete this replica's directory and restart the broker; \
+         if another replica leads, this one copies its log again by itself; \
          otherwise restore the directory from a backup, restart the broker, and request an unclean election",
         segment.display()
     )]

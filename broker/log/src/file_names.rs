@@ -57,6 +57,11 @@ impl FileKind {
         dir.join(format!("{offset:020}{}.cleaned", self.suffix()))
     }
 
+    /// Name of the file while a repair writes it. A pass of the cleaner may still be writing the same segment.
+    pub(crate) fn repaired_path(self, dir: &Path, offset: Offset) -> PathBuf {
+        dir.join(format!("{offset:020}{}.repaired.tmp", self.suffix()))
+    }
+
     /// Parses a file name; `None` for other files.
     pub(crate) fn parse(name: &str) -> Option<(Self, Offset)> {
         if matches!(name.rsplit_once('.'), Some((_, "tmp" | "deleted" | "cleaned"))) || name.ends_with(".txnindex.swap")

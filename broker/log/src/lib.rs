@@ -8,7 +8,7 @@
 //! log also has `removal-offset-checkpoint` ([`LogReader::removal_offset`]).
 //!
 //! `segment-seals` lets a start notice lost and changed segments. [`SegmentVerification`] finds other damage, and reads fail
-//! in a damaged range ([`LogDamage`]) instead of skipping it.
+//! in a damaged range ([`LogDamage`]) instead of skipping it. [`SegmentRepair`] fills it from another replica.
 //!
 //! An idle log has no open file ([`SegmentCache`]). [`LogVolume`] creates and flushes many logs together.
 //!
@@ -47,6 +47,7 @@ mod read_guard;
 mod reader;
 mod recovery;
 mod recovery_report;
+mod repair;
 mod salvage;
 mod scan;
 mod seals;
@@ -80,6 +81,7 @@ pub use planted::PlantedBug;
 pub use producers::{ProducerDescription, UnstableTransactions};
 pub use reader::{HOT_BYTES, LogReader, LogSlice, TimestampAndOffset};
 pub use recovery_report::{LogRecoveryReport, RecoveryProgress};
+pub use repair::{RewriteProgress, SegmentRepair};
 pub use settings::{CompactionSettings, LogSettings};
 pub use verification::{SegmentVerification, VerificationStep, VerifiedSegment};
 pub use volume::LogVolume;

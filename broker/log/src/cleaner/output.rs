@@ -31,8 +31,7 @@ pub(crate) struct TemporaryFile {
 }
 
 impl TemporaryFile {
-    fn new_empty(disk: &Arc<dyn Disk>, kind: FileKind, dir: &Path, base_offset: Offset) -> Result<Self, DiskError> {
-        let path = kind.cleaned_path(dir, base_offset);
+    fn new_empty(disk: &Arc<dyn Disk>, path: PathBuf) -> Result<Self, DiskError> {
         // If the fsync of an earlier file has failed, later writes to it are not reliable.
         remove_if_exists(&**disk, &path)?;
         let file = disk.open(&path, OpenMode::CreateNew)?;
@@ -48,12 +47,16 @@ impl Drop for TemporaryFile {
     }
 }
 
+/// Gives the temporary name of a file of the segment with a directory and a base offset.
+pub(crate) type TemporaryName = fn(FileKind, &Path, Offset) -> PathBuf;
+
 /// A segment that is being written.
 #[derive(Debug)]
 pub(crate) struct SegmentWriter {
     shared: Arc<SharedState>,
     dir: PathBuf,
     base_offset: Offset,
+    name: TemporaryName,
     log: TemporaryFile,
     indexes: IndexBuilder,
     index_interval: u32,
@@ -87,12 +90,14 @@ impl SegmentWriter {
         dir: &Path,
         base_offset: Offset,
         index_interval: u32,
+        name: TemporaryName,
     ) -> Result<Self, DiskError> {
         Ok(Self {
             shared: Arc::clone(shared),
             dir: dir.to_path_buf(),
             base_offset,
-            log: TemporaryFile::new_empty(&shared.disk, FileKind::Log, dir, base_offset)?,
+            name,
+            log: TemporaryFile::new_empty(&shared.disk, name(FileKind::Log, dir, base_offset))?,
             indexes: IndexBuilder::new(base_offset),
             index_interval,
             written: 0,
@@ -130,7 +135,8 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Makes the segment durable. `end_offset` is the base offset of the next one.
+    /// Makes the segment durable. `end_offset` is the base offset of the next one. A repair has no `sources`, since a damaged
+    /// segment may be impossible to load.
     pub(crate) fn finish(
         mut self,
         sources: Vec<SourceSegment>,
@@ -140,7 +146,7 @@ impl SegmentWriter {
         self.log.file.sync()?;
         let indexes = self.indexes.seal();
         let write = |kind: FileKind, bytes: &[u8]| -> Result<_, DiskError> {
-            let index = TemporaryFile::new_empty(&self.shared.disk, kind, &self.dir, self.base_offset)?;
+            let index = TemporaryFile::new_empty(&self.shared.disk, (self.name)(kind, &self.dir, self.base_offset))?;
             index.file.write_at(bytes, 0)?;
             // An incomplete time index would make retention delete the segment too early.
             index.file.sync()?;
@@ -148,11 +154,14 @@ impl SegmentWriter {
         };
         let seal = SegmentSeal::of(self.base_offset, end_offset, self.written, &indexes).rewritten();
         let has_aborted = !indexes.aborted.is_empty();
-        let aborted = if has_aborted || sources.iter().any(|(_, source)| !source.indexes.aborted.is_empty()) {
-            Some(write(FileKind::AbortedIndex, &aborted::encode(&indexes.aborted))?.1)
-        } else {
-            None
-        };
+        let old_index = FileKind::AbortedIndex.path(&self.dir, self.base_offset);
+        let has_old_index = sources.is_empty() && self.shared.disk.exists(&old_index)?;
+        let aborted =
+            if has_aborted || has_old_index || sources.iter().any(|(_, source)| !source.indexes.aborted.is_empty()) {
+                Some(write(FileKind::AbortedIndex, &aborted::encode(&indexes.aborted))?.1)
+            } else {
+                None
+            };
         let indexes = [
             write(FileKind::OffsetIndex, &indexes.encode_offsets())?,
             write(FileKind::TimeIndex, &indexes.encode_times())?,

@@ -12,6 +12,7 @@ use crate::segment::Segment;
 use crate::segment_replacement::complete_replacement;
 use odradek_disk::{DiskError, remove_if_exists};
 use odradek_model::Offset;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// State of a pass after [`Log::commit_cleaning`].
@@ -69,9 +70,15 @@ impl Log {
         let first = self.segments.iter().position(|segment| Arc::ptr_eq(segment, &sources[0].0));
         // Retention deletes only the oldest segments, so all others are there if the first one is.
         let Some(first) = first else { return Ok(false) };
+        self.swap_segments(first..first + sources.len(), cleaned)?;
+        Ok(true)
+    }
+
+    /// Replaces the sealed segments with these indexes in the list by a cleaned or repaired one.
+    pub(crate) fn swap_segments(&mut self, replaced: Range<usize>, cleaned: &CleanedSegment) -> Result<(), LogError> {
+        let (sources, old) = (&cleaned.sources, self.segments[replaced.clone()].to_vec());
         // The fsyncs of the directory open it.
         self.check_free_files(2)?;
-        let replaced = first..first + sources.len();
         let (base, end) = (cleaned.base_offset, cleaned.end_offset);
         let swap = swap_path(&self.dir, base, end);
         let renamed = self.prepare_aborted_index(cleaned).and_then(|()| self.disk.rename(&cleaned.log.path, &swap));
@@ -87,8 +94,12 @@ impl Log {
         for (segment, loaded) in sources {
             segment.keep_replaced(Arc::clone(loaded));
         }
+        if sources.is_empty() {
+            // Readers of a repaired segment may open the new file, whose batches are at the same positions.
+            old[0].mark_deleted(&self.cache);
+        }
         let completed = self.disk.sync_dir(&self.dir).and_then(|()| {
-            let covered = self.segments[replaced.clone()].iter().map(|segment| segment.base_offset);
+            let covered = old.iter().map(|segment| segment.base_offset);
             complete_replacement(&*self.disk, &self.dir, (base, end), covered)
         });
         if let Err(error) = completed {
@@ -101,17 +112,17 @@ impl Log {
         if let Err(error) = renamed {
             tracing::warn!(%error, "cannot rename the indexes of a cleaned segment; readers will rebuild them");
         }
-        let last_append_ms = sources[sources.len() - 1].0.last_append_ms();
+        let last_append_ms = old[old.len() - 1].last_append_ms();
         let segment = Segment::sealed(&self.dir, base, cleaned.size, self.cache.next_id(), last_append_ms);
         self.segments.splice(replaced, [Arc::new(segment.with_aborted(cleaned.has_aborted).with_seal(cleaned.seal))]);
         self.shared.set_segments(&self.segments);
-        for (segment, _) in sources {
+        for segment in &old {
             segment.mark_deleted(&self.cache);
         }
         self.store_seal(&cleaned.seal);
         self.remove_snapshots_within(base, end);
         self.dir_version += 1;
-        Ok(true)
+        Ok(())
     }
 
     /// Makes the index of aborted transactions durable under its name for the replacement, before that is decided.
@@ -122,7 +133,7 @@ impl Log {
     }
 
     /// Disk and memory may differ now. Recovery completes the replacement.
-    fn fail_replacement(&self, error: DiskError) -> Result<bool, LogError> {
+    fn fail_replacement(&self, error: DiskError) -> Result<(), LogError> {
         tracing::error!(
             %error, dir = %self.dir.display(),
             "cannot replace segments with a cleaned one; log is read-only until the broker restarts"

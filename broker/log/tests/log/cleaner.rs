@@ -5,5 +5,5 @@ mod concurrency;
 mod crash;
 mod history;
 mod model;
-mod passes;
+pub(crate) mod passes;
 mod rules;

@@ -14,4 +14,5 @@ mod newest_record;
 mod open_files;
 mod producers;
 mod readers;
+mod repair;
 mod transactions;

@@ -1,0 +1,193 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The repair of damaged segments from another replica: the result is the log as it was, after any damage and any crash.
+
+use std::path::{Path, PathBuf};
+
+use odradek_disk::{Disk, OpenMode, Outage, SimulatedDisk, read_small_file};
+use odradek_log::{AbortedTransaction, Log, LogError, LogSettings, RewriteProgress, VerificationStep};
+use odradek_model::{Offset, ProducerIdAndEpoch, TransactionVersion};
+use odradek_records::{BatchBuilder, BatchOptions, TransactionMarker};
+
+use crate::cleaner::passes::{clean, compacted, put};
+use crate::harness::{DIR, NOW_MS, new_disk, open, options, small_settings};
+
+/// A flushed log of several segments and leader epochs. Its transactions span segments, and every second one is aborted.
+fn new_replica(seed: u64, settings: LogSettings) -> (SimulatedDisk, Log) {
+    let disk = new_disk(seed);
+    let mut log = open(&disk, options(settings, false, 0, 0)).0;
+    for number in 0..40 {
+        let (producer_id, leader_epoch) = (i64::from(number / 8), number / 15);
+        let options = BatchOptions {
+            producer_id,
+            producer_epoch: 0,
+            base_sequence: number % 8,
+            transactional: true,
+            ..BatchOptions::default()
+        };
+        let mut batch = BatchBuilder::new(options);
+        batch.append(NOW_MS, Some(&[number as u8 % 25]), Some(&[number as u8; 150]), &[]);
+        log.append(batch.build_validated(), leader_epoch, NOW_MS).expect("appended");
+        if number % 8 == 7 {
+            let marker = TransactionMarker {
+                producer: ProducerIdAndEpoch { id: producer_id, epoch: 1 },
+                coordinator_epoch: 0,
+                is_commit: producer_id % 2 == 1,
+                version: TransactionVersion::V2,
+            };
+            log.append(BatchBuilder::marker(marker, NOW_MS), leader_epoch, NOW_MS).expect("appended");
+        }
+    }
+    log.flush().expect("flushed");
+    (disk, log)
+}
+
+fn segments(disk: &SimulatedDisk) -> Vec<PathBuf> {
+    let paths = disk.list(Path::new(DIR)).expect("listed").into_iter().map(|entry| Path::new(DIR).join(entry.name));
+    paths.filter(|path| path.extension().is_some_and(|extension| extension == "log")).collect()
+}
+
+fn read_file(disk: &SimulatedDisk, path: &Path) -> Vec<u8> {
+    read_small_file(disk, path, 1 << 20).expect("readable").expect("it is listed")
+}
+
+/// All batches, and the aborted transactions.
+fn content(disk: &SimulatedDisk, log: &Log) -> (Vec<u8>, Vec<AbortedTransaction>) {
+    let bytes = segments(disk).iter().flat_map(|path| read_file(disk, path)).collect();
+    (bytes, log.reader().aborted_transactions(0, Offset::MAX).expect("readable"))
+}
+
+fn scrub(log: &mut Log) {
+    let mut from = 0;
+    while let Some(mut segment) = log.reader().verify_segment(from, Offset::MAX, log.state().epochs).expect("started") {
+        from = loop {
+            if let VerificationStep::Done(verified) = segment.run_step(u64::MAX).expect("verified") {
+                log.rebuild_files(&verified).expect("rebuilt");
+                break verified.next_offset;
+            }
+        };
+    }
+}
+
+/// Repairs the log from the source. Returns false if the source cannot supply a batch.
+fn repair(log: &mut Log, source: &Log) -> Result<bool, LogError> {
+    while let Some(mut segment) = log.start_repair(0, NOW_MS)? {
+        log.flush().map_err(|error| error.0)?;
+        loop {
+            match segment.run_step()? {
+                RewriteProgress::Running => {}
+                RewriteProgress::NeedsBatch(offset) => match source.reader().read_verified(offset, 700) {
+                    Ok(slice) if segment.patch(&slice.bytes)? => {}
+                    _ => return Ok(false),
+                },
+                RewriteProgress::Complete => break,
+            }
+        }
+        assert!(log.commit_repair(&mut segment)?);
+    }
+    Ok(true)
+}
+
+fn restart(disk: &SimulatedDisk, log: Log, outage: Outage) -> Log {
+    let (settings, recovery_point) = (log.settings().clone(), log.recovery_point());
+    drop(log);
+    disk.restart(outage);
+    open(disk, options(settings, false, recovery_point, 0)).0
+}
+
+#[test]
+fn a_flipped_bit_in_any_byte_of_a_segment_is_patched() {
+    for settings in [small_settings(), compacted()] {
+        let [(_, source), (disk, mut log)] = [1, 2].map(|seed| {
+            let (disk, mut log) = new_replica(seed, settings.clone());
+            clean(&mut log, NOW_MS);
+            (disk, log)
+        });
+        let (before, path) = (content(&disk, &log), segments(&disk).swap_remove(1));
+        for position in 0..read_file(&disk, &path).len() as u64 {
+            // A high bit, so that no batch moves within a gap, which nothing could detect.
+            disk.corrupt(&path, position, 0x40);
+            scrub(&mut log);
+            assert!(log.reader().is_damaged(), "byte {position}");
+            assert!(repair(&mut log, &source).expect("repaired"), "byte {position}: {:?}", log.reader().damage());
+            assert!(content(&disk, &log) == before, "byte {position}");
+        }
+    }
+}
+
+#[test]
+fn two_replicas_with_damage_in_neighbouring_batches_repair_each_other() {
+    let [(one_disk, mut one), (other_disk, mut other)] = [1, 2].map(|seed| new_replica(seed, small_settings()));
+    let (before, path) = (content(&one_disk, &one), segments(&one_disk).swap_remove(1));
+    one_disk.corrupt(&path, 100, 1);
+    other_disk.corrupt(&path, 350, 1);
+    scrub(&mut one);
+    scrub(&mut other);
+    // This one takes the first batch from the other, and the second from its own file.
+    assert!(repair(&mut one, &other).expect("repaired") && repair(&mut other, &one).expect("repaired"));
+    assert!(content(&one_disk, &one) == before && content(&other_disk, &other) == before);
+}
+
+#[test]
+fn a_crash_at_any_disk_call_of_a_repair_of_lost_segments_loses_nothing() {
+    let (_, source) = new_replica(0, small_settings());
+    for outage in [Outage::PowerLoss, Outage::PowerLossOfAllUnsynced, Outage::ProcessDeath] {
+        for at in 0.. {
+            let (disk, log) = new_replica(at, small_settings());
+            let (before, files) = (content(&disk, &log), segments(&disk));
+            disk.open(&files[1], OpenMode::ReadWrite)
+                .and_then(|file| file.truncate(500).and(file.sync()))
+                .expect("cut");
+            for lost in &files[2..4] {
+                disk.remove_file(lost).expect("removed");
+            }
+            disk.sync_dir(Path::new(DIR)).expect("synced");
+            let mut log = restart(&disk, log, Outage::ProcessDeath);
+            disk.crash_at(Some(at));
+            let is_done = repair(&mut log, &source).is_ok() && !disk.is_crashed();
+            disk.crash_at(None);
+            let mut log = restart(&disk, log, outage);
+            assert!(repair(&mut log, &source).expect("repaired"), "call {at}, {outage:?}");
+            assert!(content(&disk, &log) == before, "call {at}, {outage:?}");
+            scrub(&mut log);
+            assert_eq!((log.reader().damage(), segments(&disk)), (Vec::new(), files), "call {at}, {outage:?}");
+            if is_done {
+                assert!(at > 50, "the repair does too little");
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_compacted_log_takes_no_batches_that_it_had_removed() {
+    let (_, source) = new_replica(1, compacted());
+    let (disk, mut log) = new_replica(2, compacted());
+    clean(&mut log, NOW_MS).expect("there are dirty segments");
+    let path = segments(&disk).swap_remove(1);
+    let (before, len) = (content(&disk, &log), read_file(&disk, &path).len() as u64);
+    // The source still has the replaced and the aborted records.
+    disk.corrupt(&path, len / 2, 1);
+    scrub(&mut log);
+    assert!(repair(&mut log, &source).expect("repaired"));
+    assert!(content(&disk, &log) == before);
+
+    disk.open(&path, OpenMode::ReadWrite).and_then(|file| file.write_at(&[0; 300], 0)).expect("zeroed");
+    scrub(&mut log);
+    assert!(!repair(&mut log, &source).expect("no error"), "nothing shows which batches the log had");
+    assert!(log.reader().is_damaged());
+}
+
+#[test]
+fn a_replica_that_has_diverged_is_no_source() {
+    let [(_, mut source), (disk, mut log)] = [1, 2].map(|seed| new_replica(seed, small_settings()));
+    put(&mut source, 3, NOW_MS, "key", Some(b"never committed"));
+    put(&mut log, 4, NOW_MS, "key", Some(b"committed"));
+    let active = segments(&disk).pop().expect("a segment");
+    disk.corrupt(&active, read_file(&disk, &active).len() as u64 - 2, 1);
+    scrub(&mut log);
+    assert!(!repair(&mut log, &source).expect("no error"));
+
+    source.truncate_to(source.log_end_offset() - 1, NOW_MS).expect("truncated");
+    put(&mut source, 4, NOW_MS, "key", Some(b"committed"));
+    assert!(repair(&mut log, &source).expect("repaired") && !log.reader().is_damaged());
+}
