@@ -58,6 +58,8 @@ pub(super) struct PartitionChange<'a> {
     pub(super) maybe_incomplete: Option<BrokerId>,
     /// A replica whose log is lost.
     pub(super) lost_log: Option<BrokerId>,
+    /// Whether the leader has to forget what it knows about its followers.
+    pub(super) restarts_epoch: bool,
     /// The broker that leaves the ISR has applied no metadata above this position. `None` if that is unknown.
     pub(super) applied: Option<LogPosition>,
     /// Without the replicas that leave the ISR with this change.
@@ -90,6 +92,7 @@ impl<'a> PartitionChange<'a> {
             recovering: partition.recovering,
             maybe_incomplete: None,
             lost_log: None,
+            restarts_epoch: false,
             applied: None,
             last_known_isr: partition.last_known_isr.clone(),
             doubted: partition.doubted.to_vec(),
@@ -113,7 +116,7 @@ impl<'a> PartitionChange<'a> {
         let removes_replica = old.replicas.iter().any(|broker| !self.replicas.contains(broker));
         let from_elr = leader.is_some_and(|leader| old.elr.contains(&leader));
         let keeps_epoch = from_elr && self.settings.has(PlantedBug::LeaderEpochNotRaised);
-        let raises_epoch = (leader != old.leader || removes_replica) && !keeps_epoch;
+        let raises_epoch = (leader != old.leader || removes_replica || self.restarts_epoch) && !keeps_epoch;
         let unchanged = leader == old.leader
             && self.isr == old.isr
             && same_members(&self.elr, &old.elr)

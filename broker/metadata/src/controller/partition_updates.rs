@@ -47,9 +47,12 @@ pub(super) fn mark_logs_lost(
         settings,
         broker,
         |key, _| is_lost(key),
-        |_, change| {
+        |key, change| {
             change.isr.retain(|member| *member != broker);
             change.lost_log = Some(broker);
+            // The leader would otherwise take the replica back for its last fetch, even if it has replaced its log by then.
+            change.restarts_epoch = image.broker(broker).is_some_and(|registered| !registered.fenced)
+                && image.partition(key).is_some_and(|partition| partition.leader.is_some());
         },
     )
 }

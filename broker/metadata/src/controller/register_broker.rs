@@ -129,8 +129,13 @@ pub(super) fn decide(
             return Decision { records: Vec::new(), reply: Ok(registered.epoch) };
         }
         let is_damaged = newly_damaged(image, command);
-        // Only the last member of an ISR is sure to have all committed records, so the partition waits for its restart.
-        let is_last = |key| image.partition(key).is_some_and(|partition| partition.isr == [command.broker_id]);
+        // The last member of an ISR stays the leader, unless a member of the ELR, which has all committed records, can lead.
+        let is_last = |key| {
+            image.partition(key).is_some_and(|partition| {
+                let is_active = |id: &BrokerId| image.broker(*id).is_some_and(|broker| broker.is_active());
+                partition.isr == [command.broker_id] && !partition.elr.iter().any(is_active)
+            })
+        };
         let PartitionUpdates { records, complete } =
             partition_updates::mark_logs_lost(image, settings, command.broker_id, |key| {
                 is_damaged(key) && !is_last(key)

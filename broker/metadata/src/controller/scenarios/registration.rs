@@ -133,6 +133,30 @@ fn an_offline_replica_of_a_running_broker_loses_its_leadership_unless_it_is_the_
 }
 
 #[test]
+fn a_damaged_follower_of_a_running_broker_raises_the_leader_epoch_once() {
+    let mut cluster = Cluster::of(3);
+    cluster.topic("t", &[&[1, 2, 3]], &[]);
+    let report = RegisterBroker { damaged_logs: vec![cluster.key("t", 0)], ..start_of(3) };
+    for _ in 0..2 {
+        cluster.register(&report).expect("accepted");
+        assert_eq!(cluster.show("t"), "1,2,3 | 1 @ 1.1 | 1,2 |  | lost 3");
+    }
+}
+
+#[test]
+fn a_damaged_leader_that_is_alone_in_the_isr_yields_to_an_active_member_of_the_elr() {
+    let mut cluster = Cluster::of(2);
+    cluster.topic("t", &[&[1, 2]], &[("min.insync.replicas", "2")]);
+    let report = RegisterBroker { damaged_logs: vec![cluster.key("t", 0)], ..start_of(1) };
+    cluster.set(2, BrokerState::Fenced);
+    cluster.register(&report).expect("accepted");
+    assert_eq!(cluster.show("t"), "1,2 | 1 @ 0.1 | 1 | 2");
+    cluster.set(2, BrokerState::Unfenced);
+    cluster.register(&report).expect("accepted");
+    assert_eq!(cluster.show("t"), "1,2 | 2 @ 1.2 | 2 |  | lost 1");
+}
+
+#[test]
 fn a_new_incarnation_is_fenced_and_has_a_higher_epoch() {
     let mut cluster = Cluster::of(1);
     let before = cluster.image.broker(BrokerId(1)).expect("exists").as_ref().clone();
