@@ -9,6 +9,7 @@
 //! - [`LeadershipConfirmations`]: asks other replicas whether this broker still leads, before a read that must be
 //!   current.
 //! - [`AlterPartitionManager`]: sends the ISR changes of this broker's leaders to the controller in batches.
+//! - [`Scrubber`]: schedules the verification of all logs. [`ReplicaRepair`]: the repair of a damaged one.
 //!
 //! # How to drive a fetcher
 //! 1. Call [`Fetcher::next_request`] and send what it returns, ListOffsets before Fetch. If there is nothing to
@@ -36,7 +37,9 @@ mod lane;
 mod leadership_confirmations;
 mod metadata_delta;
 mod planted;
+mod repair;
 mod replica_log;
+mod scrubber;
 mod session;
 mod throttle;
 
@@ -52,6 +55,8 @@ pub use leadership_confirmations::{
 pub use metadata_delta::{
     CheckpointReason, LocalReplica, MetadataApplier, MetadataDelta, PartitionDelta, ReplicaAction, role_change,
 };
+pub use repair::{LogCondition, RepairFacts, RepairOutcome, RepairState, RepairStep, ReplicaRepair};
 pub use replica_log::replica_log;
+pub use scrubber::{ScrubPosition, ScrubProgress, ScrubStep, Scrubber, ScrubberSettings};
 pub use session::{FetchMetadata, SessionResponse};
 pub use throttle::Throttle;

@@ -1,0 +1,450 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The repair of one damaged replica (docs/protocol/replication.md, "Repair of a damaged replica"): when it leaves the ISR,
+//! which replica it asks for the damaged batches, and when it may copy the whole log instead. Must not read or write logs.
+//!
+//! The caller repeats [`ReplicaRepair::next_step`], executes the step, and passes its result to [`ReplicaRepair::complete`].
+
+#[cfg(test)]
+mod tests;
+
+use odradek_metadata::{Image, PartitionImage};
+use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, PartitionEpoch};
+
+/// How long a repair waits for the controller to remove the replica from the ISR. That takes one or two heartbeats, or a
+/// failover of the controller.
+const REPORT_TIMEOUT_MS: i64 = 10_000;
+/// The pause after the first failed attempt. It doubles with each further one.
+const MIN_BACKOFF_MS: i64 = 1_000;
+/// The longest pause while a source or space is lacking. An attempt may copy most of a segment before it fails.
+const MAX_BACKOFF_MS: i64 = 60_000;
+/// The longest pause while no replica has the records. A restored broker ends the pause earlier, since it is unfenced.
+const MAX_HOPELESS_BACKOFF_MS: i64 = 3_600_000;
+
+/// The state of a repair, for metrics and administrators.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RepairState {
+    /// The damaged batches are being copied from other replicas.
+    Repairing,
+    /// The log, or its lost end, is being copied from the leader.
+    Copying,
+    /// The last attempt failed, because no intact replica was reachable or the volume lacked space. It is repeated.
+    Waiting,
+    /// No other replica has the damaged records. Only a backup can bring them back.
+    NoIntactCopy,
+}
+
+impl RepairState {
+    /// All states.
+    pub const ALL: [Self; 4] = [Self::Repairing, Self::Copying, Self::Waiting, Self::NoIntactCopy];
+
+    /// The name in metrics and statuses.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Repairing => "repairing",
+            Self::Copying => "copying",
+            Self::Waiting => "waiting",
+            Self::NoIntactCopy => "no-intact-copy",
+        }
+    }
+}
+
+/// The condition of a replica's log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LogCondition {
+    /// It has no known damage, but may be behind its leader.
+    Intact,
+    /// It is open, and some of its offsets cannot be read.
+    Damaged,
+    /// It could not be opened, or has failed.
+    Offline,
+}
+
+/// What the broker knows about the replica now.
+#[derive(Clone, Copy, Debug)]
+pub struct RepairFacts<'a> {
+    /// This broker.
+    pub local: BrokerId,
+    /// The metadata that the broker has applied.
+    pub image: &'a Image,
+    /// The partition in that image.
+    pub partition: &'a PartitionImage,
+    /// The condition of the log.
+    pub condition: LogCondition,
+    /// The last known high watermark of the replica.
+    pub high_watermark: Offset,
+    /// The highest leader epoch in which this process has fetched for the partition; -1 if there is none.
+    pub last_fetch_epoch: LeaderEpoch,
+}
+
+impl RepairFacts<'_> {
+    fn is_in_sync(&self) -> bool {
+        self.partition.isr.contains(&self.local)
+    }
+
+    fn is_lost(&self) -> bool {
+        self.partition.lost_logs.contains(&self.local)
+    }
+
+    fn other_leader(&self) -> Option<BrokerId> {
+        self.partition.leader.filter(|leader| *leader != self.local)
+    }
+
+    /// The other replicas whose brokers are unfenced, the leader last.
+    fn live_replicas(&self) -> Vec<BrokerId> {
+        let is_live = |id: &BrokerId| *id != self.local && self.image.broker(*id).is_some_and(|broker| !broker.fenced);
+        let mut live: Vec<_> = self.partition.replicas.iter().copied().filter(is_live).collect();
+        live.sort_by_key(|id| Some(*id) == self.partition.leader);
+        live
+    }
+}
+
+/// What the caller has to do next.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RepairStep {
+    /// Drop an unfinished segment, and ask again soon.
+    Wait,
+    /// Copy further intact batches of the first damaged segment that ends above `from`, and replace it once it is complete.
+    Rewrite {
+        /// Damage below this offset cannot be repaired now.
+        from: Offset,
+    },
+    /// Read the batches at `offset` from another replica, and add them to the unfinished segment.
+    Fetch {
+        /// The broker of that replica.
+        source: BrokerId,
+        /// The first offset that the segment lacks.
+        offset: Offset,
+    },
+    /// Drop an unfinished segment, and let the leader verify the next part of its log.
+    VerifyLeader {
+        /// The leader.
+        leader: BrokerId,
+        /// Where the part starts.
+        offset: Offset,
+    },
+    /// Keep the log's directory under another name, and follow the leader with an empty log.
+    ReplaceLog,
+    /// The replica is repaired. Delete the directories that [`Self::ReplaceLog`] has kept.
+    Done,
+}
+
+/// The result of a step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RepairOutcome {
+    /// The step has added batches to the segment, or has replaced the log.
+    Progress,
+    /// A segment was replaced by its repaired copy.
+    SegmentRepaired,
+    /// The local copy of the batch at `offset` is damaged.
+    NeedsBatch {
+        /// The offset after the last intact batch.
+        offset: Offset,
+        /// The base offset of the next segment.
+        segment_end: Offset,
+    },
+    /// The log has no damage above the offset of [`RepairStep::Rewrite`].
+    NoMoreDamage,
+    /// The other replica cannot read these offsets either, or has other batches and is damaged itself.
+    SourceLacks,
+    /// The other replica is intact, but has deleted these offsets, or its batches cannot be proved to equal the lost ones.
+    SourceDiffers,
+    /// The other broker has a version that cannot serve repairs.
+    SourceTooOld,
+    /// The leader's log is intact below `next_offset`.
+    Verified {
+        /// Where the next part starts.
+        next_offset: Offset,
+        /// The leader's log end offset.
+        log_end: Offset,
+    },
+    /// The other broker did not respond, or a local operation failed.
+    Failed,
+}
+
+#[derive(Clone, Debug)]
+enum Phase {
+    /// Waits for the controller, at most until that time.
+    Leaving(MonotonicTime),
+    Rewriting,
+    /// `sources` are the replicas that were not asked yet, the next one last.
+    Fetching {
+        offset: Offset,
+        segment_end: Offset,
+        sources: Vec<BrokerId>,
+    },
+    /// `end` is the leader's log end offset at the first response.
+    Verifying {
+        leader: BrokerId,
+        offset: Offset,
+        end: Option<Offset>,
+    },
+    /// The leader's log is intact. Waits for the controller, at most until that time.
+    Replacing {
+        leader: BrokerId,
+        until: MonotonicTime,
+    },
+    /// A change of the partition or of its live replicas ends the pause early.
+    BackingOff {
+        until: MonotonicTime,
+        seen: (PartitionEpoch, usize),
+    },
+    /// The log is intact, and the replica has not joined the ISR yet.
+    CatchingUp,
+}
+
+/// One pass over all damage of the log.
+#[derive(Clone, Debug, Default)]
+struct Attempt {
+    /// The damage below this offset was not repaired.
+    from: Offset,
+    /// The last offset that no other replica could supply.
+    last_missing: Option<Offset>,
+    /// Whether a replica that was not asked, or did not respond, may have the records.
+    may_have_copy: bool,
+    /// Whether an intact replica has the records in another form.
+    has_other_copy: bool,
+}
+
+/// The repair of one replica, from the discovery of its damage until it is complete.
+#[derive(Clone, Debug)]
+pub struct ReplicaRepair {
+    phase: Phase,
+    state: RepairState,
+    attempt: Attempt,
+    backoff_ms: i64,
+    is_copying: bool,
+}
+
+impl ReplicaRepair {
+    /// The repair of a replica whose log was just found damaged or offline.
+    pub fn new(now: MonotonicTime) -> Self {
+        Self {
+            phase: Phase::Leaving(MonotonicTime(now.0 + REPORT_TIMEOUT_MS)),
+            state: RepairState::Repairing,
+            attempt: Attempt::default(),
+            backoff_ms: MIN_BACKOFF_MS,
+            is_copying: false,
+        }
+    }
+
+    /// The repair of a replica that lacks the end of its log, which ordinary replication brings back.
+    pub fn copying(now: MonotonicTime) -> Self {
+        Self { phase: Phase::CatchingUp, state: RepairState::Copying, is_copying: true, ..Self::new(now) }
+    }
+
+    /// The state for administrators.
+    pub fn state(&self) -> RepairState {
+        self.state
+    }
+
+    /// Whether the log was replaced, or has lost its end. Only the return to the ISR completes such a repair.
+    pub fn is_copying(&self) -> bool {
+        self.is_copying
+    }
+
+    /// Whether the replica has to stay out of the ISR. If no replica has the damaged records, all are equally good, and
+    /// keeping them out would only stop the producers.
+    fn is_excluded(&self, facts: &RepairFacts<'_>) -> bool {
+        match facts.condition {
+            LogCondition::Intact => false,
+            LogCondition::Damaged => self.state != RepairState::NoIntactCopy,
+            LogCondition::Offline => true,
+        }
+    }
+
+    /// Whether the broker has to report the log to the controller as damaged. The last member of an ISR stays the leader.
+    pub fn needs_report(&self, facts: &RepairFacts<'_>) -> bool {
+        let leaves_isr = facts.is_in_sync() && facts.partition.isr.len() > 1;
+        let leaves_elr = matches!(self.phase, Phase::Replacing { .. }) && facts.other_leader().is_some();
+        !facts.is_lost() && ((self.is_excluded(facts) && (leaves_isr || leaves_elr)) || self.blocks_followers(facts))
+    }
+
+    /// Whether this replica leads alone, and no follower gets past records that are not committed and that only this log
+    /// had. A member of the ELR has all committed records, so it can lead instead.
+    fn blocks_followers(&self, facts: &RepairFacts<'_>) -> bool {
+        facts.condition == LogCondition::Damaged
+            && self.state == RepairState::NoIntactCopy
+            && facts.partition.isr == [facts.local]
+            && self.attempt.last_missing.is_some_and(|offset| offset >= facts.high_watermark)
+            && facts.live_replicas().iter().any(|replica| facts.partition.elr.contains(replica))
+    }
+
+    /// The highest leader epoch in which the replica may fetch. A follower that does not fetch cannot rejoin the ISR. It
+    /// goes on fetching while it is still a member, so that producers do not wait for it.
+    pub fn max_fetch_epoch(&self, facts: &RepairFacts<'_>) -> LeaderEpoch {
+        match (self.is_excluded(facts), facts.is_in_sync()) {
+            (false, _) => LeaderEpoch::MAX,
+            (true, true) => facts.partition.leader_epoch,
+            (true, false) => -1,
+        }
+    }
+
+    /// The next step.
+    pub fn next_step(&mut self, facts: &RepairFacts<'_>, now: MonotonicTime) -> RepairStep {
+        if facts.condition == LogCondition::Intact {
+            return self.catch_up(facts);
+        }
+        match &self.phase {
+            Phase::CatchingUp => {
+                *self = Self { is_copying: self.is_copying, backoff_ms: self.backoff_ms, ..Self::new(now) };
+                return RepairStep::Wait;
+            }
+            Phase::Leaving(until) if now < *until && self.needs_report(facts) => return RepairStep::Wait,
+            Phase::BackingOff { until, seen } if now < *until && *seen == circumstances(facts) => {
+                return RepairStep::Wait;
+            }
+            Phase::Leaving(_) | Phase::BackingOff { .. } => self.start_attempt(facts, now),
+            Phase::Replacing { leader, until } if now >= *until || facts.other_leader() != Some(*leader) => {
+                self.back_off(RepairState::Waiting, facts, now);
+            }
+            Phase::Rewriting | Phase::Fetching { .. } | Phase::Verifying { .. } | Phase::Replacing { .. } => {}
+        }
+        match &self.phase {
+            Phase::Rewriting => RepairStep::Rewrite { from: self.attempt.from },
+            Phase::Fetching { offset, sources, .. } => {
+                sources.last().map_or(RepairStep::Wait, |source| RepairStep::Fetch { source: *source, offset: *offset })
+            }
+            Phase::Verifying { leader, offset, .. } => RepairStep::VerifyLeader { leader: *leader, offset: *offset },
+            // Within its epoch, a leader assumes that a follower's log only grows. It would take the empty log for the old one.
+            Phase::Replacing { .. } if facts.is_lost() && facts.partition.leader_epoch > facts.last_fetch_epoch => {
+                RepairStep::ReplaceLog
+            }
+            Phase::Replacing { .. } | Phase::Leaving(_) | Phase::BackingOff { .. } | Phase::CatchingUp => {
+                RepairStep::Wait
+            }
+        }
+    }
+
+    fn catch_up(&mut self, facts: &RepairFacts<'_>) -> RepairStep {
+        let is_sole = facts.partition.replicas.len() == 1;
+        // Alone in the ISR, the replica may have won an unclean election with a part of the log.
+        let has_rejoined = facts.is_in_sync() && (facts.partition.isr.len() > 1 || is_sole);
+        if has_rejoined || !self.is_copying {
+            return RepairStep::Done;
+        }
+        self.phase = Phase::CatchingUp;
+        self.state = match facts.partition.leader {
+            Some(_) => RepairState::Copying,
+            None if is_sole => RepairState::NoIntactCopy,
+            None => RepairState::Waiting,
+        };
+        RepairStep::Wait
+    }
+
+    fn start_attempt(&mut self, facts: &RepairFacts<'_>, now: MonotonicTime) {
+        let others = facts.partition.replicas.len() - 1;
+        self.attempt = Attempt { may_have_copy: facts.live_replicas().len() < others, ..Attempt::default() };
+        if facts.condition == LogCondition::Damaged {
+            self.phase = Phase::Rewriting;
+        } else {
+            self.attempt.has_other_copy = others > 0;
+            self.end_patching(facts, now);
+        }
+    }
+
+    /// Reports the result of the last step.
+    pub fn complete(&mut self, outcome: RepairOutcome, facts: &RepairFacts<'_>, now: MonotonicTime) {
+        match (std::mem::replace(&mut self.phase, Phase::Rewriting), outcome) {
+            (Phase::Rewriting | Phase::Fetching { .. }, RepairOutcome::Progress) => {}
+            (Phase::Rewriting, RepairOutcome::SegmentRepaired) => {
+                self.backoff_ms = MIN_BACKOFF_MS;
+                if self.state == RepairState::Waiting {
+                    self.state = RepairState::Repairing;
+                }
+            }
+            (Phase::Rewriting, RepairOutcome::NeedsBatch { offset, segment_end }) => {
+                self.ask(offset, segment_end, facts.live_replicas());
+            }
+            (Phase::Rewriting, RepairOutcome::NoMoreDamage) => self.end_patching(facts, now),
+            (Phase::Fetching { offset, segment_end, mut sources }, refusal) => {
+                let is_leader = sources.pop() == facts.partition.leader;
+                match refusal {
+                    RepairOutcome::SourceLacks if !is_leader => {}
+                    // An intact leader may lack the offsets because this log diverges.
+                    RepairOutcome::SourceLacks | RepairOutcome::SourceDiffers | RepairOutcome::SourceTooOld => {
+                        self.attempt.has_other_copy = true;
+                    }
+                    _ => self.attempt.may_have_copy = true,
+                }
+                self.ask(offset, segment_end, sources);
+            }
+            (Phase::Verifying { leader, offset, end }, outcome) => {
+                self.continue_verification((leader, offset, end), outcome, facts, now);
+            }
+            (Phase::Replacing { .. }, RepairOutcome::Progress) => {
+                (self.phase, self.state, self.is_copying) = (Phase::CatchingUp, RepairState::Copying, true);
+            }
+            _ => self.back_off(RepairState::Waiting, facts, now),
+        }
+    }
+
+    /// Asks the next source. Without one, the attempt goes on with the next damaged segment.
+    fn ask(&mut self, offset: Offset, segment_end: Offset, sources: Vec<BrokerId>) {
+        if sources.is_empty() {
+            (self.attempt.from, self.attempt.last_missing) = (segment_end, Some(offset));
+        } else {
+            self.phase = Phase::Fetching { offset, segment_end, sources };
+        }
+    }
+
+    /// Decides what follows if patches have not removed all damage.
+    fn end_patching(&mut self, facts: &RepairFacts<'_>, now: MonotonicTime) {
+        match facts.other_leader() {
+            Some(leader) if self.attempt.has_other_copy => {
+                self.phase = Phase::Verifying { leader, offset: 0, end: None };
+            }
+            // This replica leads. It leaves the ISR as soon as the intact one has joined.
+            _ if self.attempt.has_other_copy => self.back_off(RepairState::Waiting, facts, now),
+            _ => self.give_up(facts, now),
+        }
+    }
+
+    fn continue_verification(
+        &mut self,
+        (leader, offset, end): (BrokerId, Offset, Option<Offset>),
+        outcome: RepairOutcome,
+        facts: &RepairFacts<'_>,
+        now: MonotonicTime,
+    ) {
+        let replacing = Phase::Replacing { leader, until: MonotonicTime(now.0 + REPORT_TIMEOUT_MS) };
+        let state = if self.state == RepairState::NoIntactCopy { RepairState::Repairing } else { self.state };
+        match outcome {
+            // A leader that lacks committed records of this replica may be an older copy. Its own high watermark says
+            // nothing, since it stands still while the ISR is too small.
+            RepairOutcome::Verified { next_offset, log_end } if log_end >= facts.high_watermark => {
+                let end = end.unwrap_or(log_end);
+                if next_offset >= end {
+                    (self.phase, self.state) = (replacing, state);
+                } else if next_offset > offset {
+                    self.phase = Phase::Verifying { leader, offset: next_offset, end: Some(end) };
+                } else {
+                    self.back_off(RepairState::Waiting, facts, now);
+                }
+            }
+            // Waiting would block the upgrade of that broker. The old directory stays until the copy is in sync.
+            RepairOutcome::SourceTooOld => (self.phase, self.state) = (replacing, state),
+            RepairOutcome::SourceLacks => self.give_up(facts, now),
+            _ => self.back_off(RepairState::Waiting, facts, now),
+        }
+    }
+
+    /// Ends an attempt in which no replica that responded could help.
+    fn give_up(&mut self, facts: &RepairFacts<'_>, now: MonotonicTime) {
+        // The restart of a broker does not change what its replica has answered before.
+        let may_have_copy = self.attempt.may_have_copy && self.state != RepairState::NoIntactCopy;
+        let state = if may_have_copy { RepairState::Waiting } else { RepairState::NoIntactCopy };
+        self.back_off(state, facts, now);
+    }
+
+    fn back_off(&mut self, state: RepairState, facts: &RepairFacts<'_>, now: MonotonicTime) {
+        let longest_ms = if state == RepairState::NoIntactCopy { MAX_HOPELESS_BACKOFF_MS } else { MAX_BACKOFF_MS };
+        let pause_ms = self.backoff_ms.min(longest_ms);
+        self.phase = Phase::BackingOff { until: MonotonicTime(now.0 + pause_ms), seen: circumstances(facts) };
+        (self.state, self.backoff_ms) = (state, pause_ms * 2);
+    }
+}
+
+/// What may let an attempt succeed that has just failed.
+fn circumstances(facts: &RepairFacts<'_>) -> (PartitionEpoch, usize) {
+    (facts.partition.partition_epoch, facts.live_replicas().len())
+}

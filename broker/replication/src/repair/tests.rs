@@ -1,0 +1,152 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The decisions of a repair on broker 1, for a partition with the replicas 1, 2 and 3.
+
+use odradek_metadata::records::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
+use odradek_metadata::{Record, apply};
+
+use super::RepairOutcome::{Failed, NoMoreDamage, Progress, SourceDiffers, SourceLacks, Verified};
+use super::*;
+
+const NEEDS_BATCH: RepairOutcome = RepairOutcome::NeedsBatch { offset: 40, segment_end: 50 };
+
+struct Test {
+    image: Image,
+    partition: PartitionImage,
+    condition: LogCondition,
+    high_watermark: Offset,
+    repair: ReplicaRepair,
+    now: MonotonicTime,
+}
+
+impl Test {
+    /// The replica has last fetched in leader epoch 0.
+    fn new(leader: i32, isr: &[i32]) -> Self {
+        let broker = |id: i32| RegisterBrokerRecord {
+            broker_id: id,
+            broker_epoch: id.into(),
+            incarnation: vec![id as u8; 16].into(),
+            directory_id: vec![id as u8; 16].into(),
+            ..RegisterBrokerRecord::default()
+        };
+        let topic = TopicRecord { id: vec![7; 16].into(), name: "t".to_owned(), ..TopicRecord::default() };
+        let (topic_id, replicas, isr) = (topic.id.clone(), vec![1, 2, 3], isr.to_vec());
+        let partition = PartitionRecord { topic_id, replicas, isr, leader, ..PartitionRecord::default() };
+        let records: [Record; 5] =
+            [broker(1).into(), broker(2).into(), broker(3).into(), topic.into(), partition.into()];
+        let image = records.iter().fold(Image::empty(), |image, record| apply(&image, 1, record).expect("valid"));
+        let partition = PartitionImage::clone(image.partitions_on(BrokerId(1)).next().expect("it exists").2);
+        let now = MonotonicTime(0);
+        Self {
+            image,
+            partition,
+            condition: LogCondition::Damaged,
+            high_watermark: 100,
+            repair: ReplicaRepair::new(now),
+            now,
+        }
+    }
+
+    fn with<T>(&mut self, call: impl FnOnce(&mut ReplicaRepair, &RepairFacts<'_>, MonotonicTime) -> T) -> T {
+        let Self { image, partition, condition, high_watermark, repair, now } = self;
+        let (condition, high_watermark) = (*condition, *high_watermark);
+        call(
+            repair,
+            &RepairFacts { local: BrokerId(1), image, partition, condition, high_watermark, last_fetch_epoch: 0 },
+            *now,
+        )
+    }
+
+    fn next(&mut self) -> RepairStep {
+        self.with(ReplicaRepair::next_step)
+    }
+
+    /// Whether the replica is reported, and up to which epoch it fetches.
+    fn exclusion(&mut self) -> (bool, LeaderEpoch) {
+        self.with(|repair, facts, _| (repair.needs_report(facts), repair.max_fetch_epoch(facts)))
+    }
+
+    #[track_caller]
+    fn run(&mut self, steps: &[(RepairStep, RepairOutcome)]) {
+        for (step, outcome) in steps {
+            assert_eq!(self.next(), *step);
+            self.with(|repair, facts, now| repair.complete(*outcome, facts, now));
+        }
+    }
+
+    /// An attempt in which the leader, or broker 3 if this broker leads, and then the remaining broker give these answers.
+    #[track_caller]
+    fn patch_in_vain(&mut self, answers: [RepairOutcome; 2]) {
+        let sources = if self.partition.leader == Some(BrokerId(2)) { [2, 3] } else { [3, 2] };
+        let [first, second] = sources.map(|source| RepairStep::Fetch { source: BrokerId(source), offset: 40 });
+        self.run(&[(RepairStep::Rewrite { from: 0 }, NEEDS_BATCH), (first, answers[0]), (second, answers[1])]);
+        self.run(&[(RepairStep::Rewrite { from: 50 }, NoMoreDamage)]);
+    }
+
+    fn mark_lost(&mut self) {
+        self.partition.isr.retain(|member| member.0 != 1);
+        self.partition.lost_logs = vec![BrokerId(1)];
+    }
+}
+
+fn verify(offset: Offset) -> RepairStep {
+    RepairStep::VerifyLeader { leader: BrokerId(2), offset }
+}
+
+#[test]
+fn a_follower_fetches_until_it_has_left_the_isr_and_again_once_it_is_intact() {
+    let mut test = Test::new(2, &[1, 2, 3]);
+    assert_eq!((test.next(), test.exclusion()), (RepairStep::Wait, (true, 0)));
+    test.mark_lost();
+    assert_eq!((test.next(), test.exclusion()), (RepairStep::Rewrite { from: 0 }, (false, -1)));
+    test.condition = LogCondition::Intact;
+    assert_eq!((test.next(), test.exclusion()), (RepairStep::Done, (false, LeaderEpoch::MAX)));
+}
+
+#[test]
+fn a_log_is_replaced_only_after_the_leader_is_verified_and_in_a_new_epoch() {
+    let mut test = Test::new(2, &[2, 3]);
+    test.patch_in_vain([SourceDiffers, SourceDiffers]);
+    test.run(&[(verify(0), Verified { next_offset: 99, log_end: 99 })]);
+    assert_eq!((test.next(), test.repair.state()), (RepairStep::Wait, RepairState::Waiting), "the leader is behind");
+
+    test.now.0 += MIN_BACKOFF_MS;
+    test.patch_in_vain([SourceDiffers, Failed]);
+    test.run(&[(verify(0), Verified { next_offset: 60, log_end: 100 })]);
+    test.run(&[(verify(60), Verified { next_offset: 100, log_end: 200 })]);
+    assert_eq!((test.next(), test.exclusion()), (RepairStep::Wait, (true, -1)));
+    test.mark_lost();
+    assert_eq!(test.next(), RepairStep::Wait, "the leader still knows the old log end");
+    test.partition.leader_epoch = 1;
+    test.run(&[(RepairStep::ReplaceLog, Progress)]);
+
+    test.condition = LogCondition::Intact;
+    test.partition.isr = vec![BrokerId(1)];
+    assert_eq!(test.next(), RepairStep::Wait, "after an unclean election the old directory may have the last copy");
+    test.partition.isr.push(BrokerId(2));
+    assert_eq!(test.next(), RepairStep::Done);
+}
+
+#[test]
+fn a_replica_rejoins_with_its_damage_only_if_all_others_have_answered_that_they_lack_the_records() {
+    let mut test = Test::new(2, &[2]);
+    for (answer, state, max_fetch_epoch) in [
+        (Failed, RepairState::Waiting, -1),
+        (SourceLacks, RepairState::NoIntactCopy, LeaderEpoch::MAX),
+        (Failed, RepairState::NoIntactCopy, LeaderEpoch::MAX),
+    ] {
+        test.patch_in_vain([SourceLacks, answer]);
+        test.run(&[(verify(0), SourceLacks)]);
+        assert_eq!((test.next(), test.repair.state(), test.exclusion().1), (RepairStep::Wait, state, max_fetch_epoch));
+        test.now.0 += MAX_BACKOFF_MS;
+    }
+}
+
+#[test]
+fn the_last_in_sync_replica_stays_leader_unless_only_uncommitted_records_are_lost() {
+    let mut test = Test::new(1, &[1]);
+    test.partition.elr = vec![BrokerId(2)];
+    test.patch_in_vain([SourceLacks, SourceLacks]);
+    assert_eq!((test.repair.state(), test.exclusion().0), (RepairState::NoIntactCopy, false));
+    test.high_watermark = 40;
+    assert!(test.exclusion().0);
+}
