@@ -23,6 +23,7 @@ mod may_stop;
 mod peer_auth;
 mod peer_request;
 mod quorum;
+mod read_replica;
 mod register_broker;
 mod share_calls;
 
@@ -40,6 +41,7 @@ pub use may_stop::*;
 pub use peer_auth::*;
 pub use peer_request::PeerRequest;
 pub use quorum::*;
+pub use read_replica::*;
 pub use register_broker::*;
 pub use share_calls::*;
 
@@ -142,6 +144,7 @@ private_apis! {
     FindTransactions = 10_011, FindTransactionsRequest, FindTransactionsResponse;
     ConsumerLag = 10_012, ConsumerLagRequest, ConsumerLagResponse;
     ShareCalls = 10_013, ShareCallsRequest, ShareCallsResponse;
+    ReadReplica = 10_014, ReadReplicaRequest, ReadReplicaResponse;
 }
 
 impl PrivateApiKey {

@@ -83,6 +83,7 @@ pub(super) fn begin(
         | PrivateApiKey::FindTransactions
         | PrivateApiKey::ConsumerLag
         | PrivateApiKey::ShareCalls
+        | PrivateApiKey::ReadReplica
         | PrivateApiKey::ClusterStatus => Err(CloseReason::UnknownRequest),
     }
 }

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+//! ReadReplica: a damaged replica reads batches from another replica of its partition, whatever role that one has
+//! (docs/protocol/replication.md, "Repair of a damaged replica"). Unlike a Fetch, it does not count as progress of a follower.
+
+use bytes::Bytes;
+use odradek_wire_derive::Wire;
+use uuid::Uuid;
+
+/// Requests about one mebibyte of batches, or one larger batch.
+#[derive(Clone, Debug, PartialEq, Wire)]
+#[wire(versions = "0", flexible = "0+")]
+pub struct ReadReplicaRequest {
+    pub topic_id: Uuid,
+    /// Partition index.
+    pub partition: i32,
+    /// An offset of the first batch.
+    pub offset: i64,
+    /// Whether the broker only verifies the batches, from its log start at the earliest, and does not send them.
+    pub verify_only: bool,
+}
+
+/// Batches with valid checksums.
+#[derive(Clone, Debug, PartialEq, Wire)]
+#[wire(versions = "0", flexible = "0+")]
+pub struct ReadReplicaResponse {
+    /// `OFFSET_OUT_OF_RANGE` if the log ends before the offset, `CORRUPT_MESSAGE` if it is damaged there, and
+    /// `REPLICA_NOT_AVAILABLE` if it cannot be read now.
+    pub error_code: i16,
+    /// Whether the log has known damage at any offset.
+    pub is_damaged: bool,
+    /// The log end offset of the replica.
+    pub log_end: i64,
+    /// The offset after the last batch.
+    pub next_offset: i64,
+    /// Whole batches. There are none below the log start.
+    pub records: Bytes,
+}
