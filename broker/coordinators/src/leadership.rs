@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use odradek_coordinator_runtime::{Coordinator, CoordinatorMachine, load};
+use odradek_coordinator_runtime::{Coordinator, CoordinatorMachine, LoadError, load};
 use odradek_model::{LeaderEpoch, MonotonicTime};
 use odradek_partition::ProduceOutcome;
 use odradek_replicas::Replica;
@@ -182,6 +182,10 @@ impl<M: CoordinatorMachine> Coordinators<M> {
             }
             Err(error) => {
                 tracing::error!(topic, partition, %error, "cannot read the journal; it has no coordinator");
+                if let LoadError::Batch { offset, .. } = error {
+                    // Another replica takes over once the damage is confirmed.
+                    hosted.replica.suspect_batch(offset);
+                }
                 self.remove_one(hosted);
                 return;
             }

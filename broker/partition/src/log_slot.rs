@@ -97,6 +97,11 @@ impl LogSlot {
         self.log.as_ref().map_or_else(taken, |log| log.epoch_end_offset(epoch))
     }
 
+    #[cfg(not(test))]
+    pub(crate) fn epochs(&self) -> odradek_log::LeaderEpochs {
+        self.log.as_ref().map_or_else(|| self.taken.epochs.clone(), |log| log.state().epochs)
+    }
+
     pub(crate) fn latest_epoch(&self) -> Option<LeaderEpoch> {
         self.log.as_ref().map_or_else(|| self.taken.epochs.latest(), |log| log.latest_epoch())
     }

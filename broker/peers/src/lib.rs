@@ -92,6 +92,8 @@ pub enum PeerLane {
     Replication(u8),
     /// Fetches of replicas that a reassignment adds and that are far behind.
     Reassignment(u8),
+    /// Reads of a damaged replica from another replica.
+    Repair,
 }
 
 impl PeerLane {
@@ -99,7 +101,9 @@ impl PeerLane {
     /// which came in one request; other responses are as bounded as their requests.
     fn max_response_size(self) -> usize {
         match self {
-            Self::Replication(_) | Self::Reassignment(_) | Self::Schemas => frame::MAX_REQUEST_SIZE + (56 << 20),
+            Self::Replication(_) | Self::Reassignment(_) | Self::Schemas | Self::Repair => {
+                frame::MAX_REQUEST_SIZE + (56 << 20)
+            }
             Self::Quorum
             | Self::Heartbeat
             | Self::Control

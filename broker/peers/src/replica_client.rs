@@ -9,9 +9,11 @@ use odradek_replicas::replication::{
 };
 use odradek_replication::{FetcherId, Lane};
 use odradek_wire::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
-use odradek_wire::private::{ConfirmLeadershipRequest, ConfirmLeadershipResponse};
+use odradek_wire::private::{
+    ConfirmLeadershipRequest, ConfirmLeadershipResponse, ReadReplicaRequest, ReadReplicaResponse,
+};
 
-use crate::{ControllerClient, PeerLane, PeerRequest, Peers};
+use crate::{ControllerClient, PeerError, PeerLane, PeerRequest, Peers};
 
 impl ReplicaClient for Peers {
     fn fetch(
@@ -41,6 +43,21 @@ impl ReplicaClient for Peers {
         Box::pin(async move {
             let response = self.call(of, PeerLane::Leadership, &request, deadline).await;
             response.map_err(|error| ReplicaClientError(error.to_string()))
+        })
+    }
+
+    fn read_replica(
+        &self,
+        of: BrokerId,
+        request: ReadReplicaRequest,
+        deadline: Duration,
+    ) -> ResponseFuture<'_, Option<ReadReplicaResponse>, ReplicaClientError> {
+        Box::pin(async move {
+            match self.call(of, PeerLane::Repair, &request, deadline).await {
+                Ok(response) => Ok(Some(response)),
+                Err(PeerError::UnknownRequest { .. }) => Ok(None),
+                Err(error) => Err(ReplicaClientError(error.to_string())),
+            }
         })
     }
 }

@@ -5,6 +5,7 @@ mod check;
 mod checkpoint_updates;
 mod metadata_at_start;
 mod partition_dirs;
+mod repair_files;
 mod set_aside;
 mod strays;
 

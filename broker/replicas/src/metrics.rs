@@ -4,6 +4,7 @@
 //! Looking up a series by its labels costs more than counting, so each replica keeps the [`TopicMetrics`] of its topic.
 mod histogram;
 mod log_cleaner;
+mod repair;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,6 +14,7 @@ use prometheus_client::metrics::counter::Counter;
 
 pub use self::histogram::{Histogram, HistogramCounts};
 pub use self::log_cleaner::LogCleanerMetrics;
+pub use self::repair::RepairMetrics;
 
 /// The values of [`TopicMetrics`], in the order of its fields.
 pub type TopicCounts = [u64; 7];
@@ -84,6 +86,8 @@ pub struct ReplicaMetrics {
     /// Changes that added replicas.
     pub isr_expands: Counter,
     pub log_cleaner: LogCleanerMetrics,
+    /// The scrubber and the repairs.
+    pub repair: RepairMetrics,
 }
 
 impl ReplicaMetrics {

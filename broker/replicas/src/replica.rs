@@ -5,6 +5,7 @@
 //! The lock is held for the state machine only. Batches are validated before it is taken, and read and written after it
 //! is released. This file has the operations for clients, `replica/writes.rs` the writes to the log, `replica/roles.rs`
 //! the operations of leaders and followers, `replica/status.rs` what the metrics read without the lock.
+mod damage;
 mod roles;
 mod status;
 mod transactions;
@@ -17,7 +18,9 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 
 use odradek_log::{LogAppendInfo, LogReader, ProducerDescription};
 use odradek_metadata::ReplicaLog;
-use odradek_model::{LeaderEpoch, MonotonicTime, Offset, TopicId, TopicIdPartition, TopicName, TopicSettings};
+use odradek_model::{
+    BrokerId, LeaderEpoch, MonotonicTime, Offset, TopicId, TopicIdPartition, TopicName, TopicSettings,
+};
 use odradek_partition::{
     AppendError, DeleteOutcome, Isolation, IsrChange, LeadershipError, Partition, PartitionEffect, PartitionView,
     ProduceOutcome, WaitError, WaitToken, Waiting,
@@ -34,6 +37,7 @@ use crate::follower_watch::Watchers;
 use crate::metrics::{ReplicaMetrics, TopicMetrics};
 use crate::worklists::{Membership, PeriodicTask};
 
+use self::damage::FetchEpochs;
 pub use self::roles::{ConsumerView, PendingDeletion, ReplicaWatch, StartedResponse};
 pub use self::status::ReplicaStatus;
 use self::status::{PartitionGuard, PublishedStatus};
@@ -84,6 +88,9 @@ pub trait Replicator: Send + Sync + fmt::Debug {
 
     /// Resumes fetching of a partition after its write, fsync or checkpoint is complete.
     fn resume_fetch(&self, key: TopicIdPartition);
+
+    /// Makes a leader verify the batch at `offset`, which has arrived corrupt. Leaders send batches without verifying them.
+    fn report_corrupt_batch(&self, key: TopicIdPartition, leader: BrokerId, offset: Offset);
 
     /// Checks whether this broker led the partition in that epoch when this was called, and no later epoch had
     /// committed anything. The sender is dropped if there are no connections to other brokers.
@@ -148,6 +155,7 @@ pub struct Replica {
     pub(crate) worklists: Membership,
     watchers: Watchers,
     reader: LogReader,
+    fetch_epochs: FetchEpochs,
     /// Whether an fsync is scheduled but has not started.
     is_flush_scheduled: AtomicBool,
     /// Whether the last flush could not open a file. [`Self::flush_if_due`] retries it.
@@ -180,6 +188,7 @@ impl Replica {
             status,
             worklists: Membership::new(TopicIdPartition { topic: topic_id, partition: index }),
             watchers: Watchers::default(),
+            fetch_epochs: FetchEpochs::new(&partition.reader()),
             reader: partition.reader(),
             partition: Mutex::new(partition),
             is_flush_scheduled: AtomicBool::new(false),

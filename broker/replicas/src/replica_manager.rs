@@ -3,6 +3,7 @@
 //! periodic tasks.
 mod creations;
 mod metadata_applier;
+mod repairs;
 mod shortages;
 
 use std::collections::BTreeSet;
@@ -34,6 +35,7 @@ use crate::log_cleaner::LogCleaner;
 use crate::metadata_cache::MetadataCache;
 use crate::metrics::ReplicaMetrics;
 use crate::parallel::in_parallel;
+use crate::repair::RepairList;
 use crate::replica::{ReplicaContext, VerificationQueue};
 use crate::replicas::Replicas;
 use crate::replication::{ControllerChannel, ReplicaClient, Replication, TaskContext};
@@ -65,6 +67,8 @@ pub struct ReplicaManager {
     failed_role_changes: Mutex<BTreeSet<TopicIdPartition>>,
     /// Replicas whose logs recovery found damaged or missing.
     damaged: Mutex<Vec<TopicIdPartition>>,
+    /// The replicas under repair.
+    repairs: Arc<RepairList>,
     /// Replicas that could not be opened for lack of resources.
     shortages: Mutex<Shortages>,
     /// New replicas of the published image whose logs are still to be created.
@@ -124,6 +128,7 @@ impl ReplicaManager {
             cleaner_bytes: parts.cleaner_bytes,
             failed_role_changes: Mutex::default(),
             damaged: Mutex::default(),
+            repairs: Arc::default(),
             shortages: Mutex::default(),
             deferred_creations: Mutex::default(),
             last_settings: Mutex::default(),
@@ -182,7 +187,8 @@ impl ReplicaManager {
 
     /// The replicas that are offline although the broker runs, and that others can replace: they were closed after a
     /// panic, or could not be opened, and the metadata has them in an ISR with other members. Without those that only
-    /// lack resources for a log from before the start: its records are not lost.
+    /// lack resources for a log from before the start: its records are not lost. Also the replicas whose repair
+    /// requires a report to the controller. Offline replicas are passed to the repair task here.
     pub fn replaceable_offline_replicas(&self) -> Vec<TopicIdPartition> {
         let image = self.replicas.image();
         let mut offline = Vec::new();
@@ -198,8 +204,18 @@ impl ReplicaManager {
             }
         }
         offline.retain(|key| !self.awaits_recovery(*key));
+        for key in offline.iter().filter(|key| !self.is_postponed(**key)) {
+            self.repairs
+                .lock()
+                .found
+                .entry(*key)
+                .or_insert_with(|| "the replica is offline after a failure".to_owned());
+        }
         let id = self.replicas.id;
         offline.retain(|key| image.partition(*key).is_some_and(|p| p.isr.contains(&id) && p.isr.len() > 1));
+        offline.extend(&self.repairs.lock().to_report);
+        offline.sort_unstable();
+        offline.dedup();
         offline
     }
 

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use odradek_metadata::BrokerSettings;
-use odradek_model::{LeaderEpoch, MonotonicTime, TopicIdPartition};
+use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, TopicIdPartition};
 use odradek_partition::IsrChange;
 use odradek_process::clock::Clock;
 use odradek_process::failure::FatalFailure;
@@ -22,6 +22,7 @@ use odradek_replication::{
     AlterPartitionManager, FetchSettings, Fetcher, FetcherChange, FetcherId, FetcherManager, Lane, LeadershipCheck,
     ResponseLoad, Throttle,
 };
+use odradek_wire::private::{ReadReplicaRequest, ReadReplicaResponse};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -38,6 +39,9 @@ use crate::replicas::Replicas;
 /// A panic under one of these locks may leave a state machine inconsistent. The next task that locks it panics too,
 /// which is a fatal error of the broker.
 const POISONED: &str = "no earlier panic under the lock";
+
+/// Timeout of a read for a repair, which has about a mebibyte. Other repairs wait meanwhile.
+const READ_REPLICA_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The fetchers, and the services that all replicas share.
 #[derive(Debug)]
@@ -183,6 +187,24 @@ impl Replication {
         self.apply(&mut fetchers, changes, now);
     }
 
+    /// Lets the fetcher ask a replica for its next step again, after a repair has stopped or resumed its fetching.
+    pub(crate) fn restart_fetch(&self, key: TopicIdPartition) {
+        let fetchers = self.fetchers();
+        if let Some(id) = fetchers.manager.fetcher(key) {
+            fetchers.update(id, |fetcher| fetcher.add(key));
+        }
+    }
+
+    /// See [`ReplicaClient::read_replica`].
+    pub(crate) async fn read_replica(
+        &self,
+        of: BrokerId,
+        request: ReadReplicaRequest,
+    ) -> Result<Option<ReadReplicaResponse>, ReplicaClientError> {
+        let context = self.context.get().ok_or_else(|| ReplicaClientError("replication has not started".to_owned()))?;
+        context.client.read_replica(of, request, READ_REPLICA_TIMEOUT).await
+    }
+
     fn move_by_load(&self, load: ResponseLoad, now: MonotonicTime) {
         let mut fetchers = self.fetchers();
         let changes = fetchers.manager.move_by_load(load, now);
@@ -279,6 +301,17 @@ impl Replicator for Replication {
             fetcher.lock().resume(key);
             fetcher.wake();
         }
+    }
+
+    fn report_corrupt_batch(&self, key: TopicIdPartition, leader: BrokerId, offset: Offset) {
+        let Some(context) = self.context.get() else { return };
+        let (client, stopping) = (Arc::clone(&context.client), context.stopping.clone());
+        let request = ReadReplicaRequest { topic_id: key.topic.0, partition: key.partition, offset, verify_only: true };
+        // The partition backs off for as long before its next fetch, so it has one such request at a time.
+        let deadline = Duration::from_millis(self.settings.backoff_ms.max(0) as u64);
+        context.spawn("report of a corrupt batch", async move {
+            stopping.run_until_cancelled(client.read_replica(leader, request, deadline)).await;
+        });
     }
 
     fn confirm_leadership(

@@ -314,6 +314,8 @@ impl Broker {
     pub fn spawn_tasks(self: &Arc<Self>, tasks: &TaskTracker, stopping: &CancellationToken) {
         self.start_replication(tasks, stopping);
         self.replica_manager.spawn_tasks(tasks, stopping);
+        let broker = Arc::clone(self);
+        self.replica_manager.spawn_repairs(Arc::new(move |key, epoch| broker.replace_log(key, epoch)), tasks, stopping);
         let ready = tasks.track_future(Arc::clone(self).report_ready_once_in_sync(stopping.clone()));
         self.failure.spawn(&self.runtime, "readiness", ready);
         let isolation = tasks.track_future(Arc::clone(self).refuse_clients_when_isolated(stopping.clone()));

@@ -72,6 +72,28 @@ impl MaintenanceJob {
         self.log.commit_cleaning(pass)
     }
 
+    /// See [`odradek_log::Log::start_repair`]. Blocks.
+    #[cfg(not(test))]
+    pub fn start_repair(
+        &mut self,
+        from: Offset,
+        now_ms: Timestamp,
+    ) -> Result<Option<odradek_log::SegmentRepair>, LogError> {
+        self.log.start_repair(from, now_ms)
+    }
+
+    /// See [`odradek_log::Log::commit_repair`]. Blocks.
+    #[cfg(not(test))]
+    pub fn commit_repair(&mut self, repair: &mut odradek_log::SegmentRepair) -> Result<bool, LogError> {
+        self.log.commit_repair(repair)
+    }
+
+    /// See [`odradek_log::Log::rebuild_files`]. Blocks.
+    #[cfg(not(test))]
+    pub fn rebuild_files(&mut self, verified: &odradek_log::VerifiedSegment) -> Result<(), LogError> {
+        self.log.rebuild_files(verified)
+    }
+
     /// Raises the log start to a committed offset; ignores others. Blocks.
     pub fn advance_log_start(&mut self, offset: Offset) -> Result<(), LogError> {
         if offset > self.log.log_start_offset() && offset <= self.high_watermark {
@@ -124,6 +146,17 @@ impl Partition {
         assert!(self.closed.is_some() && !self.flush_running, "the replica is closed and runs no flush");
         let is_offline = self.is_offline();
         self.log.present().filter(|log| !is_offline && log.needs_flush_to_close()).map(|log| log.flush_handle())
+    }
+
+    /// The leader epochs of the log, against which a verification compares the batches.
+    #[cfg(not(test))]
+    pub fn leader_epochs(&self) -> odradek_log::LeaderEpochs {
+        self.log.epochs()
+    }
+
+    /// Whether the replica was closed, or is offline.
+    pub fn is_closed(&self) -> bool {
+        self.closed.is_some()
     }
 
     /// Takes the log back.

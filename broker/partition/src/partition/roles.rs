@@ -182,10 +182,10 @@ impl Partition {
     }
 
     /// Closes the replica after a panic, which may have left this state machine or the log inconsistent. It stays
-    /// offline until the next start recovers its log.
+    /// offline until a repair replaces its log, or the next start recovers it.
     pub fn fail(&mut self) -> Vec<PartitionEffect> {
         let TopicPartition { topic, partition } = &self.id.topic_partition;
-        tracing::error!(%topic, partition, "panic in a partition; it is offline until the broker restarts");
+        tracing::error!(%topic, partition, "panic in a partition; it is offline until it is repaired or the broker restarts");
         self.close_with(ProduceOutcome::StorageFailed)
     }
 

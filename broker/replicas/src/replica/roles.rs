@@ -202,7 +202,8 @@ impl Replica {
 
     /// The next request to the leader; see [`odradek_partition::Partition::next_step`].
     pub fn next_step(&self) -> FollowerStep {
-        self.lock().next_step()
+        let mut partition = self.lock();
+        if self.fetch_epochs.admit(partition.leader_epoch()) { partition.next_step() } else { FollowerStep::Nothing }
     }
 
     /// Takes the log for the leader's response to a fetch, if no other job has it. Until
@@ -235,7 +236,11 @@ impl Replica {
                 started
             }
         };
-        self.run_response(job)?;
+        self.run_response(job).inspect_err(|error| {
+            if matches!(error, FollowError::Corrupt { .. }) {
+                self.context.replicator.report_corrupt_batch(self.key(), plan.leader, self.log_end());
+            }
+        })?;
         Ok(is_current)
     }
 

@@ -349,7 +349,7 @@ impl Replica {
     }
 
     /// Changes the log without the partition's lock. `None` if the replica is closed. Blocks.
-    fn maintain_log<T>(self: &Arc<Self>, work: impl FnOnce(&mut MaintenanceJob) -> T) -> Option<T> {
+    pub(super) fn maintain_log<T>(self: &Arc<Self>, work: impl FnOnce(&mut MaintenanceJob) -> T) -> Option<T> {
         let done = self.borrow_log(work);
         self.lock().join_worklists();
         done

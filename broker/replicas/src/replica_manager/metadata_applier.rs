@@ -360,7 +360,7 @@ impl ReplicaManager {
         tracing::error!(%topic, partition, %error, "cannot open the replica; it is offline");
         self.note_attempt(change.key, is_new, None);
         if !is_new {
-            self.record_damage(change, "cannot open the log");
+            self.record_damage(change, &format!("cannot open the log: {error}"));
         }
     }
 
@@ -371,6 +371,7 @@ impl ReplicaManager {
             "the replica's log is damaged; it cannot lead before it has caught up with the leader"
         );
         self.damaged.lock().unwrap_or_else(PoisonError::into_inner).push(change.key);
+        self.repairs.lock().found.insert(change.key, reason.to_owned());
     }
 
     /// Removes or sets aside a folder with the name of a new replica. Usually it is left from a deleted topic or a moved

@@ -51,6 +51,11 @@ impl ReplicaManager {
         self.shortages().postponed.get(&key) == Some(&false)
     }
 
+    /// Whether the replica waits for resources.
+    pub(super) fn is_postponed(&self, key: TopicIdPartition) -> bool {
+        self.shortages().postponed.contains_key(&key)
+    }
+
     /// Fails if the recovery has lacked open files or memory.
     pub(super) fn check_start(&self) -> Result<(), DiskError> {
         let Some(error) = self.shortages().exhausted.take() else { return Ok(()) };

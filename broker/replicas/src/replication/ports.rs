@@ -10,7 +10,9 @@ use odradek_metadata::{AlterPartition, AlterPartitionReply};
 use odradek_model::{BrokerId, ControllerEpoch};
 use odradek_replication::FetcherId;
 use odradek_wire::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
-use odradek_wire::private::{ConfirmLeadershipRequest, ConfirmLeadershipResponse};
+use odradek_wire::private::{
+    ConfirmLeadershipRequest, ConfirmLeadershipResponse, ReadReplicaRequest, ReadReplicaResponse,
+};
 
 /// A response that is awaited.
 pub type ResponseFuture<'a, T, E> = Pin<Box<dyn Future<Output = Result<T, E>> + Send + 'a>>;
@@ -47,6 +49,14 @@ pub trait ReplicaClient: Send + Sync + Debug {
         request: ConfirmLeadershipRequest,
         deadline: Duration,
     ) -> ResponseFuture<'_, ConfirmLeadershipResponse, ReplicaClientError>;
+
+    /// Reads batches of a broker's replica, for a repair. `None` if that broker has a version without this request.
+    fn read_replica(
+        &self,
+        of: BrokerId,
+        request: ReadReplicaRequest,
+        deadline: Duration,
+    ) -> ResponseFuture<'_, Option<ReadReplicaResponse>, ReplicaClientError>;
 }
 
 /// Why the outcome of ISR changes is unknown: no controller, or a timeout.

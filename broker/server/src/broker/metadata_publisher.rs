@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError, TryLockError};
 use odradek_coordinators::{LoadMode, MetadataChange};
 use odradek_disk::DiskError;
 use odradek_metadata::Image;
-use odradek_model::{MANAGED_TOPICS, TopicIdPartition};
+use odradek_model::{MANAGED_TOPICS, PartitionEpoch, TopicIdPartition};
 use odradek_process::health::{Phase, VitalThread};
 use odradek_replication::MetadataDelta;
 
@@ -104,6 +104,14 @@ impl Broker {
         let number = |name| self.settings.current_number(image, self.id, name);
         let rate = |name| u64::try_from(number(name)).ok().filter(|rate| *rate < i64::MAX as u64);
         self.replication.set_throttles(rate(FOLLOWER_RATE), rate(LEADER_RATE), self.clock.monotonic());
+    }
+
+    /// See [`odradek_replicas::ReplicaManager::replace_log`]. Blocks on the disk.
+    pub(super) fn replace_log(&self, key: TopicIdPartition, partition_epoch: PartitionEpoch) -> bool {
+        let _one_at_a_time = self.publishing.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_replaced = self.replica_manager.replace_log(key, partition_epoch);
+        self.health.end_steps(VitalThread::MetadataPublisher);
+        is_replaced
     }
 
     /// Retries failed role changes, and opens replicas that have lacked resources. Blocks on the disk.

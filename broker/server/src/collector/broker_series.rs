@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use odradek_peers::controller::ControllerStatus;
 use odradek_process::health::Phase;
+use odradek_replicas::RepairState;
 use odradek_replicas::metrics::{LogCleanerMetrics, ReplicaMetrics};
 
 use super::Collector;
@@ -28,6 +29,7 @@ pub(super) fn write(
     write_replicas(text, &broker.metrics.replicas);
     write_transactions(text, broker);
     write_log_cleaner(text, &broker.metrics.replicas.log_cleaner);
+    write_repairs(text, broker);
 }
 
 /// The numbers of Kafka's `BrokerState`.
@@ -150,6 +152,26 @@ fn write_transactions(text: &mut Exposition, broker: &Broker) {
     text.gauge(name, "Longest time to read a partition of __transaction_state, in milliseconds").value(max);
     let name = "kafka_server_transaction_coordinator_metrics_partition_load_time_avg";
     text.gauge(name, "Average time to read a partition of __transaction_state, in milliseconds").value(average);
+}
+
+fn write_repairs(text: &mut Exposition, broker: &Broker) {
+    let (metrics, damaged) = (&broker.metrics.replicas.repair, broker.replica_manager.damaged_replicas());
+    let mut family =
+        text.gauge("odradek_damaged_replicas", "Replicas with a damaged log, by the state of their repair");
+    for state in RepairState::ALL {
+        family.series(&[("state", state.name())], damaged.iter().filter(|replica| replica.state == state).count());
+    }
+    text.counter("odradek_replica_repairs_total", "Damaged replicas that have become intact again")
+        .value(metrics.repairs.get());
+    text.counter(
+        "odradek_replica_repaired_bytes_total",
+        "Bytes of damaged batches that were copied from other replicas",
+    )
+    .value(metrics.repaired_bytes.get());
+    text.counter("odradek_scrubber_rounds_total", "Complete rounds of the scrubber over all logs")
+        .value(metrics.scrubber_rounds.get());
+    text.counter("odradek_scrubber_verified_bytes_total", "Bytes that the scrubber has verified")
+        .value(metrics.scrubber_bytes.get());
 }
 
 fn write_log_cleaner(text: &mut Exposition, metrics: &LogCleanerMetrics) {

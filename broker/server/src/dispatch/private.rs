@@ -20,7 +20,7 @@ use odradek_peers::authentication::AuthError;
 use odradek_peers::quorum_messages::{self, QuorumMessageError};
 use odradek_wire::private::{
     AuthenticatePeerRequest, AuthenticatePeerResponse, ChallengeRequest, ChallengeResponse, ConsumerLagRequest,
-    FindTransactionsRequest, PrivateApiKey, PrivateHeader, QuorumMessage, ShareCallsRequest,
+    FindTransactionsRequest, PrivateApiKey, PrivateHeader, QuorumMessage, ReadReplicaRequest, ShareCallsRequest,
 };
 use odradek_wire::{ApiKey, DecodeError, Decoder, ErrorCode, Message};
 
@@ -82,6 +82,7 @@ fn begin(dispatcher: &Dispatcher, frame: Bytes, peer: &ConnectionContext) -> Res
         PrivateApiKey::FindTransactions => find_transactions(dispatcher, request),
         PrivateApiKey::ConsumerLag => answer_lag(dispatcher, request),
         PrivateApiKey::ShareCalls => answer_share_calls(dispatcher, request),
+        PrivateApiKey::ReadReplica => read_replica(dispatcher, request),
         _ => controller_requests::begin(dispatcher, request, sender),
     }
 }
@@ -187,6 +188,16 @@ fn answer_share_calls(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> R
     let broker = Arc::clone(dispatcher.broker());
     Ok(StartedRequest::Pending(Box::pin(async move {
         let response = share_calls::answer_all(&broker, request).await;
+        reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
+    })))
+}
+
+fn read_replica(dispatcher: &Dispatcher, request: PrivateRequest<'_>) -> Result<StartedRequest, CloseReason> {
+    let header = request.header;
+    let request: ReadReplicaRequest = request.body()?;
+    let broker = Arc::clone(dispatcher.broker());
+    Ok(StartedRequest::Pending(Box::pin(async move {
+        let response = broker.replica_manager.read_replica(request).await;
         reply(header, &response).map_or_else(RequestOutcome::Close, RequestOutcome::Reply)
     })))
 }

@@ -186,6 +186,21 @@ pub(super) const SETTINGS: &[BrokerSetting] = &[
         "Interval between checks for segments to delete.",
     ),
     obeyed(
+        "log.scrubber.bytes.per.second",
+        SettingKind::Long { min: 0 },
+        "1048576",
+        "Bytes per second that the scrubber reads to find damaged logs; 0 switches it off. Not in Kafka.",
+    )
+    .dynamic(),
+    obeyed(
+        "log.scrubber.interval.ms",
+        SettingKind::Long { min: -1 },
+        "-1",
+        "Shortest time between the starts of two rounds of the scrubber; -1 is the time that it needs for 256 MiB, at \
+         least a second. Not in Kafka.",
+    )
+    .dynamic(),
+    obeyed(
         "log.segment.delete.delay.ms",
         SettingKind::Long { min: 0 },
         "60000",

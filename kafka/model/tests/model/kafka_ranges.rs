@@ -225,6 +225,9 @@ fn no_setting_has_a_value_that_kafka_refuses() {
     // Kafka has no metrics for Prometheus.
     kinds.remove("metrics.partition.series.max");
     kinds.remove("metrics.refresh.interval.ms");
+    // Kafka has no scrubber.
+    kinds.remove("log.scrubber.bytes.per.second");
+    kinds.remove("log.scrubber.interval.ms");
     kinds.retain(|_, kind| is_number(*kind));
     assert!(kinds.keys().eq(KAFKA.iter().map(|(name, ..)| name)), "the table lacks a setting: {:?}", kinds.keys());
 

@@ -28,7 +28,9 @@ use odradek_wire::messages::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, ListOffsetsRequest, ListOffsetsResponse, PartitionData,
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
-use odradek_wire::private::{ConfirmLeadershipRequest, ConfirmLeadershipResponse};
+use odradek_wire::private::{
+    ConfirmLeadershipRequest, ConfirmLeadershipResponse, ReadReplicaRequest, ReadReplicaResponse,
+};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -148,6 +150,15 @@ impl ReplicaClient for Network {
             self.shared.reach(self.from, of)?;
             Ok(decode_private::<ConfirmLeadershipRequest>(finished))
         })
+    }
+
+    fn read_replica(
+        &self,
+        of: BrokerId,
+        request: ReadReplicaRequest,
+        _: Duration,
+    ) -> ResponseFuture<'_, Option<ReadReplicaResponse>, ReplicaClientError> {
+        Box::pin(async move { Ok(Some(self.shared.reach(self.from, of)?.replica_manager.read_replica(request).await)) })
     }
 }
 

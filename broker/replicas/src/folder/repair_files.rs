@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+//! The files of the scrubber and of repairs in the data directory: the scrubber's position, and the old directories of logs
+//! that are being copied again.
+//!
+//! An old directory is named `<topic>.<topic id>.<partition>.<leader epoch>-damaged`. No version takes that for a partition.
+use std::path::PathBuf;
+
+use odradek_disk::{DiskError, read_small_file, remove_if_exists, write_file_durably};
+use odradek_model::{LeaderEpoch, Offset, TopicId, TopicIdPartition, TopicName, TopicPartition};
+use odradek_replication::ScrubPosition;
+use uuid::Uuid;
+
+use super::ReplicaFolder;
+
+/// Contains topic id, partition and offset. A wrong position only makes one round of the scrubber longer or shorter.
+const SCRUBBER_POSITION_FILE: &str = "scrubber-position";
+/// Maximum size of that file, which contains a UUID and two numbers.
+const MAX_POSITION_BYTES: usize = 128;
+const DAMAGED_SUFFIX: &str = "-damaged";
+/// Bytes of the topic's name in the name of an old directory, which may have 255. The other parts take at most 63.
+const MAX_TOPIC_BYTES: usize = 192;
+
+impl ReplicaFolder {
+    /// The position that the scrubber has stored. `None` if the file is missing or damaged.
+    pub(crate) fn read_scrubber_position(&self) -> Option<ScrubPosition> {
+        let path = self.path.join(SCRUBBER_POSITION_FILE);
+        let text = String::from_utf8(read_small_file(self.disk.as_ref(), &path, MAX_POSITION_BYTES).ok()??).ok()?;
+        let mut words = text.split_whitespace();
+        let key = parse_key(words.next()?, words.next()?)?;
+        Some(ScrubPosition { key, offset: words.next()?.parse().ok().filter(|offset| *offset >= 0)? })
+    }
+
+    /// Stores the scrubber's position, or removes it.
+    pub(crate) fn store_scrubber_position(&self, position: Option<ScrubPosition>) -> Result<(), DiskError> {
+        let (disk, path) = (self.disk.as_ref(), self.path.join(SCRUBBER_POSITION_FILE));
+        let Some(ScrubPosition { key, offset }) = position else { return remove_if_exists(disk, &path) };
+        let text = format!("{} {} {offset}\n", key.topic.0.simple(), key.partition);
+        // The reserve of a full volume is for more important files.
+        self.reserve.check(disk, &path, text.len() as u64)?;
+        write_file_durably(disk, &path, text.as_bytes())
+    }
+
+    /// The high watermark that the last run has stored for a log that could not be opened; 0 if it is unknown.
+    pub(crate) fn previous_high_watermark(&self, at: &TopicPartition) -> Offset {
+        self.previous.lock().unwrap_or_else(std::sync::PoisonError::into_inner).offsets(at).0
+    }
+
+    /// Fails unless the volume has space for a second copy of the partition's directory.
+    pub fn check_space_for_copy(&self, topic: &TopicName, index: i32) -> Result<(), DiskError> {
+        if !self.has_partition(topic, index)? {
+            return Ok(());
+        }
+        let dir = self.dir(topic, index);
+        let bytes = self.disk.list(&dir)?.iter().map(|entry| entry.len).sum();
+        self.reserve.check(self.disk.as_ref(), &dir, bytes)
+    }
+
+    /// Keeps the directory of a closed log under another name, so that an empty log can take its place.
+    pub fn keep_damaged_directory(
+        &self,
+        topic: &TopicName,
+        key: TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(), DiskError> {
+        if !self.has_partition(topic, key.partition)? {
+            return Ok(());
+        }
+        let name: String = topic.chars().take(MAX_TOPIC_BYTES).collect();
+        let (id, index) = (key.topic.0.simple(), key.partition);
+        let (dir, kept) =
+            (self.dir(topic, index), self.path.join(format!("{name}.{id}.{index}.{leader_epoch}{DAMAGED_SUFFIX}")));
+        self.known_dirs().remove(&TopicPartition { topic: topic.clone(), partition: index });
+        if self.disk.exists(&kept)? {
+            // An earlier attempt in this epoch has kept the log. This directory is its replacement, which could not be used.
+            self.disk.remove_dir_all(&dir)?;
+        } else {
+            self.disk.rename(&dir, &kept)?;
+        }
+        self.sync()
+    }
+
+    /// The directories that [`Self::keep_damaged_directory`] has left, with their partitions.
+    pub(crate) fn damaged_directories(&self) -> Result<Vec<(TopicIdPartition, PathBuf)>, DiskError> {
+        let parse = |name: &str| {
+            let mut parts = name.strip_suffix(DAMAGED_SUFFIX)?.rsplit('.').skip(1);
+            let (partition, topic) = (parts.next()?, parts.next()?);
+            Some((parse_key(topic, partition)?, self.path.join(name)))
+        };
+        Ok(self
+            .disk
+            .list(&self.path)?
+            .iter()
+            .filter(|entry| entry.is_dir)
+            .filter_map(|entry| parse(&entry.name))
+            .collect())
+    }
+
+    /// Removes the directories that [`Self::keep_damaged_directory`] has left for one partition.
+    pub fn remove_damaged_directories(&self, key: TopicIdPartition) -> Result<(), DiskError> {
+        let kept = self.damaged_directories()?;
+        kept.iter().filter(|(of, _)| *of == key).try_for_each(|(_, path)| self.disk.remove_dir_all(path))
+    }
+}
+
+fn parse_key(topic_id: &str, partition: &str) -> Option<TopicIdPartition> {
+    Some(TopicIdPartition { topic: TopicId(Uuid::try_parse(topic_id).ok()?), partition: partition.parse().ok()? })
+}

@@ -1,0 +1,96 @@
+// SPDX-License-Identifier: Apache-2.0
+//! What the steps of a repair do to logs, on the damaged replica and on the one that it reads from. The repair task and the
+//! simulation both use these functions. All of them block. Must not depend on tasks or connections.
+use odradek_log::{LogError, LogReader, ReadError, RewriteProgress, SegmentRepair};
+use odradek_model::Offset;
+use odradek_replication::RepairOutcome;
+use odradek_wire::ErrorCode;
+pub use odradek_wire::private::ReadReplicaResponse;
+
+/// Bytes in a response, unless its first batch is larger. A broker has one such request in flight for its repairs.
+const RESPONSE_BYTES: usize = 1 << 20;
+
+/// The writer of a damaged log.
+pub trait DamagedLog {
+    /// Calls [`odradek_log::Log::start_repair`], and flushes the log.
+    fn start_repair(&mut self, from: Offset) -> Result<Option<SegmentRepair>, LogError>;
+
+    /// Calls [`odradek_log::Log::commit_repair`].
+    fn commit_repair(&mut self, repair: &mut SegmentRepair) -> Result<bool, LogError>;
+}
+
+/// Executes [`RepairStep::Rewrite`](odradek_replication::RepairStep::Rewrite). `segment` is the unfinished segment of earlier
+/// steps.
+pub fn rewrite(
+    log: &mut impl DamagedLog,
+    from: Offset,
+    segment: &mut Option<SegmentRepair>,
+) -> Result<RepairOutcome, LogError> {
+    let running = match segment.take().filter(|running| running.end_offset() > from) {
+        Some(running) => Some(running),
+        None => log.start_repair(from)?,
+    };
+    let Some(running) = running else { return Ok(RepairOutcome::NoMoreDamage) };
+    let running = segment.insert(running);
+    Ok(match running.run_step()? {
+        RewriteProgress::Running => RepairOutcome::Progress,
+        RewriteProgress::NeedsBatch(offset) => RepairOutcome::NeedsBatch { offset, segment_end: running.end_offset() },
+        RewriteProgress::Complete => {
+            let is_replaced = log.commit_repair(running)?;
+            *segment = None;
+            if is_replaced { RepairOutcome::SegmentRepaired } else { RepairOutcome::Failed }
+        }
+    })
+}
+
+/// Completes [`RepairStep::Fetch`](odradek_replication::RepairStep::Fetch) with the other broker's response.
+pub fn patch(segment: &mut SegmentRepair, response: &ReadReplicaResponse) -> Result<RepairOutcome, LogError> {
+    Ok(match refusal(response) {
+        Some(refusal) => refusal,
+        None if segment.patch(&response.records)? => RepairOutcome::Progress,
+        None if response.is_damaged => RepairOutcome::SourceLacks,
+        None => RepairOutcome::SourceDiffers,
+    })
+}
+
+/// The outcome of [`RepairStep::VerifyLeader`](odradek_replication::RepairStep::VerifyLeader).
+pub fn verified(response: &ReadReplicaResponse) -> RepairOutcome {
+    let ReadReplicaResponse { next_offset, log_end, .. } = *response;
+    refusal(response).unwrap_or(RepairOutcome::Verified { next_offset, log_end })
+}
+
+fn refusal(response: &ReadReplicaResponse) -> Option<RepairOutcome> {
+    match ErrorCode::from_code(response.error_code) {
+        Some(ErrorCode::None) => None,
+        Some(ErrorCode::OffsetOutOfRange | ErrorCode::CorruptMessage) => Some(RepairOutcome::SourceLacks),
+        _ => Some(RepairOutcome::Failed),
+    }
+}
+
+/// Answers the read of another broker. `log` is `None` unless this broker has opened the replica.
+///
+/// Any role may answer, even beyond its high watermark: the reader accepts a batch only if its own log has the same leader epoch
+/// at that offset.
+pub fn answer_read(log: Option<&LogReader>, offset: Offset, verify_only: bool) -> ReadReplicaResponse {
+    let refused = |code: ErrorCode| ReadReplicaResponse { error_code: code.code(), ..ReadReplicaResponse::default() };
+    let Some(log) = log else { return refused(ErrorCode::ReplicaNotAvailable) };
+    let (is_damaged, log_start, log_end) = (log.is_damaged(), log.log_start_offset(), log.log_end_offset());
+    let empty = ReadReplicaResponse { is_damaged, log_end, next_offset: log_start, ..refused(ErrorCode::None) };
+    if verify_only && is_damaged {
+        return refused(ErrorCode::CorruptMessage);
+    }
+    if !verify_only && offset < log_start {
+        // This log cannot patch the reader's segment, but may still have all records that are not deleted.
+        return empty;
+    }
+    if !verify_only && offset >= log_end {
+        return refused(ErrorCode::OffsetOutOfRange);
+    }
+    match log.read_verified(offset.max(log_start), RESPONSE_BYTES) {
+        Ok(slice) if verify_only => ReadReplicaResponse { next_offset: slice.next_offset, ..empty },
+        Ok(slice) => ReadReplicaResponse { next_offset: slice.next_offset, records: slice.bytes, ..empty },
+        Err(ReadError::OffsetOutOfRange { .. } | ReadError::Outdated) => refused(ErrorCode::ReplicaNotAvailable),
+        Err(ReadError::Disk(error)) if error.is_lack_of_resources() => refused(ErrorCode::ReplicaNotAvailable),
+        Err(_) => refused(ErrorCode::CorruptMessage),
+    }
+}
