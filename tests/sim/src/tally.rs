@@ -116,6 +116,8 @@ happenings! {
         LogDamagedBeyondBudget,
         /// Log recovery found the damage.
         DamageFound,
+        /// A damaged segment was repaired from other replicas, or its log was copied again.
+        LogRepaired,
         DiskFull,
         /// The clock of a machine was set forward or back.
         ClockStepped,

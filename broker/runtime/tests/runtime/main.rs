@@ -15,6 +15,7 @@ mod metrics;
 mod new_topics;
 mod panics;
 mod refusals;
+mod repair;
 mod resources;
 mod serving;
 mod settings;

@@ -13,6 +13,7 @@ use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicIdPartition
 use odradek_partition::{Acks, FetchPlan, Isolation, LeaderFetchResponse, LeaderOffsets, OffsetsPlan};
 use odradek_peers::controller::{CommittedReply, ControllerError, HeartbeatResult};
 use odradek_records::TransactionMarker;
+use odradek_replicas::repair_steps::ReadReplicaResponse;
 use odradek_replication::PartitionRequest;
 use odradek_transactions::{Answer, MarkerResponse, TopicPartitions, TransactionRequest, TransactionResponse};
 
@@ -95,6 +96,12 @@ pub(super) enum Request {
     WriteMarkers(Vec<(TransactionMarker, TopicPartitions)>),
     /// From the leader of journals: it asks for the newest leader epochs that the broker knows.
     ConfirmLeadership(Vec<TopicIdPartition>),
+    /// From a damaged replica to another one.
+    ReadReplica {
+        key: TopicIdPartition,
+        offset: Offset,
+        verify_only: bool,
+    },
     LatestOffset {
         key: TopicIdPartition,
         leader_epoch: LeaderEpoch,
@@ -179,6 +186,7 @@ pub(super) enum Response {
     DeleteRecords(Result<(), ClientError>),
     /// The leader epochs of the broker's replicas.
     ConfirmLeadership(BTreeMap<TopicIdPartition, LeaderEpoch>),
+    ReadReplica(ReadReplicaResponse),
     Group(Result<GroupResponse, GroupError>),
     Transaction(TransactionResponse),
     Answers(Vec<Answer>),

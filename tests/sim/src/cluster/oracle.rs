@@ -84,6 +84,8 @@ impl Oracle {
             | ProcessObservation::CompactionCompleted { .. }
             | ProcessObservation::CompactionAbandoned(_)
             | ProcessObservation::Recovered { .. }
+            | ProcessObservation::DamageVerified(_)
+            | ProcessObservation::Repaired(_)
             | ProcessObservation::DamageReported(_) => Ok(()),
         }
     }

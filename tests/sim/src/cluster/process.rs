@@ -12,6 +12,7 @@
 //! - `log_jobs`: the jobs that change logs.
 //! - `markers`: the ends of transactions.
 //! - `read_barrier`: the read barrier of the coordinators.
+//! - `repairing`: the scrubber, and the repairs of damaged logs.
 //! - `serving`: requests of other brokers and of clients.
 
 mod cleaning;
@@ -23,6 +24,7 @@ mod groups;
 mod log_jobs;
 mod markers;
 mod read_barrier;
+mod repairing;
 mod replicas;
 mod serving;
 mod transactions;
@@ -59,6 +61,7 @@ use self::coordinators::Coordinators;
 use self::fetching::RunningFetcher;
 use self::markers::Markers;
 use self::read_barrier::ReadBarrier;
+use self::repairing::Repairs;
 use self::replicas::Replica;
 use self::serving::DelayedOperation;
 use self::transactions::Verifications;
@@ -197,6 +200,10 @@ pub(super) enum ProcessObservation {
     },
     /// The controller knows that these logs are damaged.
     DamageReported(Vec<TopicIdPartition>),
+    /// A verification has found damage in a segment.
+    DamageVerified(TopicIdPartition),
+    /// The damaged log is intact again.
+    Repaired(TopicIdPartition),
 }
 
 impl From<QuorumInput> for Input {
@@ -231,6 +238,8 @@ impl ProcessObservation {
             Self::BecameController => "is active controller".to_owned(),
             Self::Recovered { opened, damaged } => format!("opened {} replicas, damaged {damaged:?}", opened.len()),
             Self::DamageReported(keys) => format!("reported the damaged {keys:?}"),
+            Self::DamageVerified(key) => format!("finds damage in {} of {}", key.partition, key.topic),
+            Self::Repaired(key) => format!("has repaired {} of {}", key.partition, key.topic),
         }
     }
 }
@@ -323,6 +332,7 @@ pub(super) struct Process {
     fetch_settings: FetchSettings,
     proposals: AlterPartitionManager,
     cleaner: LogCleaner,
+    repairs: Repairs,
     /// The last one that differed for coordinators.
     coordinator_metadata: Option<Arc<dyn ClusterMetadata>>,
     groups: Coordinators<GroupCoordinator>,
@@ -436,6 +446,7 @@ impl Process {
             fetch_settings: fetching::settings(profile),
             proposals: AlterPartitionManager::default(),
             cleaner,
+            repairs: Repairs::new(now),
             coordinator_metadata: None,
             groups: Coordinators::default(),
             group_settings: crate::groups::settings(),
@@ -519,7 +530,8 @@ impl Process {
     pub(super) fn wake_at(&self) -> u64 {
         let fetchers = self.fetchers.values().filter_map(RunningFetcher::wake_at).min();
         let proposals = self.proposals.due_at().map(|due| due.0 as u64);
-        let intervals = [self.next_lag_tick, self.next_checkpoint, self.next_retention, self.cleaner.due];
+        let intervals =
+            [self.next_lag_tick, self.next_checkpoint, self.next_retention, self.cleaner.due, self.repairs.due];
         [self.node.wake_at(), self.lifecycle.wake_at()]
             .into_iter()
             .chain(intervals)
@@ -601,6 +613,9 @@ impl Process {
         }
         if self.cleaner.due <= self.now {
             self.run_log_cleaner();
+        }
+        if self.repairs.due <= self.now {
+            self.run_repairs();
         }
     }
 

@@ -374,12 +374,16 @@ impl World {
             for broker in &partition.replicas {
                 let id = broker.0 as usize;
                 let mut log = entries_on_disk(&self.machines[id].disk, &log_folder(&topic.name, key.partition));
+                let read = self.machines[id].process.as_ref().and_then(|process| process.read_log(key));
+                if self.has_corrupt_batch(id, key) {
+                    // Damage below the log start is not repaired. Above it, the checks find the records missing.
+                    log = entries(read.as_deref().unwrap_or_default());
+                }
                 // Records below the log start are deleted with their segment. They may differ, as a follower only
                 // has to match its leader from the leader's log start on.
                 let start = self.machines[id].process.as_ref().and_then(|process| process.log_start(key));
                 log.retain(|entry| Some(entry.offset) >= start);
                 self.sim.check(self.oracle.records.check_log(key, id, &log, is_idempotent));
-                let read = self.machines[id].process.as_ref().and_then(|process| process.read_log(key));
                 let readable =
                     entries(&read.unwrap_or_default()).into_iter().filter(|entry| Some(entry.offset) >= start);
                 if !readable.eq(log.iter().copied()) {

@@ -360,6 +360,8 @@ impl World {
     fn note_on_disk(&mut self, id: usize, observation: &ProcessObservation) {
         match observation {
             ProcessObservation::LogStartRaised { key, start, left } => self.log_start_raised(*key, *start, *left),
+            ProcessObservation::DamageVerified(key) => self.check_verified_damage(id, *key),
+            ProcessObservation::Repaired(_) => self.sim.tally.note(Happening::LogRepaired),
             ProcessObservation::DamageReported(keys) => self.damage_reported(id, keys),
             _ => {}
         }

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Damage to one log of a broker that is down, and only such damage as log recovery can find. Recovery trusts the
-//! bytes below the recovery point, and those of a log that was closed; of these it only notices that bytes are
-//! missing.
+//! Damage to one log of a broker that is down. Log recovery has to find it, except for a flipped bit below the recovery
+//! point, which is left to the scrubber. Damage in the middle of a log is done only while another replica can repair it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use odradek_log::{
     HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, read_offset_checkpoint, read_topic_id,
 };
 use odradek_model::{BrokerId, Offset, TopicIdPartition, TopicPartition};
-use odradek_records::Batches;
+use odradek_records::{Batches, HEADER_BYTES};
 
 use super::{Fault, is_sole_replica};
 use crate::cluster::folder::{self, DATA, log_folder};
@@ -31,6 +30,8 @@ const CALLS_OF_A_START: u64 = 40;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Harm {
     FlippedBit,
+    /// In the records of a segment that recovery does not verify.
+    OldBit,
     /// A batch and everything after it are missing.
     Truncation,
     MissingFolder,
@@ -44,6 +45,8 @@ struct BatchPosition {
     size: u64,
     base_offset: Offset,
     next_offset: Offset,
+    /// False for a marker, and for a batch that compaction has emptied.
+    has_records: bool,
 }
 
 /// A log, and its entries in the checkpoints.
@@ -54,8 +57,11 @@ struct Target {
     is_in_checkpoints: bool,
     /// The log ends here or later.
     known_end: Offset,
+    high_watermark: Offset,
     recovery_point: Offset,
     log_start: Offset,
+    /// Whether another replica can supply batches from the middle of the log.
+    is_repairable: bool,
 }
 
 impl World {
@@ -70,14 +76,14 @@ impl World {
             return;
         }
         self.kill_for_a_while(id, Outage::ProcessDeath);
-        let Some((key, harm)) = self.harm_a_log(id) else { return };
+        let Some((key, harm)) = self.harm_a_log(id, is_survived) else { return };
         if self.sim.random.per_mille(500) {
             // The start that finds the damage crashes too.
             let call = self.sim.random.between(0, CALLS_OF_A_START);
             self.machines[id].disk.crash_at(Some(call));
         }
         self.sim.trace(|| format!("{harm:?} in the log of {key:?} at {id}"));
-        self.add_damage(id, key);
+        self.add_damage(id, key, harm != Harm::OldBit);
         if is_survived {
             self.sim.tally.note(Happening::LogDamaged);
             self.begin_quiet_time(id);
@@ -90,7 +96,7 @@ impl World {
     }
 
     /// Damages one log of a machine without a process, if one of them can be damaged so that recovery finds it.
-    fn harm_a_log(&mut self, id: usize) -> Option<(TopicIdPartition, Harm)> {
+    fn harm_a_log(&mut self, id: usize, is_survived: bool) -> Option<(TopicIdPartition, Harm)> {
         let (disk, image) = (self.machines[id].disk.clone(), Arc::clone(&self.newest_image));
         disk.crash_at(None);
         let has_all_writes = folder::has_all_writes(&disk, &self.machines[id].boot_id);
@@ -107,14 +113,17 @@ impl World {
             return None;
         }
         let first = self.sim.random.between(0, replicas.len() as u64 - 1) as usize;
-        let harms = [Harm::FlippedBit, Harm::Truncation, Harm::MissingFolder];
+        let harms = [Harm::FlippedBit, Harm::OldBit, Harm::Truncation, Harm::MissingFolder];
         let first_harm = self.sim.random.between(0, harms.len() as u64 - 1) as usize;
         for (key, named) in replicas.iter().cycle().skip(first).take(replicas.len()) {
-            let target = Target::read(&disk, named);
+            let has_others = image.partition(*key).is_some_and(|partition| !is_sole_replica(partition));
+            let target =
+                Target::read(&disk, named, is_survived && has_others && self.profile.emphasis != Emphasis::Beyond);
             for harm in harms.iter().cycle().skip(first_harm).take(harms.len()) {
                 // After a loss of power a log may end anywhere.
                 let is_found = match harm {
                     Harm::FlippedBit => has_all_writes && !is_closed,
+                    Harm::OldBit => target.is_repairable,
                     Harm::Truncation => has_all_writes,
                     Harm::MissingFolder => true,
                 };
@@ -128,7 +137,7 @@ impl World {
 }
 
 impl Target {
-    fn read(disk: &SimulatedDisk, partition: &TopicPartition) -> Self {
+    fn read(disk: &SimulatedDisk, partition: &TopicPartition, is_repairable: bool) -> Self {
         let dir = log_folder(&partition.topic, partition.partition);
         let checkpointed = |name: &str| {
             let (offsets, _) = read_offset_checkpoint(disk, &Path::new(DATA).join(name)).expect("a small file");
@@ -148,7 +157,8 @@ impl Target {
             for batch in Batches::new(&bytes).map_while(Result::ok) {
                 let size = batch.bytes.len() as u64;
                 let (base_offset, next_offset) = (batch.header.base_offset, batch.header.next_offset());
-                batches.push(BatchPosition { segment, position, size, base_offset, next_offset });
+                let has_records = batch.header.record_count > 0 && !batch.header.is_control();
+                batches.push(BatchPosition { segment, position, size, base_offset, next_offset, has_records });
                 position += size;
             }
         }
@@ -157,9 +167,11 @@ impl Target {
             segments: segments.into_iter().map(|entry| entry.name).collect(),
             batches,
             is_in_checkpoints: high_watermark.or(recovery_point).or(log_start).is_some(),
+            high_watermark: high_watermark.unwrap_or(0),
             known_end: high_watermark.unwrap_or(0).max(recovery_point.unwrap_or(0)),
             recovery_point: recovery_point.unwrap_or(0),
             log_start: log_start.unwrap_or(0),
+            is_repairable,
         }
     }
 
@@ -173,10 +185,10 @@ impl Target {
         match harm {
             Harm::FlippedBit => {
                 let from = self.recovery_point.max(self.log_start);
-                // Damage in an earlier segment truncates nothing, and needs a repair.
-                let is_in_tail =
-                    |batch: &BatchPosition| batch.next_offset > from && batch.segment + 1 == self.segments.len();
-                let Some(batch) = pick(random, &is_in_tail) else { return false };
+                let may_be_hit = |batch: &BatchPosition| self.is_repairable || batch.segment + 1 == self.segments.len();
+                let Some(batch) = pick(random, &|batch| batch.next_offset > from && may_be_hit(batch)) else {
+                    return false;
+                };
                 let mut others = self.batches.iter().filter(|other| other.segment == batch.segment);
                 let has_neighbours = others.clone().any(|other| other.position < batch.position)
                     && others.any(|other| other.position > batch.position);
@@ -184,6 +196,20 @@ impl Target {
                 let byte = if LOWER_EPOCH.contains(&byte) { LOWER_EPOCH.start - 1 } else { byte };
                 let mask = 1 << random.between(0, 7);
                 disk.corrupt(&dir.join(&self.segments[batch.segment]), batch.position + byte, mask);
+            }
+            Harm::OldBit => {
+                // The segment ends below the recovery point, and its records are committed.
+                let end = self.recovery_point.min(self.high_watermark);
+                let unverified =
+                    self.batches.iter().rfind(|batch| batch.base_offset < end).map_or(0, |last| last.segment);
+                let is_old = |batch: &BatchPosition| batch.segment < unverified && batch.base_offset >= self.log_start;
+                let Some(batch) = pick(random, &|batch| is_old(batch) && batch.has_records) else { return false };
+                let byte = random.between(HEADER_BYTES as u64, batch.size - 1);
+                disk.corrupt(
+                    &dir.join(&self.segments[batch.segment]),
+                    batch.position + byte,
+                    1 << random.between(0, 7),
+                );
             }
             Harm::Truncation => {
                 let (start, end) = (self.log_start, self.known_end);

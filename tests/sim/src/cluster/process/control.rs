@@ -37,6 +37,11 @@ pub(super) enum Purpose {
     Leader(LeaderCall),
     Confirmation(ConfirmationRequest),
     Verifications(VerificationLane),
+    /// A read from another replica.
+    Repair {
+        key: TopicIdPartition,
+        verify_only: bool,
+    },
     /// The markers for a broker.
     Markers(BrokerId),
 }
@@ -45,6 +50,8 @@ pub(super) enum Purpose {
 #[derive(Debug)]
 pub(super) enum OwnRequest {
     Register,
+    /// A repeated registration with damaged logs. The metadata shows its outcome.
+    ReportDamage,
     Heartbeat,
     AlterPartition(AlterPartitionBatch),
 }
@@ -169,8 +176,15 @@ impl Process {
         }
         self.has_recovered = true;
         let found = std::mem::take(&mut self.damaged);
-        let (opened, damaged) = (self.replicas.keys().copied().collect(), found.clone());
+        let has_range = |key: &TopicIdPartition| self.replicas[key].partition.reader().is_damaged();
+        let ranges: Vec<_> =
+            self.replicas.keys().copied().filter(|key| has_range(key) && !found.contains(key)).collect();
+        let (opened, damaged) = (self.replicas.keys().copied().collect(), [&found[..], &ranges].concat());
         self.out.push(Output::Observed(ProcessObservation::Recovered { opened, damaged }));
+        if !ranges.is_empty() {
+            // These logs end where they should, so the registration does not name them. The repair takes over.
+            self.out.push(Output::Observed(ProcessObservation::DamageReported(ranges)));
+        }
         if self.planted == Some(Planted::DamageForgotten) {
             self.clear_damage(&found);
         }
@@ -220,6 +234,9 @@ impl Process {
                     };
                     heartbeat.leaderless_logs = leaderless_logs(&self.applied, self.id, log_of);
                     self.request_controller(ControllerRequest::Heartbeat(heartbeat), OwnRequest::Heartbeat);
+                    if let Some(report) = self.damage_report() {
+                        self.request_controller(ControllerRequest::Command(report), OwnRequest::ReportDamage);
+                    }
                 }
                 LifecycleEffect::Serve => self.is_serving = true,
                 LifecycleEffect::MayStop => {
@@ -364,6 +381,9 @@ impl Process {
             (Some(Purpose::Confirmation(request)), Response::ConfirmLeadership(epochs)) => {
                 self.handle_confirmation(&request, Some(&epochs));
             }
+            (Some(Purpose::Repair { key, verify_only }), Response::ReadReplica(response)) => {
+                self.handle_replica_read(key, verify_only, Some(&response));
+            }
             (Some(Purpose::Verifications(lane)), Response::Answers(answers)) => {
                 self.handle_answers(lane, Some(&answers));
             }
@@ -386,6 +406,7 @@ impl Process {
             Some(Purpose::Admin(from, call)) => self.respond(from, call, Response::Admin(None)),
             Some(Purpose::Leader(sent)) => self.handle_leader_failure(call, &sent),
             Some(Purpose::Confirmation(request)) => self.handle_confirmation(&request, None),
+            Some(Purpose::Repair { key, verify_only }) => self.handle_replica_read(key, verify_only, None),
             Some(Purpose::Verifications(lane)) => self.handle_answers(lane, None),
             Some(Purpose::Markers(broker)) => self.handle_markers_response(broker, None),
             None => {
@@ -419,6 +440,7 @@ impl Process {
                 };
                 self.handle_lifecycle_input(LifecycleInput::HeartbeatCompleted(outcome));
             }
+            (OwnRequest::ReportDamage, _) => {}
             (OwnRequest::AlterPartition(batch), ControllerResponse::Command(committed)) => {
                 let reply = committed.and_then(|committed| match committed.reply {
                     ControllerReply::AlterPartition(reply) => Some(reply),

@@ -288,6 +288,8 @@ impl Process {
             }
             // The disk has failed.
             Some(Ok(Err(LoadError::Read { .. })) | Err(_)) | None => self.end_coordinator::<M>(key),
+            // The scrubber finds the corrupt batch, and another replica takes over.
+            Some(Ok(Err(LoadError::Batch { .. }))) => self.end_coordinator::<M>(key),
             Some(Ok(Err(error))) => panic!("a journal that coordinators wrote cannot be loaded: {error}"),
         }
     }

@@ -116,6 +116,12 @@ impl Process {
         }
     }
 
+    /// Asks a replica for its next step again, after a repair has stopped or resumed its fetching.
+    pub(super) fn restart_fetching(&mut self, key: TopicIdPartition) {
+        let id = self.fetcher_manager.fetcher(key);
+        self.change_fetchers(id.map(|id| FetcherChange::Add { id, key }).into_iter().collect());
+    }
+
     /// Sends the requests that are due; returns false if there were none.
     pub(super) fn send_fetches(&mut self) -> bool {
         let now = self.monotonic();
@@ -130,7 +136,10 @@ impl Process {
                     continue;
                 }
                 let replicas = &mut self.replicas;
-                let step = |key| replicas.get_mut(&key).map_or(FollowerStep::Nothing, |r| r.partition.next_step());
+                let step = |key| match replicas.get_mut(&key) {
+                    Some(replica) => replica.next_step(),
+                    None => FollowerStep::Nothing,
+                };
                 let next = match slot {
                     Slot::All => running.fetcher.next_request(now, step),
                     Slot::Supplementary => running.fetcher.next_supplementary_request(now, step),

@@ -8,9 +8,10 @@ use odradek_disk::DiskErrorKind;
 use odradek_log::{FlushHandle, LogSettings};
 use odradek_metadata::{Image, TopicImage};
 use odradek_model::{
-    MonotonicTime, TopicDefaults, TopicIdPartition, TopicName, TopicOverrides, TopicPartition, TopicSettings,
+    LeaderEpoch, MonotonicTime, TopicDefaults, TopicIdPartition, TopicName, TopicOverrides, TopicPartition,
+    TopicSettings,
 };
-use odradek_partition::{Partition, PartitionEffect, RoleChange};
+use odradek_partition::{FollowerStep, Partition, PartitionEffect, RoleChange};
 use odradek_process::health::Health;
 use odradek_replicas::folder::{FolderReplicas, OpenedLog, ReplicaOffsets, ReplicaSpec};
 use odradek_replication::{
@@ -45,6 +46,19 @@ pub(super) struct Replica {
     is_flush_queued: bool,
     /// Whether the last role change failed, and is to be retried.
     has_failed_change: bool,
+    /// A repair limits the leader epochs in which it fetches.
+    pub(super) max_fetch_epoch: LeaderEpoch,
+    pub(super) last_fetch_epoch: LeaderEpoch,
+}
+
+impl Replica {
+    pub(super) fn next_step(&mut self) -> FollowerStep {
+        if self.partition.leader_epoch() > self.max_fetch_epoch {
+            return FollowerStep::Nothing;
+        }
+        self.last_fetch_epoch = self.partition.leader_epoch();
+        self.partition.next_step()
+    }
 }
 
 struct OpenReplicas<'a>(&'a BTreeMap<TopicIdPartition, Replica>);
@@ -88,13 +102,7 @@ impl MetadataApplier for Applier<'_> {
         let deleted: Vec<_> = process.replicas.keys().filter(is_deleted).copied().collect();
         let mut closed = Vec::new();
         for key in deleted.into_iter().chain(reassigned.iter().map(|change| change.key)) {
-            process.assign_fetcher(key, None, true);
-            process.finish_job(key);
-            let Some(mut replica) = process.replicas.remove(&key) else { continue };
-            process.cleaner.stop(Some(key));
-            let effects = replica.partition.close();
-            process.apply_effects(key, effects);
-            closed.push((replica.topic, key.partition));
+            closed.extend(process.close_replica(key).map(|topic| (topic, key.partition)));
         }
         closed
     }
@@ -174,6 +182,35 @@ impl Process {
         self.delete_offsets_of(&delta.deleted_topics);
     }
 
+    /// Closes a replica, and returns the name of its topic.
+    fn close_replica(&mut self, key: TopicIdPartition) -> Option<TopicName> {
+        self.assign_fetcher(key, None, true);
+        self.finish_job(key);
+        let mut replica = self.replicas.remove(&key)?;
+        self.cleaner.stop(Some(key));
+        self.repairs.stop(Some(key));
+        let effects = replica.partition.close();
+        self.apply_effects(key, effects);
+        Some(replica.topic)
+    }
+
+    /// Keeps the directory of a damaged log, and opens an empty one, as `ReplicaManager::replace_log` does.
+    pub(super) fn replace_log(&mut self, key: TopicIdPartition) -> bool {
+        let image = Arc::clone(&self.applied);
+        let Some((topic, partition)) = image.topic_by_id(key.topic).zip(image.partition(key)) else { return false };
+        if self.folder.check_space_for_copy(&topic.name, key.partition).is_err() {
+            return false;
+        }
+        self.close_replica(key);
+        if let Err(error) = self.folder.keep_damaged_directory(&topic.name, key, partition.leader_epoch) {
+            self.fail(error.to_string());
+            return false;
+        }
+        let delta = MetadataDelta::repeat(self.id, &image, &[key], &topic_defaults());
+        delta.apply(&mut Applier { process: self, image: &image, is_new: true });
+        true
+    }
+
     /// Opens a replica. Returns whether the checkpoints on the disk are wrong about it. A failure ends the process.
     fn open(&mut self, change: &PartitionDelta<'_>, is_new: bool) -> bool {
         let PartitionDelta { key, topic, .. } = change;
@@ -214,6 +251,8 @@ impl Process {
         let (topic, flushing) = (topic.name.clone(), None);
         let replica = Replica {
             number: self.number(),
+            max_fetch_epoch: if partition.reader().is_damaged() { -1 } else { LeaderEpoch::MAX },
+            last_fetch_epoch: -1,
             partition,
             topic,
             settings,
@@ -432,6 +471,7 @@ impl Process {
     /// Closes all logs and writes the clean-shutdown marker.
     pub(super) fn close_logs(&mut self) -> Result<(), String> {
         self.cleaner.stop(None);
+        self.repairs.stop(None);
         for key in self.replicas.keys().copied().collect::<Vec<_>>() {
             self.finish_flush(key);
             self.finish_job(key);

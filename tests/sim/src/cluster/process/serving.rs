@@ -110,6 +110,10 @@ impl Process {
             Request::Verifications(requests) => self.handle_verifications(from, call, &requests),
             Request::WriteMarkers(markers) => self.write_markers(from, call, markers),
             Request::ConfirmLeadership(partitions) => self.report_leader_epochs(from, call, &partitions),
+            Request::ReadReplica { key, offset, verify_only } => {
+                let response = self.answer_replica_read(key, offset, verify_only);
+                self.respond(from, call, Response::ReadReplica(response));
+            }
             Request::DeleteRecords { key, offset } => self.delete_records(from, call, key, offset),
             Request::LatestOffset { key, leader_epoch, isolation } => {
                 let view = self.replicas.get(&key).map(|replica| replica.partition.view(Some(leader_epoch)));

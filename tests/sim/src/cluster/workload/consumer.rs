@@ -112,6 +112,10 @@ impl Consumer {
                     self.preferred.insert(key, (preferred.0 as usize, now + PREFERRED_REPLICA_MS));
                     return outputs;
                 }
+                // As real consumers do. A later fetch gets the batch from a repaired log.
+                if Batches::new(&fetched.records).map_while(Result::ok).any(|batch| batch.verify().is_err()) {
+                    return outputs;
+                }
                 let position = self.positions.entry(key).or_default();
                 let start = *position;
                 for batch in Batches::new(&fetched.records).map_while(Result::ok) {

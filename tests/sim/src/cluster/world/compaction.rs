@@ -32,6 +32,13 @@ impl World {
     }
 
     pub(super) fn check_compaction(&mut self, id: usize, observation: &ProcessObservation) {
+        // Passes start until the scrubber finds the batch, but the checkers cannot read such a log.
+        if let ProcessObservation::CompactionStarted { key, .. } | ProcessObservation::CompactionCompleted { key, .. } =
+            observation
+            && self.has_corrupt_batch(id, *key)
+        {
+            return;
+        }
         self.check_removals(id, observation);
         match observation {
             ProcessObservation::CompactionStarted { key, high_watermark, wall_ms } => {

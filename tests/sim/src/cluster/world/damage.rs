@@ -6,9 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use odradek_metadata::PartitionImage;
 use odradek_model::{BrokerId, TopicIdPartition};
+use odradek_records::Batches;
 
 use super::World;
 use crate::Happening;
+use crate::cluster::folder::log_folder;
+use crate::cluster::oracle::segments_on_disk;
 
 /// Damaged logs that were not reported to the controller, by broker.
 #[derive(Debug, Default)]
@@ -31,11 +34,37 @@ struct DamagedLog {
 }
 
 impl World {
-    pub(in crate::cluster) fn add_damage(&mut self, id: usize, key: TopicIdPartition) {
-        let damaged =
-            DamagedLog { boot_id: self.machines[id].boot_id.clone(), was_found: false, may_be_deleted: false };
-        self.damage.unreported.insert((id, key), damaged);
+    pub(in crate::cluster) fn add_damage(&mut self, id: usize, key: TopicIdPartition, is_found_by_start: bool) {
+        if is_found_by_start {
+            let boot_id = self.machines[id].boot_id.clone();
+            self.damage.unreported.insert((id, key), DamagedLog { boot_id, was_found: false, may_be_deleted: false });
+        }
         self.damage.all.insert((id, key));
+    }
+
+    /// A verification has found damage.
+    pub(super) fn check_verified_damage(&mut self, id: usize, key: TopicIdPartition) {
+        if !self.was_ever_damaged(id, key) {
+            self.sim.violate(format!("the scrubber of broker {id} found damage in {key:?}, which is not damaged"));
+        }
+    }
+
+    /// Whether a log that was damaged still has an invalid batch on the disk.
+    pub(in crate::cluster) fn has_corrupt_batch(&self, id: usize, key: TopicIdPartition) -> bool {
+        let Some(topic) = self.newest_image.topic_by_id(key.topic).filter(|_| self.was_ever_damaged(id, key)) else {
+            return false;
+        };
+        let segments = segments_on_disk(&self.machines[id].disk, &log_folder(&topic.name, key.partition));
+        let mut batches = segments.iter().flat_map(|segment| Batches::new(segment));
+        batches.any(|batch| batch.and_then(|batch| batch.verify()).is_err())
+    }
+
+    /// Whether a replica depends on the others for its repair.
+    pub(in crate::cluster) fn has_unrepaired_log(&self) -> bool {
+        let is_assigned = |id: usize, key| {
+            self.newest_image.partition(key).is_some_and(|partition| partition.replicas.contains(&BrokerId(id as i32)))
+        };
+        self.damage.all.iter().any(|(id, key)| is_assigned(*id, *key) && self.has_corrupt_batch(*id, *key))
     }
 
     /// A fault begins. A broker with a damaged log or a new folder may need longer than the quiet time to return.

@@ -110,7 +110,20 @@ impl World {
             let candidates = last_known.chain(earlier.elr.iter().copied());
             let candidates = candidates.filter(|broker| !has_timed_out && image.broker(*broker).is_some());
             let (machines, folder) = (&self.machines, log_folder(&topic.name, key.partition));
-            let log_of = |broker: BrokerId| entries_on_disk(&machines[broker.0 as usize].disk, &folder);
+            let on_disk = |broker: BrokerId| entries_on_disk(&machines[broker.0 as usize].disk, &folder);
+            // A leader with a corrupt batch in the middle of its log gets that back from the other replicas.
+            let needs_repair = self.has_corrupt_batch(leader.0 as usize, key);
+            // Called only for the topics of producers, since the records of coordinators have another format.
+            let log_of = |broker| {
+                let mut log = on_disk(broker);
+                if let Some(end) = log.last().filter(|_| broker == leader && needs_repair).copied() {
+                    let others = earlier.replicas.iter().flat_map(|broker| on_disk(*broker));
+                    log.extend(others.filter(|entry| entry.offset < end.offset));
+                    log.sort_by_key(|entry| entry.offset);
+                    log.dedup_by_key(|entry| entry.offset);
+                }
+                log
+            };
             let elected = (leader, earlier.leader_epoch + 1);
             self.sim.check(self.oracle.records.recover(key, elected, candidates, log_of));
         }
