@@ -18,6 +18,7 @@ pub mod dispatch;
 mod error_table;
 pub mod fetch_limits;
 pub mod fetch_sessions;
+mod findings;
 pub mod http;
 pub mod metrics;
 pub mod producer_ids;

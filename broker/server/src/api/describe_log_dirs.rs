@@ -80,6 +80,7 @@ fn describe(
         total_bytes: i64::try_from(space.total_bytes).unwrap_or(i64::MAX),
         usable_bytes: i64::try_from(space.free_bytes).unwrap_or(i64::MAX),
         is_cordoned: broker.image().broker(broker.id).is_some_and(|member| member.cordoned),
+        findings: broker.findings(),
         ..DescribeLogDirsResult::default()
     }
 }

@@ -25,6 +25,7 @@ pub(super) fn write(
     write_quorum(text, broker, controller);
     write_memory(text, collector);
     write_storage(text, measurements);
+    write_set_aside(text, broker);
     write_idle_costs(text, broker);
     write_replicas(text, &broker.metrics.replicas);
     write_transactions(text, broker);
@@ -96,6 +97,14 @@ fn write_storage(text: &mut Exposition, measurements: &Measurements) {
         .value(u8::from(measurements.has_volume_failed));
     text.gauge("odradek_reassignment_remaining_bytes", "Bytes that new replicas have yet to copy from this broker")
         .value(measurements.reassignment_remaining_bytes);
+}
+
+fn write_set_aside(text: &mut Exposition, broker: &Broker) {
+    let directories = broker.replicas.folder.set_aside();
+    text.gauge("odradek_set_aside_directories", "Directories that the broker keeps without using them")
+        .value(directories.len());
+    text.gauge("odradek_set_aside_bytes", "Size of the directories that are set aside")
+        .value(directories.iter().map(|directory| directory.bytes).sum::<u64>());
 }
 
 fn write_idle_costs(text: &mut Exposition, broker: &Broker) {

@@ -53,6 +53,62 @@ pub struct DescribeLogDirsResult {
     /// Whether the directory is cordoned: it gets no new replicas (KIP-1066).
     #[wire(versions = "5+", ignorable)]
     pub is_cordoned: bool,
+    /// Only from Odradek, and only if it has found something. Does not depend on the partitions in the request.
+    #[wire(versions = "2+", tag = 10000, tagged = "2+", ignorable)]
+    pub findings: LogDirFindings,
+}
+
+/// The damage that a broker has found in its log directory, and the data that it keeps for a person to decide about.
+///
+/// Each list has at most [`Self::MAX_LISTED`] entries, and the counts cover all.
+#[derive(Clone, Debug, PartialEq, Wire)]
+pub struct LogDirFindings {
+    /// Damaged replicas that are being repaired from other replicas.
+    pub repairing: ReplicaFindings,
+    /// Damaged replicas whose repair is blocked: no reachable replica has the records, or the volume lacks space.
+    pub unrepaired: ReplicaFindings,
+    /// Replicas that keep committed records which their leader lacks.
+    pub refusing_truncation: ReplicaFindings,
+    /// Number of directories that the broker has set aside instead of deleting them, such as those of unknown topics.
+    pub set_aside_count: i32,
+    /// Their total size in bytes.
+    pub set_aside_bytes: i64,
+    /// The largest of them.
+    pub set_aside: Vec<SetAsideLogDir>,
+}
+
+impl LogDirFindings {
+    /// Maximum length of each list. An entry has a name of at most 255 bytes and a sentence, so all four lists together stay
+    /// below 32 KiB even if a whole volume is damaged.
+    pub const MAX_LISTED: usize = 10;
+}
+
+/// The replicas with one kind of finding.
+#[derive(Clone, Debug, PartialEq, Wire)]
+pub struct ReplicaFindings {
+    /// Number of these replicas.
+    pub count: i32,
+    /// The first of them, ordered by topic and partition.
+    pub first: Vec<ReplicaFinding>,
+}
+
+/// What a broker has found in one replica.
+#[derive(Clone, Debug, PartialEq, Wire)]
+pub struct ReplicaFinding {
+    /// Name of the topic.
+    pub topic: Text,
+    pub partition_index: i32,
+    /// A description for people, with the file or the offsets.
+    pub detail: Text,
+}
+
+/// A directory that was set aside.
+#[derive(Clone, Debug, PartialEq, Wire)]
+pub struct SetAsideLogDir {
+    /// Its path, relative to the log directory.
+    pub name: Text,
+    /// Size of its files in bytes.
+    pub bytes: i64,
 }
 
 /// One topic.

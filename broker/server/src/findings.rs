@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Collects the damage that this broker has found on its volume, and the data that it keeps for a person to decide about.
+//! DescribeLogDirs takes the result to `odradek health`, the console and the operator. Reads only memory.
+use std::cmp::Reverse;
+
+use odradek_replicas::folder::SetAsideDirectory;
+use odradek_replicas::{DamagedReplica, RepairState};
+use odradek_wire::messages::{LogDirFindings, ReplicaFinding, ReplicaFindings, SetAsideLogDir};
+
+use crate::broker::Broker;
+
+/// Maximum number of characters in the reason of a damage, which can quote an error with several paths.
+const MAX_REASON_LENGTH: usize = 300;
+
+impl Broker {
+    /// The findings at this moment. Visits each replica once, without its lock unless it refuses a truncation.
+    pub(crate) fn findings(&self) -> LogDirFindings {
+        let damaged = self.replica_manager.damaged_replicas();
+        let (unrepaired, repairing): (Vec<_>, Vec<_>) = damaged
+            .iter()
+            .partition(|replica| matches!(replica.state, RepairState::Waiting | RepairState::NoIntactCopy));
+        let set_aside = self.replicas.folder.set_aside();
+        let mut largest: Vec<&SetAsideDirectory> = set_aside.iter().collect();
+        largest.sort_by_key(|directory| Reverse(directory.bytes));
+        let listed = |one: &SetAsideDirectory| SetAsideLogDir { name: (&one.name).into(), bytes: signed(one.bytes) };
+        LogDirFindings {
+            repairing: first_of(repairing.into_iter().map(damage).collect()),
+            unrepaired: first_of(unrepaired.into_iter().map(damage).collect()),
+            refusing_truncation: first_of(self.refused_truncations()),
+            set_aside_count: i32::try_from(set_aside.len()).unwrap_or(i32::MAX),
+            set_aside_bytes: signed(set_aside.iter().map(|directory| directory.bytes).sum()),
+            set_aside: largest.into_iter().take(LogDirFindings::MAX_LISTED).map(listed).collect(),
+        }
+    }
+
+    fn refused_truncations(&self) -> Vec<ReplicaFinding> {
+        let mut found = Vec::new();
+        for topic in self.replicas.topics() {
+            for replica in topic.partitions.iter().flatten() {
+                let Some(refused) = replica.refused_truncation() else { continue };
+                let (leader, first, last) = (refused.leader.0, refused.offsets.start, refused.offsets.end - 1);
+                let detail = format!("the leader, broker {leader}, lacks the offsets {first} to {last}").into();
+                found.push(ReplicaFinding { topic: (*topic.name).into(), partition_index: replica.index, detail });
+            }
+        }
+        found
+    }
+}
+
+fn signed(bytes: u64) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX)
+}
+
+/// Counts the findings and keeps the first ones. The order is fixed, so that the status of the Cluster does not change with it.
+fn first_of(mut all: Vec<ReplicaFinding>) -> ReplicaFindings {
+    let count = i32::try_from(all.len()).unwrap_or(i32::MAX);
+    all.sort_by(|one, other| (&one.topic, one.partition_index).cmp(&(&other.topic, other.partition_index)));
+    all.truncate(LogDirFindings::MAX_LISTED);
+    ReplicaFindings { count, first: all }
+}
+
+fn damage(replica: &DamagedReplica) -> ReplicaFinding {
+    let file = if replica.file.is_empty() { "the whole log" } else { &replica.file };
+    let offsets = replica.offsets.as_ref().filter(|offsets| !offsets.is_empty());
+    let offsets = offsets.map(|offsets| format!(", offsets {} to {}", offsets.start, offsets.end - 1));
+    let reason: String = replica.reason.chars().take(MAX_REASON_LENGTH).collect();
+    let state = match replica.state {
+        RepairState::Repairing => "copying these records from another replica",
+        RepairState::Copying => "copying the whole log from the leader",
+        RepairState::Waiting => "waiting for another replica or for free space",
+        RepairState::NoIntactCopy => "no replica has an intact copy",
+    };
+    let detail = format!("{file}{}: {reason}; {state}", offsets.unwrap_or_default()).into();
+    ReplicaFinding { topic: (*replica.topic).into(), partition_index: replica.partition, detail }
+}
