@@ -171,7 +171,14 @@ fn is_ok(type_: &str, status: &str) -> Option<bool> {
         | "RestProxyReady"
         | "RolloutComplete"
         | "Balanced" => "True",
-        "Stalled" | "ScaleDownBlocked" | "NodeLost" | "NodeShared" | "DiskNearlyFull" => "False",
+        "Stalled"
+        | "ScaleDownBlocked"
+        | "NodeLost"
+        | "NodeShared"
+        | "DiskNearlyFull"
+        | "ReplicaDamaged"
+        | "TruncationRefused"
+        | "DirectoriesSetAside" => "False",
         _ => return None,
     };
     matches!(status, "True" | "False").then_some(status == desired)

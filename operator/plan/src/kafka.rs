@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use futures::future::BoxFuture;
 pub use odradek_status_api::{BrokerView, ClusterView, DynamicSettingView, StopBlocker, StopCheck};
+pub use odradek_wire::messages::{LogDirFindings, ReplicaFinding, ReplicaFindings, SetAsideLogDir};
 use thiserror::Error;
 
 use self::users::KafkaUsers;
@@ -142,6 +143,12 @@ pub trait Kafka: KafkaGroups + KafkaUsers + Send + Sync {
     fn layout<'a>(&'a self, cluster: &'a ClusterKey) -> KafkaFuture<'a, Layout>;
     /// The space on the volumes of these brokers, as far as they answer.
     fn space<'a>(&'a self, cluster: &'a ClusterKey, brokers: &'a [i32]) -> KafkaFuture<'a, BTreeMap<i32, Space>>;
+    /// The damage that each of these brokers has found on its volume. A broker that does not answer has no entry.
+    fn findings<'a>(
+        &'a self,
+        cluster: &'a ClusterKey,
+        brokers: &'a [i32],
+    ) -> BoxFuture<'a, BTreeMap<i32, LogDirFindings>>;
     /// Starts reassignments. Returns the refused ones, each with the reason. Unless `changes_replication` is true, a
     /// partition must have as many replicas afterwards as before.
     fn reassign<'a>(

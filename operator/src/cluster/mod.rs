@@ -22,6 +22,7 @@ mod volumes;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::Api;
 use kube::runtime::controller::Action;
@@ -29,6 +30,7 @@ use kube::runtime::events::EventType;
 use kube::{Resource, ResourceExt};
 use odradek_crds::{Cluster, ClusterStatus};
 use odradek_plan::cluster::certificates::VOLUMES_NOT_RESTORED;
+use odradek_plan::cluster::findings::{self, DIRECTORIES_SET_ASIDE, REPLICA_DAMAGED, TRUNCATION_REFUSED};
 use odradek_plan::cluster::http_service::condition as service_condition;
 use odradek_plan::cluster::pod::{self, PodState};
 use odradek_plan::cluster::status::ReconcileReport;
@@ -162,7 +164,11 @@ async fn reconcile_objects(
     {
         report.fail(settings::apply(cluster, all, view, context).await);
         let scaler = Scaler { cluster, valid: all, observed: &report.observed, context, ask: &ask };
-        (report.scaling, report.nearly_full) = scaler.scale(view).await;
+        // Both ask each broker. Side by side, a broker that does not respond delays the status only once.
+        ((report.scaling, report.nearly_full), report.findings) =
+            Box::pin(join(scaler.scale(view), context.kafka.findings(&key, &ask))).await;
+    } else if view.is_some() {
+        report.findings = context.kafka.findings(&key, &ask).await;
     }
     let mut valid = scaling::without_retiring(all, &report.scaling.retiring);
     if report.observed.volume_claims.is_empty()
@@ -249,6 +255,9 @@ async fn write_status(cluster: &Cluster, status: ClusterStatus, context: &Contex
         let note = format!("{}={}: {}", condition.type_, condition.status, condition.message);
         context.publish_event(&cluster.object_ref(&()), None, type_, &condition.reason, "Reconcile", note).await;
     }
+    for (reason, note) in findings::ended(previous, &status.conditions) {
+        context.publish_event(&cluster.object_ref(&()), None, EventType::Normal, reason, "Reconcile", note).await;
+    }
     Ok(true)
 }
 
@@ -261,6 +270,7 @@ fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
         // A new Cluster is not available yet.
         ("Available", "False") if condition.reason == "Deleting" || !was_available => None,
         ("Stalled" | "NodeLost" | "NodeShared" | "DiskNearlyFull" | "ScaleDownBlocked", "True")
+        | (REPLICA_DAMAGED | TRUNCATION_REFUSED | DIRECTORIES_SET_ASIDE, "True")
         | ("Available", "False") => Some(EventType::Warning),
         ("RolloutComplete", "False") => match condition.reason.as_str() {
             "Creating" | "Rolling" | "Scaling" => None,

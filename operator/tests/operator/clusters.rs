@@ -23,7 +23,7 @@ use crate::scenario::scenario;
 use crate::support::{
     Requests, TestEnvironment, assert_idle, cluster_condition, install_definitions, small_cluster, until,
 };
-use crate::volume_growth;
+use crate::{findings, volume_growth};
 
 #[tokio::test]
 async fn clusters() {
@@ -45,6 +45,9 @@ async fn clusters() {
     scenario!(a_lost_volume_is_not_replaced_by_an_empty_one(TestEnvironment::new(&client, "lost").await));
     scenario!(a_wrong_volume_can_be_corrected(TestEnvironment::new(&client, "corrected").await));
     scenario!(volume_growth::a_volume_grows_step_by_step(TestEnvironment::new(&client, "growth").await));
+    scenario!(findings::the_status_shows_damage_until_its_broker_reports_the_repair(
+        TestEnvironment::new(&client, "damaged").await
+    ));
     scenario!(an_unreadable_cluster_keeps_its_status(TestEnvironment::new(&client, "unreadable").await));
     scenario!(an_invalid_cluster_reports_all_errors_and_starts_no_broker(
         TestEnvironment::new(&client, "refused").await

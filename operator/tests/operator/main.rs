@@ -13,6 +13,7 @@ mod connects;
 mod console;
 mod converted;
 mod definitions;
+mod findings;
 mod gitops;
 mod groups;
 mod histories;

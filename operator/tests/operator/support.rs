@@ -30,7 +30,7 @@ use odradek_plan::cluster::omitted::OmittedKinds;
 use odradek_plan::cluster::operator_settings::OperatorSettings;
 use odradek_plan::fingerprint;
 use odradek_plan::kafka::{
-    BrokerView, ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, NewTopic, StopCheck, TopicView,
+    BrokerView, ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, LogDirFindings, NewTopic, StopCheck, TopicView,
 };
 use odradek_plan::placement::{Layout, LayoutBroker, LayoutPartition, Move, Space};
 use serde_json::json;
@@ -79,6 +79,7 @@ struct FakeState {
     serving: HashMap<ClusterKey, ClusterView>,
     topics: HashMap<(ClusterKey, String), TopicView>,
     layouts: HashMap<ClusterKey, Layout>,
+    findings: HashMap<ClusterKey, LogDirFindings>,
     users: HashMap<(ClusterKey, String), users::FakeUser>,
     groups: HashMap<(ClusterKey, String), groups::FakeGroup>,
     creations: u32,
@@ -144,6 +145,11 @@ impl FakeKafka {
     /// Reads or changes what the brokers say about their cluster.
     pub(crate) fn with_view<T>(&self, namespace: &str, name: &str, f: impl FnOnce(&mut ClusterView) -> T) -> T {
         f(self.state.lock().unwrap().serving.get_mut(&key(namespace, name)).unwrap())
+    }
+
+    /// Sets what each broker reports about its volume.
+    pub(crate) fn report_findings(&self, namespace: &str, name: &str, findings: LogDirFindings) {
+        self.state.lock().unwrap().findings.insert(key(namespace, name), findings);
     }
 
     /// Makes the brokers unreachable.
@@ -334,6 +340,15 @@ impl Kafka for FakeKafka {
     fn space<'a>(&'a self, cluster: &'a ClusterKey, _: &'a [i32]) -> KafkaFuture<'a, BTreeMap<i32, Space>> {
         let brokers = self.state.lock().unwrap().layouts.get(cluster).cloned().unwrap_or_default().brokers;
         Box::pin(async move { Ok(brokers.iter().filter_map(|broker| Some((broker.id, broker.space?))).collect()) })
+    }
+
+    fn findings<'a>(
+        &'a self,
+        cluster: &'a ClusterKey,
+        brokers: &'a [i32],
+    ) -> BoxFuture<'a, BTreeMap<i32, LogDirFindings>> {
+        let found = self.state.lock().unwrap().findings.get(cluster).cloned().unwrap_or_default();
+        Box::pin(async move { brokers.iter().map(|id| (*id, found.clone())).collect() })
     }
 
     fn reassign<'a>(&'a self, cluster: &'a ClusterKey, moves: &'a [Move], _: bool) -> KafkaFuture<'a, Vec<String>> {

@@ -12,6 +12,7 @@ pub(crate) mod client_properties;
 pub mod crash;
 pub mod deletion;
 pub mod external;
+pub mod findings;
 pub mod http_service;
 pub mod lease;
 mod metadata;

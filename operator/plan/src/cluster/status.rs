@@ -23,10 +23,10 @@ use super::http_service::ServiceKind;
 use super::resolved::{Broker, Storage};
 use super::rollout::BrokerState;
 use super::validated::{Pause, ValidatedCluster};
-use super::{ObservedCluster, build, client_access, pod, rebalance, volume};
+use super::{ObservedCluster, build, client_access, findings, pod, rebalance, volume};
 use crate::conditions::{self, ConditionStatus, NewCondition, new_condition};
 use crate::failure::PhaseFailure;
-use crate::kafka::{ClusterView, KafkaError};
+use crate::kafka::{ClusterView, KafkaError, LogDirFindings};
 use crate::quantity::{bytes, count};
 
 /// Message of `Reconciling=False` if `Stalled` is true.
@@ -60,6 +60,8 @@ pub struct ReconcileReport {
     pub lost_node: Option<PhaseFailure>,
     /// A volume that is nearly full.
     pub nearly_full: Option<PhaseFailure>,
+    /// The damage that each broker has found on its volume, for the brokers that have answered.
+    pub findings: BTreeMap<i32, LogDirFindings>,
     /// The condition of `spec.storage.autoGrow`, if the Cluster has that field.
     pub auto_grow: Option<NewCondition>,
     /// The conditions of the HTTP services that the Cluster has.
@@ -114,7 +116,9 @@ pub fn status(cluster: &Cluster, valid: &ValidatedCluster, report: &ReconcileRep
     let rollout = rollout::status(&previous, valid, report);
     let broker_list = brokers::status(&previous, valid, report, now);
     let ready = broker_list.iter().filter(|broker| broker.ready).count();
-    let new_conditions = new_conditions(cluster, valid, report, &rollout, &broker_list, now);
+    let mut new_conditions = new_conditions(cluster, valid, report, &rollout, &broker_list, now);
+    let ids: Vec<i32> = broker_list.iter().map(|broker| broker.id).collect();
+    new_conditions.extend(findings::conditions(&report.findings, &ids, &previous.conditions));
     // A new cluster has none until it is complete.
     let was_complete = previous.version.is_some() || rollout.reason == COMPLETE;
     let version = rollout::reported_version(valid, report).filter(|_| was_complete).map(str::to_owned);

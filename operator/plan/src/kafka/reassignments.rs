@@ -15,7 +15,7 @@ use odradek_wire::messages::{
 use odradek_wire::{ErrorCode, Request, Text};
 
 use super::wire::{WireKafka, check_error};
-use super::{ClusterKey, KafkaError};
+use super::{ClusterKey, KafkaError, LogDirFindings};
 use crate::placement::{Layout, LayoutBroker, LayoutPartition, Move, Space};
 
 /// Maximum number of brokers that are asked for the sizes of their replicas at the same time.
@@ -34,6 +34,8 @@ type Ongoing = HashMap<(Text, i32), OngoingPartitionReassignment>;
 struct Sizes {
     space: Option<Space>,
     is_cordoned: bool,
+    /// `None` if the broker has not described its log directory.
+    findings: Option<LogDirFindings>,
     /// Bytes by topic and partition.
     replicas: HashMap<(Text, i32), u64>,
 }
@@ -111,6 +113,12 @@ impl WireKafka {
     pub(super) async fn read_space(&self, cluster: &ClusterKey, brokers: &[i32]) -> BTreeMap<i32, Space> {
         let sizes = self.all_sizes(cluster, brokers.iter().copied(), Some(Vec::new())).await;
         sizes.into_iter().filter_map(|(id, sizes)| Some((id, sizes.space?))).collect()
+    }
+
+    /// What these brokers have found on their volumes.
+    pub(super) async fn read_findings(&self, cluster: &ClusterKey, brokers: &[i32]) -> BTreeMap<i32, LogDirFindings> {
+        let sizes = self.all_sizes(cluster, brokers.iter().copied(), Some(Vec::new())).await;
+        sizes.into_iter().filter_map(|(id, sizes)| Some((id, sizes.findings?))).collect()
     }
 
     async fn all_sizes(
@@ -212,6 +220,7 @@ fn sizes_of(response: DescribeLogDirsResponse) -> Sizes {
             sizes.space = Some(Space { total, free });
         }
         sizes.is_cordoned |= folder.is_cordoned;
+        sizes.findings = Some(folder.findings);
         for topic in folder.topics {
             for partition in topic.partitions {
                 let bytes = u64::try_from(partition.partition_size).unwrap_or(0);

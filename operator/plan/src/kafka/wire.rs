@@ -27,7 +27,7 @@ use odradek_wire::messages::{
 use odradek_wire::{ErrorCode, Request, requests};
 
 use self::connect::{LoadedCertificate, NOT_FOUND, unreachable};
-use super::{ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, NewTopic, StopCheck, TopicView};
+use super::{ClusterKey, ClusterView, Kafka, KafkaError, KafkaFuture, LogDirFindings, NewTopic, StopCheck, TopicView};
 use crate::placement::{Layout, Move, Space};
 
 /// How long calls fail at once after one without a response. Shorter than the minimum requeue interval.
@@ -352,6 +352,14 @@ impl Kafka for WireKafka {
 
     fn space<'a>(&'a self, cluster: &'a ClusterKey, brokers: &'a [i32]) -> KafkaFuture<'a, BTreeMap<i32, Space>> {
         Box::pin(async move { Ok(self.read_space(cluster, brokers).await) })
+    }
+
+    fn findings<'a>(
+        &'a self,
+        cluster: &'a ClusterKey,
+        brokers: &'a [i32],
+    ) -> BoxFuture<'a, BTreeMap<i32, LogDirFindings>> {
+        Box::pin(self.read_findings(cluster, brokers))
     }
 
     fn reassign<'a>(

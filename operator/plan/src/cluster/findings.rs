@@ -1,0 +1,200 @@
+// SPDX-License-Identifier: Apache-2.0
+//! Turns what the brokers have found on their volumes into conditions of the Cluster. Does no I/O.
+//!
+//! Each condition exists only while its problem does, and none of them affects `Ready`: `Available` already says whether
+//! clients can use the cluster.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+
+use super::rebalance::size;
+use crate::conditions::{self, NewCondition, new_condition};
+use crate::kafka::{LogDirFindings, ReplicaFindings};
+
+/// Type of the condition about damaged replicas.
+pub const REPLICA_DAMAGED: &str = "ReplicaDamaged";
+/// Type of the condition about replicas that keep committed records which their leader lacks.
+pub const TRUNCATION_REFUSED: &str = "TruncationRefused";
+/// Type of the condition about directories that a broker has set aside, for example because their topics are unknown.
+pub const DIRECTORIES_SET_ASIDE: &str = "DirectoriesSetAside";
+
+/// Number of brokers that a message names, each with one example. An example usually has less than 200 characters, and at most
+/// [`MAX_EXAMPLE_LENGTH`], so the next step at the end of the message always fits into its 2,048 characters.
+const MAX_NAMED_BROKERS: usize = 3;
+/// Maximum number of characters of an example.
+const MAX_EXAMPLE_LENGTH: usize = 400;
+
+/// The conditions for the `findings` of the brokers that have answered.
+///
+/// Silence does not prove that a problem has ended. So a condition in `previous` stays while it names one of the Cluster's
+/// `brokers` that has not answered, for example during a restart.
+pub(super) fn conditions(
+    findings: &BTreeMap<i32, LogDirFindings>,
+    brokers: &[i32],
+    previous: &[Condition],
+) -> Vec<NewCondition> {
+    let kept = |type_: &'static str| {
+        let before = conditions::find(previous, type_)?;
+        let mut silent = brokers.iter().filter(|id| !findings.contains_key(id));
+        let names_silent_broker = silent.any(|id| before.message.contains(&subject(*id)));
+        names_silent_broker.then(|| new_condition(type_, true, before.reason.clone(), before.message.clone()))
+    };
+    let found = [
+        (REPLICA_DAMAGED, unrepaired(findings).or_else(|| repairing(findings))),
+        (TRUNCATION_REFUSED, refusing_truncation(findings)),
+        (DIRECTORIES_SET_ASIDE, set_aside(findings)),
+    ];
+    found.into_iter().filter_map(|(type_, condition)| condition.or_else(|| kept(type_))).collect()
+}
+
+/// Reason and note of an event for each of these conditions that is in `previous`, and no longer in `current`.
+pub fn ended(previous: &[Condition], current: &[Condition]) -> Vec<(&'static str, &'static str)> {
+    let events = [
+        (REPLICA_DAMAGED, "DamageCleared", "no broker reports a damaged replica any more"),
+        (TRUNCATION_REFUSED, "RefusalCleared", "no replica refuses a truncation any more"),
+        (DIRECTORIES_SET_ASIDE, "SetAsideCleared", "no broker reports directories that are set aside any more"),
+    ];
+    let has_ended = |type_| conditions::find(previous, type_).is_some() && conditions::find(current, type_).is_none();
+    events.into_iter().filter(|(type_, ..)| has_ended(type_)).map(|(_, reason, note)| (reason, note)).collect()
+}
+
+fn unrepaired(findings: &BTreeMap<i32, LogDirFindings>) -> Option<NewCondition> {
+    let found = by_broker(findings, |found| replicas(&found.unrepaired, "with damage that it cannot repair"))?;
+    let message = format!(
+        "{found}; the repair needs an intact replica and free space; start the brokers of the other replicas, and \
+         delete no volume; if that does not help, see docs/guides/alerts.md#odradekdamagenotrepaired"
+    );
+    Some(new_condition(REPLICA_DAMAGED, true, "RepairBlocked", message))
+}
+
+fn repairing(findings: &BTreeMap<i32, LogDirFindings>) -> Option<NewCondition> {
+    let found = by_broker(findings, |found| replicas(&found.repairing, "with damage"))?;
+    let message = format!(
+        "{found}; the repair from other replicas is running and needs no help; look for errors of the volume in the \
+         kernel log of the node, and see docs/guides/alerts.md#odradekreplicadamaged"
+    );
+    Some(new_condition(REPLICA_DAMAGED, true, "Repairing", message))
+}
+
+fn refusing_truncation(findings: &BTreeMap<i32, LogDirFindings>) -> Option<NewCondition> {
+    let found = by_broker(findings, |found| {
+        replicas(&found.refusing_truncation, "with committed records that the leader lacks")
+    })?;
+    let message = format!(
+        "{found}; the leader probably runs on an older copy of its volume, and this may be the last copy of these \
+         records; stop the producers, take a snapshot of the volumes, and see \
+         docs/guides/alerts.md#odradektruncationrefused"
+    );
+    Some(new_condition(TRUNCATION_REFUSED, true, "LeaderLacksRecords", message))
+}
+
+fn set_aside(findings: &BTreeMap<i32, LogDirFindings>) -> Option<NewCondition> {
+    let found = by_broker(findings, |found| {
+        let (largest, count) = (found.set_aside.first()?, found.set_aside_count);
+        let noun = if count == 1 { "directory" } else { "directories" };
+        let bytes = size(u64::try_from(found.set_aside_bytes).unwrap_or(0));
+        Some(format!("set aside {count} {noun} with {bytes} ({})", example(&largest.name, count)))
+    })?;
+    let message = format!(
+        "{found}; their records are not served, and are kept because nothing proves that they were deleted; to \
+         recover or delete them, see docs/guides/alerts.md#odradekdirectoriessetaside"
+    );
+    Some(new_condition(DIRECTORIES_SET_ASIDE, true, "DeletionNotProven", message))
+}
+
+/// How a message names a broker.
+fn subject(id: i32) -> String {
+    format!("broker {id} has ")
+}
+
+/// `broker 0 has A; broker 2 has B`, for the brokers that `describe` has a text for; `None` if there are none.
+fn by_broker(
+    findings: &BTreeMap<i32, LogDirFindings>,
+    describe: impl Fn(&LogDirFindings) -> Option<String>,
+) -> Option<String> {
+    let mut parts: Vec<String> =
+        findings.iter().filter_map(|(id, found)| Some(subject(*id) + &describe(found)?)).collect();
+    if parts.len() > MAX_NAMED_BROKERS {
+        let others = parts.len() - MAX_NAMED_BROKERS;
+        parts.truncate(MAX_NAMED_BROKERS);
+        parts.push(format!("`odradek health` lists {others} more"));
+    }
+    (!parts.is_empty()).then(|| parts.join("; "))
+}
+
+/// `2 replicas with damage (such as orders-3: ...)`; `None` if there are none.
+fn replicas(found: &ReplicaFindings, problem: &str) -> Option<String> {
+    let (first, count) = (found.first.first()?, found.count);
+    let noun = if count == 1 { "replica" } else { "replicas" };
+    let first = format!("{}-{}: {}", first.topic, first.partition_index, first.detail);
+    Some(format!("{count} {noun} {problem} ({})", example(&first, count)))
+}
+
+/// The text about one of `count` objects, shortened if necessary.
+fn example(text: &str, count: i32) -> String {
+    let introduction = if count == 1 { "" } else { "such as " };
+    introduction.chars().chain(text.chars()).take(MAX_EXAMPLE_LENGTH).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+    use k8s_openapi::jiff::Timestamp;
+
+    use super::*;
+    use crate::kafka::{ReplicaFinding, SetAsideLogDir};
+
+    fn affected(count: i32, detail: &str) -> ReplicaFindings {
+        let first = vec![ReplicaFinding { topic: "orders".into(), partition_index: 3, detail: detail.into() }];
+        ReplicaFindings { count, first }
+    }
+
+    fn next(previous: &[Condition], brokers: &[i32], findings: &[(i32, &LogDirFindings)]) -> Vec<Condition> {
+        let findings = findings.iter().map(|(id, found)| (*id, (*found).clone())).collect();
+        conditions::merge(previous, conditions(&findings, brokers, previous), None, &Time(Timestamp::UNIX_EPOCH))
+    }
+
+    #[test]
+    fn a_condition_ends_only_when_its_broker_answers_or_is_removed() {
+        let healthy = LogDirFindings::default();
+        let damaged = LogDirFindings { repairing: affected(1, "7.log is empty"), ..LogDirFindings::default() };
+        assert_eq!(next(&[], &[1, 10], &[(1, &healthy)]), []);
+        let found = next(&[], &[1, 10], &[(1, &healthy), (10, &damaged)]);
+        assert_eq!((found.len(), &*found[0].type_, &*found[0].reason), (1, REPLICA_DAMAGED, "Repairing"));
+        let start = "broker 10 has 1 replica with damage (orders-3: 7.log is empty); ";
+        assert!(found[0].message.starts_with(start), "{}", found[0].message);
+
+        assert_eq!(next(&found, &[1, 10], &[(1, &healthy)]), found, "the damaged broker restarts");
+        assert_eq!(next(&found, &[1, 10], &[]), found, "no broker answers");
+        assert_eq!(next(&found, &[1, 10], &[(10, &healthy)]), [], "only another broker is silent");
+        assert_eq!(next(&found, &[1], &[(1, &healthy)]), [], "the damaged broker was removed");
+        assert_eq!((ended(&found, &found).len(), ended(&found, &[])[0].0), (0, "DamageCleared"));
+    }
+
+    #[test]
+    fn the_next_step_fits_into_a_message_about_many_brokers_with_long_names() {
+        let long = "x".repeat(5000);
+        let all = LogDirFindings {
+            repairing: affected(i32::MAX, &long),
+            unrepaired: affected(i32::MAX, &long),
+            refusing_truncation: affected(i32::MAX, &long),
+            set_aside_count: i32::MAX,
+            set_aside_bytes: 3 << 30,
+            set_aside: vec![SetAsideLogDir { name: long.into(), bytes: 1 }],
+        };
+        let brokers: Vec<i32> = (0..200).collect();
+        let found = next(&[], &brokers, &brokers.iter().map(|id| (*id, &all)).collect::<Vec<_>>());
+        let expected = [
+            ("RepairBlocked", "#odradekdamagenotrepaired"),
+            ("LeaderLacksRecords", "#odradektruncationrefused"),
+            ("DeletionNotProven", "#odradekdirectoriessetaside"),
+        ];
+        assert_eq!(found.len(), expected.len());
+        for (Condition { reason, message, .. }, (expected_reason, end)) in found.iter().zip(expected) {
+            assert!(reason == expected_reason && message.ends_with(end), "{reason}: {message}");
+            assert!(message.contains("lists 197 more"), "{message}");
+        }
+        assert!(found[2].message.contains("with 3.0 GiB"), "{}", found[2].message);
+    }
+}
