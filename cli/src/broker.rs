@@ -106,7 +106,11 @@ fn description(details: &BrokerDetails) -> String {
     let _ = writeln!(text, ", leads {} of its {}", broker.leaders, count(broker.replicas, "partition"));
     if !broker.volumes.is_empty() {
         let rows = broker.volumes.iter().map(|volume| {
-            let state = if volume.failed { "failed" } else { "ok" }.to_owned();
+            let state = match (volume.failed, volume.findings.damaged()) {
+                (true, _) => "failed".to_owned(),
+                (false, 0) => "ok".to_owned(),
+                (false, damaged) => count(damaged, "damaged replica"),
+            };
             [volume.path.clone(), state, or_dash(volume.total_bytes.map(size)), or_dash(volume.free_bytes.map(size))]
         });
         let _ = write!(text, "\n{}", output::table(["VOLUME", "STATE", "SIZE", "FREE"], rows));

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use clap::Args;
-use odradek_admin::overview::{BrokerState, Health, ProblemKind, Survey};
+use odradek_admin::overview::{BrokerState, Health, Survey};
 use odradek_admin::position::now_ms;
 
 use crate::connection::ClusterOptions;
@@ -15,7 +15,8 @@ Examples:
   odradek health
   odradek health --output json
 
-The exit code is 1 if there is a problem. A nearly full volume is only a warning.";
+The exit code is 1 if there is a problem. A nearly full volume and directories that
+are set aside are only warnings.";
 
 /// Show whether all partitions are available, and otherwise what is wrong.
 #[derive(Debug, Args)]
@@ -39,7 +40,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         output::print(&format!("\n{}\n  {}\n", escaped(&oldest.summary(now)), escaped(&oldest.next_step())))?;
     }
     // The health check of a container must not fail because the laptop's disk is 90% full.
-    let is_healthy = health.problems.iter().all(|problem| problem.kind == ProblemKind::VolumeNearlyFull);
+    let is_healthy = health.problems.iter().all(|problem| problem.kind.is_warning());
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -58,6 +59,9 @@ fn text(health: &Health) -> String {
             let others = problem.partitions.saturating_sub(names.len());
             let others = if others == 0 { String::new() } else { format!(" and {others} more") };
             let _ = writeln!(text, "  {}{others}", names.join(", "));
+        }
+        for detail in &problem.details {
+            let _ = writeln!(text, "    {}", escaped(detail));
         }
         let _ = writeln!(text, "  {}", problem.next_step);
     }

@@ -11,9 +11,11 @@ fn column(list: &Value, field: &str) -> Value {
     list.as_array().unwrap().iter().map(|row| row[field].clone()).collect()
 }
 
-/// The kinds of the problems, without those that depend on the disk of this machine.
+/// The kinds of the problems, without those that depend on the disk of this machine. No volume may be blamed.
 fn problems(dev: &Dev) -> Value {
     let output = dev.run_with(&["health", "-o", "json"], b"");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(!text.contains("errors of the volume"), "{text}");
     let mut kinds = column(&serde_json::from_slice::<Value>(&output.stdout).unwrap()["problems"], "kind");
     kinds.as_array_mut().unwrap().retain(|kind| kind != "volumeNearlyFull");
     assert_eq!(output.status.code(), Some(i32::from(kinds != json!([]))), "{kinds}");
@@ -85,6 +87,7 @@ fn health_names_the_partitions_that_a_stopped_broker_harms() {
     let moves = || dev.json(&["topic", "move", "list"])["moves"].take();
     wait_until("the move is listed", || column(&moves(), "removing") == json!([[victim]]));
     dev.brokers(&["restart", &id]);
+    wait_until("the broker is in sync", || problems(&dev) == json!([]));
     wait_until("the move ends", || moves() == json!([]));
 }
 

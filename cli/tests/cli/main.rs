@@ -10,6 +10,7 @@ mod console_records;
 mod console_start;
 mod consumer_groups;
 mod convert_connect;
+mod damage;
 mod dev;
 mod group_types;
 mod groups;

@@ -7,6 +7,7 @@
 //! No result names the active controller: in Metadata and DescribeCluster a broker names any live broker instead.
 
 mod brokers;
+mod findings;
 mod groups;
 mod health;
 mod jobs;
@@ -29,6 +30,7 @@ use odradek_wire::{ErrorCode, Request};
 pub use odradek_records::UnreadRecords;
 
 pub use self::brokers::{Broker, BrokerDetails, BrokerState, BrokerTopic, Volume};
+pub use self::findings::{AffectedReplica, AffectedReplicas, Findings, SetAsideDirectories, SetAsideDirectory};
 pub use self::groups::{Group, GroupList};
 pub use self::health::{Health, PartitionName, Problem, ProblemKind, Since};
 pub use self::jobs::Jobs;

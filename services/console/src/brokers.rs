@@ -3,7 +3,9 @@
 use axum::Extension;
 use axum::extract::{Path, Query, State};
 use maud::{Markup, Render, html};
-use odradek_admin::overview::{Broker, BrokerDetails, BrokerState, BrokerTopic, MovingPartition, Survey, Volume};
+use odradek_admin::overview::{
+    Broker, BrokerDetails, BrokerState, BrokerTopic, Findings, MovingPartition, Survey, Volume,
+};
 use odradek_admin::settings::{Setting, broker_settings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -109,6 +111,7 @@ async fn broker_page(
             ("Records/s", optional(broker.records_per_second.map(format::rate))),
         ]))
         @if !broker.volumes.is_empty() { (section("Volumes", volumes(&broker.volumes))) }
+        @for volume in &broker.volumes { (affected_replicas(&volume.findings)) (set_aside(&volume.findings)) }
         (moves(&moving))
         @if !topics.is_empty() {
             (section("Replicas by topic", html! {
@@ -197,9 +200,61 @@ fn usage(volume: &Volume) -> Markup {
     if volume.failed {
         return status(Tone::Bad, "Failed");
     }
-    optional(volume.used_percent().zip(volume.total_bytes).map(|(percent, total)| {
+    let used = optional(volume.used_percent().zip(volume.total_bytes).map(|(percent, total)| {
         html! { (bar(percent, volume.is_nearly_full())) (percent) "% of " (format::bytes(total)) }
-    }))
+    }));
+    let damaged = volume.findings.damaged();
+    let tone = if volume.findings.unrepaired.count > 0 { Tone::Bad } else { Tone::Warning };
+    html! { (used) @if damaged > 0 { div { (status(tone, format::count(damaged, "damaged replica"))) } } }
+}
+
+/// The section about replicas that are damaged or refuse a truncation; nothing if there are none.
+fn affected_replicas(findings: &Findings) -> Markup {
+    const TITLE: &str = "Replicas that need attention";
+    let kinds = [
+        (&findings.refusing_truncation, status(Tone::Bad, "Refuses a truncation")),
+        (&findings.unrepaired, status(Tone::Bad, "Damaged, repair blocked")),
+        (&findings.repairing, status(Tone::Warning, "Damaged, under repair")),
+    ];
+    let count: usize = kinds.iter().map(|(replicas, _)| replicas.count).sum();
+    if count == 0 {
+        return Markup::default();
+    }
+    let mut rows = Vec::new();
+    for (replicas, state) in &kinds {
+        rows.extend(replicas.first.iter().map(|replica| {
+            let name = format!("{}-{}", replica.topic, replica.partition);
+            [link(&urls::topic_page(&replica.topic, "partitions"), &name), state.clone(), replica.detail.render()]
+        }));
+    }
+    let listed = rows.len();
+    let columns = [Column::long("Partition"), Column::text("State"), Column::long("Finding")];
+    let content = html! {
+        (Table::new(TITLE, columns).rows(rows.into_iter()))
+        @if count > listed { p.muted { "The first " (listed) " of " (format::count(count, "replica")) } }
+    };
+    section(TITLE, content)
+}
+
+/// The section about directories that are set aside; nothing if there are none.
+fn set_aside(findings: &Findings) -> Markup {
+    const TITLE: &str = "Directories that are set aside";
+    let directories = &findings.set_aside;
+    if directories.count == 0 {
+        return Markup::default();
+    }
+    let rows =
+        directories.largest.iter().map(|one| [html! { span.mono { (one.name) } }, format::bytes(one.bytes).render()]);
+    let content = html! {
+        (Table::new(TITLE, [Column::long("Directory"), Column::number("Size")]).rows(rows))
+        p.muted {
+            @if directories.count > directories.largest.len() {
+                "The largest " (directories.largest.len()) " of " (format::number(directories.count)) ". "
+            }
+            (format::bytes(directories.bytes)) " in all. They stay until you recover or delete them."
+        }
+    };
+    section(TITLE, content)
 }
 
 fn volumes(volumes: &[Volume]) -> Table<'static> {

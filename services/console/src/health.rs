@@ -189,6 +189,7 @@ fn verdict(health: &Health) -> Markup {
                         span.muted { "since " (start(since)) " (" (ago(since.timestamp)) ")" }
                     }
                     p { (problem.next_step) }
+                    @for detail in &problem.details { p.mono.muted { (detail) } }
                     @if !problem.examples.is_empty() { p.examples { (examples(problem)) } }
                 }
             }

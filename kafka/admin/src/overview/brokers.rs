@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::Survey;
+use super::findings::Findings;
 use super::layout::name_of;
 use super::moves::MovingPartition;
 use crate::Error;
@@ -61,6 +62,8 @@ pub struct Volume {
     pub total_bytes: Option<i64>,
     /// Its free space.
     pub free_bytes: Option<i64>,
+    /// Damaged replicas, and data that waits for a decision.
+    pub findings: Findings,
 }
 
 impl Volume {
@@ -70,6 +73,7 @@ impl Volume {
             failed: directory.error_code != 0,
             total_bytes: Some(directory.total_bytes).filter(|bytes| *bytes > 0),
             free_bytes: Some(directory.usable_bytes).filter(|bytes| *bytes >= 0),
+            findings: Findings::new(&directory.findings),
         }
     }
 

@@ -11,11 +11,12 @@ use odradek_wire::messages::{
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::brokers::{Broker, BrokerState};
+use super::brokers::{Broker, BrokerState, Volume};
+use super::findings::{AffectedReplica, AffectedReplicas, Findings, SetAsideDirectory};
 use super::layout::name_of;
 use super::moves::{MovingPartition, find_move};
 use super::{Survey, grouped_digits};
-use crate::Error;
+use crate::{Error, format_bytes};
 
 /// Partitions that a problem names: about one line of a page.
 const EXAMPLES: usize = 8;
@@ -56,22 +57,35 @@ pub enum ProblemKind {
     Offline,
     /// Partitions have fewer in-sync replicas than `min.insync.replicas`.
     BelowMinInSync,
+    /// Replicas keep committed records which their leader lacks.
+    TruncationRefused,
+    /// Replicas are damaged, and their repair is blocked.
+    DamageNotRepaired,
     /// A broker cannot use a log directory.
     VolumeFailed,
     /// A broker is fenced or not registered.
     BrokerDown,
     /// A live broker does not respond.
     BrokerUnreachable,
+    /// Replicas are damaged, and are being repaired from other replicas.
+    ReplicaDamaged,
     /// Partitions have replicas that are not in sync.
     UnderReplicated,
     /// At least 90% of a volume are used.
     VolumeNearlyFull,
+    /// A broker keeps directories without using them, for example because their topics are unknown.
+    DirectoriesSetAside,
 }
 
 impl ProblemKind {
     /// Whether clients fail, or a broker has lost storage.
     pub fn is_severe(self) -> bool {
         self <= Self::VolumeFailed
+    }
+
+    /// Whether all partitions have all of their copies in spite of the problem.
+    pub fn is_warning(self) -> bool {
+        self >= Self::VolumeNearlyFull
     }
 }
 
@@ -91,8 +105,18 @@ pub struct Problem {
     pub partitions: usize,
     /// The first of them.
     pub examples: Vec<PartitionName>,
+    /// What the broker reports about each of the first replicas or directories, such as the damaged file.
+    pub details: Vec<String>,
     /// Since when the problem exists. Only the console observes it.
     pub since: Option<Since>,
+}
+
+impl Problem {
+    /// A problem of one broker that names no partitions.
+    fn of_broker(id: i32, kind: ProblemKind, summary: String, next_step: String) -> Self {
+        let (broker, examples, details) = (Some(id), Vec::new(), Vec::new());
+        Self { kind, summary, next_step, broker, partitions: 0, examples, details, since: None }
+    }
 }
 
 /// A partition.
@@ -209,16 +233,36 @@ impl Affected {
         };
         let is_down = |id: &i32| brokers.iter().any(|one| one.id == *id && one.state == BrokerState::Down);
         let (down, live): (Vec<i32>, Vec<i32>) = lacking.into_iter().partition(is_down);
+        // A killed or starting broker also lacks leaders and in-sync replicas, so only its own report blames a volume.
+        let is_damaged = |volume: &Volume| {
+            volume.failed || examples.iter().any(|one| volume.findings.lists_damage(&one.topic, one.partition))
+        };
+        let reports_damage = |broker: &&Broker| live.contains(&broker.id) && broker.volumes.iter().any(is_damaged);
+        let damaged: Vec<i32> = brokers.iter().filter(reports_damage).map(|broker| broker.id).collect();
+        let refuses = |volume: &Volume| {
+            let mut refusing = volume.findings.refusing_truncation.first.iter();
+            refusing.any(|replica| examples.iter().any(|one| replica.is_of(&one.topic, one.partition)))
+        };
         let step = if !down.is_empty() {
             format!("Start {}.", broker_names(&down))
+        } else if !damaged.is_empty() {
+            format!("Look for errors of the volume in the log of {}.", broker_names(&damaged))
+        } else if brokers.iter().flat_map(|broker| &broker.volumes).any(refuses) {
+            "A replica that refuses a truncation does not catch up until you decide about its records.".to_owned()
         } else if kind == ProblemKind::Offline {
-            format!("Look for errors of the volume in the log of {}.", broker_names(&live))
+            format!(
+                "After a kill or a restart of {}, the controller elects a leader as soon as it knows which replica \
+                 is complete. If this lasts for minutes, the log of the active controller says what it waits for.",
+                broker_names(&live)
+            )
         } else {
             let live = broker_names(&live);
-            format!("Replicas catch up by themselves after a restart; otherwise check disk and network of {live}.")
+            format!(
+                "Replicas catch up by themselves after a restart; otherwise check the load and the network of {live}."
+            )
         };
         let (summary, next_step) = (format!("{subject} {what}"), format!("{consequence} {step}"));
-        Some(Problem { kind, summary, next_step, broker: None, partitions, examples, since: None })
+        Some(Problem { kind, summary, next_step, broker: None, partitions, examples, details: Vec::new(), since: None })
     }
 }
 
@@ -279,10 +323,7 @@ fn problems(
 fn broker_problems(broker: &Broker) -> Vec<Problem> {
     let id = broker.id;
     let mut problems = Vec::new();
-    let mut add = |kind, summary, next_step| {
-        let (broker, examples) = (Some(id), Vec::new());
-        problems.push(Problem { kind, summary, next_step, broker, partitions: 0, examples, since: None });
-    };
+    let mut add = |kind, summary, next_step| problems.push(Problem::of_broker(id, kind, summary, next_step));
     match broker.state {
         BrokerState::Up => {}
         BrokerState::Down => add(
@@ -309,7 +350,68 @@ fn broker_problems(broker: &Broker) -> Vec<Problem> {
             add(ProblemKind::VolumeNearlyFull, format!("A volume of broker {id} is {percent}% full"), step);
         }
     }
+    problems.extend(broker.volumes.iter().flat_map(|volume| finding_problems(id, &volume.findings)));
     problems
+}
+
+/// The problems that a broker has reported itself.
+fn finding_problems(id: i32, findings: &Findings) -> Vec<Problem> {
+    let of_replicas = |kind, replicas: &AffectedReplicas, [one, many]: [&str; 2], next_step: &str| {
+        let summary = format!("Broker {id} has {}", counted(replicas.count, one, many)?);
+        let name = |one: &AffectedReplica| PartitionName { topic: one.topic.clone(), partition: one.partition };
+        let detail = |one: &AffectedReplica| format!("{}-{}: {}", one.topic, one.partition, one.detail);
+        Some(Problem {
+            partitions: replicas.count,
+            examples: replicas.first.iter().map(name).collect(),
+            details: replicas.first.iter().map(detail).collect(),
+            ..Problem::of_broker(id, kind, summary, next_step.to_owned())
+        })
+    };
+    let refusing = of_replicas(
+        ProblemKind::TruncationRefused,
+        &findings.refusing_truncation,
+        [
+            "replica with committed records that the leader lacks",
+            "replicas with committed records that the leaders lack",
+        ],
+        "The leader probably runs on an older copy of its volume, and this may be the last copy of these records. \
+         Stop the producers, back up this broker's volume, and follow \"A follower refuses to truncate\" in the \
+         recovery guide.",
+    );
+    let unrepaired = of_replicas(
+        ProblemKind::DamageNotRepaired,
+        &findings.unrepaired,
+        ["damaged replica that it cannot repair", "damaged replicas that it cannot repair"],
+        "The repair needs an intact replica and free space. Start the brokers of the other replicas; if there are \
+         none, follow \"A damaged log\" in the operating guide. Look for errors of the volume in the machine's \
+         kernel log.",
+    );
+    let repairing = of_replicas(
+        ProblemKind::ReplicaDamaged,
+        &findings.repairing,
+        ["damaged replica under repair", "damaged replicas under repair"],
+        "The broker copies the records from other replicas by itself. Look for errors of the volume in the kernel \
+         log of its machine, and replace the volume if the damage returns.",
+    );
+    let directories = &findings.set_aside;
+    let set_aside = counted(directories.count, "directory", "directories").map(|count| {
+        let size = format_bytes(directories.bytes);
+        let summary = format!("Broker {id} has set aside {count} ({size})");
+        let next_step =
+            "The broker does not serve their records, and keeps them because nothing proves that they were deleted. \
+             Follow \"Directories that are set aside\" in the operating guide to recover or delete them.";
+        let detail = |one: &SetAsideDirectory| format!("{}: {}", one.name, format_bytes(one.bytes));
+        Problem {
+            details: directories.largest.iter().map(detail).collect(),
+            ..Problem::of_broker(id, ProblemKind::DirectoriesSetAside, summary, next_step.to_owned())
+        }
+    });
+    [refusing, unrepaired, repairing, set_aside].into_iter().flatten().collect()
+}
+
+/// `1 directory` or `1,204 directories`; `None` for zero.
+fn counted(count: usize, one: &str, many: &str) -> Option<String> {
+    (count > 0).then(|| format!("{} {}", grouped_digits(count as i64), if count == 1 { one } else { many }))
 }
 
 fn summary(problems: &[Problem], partitions: usize) -> String {
@@ -331,8 +433,8 @@ fn summary(problems: &[Problem], partitions: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::overview::NewReplica;
     use crate::overview::layout::examples::topic;
-    use crate::overview::{NewReplica, Volume};
 
     const ALL: &[i32] = &[0, 1, 2];
 
@@ -388,6 +490,33 @@ mod tests {
         let mut brokers = brokers(&[0]);
         brokers[1].state = BrokerState::Unreachable;
         assert_eq!(summary(&problems(&[], &brokers, &[], &HashMap::new()), 5), "Broker 1 does not respond");
+    }
+
+    #[test]
+    fn only_reported_damage_is_blamed_on_a_volume() {
+        let topics = [topic("audit", &[(-1, &[1, 2], &[])]), topic("orders", &[(0, ALL, &[0, 2])])];
+        let blamed = |brokers: &[Broker]| -> Vec<ProblemKind> {
+            let mut found = problems(&topics, brokers, &[], &HashMap::new());
+            found.retain(|problem| problem.next_step.contains("volume") || problem.next_step.contains("disk"));
+            found.iter().map(|problem| problem.kind).collect()
+        };
+        // After a kill, a broker is first unreachable, then fenced, and then up without being in sync.
+        let mut brokers = brokers(&[]);
+        for state in [BrokerState::Unreachable, BrokerState::Down, BrokerState::Up] {
+            brokers[1].state = state;
+            assert_eq!(blamed(&brokers), [], "{state:?}");
+        }
+
+        let replica =
+            AffectedReplica { topic: "audit".into(), partition: 0, detail: "7.log has a wrong checksum".into() };
+        let findings =
+            Findings { unrepaired: AffectedReplicas { count: 1, first: vec![replica] }, ..Findings::default() };
+        brokers[1].volumes = vec![Volume { findings, ..Volume::default() }];
+        assert_eq!(blamed(&brokers), [ProblemKind::Offline, ProblemKind::DamageNotRepaired]);
+        let found = problems(&topics, &brokers, &[], &HashMap::new());
+        assert!(found[0].next_step.ends_with("in the log of broker 1."), "{}", found[0].next_step);
+        assert_eq!(found[1].summary, "Broker 1 has 1 damaged replica that it cannot repair");
+        assert_eq!(found[1].details, ["audit-0: 7.log has a wrong checksum"]);
     }
 
     #[test]

@@ -184,6 +184,7 @@ fn a_problem_exists_since_a_sample_or_a_visitor_first_saw_it() {
             broker: Some(*id),
             partitions: 0,
             examples: Vec::new(),
+            details: Vec::new(),
             since: None,
         };
         Health { problems: down.iter().map(problem).collect(), ..Health::default() }
