@@ -61,6 +61,48 @@ groups:
     annotations:
       summary: "Broker {{ $labels.instance }} has {{ $value }} offline replicas."
       runbook_url: docs/guides/alerts.md#odradekreplicaoffline
+  # A repair can begin and end between two scrapes, or before the first scrape of a new process, where increase() misses it.
+  - alert: OdradekReplicaDamaged
+    expr: |
+      sum by (namespace, odradek_cluster, instance) (
+        odradek_damaged_replicas > 0
+        or
+        increase(odradek_replica_repairs_total[1h]) > 0
+        or
+        odradek_replica_repairs_total and time() - process_start_time_seconds < 3600
+      ) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: "Broker {{ $labels.instance }} has a damaged replica, or has repaired one in the last hour."
+      runbook_url: docs/guides/alerts.md#odradekreplicadamaged
+  # The range keeps the alert through a restart of the broker, and through attempts that fail again.
+  - alert: OdradekDamageNotRepaired
+    expr: |
+      sum by (namespace, odradek_cluster, instance) (
+        max_over_time(odradek_damaged_replicas{state=~"waiting|no-intact-copy"}[3m])
+      ) > 0
+    for: 10m
+    labels:
+      severity: critical
+    annotations:
+      summary: "Broker {{ $labels.instance }} has damaged replicas that it cannot repair."
+      runbook_url: docs/guides/alerts.md#odradekdamagenotrepaired
+  - alert: OdradekTruncationRefused
+    expr: odradek_replicas_refusing_truncation > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: "Broker {{ $labels.instance }} has {{ $value }} replicas with committed records that their leaders lack."
+      runbook_url: docs/guides/alerts.md#odradektruncationrefused
+  - alert: OdradekDirectoriesSetAside
+    expr: odradek_set_aside_bytes and odradek_set_aside_directories > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: "Broker {{ $labels.instance }} has set aside directories with {{ $value | humanize1024 }}B."
+      runbook_url: docs/guides/alerts.md#odradekdirectoriessetaside
   - alert: OdradekBrokerFenced
     expr: |
       sum by (namespace, odradek_cluster) (

@@ -135,6 +135,105 @@ tests:
         summary: Broker bad-0-0 has 2 offline replicas.
         runbook_url: docs/guides/alerts.md#odradekreplicaoffline
 
+- name: replicas are damaged, even if no scrape sees the repair
+  interval: 1m
+  input_series:
+  - series: odradek_damaged_replicas{odradek_cluster="bad",instance="bad-0-0",state="copying"}
+    values: 0x4 1x10 0x100
+  - series: odradek_replica_repairs_total{odradek_cluster="bad",instance="bad-1-0"}
+    values: 0x4 1x100
+  - series: odradek_replica_repairs_total{odradek_cluster="bad",instance="bad-2-0"}
+    values: _x5 1x100
+  - series: process_start_time_seconds{odradek_cluster="bad",instance="bad-2-0"}
+    values: _x5 270x100
+  - series: odradek_damaged_replicas{odradek_cluster="good",instance="good-0-0",state="copying"}
+    values: 0x100
+  - series: odradek_replica_repairs_total{odradek_cluster="good",instance="good-0-0"}
+    values: 0x100
+  - series: process_start_time_seconds{odradek_cluster="good",instance="good-0-0"}
+    values: 0x100
+  alert_rule_test:
+  - {alertname: OdradekReplicaDamaged, eval_time: 4m, exp_alerts: []}
+  - alertname: OdradekReplicaDamaged
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-0-0}
+      exp_annotations:
+        summary: Broker bad-0-0 has a damaged replica, or has repaired one in the last hour.
+        runbook_url: docs/guides/alerts.md#odradekreplicadamaged
+    - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-1-0}
+      exp_annotations:
+        summary: Broker bad-1-0 has a damaged replica, or has repaired one in the last hour.
+        runbook_url: docs/guides/alerts.md#odradekreplicadamaged
+    - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-2-0}
+      exp_annotations:
+        summary: Broker bad-2-0 has a damaged replica, or has repaired one in the last hour.
+        runbook_url: docs/guides/alerts.md#odradekreplicadamaged
+  - {alertname: OdradekReplicaDamaged, eval_time: 70m, exp_alerts: []}
+
+- name: a repair stays blocked, also through a restart
+  interval: 1m
+  input_series:
+  - series: odradek_damaged_replicas{odradek_cluster="bad",instance="bad-0-0",state="no-intact-copy"}
+    values: 0 1x4 stale 0 1x60
+  - series: odradek_damaged_replicas{odradek_cluster="bad",instance="bad-1-0",state="waiting"}
+    values: 0 2x60
+  - series: odradek_damaged_replicas{odradek_cluster="good",instance="good-0-0",state="waiting"}
+    values: 0 1x4 0x60
+  - series: odradek_damaged_replicas{odradek_cluster="good",instance="good-1-0",state="copying"}
+    values: 0 1x60
+  alert_rule_test:
+  - {alertname: OdradekDamageNotRepaired, eval_time: 10m, exp_alerts: []}
+  - alertname: OdradekDamageNotRepaired
+    eval_time: 11m
+    exp_alerts:
+    - exp_labels: {severity: critical, odradek_cluster: bad, instance: bad-0-0}
+      exp_annotations:
+        summary: Broker bad-0-0 has damaged replicas that it cannot repair.
+        runbook_url: docs/guides/alerts.md#odradekdamagenotrepaired
+    - exp_labels: {severity: critical, odradek_cluster: bad, instance: bad-1-0}
+      exp_annotations:
+        summary: Broker bad-1-0 has damaged replicas that it cannot repair.
+        runbook_url: docs/guides/alerts.md#odradekdamagenotrepaired
+
+- name: replicas refuse a truncation
+  interval: 1m
+  input_series:
+  - series: odradek_replicas_refusing_truncation{odradek_cluster="bad",instance="bad-0-0"}
+    values: 0 2x60
+  - series: odradek_replicas_refusing_truncation{odradek_cluster="good",instance="good-0-0"}
+    values: 0x60
+  alert_rule_test:
+  - {alertname: OdradekTruncationRefused, eval_time: 0m, exp_alerts: []}
+  - alertname: OdradekTruncationRefused
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: critical, odradek_cluster: bad, instance: bad-0-0}
+      exp_annotations:
+        summary: Broker bad-0-0 has 2 replicas with committed records that their leaders lack.
+        runbook_url: docs/guides/alerts.md#odradektruncationrefused
+
+- name: directories stay set aside
+  interval: 1m
+  input_series:
+  - series: odradek_set_aside_directories{odradek_cluster="bad",instance="bad-0-0"}
+    values: 0 20x60
+  - series: odradek_set_aside_bytes{odradek_cluster="bad",instance="bad-0-0"}
+    values: 0 3145728x60
+  - series: odradek_set_aside_directories{odradek_cluster="good",instance="good-0-0"}
+    values: 0 1x1 0x60
+  - series: odradek_set_aside_bytes{odradek_cluster="good",instance="good-0-0"}
+    values: 0 100x1 0x60
+  alert_rule_test:
+  - {alertname: OdradekDirectoriesSetAside, eval_time: 5m, exp_alerts: []}
+  - alertname: OdradekDirectoriesSetAside
+    eval_time: 6m
+    exp_alerts:
+    - exp_labels: {severity: warning, odradek_cluster: bad, instance: bad-0-0}
+      exp_annotations:
+        summary: Broker bad-0-0 has set aside directories with 3MiB.
+        runbook_url: docs/guides/alerts.md#odradekdirectoriessetaside
+
 - name: brokers are fenced for longer than a restart takes
   interval: 1m
   input_series:

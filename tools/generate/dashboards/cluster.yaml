@@ -212,6 +212,11 @@ rows:
     queries:
     - legend: "{{instance}}"
       expr: odradek_volume_available_bytes{$scope}
+  - title: Available inodes
+    description: Files that the volume of each broker can still hold. Each partition needs several.
+    queries:
+    - legend: "{{instance}}"
+      expr: odradek_volume_available_inodes{$scope}
   - title: Disk traffic
     description: Reads mean that consumers or followers ask for records outside the page cache.
     unit: Bps
@@ -220,6 +225,41 @@ rows:
       expr: rate(kafka_server_kafkaserver_linux_disk_write_bytes{$scope}[$__rate_interval])
     - legend: "{{instance}} reads"
       expr: rate(kafka_server_kafkaserver_linux_disk_read_bytes{$scope}[$__rate_interval])
+- title: Damage and repair
+  panels:
+  - title: Damaged replicas
+    description: A repair needs no help unless its state is waiting or no-intact-copy. `odradek health` names the files.
+    queries:
+    - legend: "{{state}}"
+      expr: sum by (state) (odradek_damaged_replicas{$scope})
+  - title: Repairs
+    description: Repairs since each broker started. Replace a volume on which damage returns.
+    queries:
+    - legend: "{{instance}}"
+      expr: odradek_replica_repairs_total{$scope}
+  - title: Repair traffic
+    description: Records that each broker copies from other replicas to replace damaged ones.
+    unit: Bps
+    queries:
+    - legend: "{{instance}}"
+      expr: rate(odradek_replica_repaired_bytes_total{$scope}[$__rate_interval])
+  - title: Scrubber
+    description: Stored records that each broker verifies in the background, as an average of the last hour.
+    unit: Bps
+    queries:
+    - legend: "{{instance}}"
+      expr: rate(odradek_scrubber_verified_bytes_total{$scope}[1h])
+  - title: Refused truncations
+    description: Replicas that keep committed records which their leader lacks. They wait for your decision.
+    queries:
+    - legend: "{{instance}}"
+      expr: odradek_replicas_refusing_truncation{$scope}
+  - title: Set aside
+    description: Size of the directories that each broker keeps without using them. They stay until you recover or delete them.
+    unit: bytes
+    queries:
+    - legend: "{{instance}}"
+      expr: odradek_set_aside_bytes{$scope}
 - title: Rebalance
   panels:
   - title: Replicas
