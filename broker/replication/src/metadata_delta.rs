@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use odradek_metadata::{Image, PartitionImage, TopicImage, effective_min_isr};
-use odradek_model::{BrokerId, ThrottledReplicas, TopicDefaults, TopicIdPartition, TopicSettings};
+use odradek_model::{BrokerId, CleanupPolicy, ThrottledReplicas, TopicDefaults, TopicIdPartition, TopicSettings};
 use odradek_partition::{Followership, Leadership, RoleChange};
 
 use crate::planted::{self, PlantedBug};
@@ -139,6 +139,10 @@ impl<'a, 'b> LocalSettings<'a, 'b> {
             tracing::error!(topic = %topic.name, %error, "stored topic settings are invalid; using defaults");
             TopicSettings::default()
         });
+        if topic.name.is_internal() {
+            // A controller of an earlier version accepts any policy. Retention must not run before a later one restores it.
+            settings.cleanup = CleanupPolicy { delete: false, compact: true };
+        }
         for throttled in [&mut settings.leader_throttled, &mut settings.follower_throttled] {
             if let ThrottledReplicas::These(replicas) = throttled {
                 replicas.sort_unstable();

@@ -51,7 +51,16 @@ impl PartitionClient {
         // This fails while fewer brokers run than the default needs, as during the first start of a cluster.
         let default = client.create_topic(&topic, true).await?.replication_factor;
         let running = i16::try_from(client.metadata(Some(&[])).await?.brokers.len()).unwrap_or(REPLICAS);
-        let replicas = running.min(REPLICAS).max(default);
+        let mut replicas = running.min(REPLICAS).max(default);
+        if replicas == REPLICAS - 1 {
+            // Metadata does not list a third broker that is down. It can get a replica, and nothing would add one later.
+            topic.replicas = Some(REPLICAS);
+            match client.create_topic(&topic, true).await {
+                Ok(_) => replicas = REPLICAS,
+                Err(error) if error.code() == Some(ErrorCode::InvalidReplicationFactor) => {}
+                Err(error) => return Err(error),
+            }
+        }
         topic.replicas = Some(replicas);
         if replicas >= REPLICAS {
             topic.settings.push(("min.insync.replicas".to_owned(), "2".to_owned()));

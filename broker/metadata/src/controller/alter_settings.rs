@@ -20,6 +20,7 @@ use odradek_model::{
 use thiserror::Error;
 
 use super::capacity::{CapacityError, Headroom};
+use super::internal_topics::{CLEANUP_POLICY, check_cleanup_policy};
 use super::partition_change::leave_elr;
 use super::topic_settings::{MAX_VALUE_BYTES, is_replica_list, stored_value, validate_topic_settings};
 use super::{ControllerSettings, Decision, MAX_RECORDS_BYTES, cordoning};
@@ -208,6 +209,9 @@ fn alter_topic(
         let value = apply_operation(name, operation, present, is_list, default)?;
         if value.as_deref() == present {
             continue;
+        }
+        if name == CLEANUP_POLICY {
+            check_cleanup_policy(&topic.name, value.as_deref())?;
         }
         let value = value.map(|value| stored_value(name, &value).map(str::to_owned)).transpose()?;
         match &value {

@@ -12,6 +12,7 @@ use thiserror::Error;
 
 use super::capacity::{CapacityError, Headroom};
 use super::create_partitions::{first_record, placement_message};
+use super::internal_topics::{self, CLEANUP_POLICY, COMPACT};
 use super::min_isr::default_min_isr_for_replicas;
 use super::placement::{self, Placer};
 use super::topic_settings::{stored_value, validate_topic_settings};
@@ -20,7 +21,7 @@ use super::{
 };
 use crate::image::{FLUSH_EACH, FLUSH_MESSAGES};
 use crate::records::{TopicRecord, TopicSettingRecord};
-use crate::{Image, Record};
+use crate::{Feature, Image, Record};
 
 /// Maximum number of settings per topic. More than exist; bounds the batch.
 const MAX_SETTINGS: usize = 200;
@@ -133,8 +134,9 @@ pub(super) fn decide(
     let headroom = Headroom::new(image, settings);
     let placer = Placer::new(placement::placeable(image), command.placement_seed)
         .with_capacity(|broker| headroom.free_replicas(broker));
+    let (placement_seed, forms) = (command.placement_seed, BTreeMap::new());
     let mut request =
-        Request { image, settings, placer, headroom, forms: BTreeMap::new(), bytes_left: MAX_RECORDS_BYTES };
+        Request { image, settings, placer, placement_seed, headroom, forms, bytes_left: MAX_RECORDS_BYTES };
     let mut records = Vec::new();
     let mut reply: Vec<(String, Outcome)> = Vec::new();
     let mut answered = BTreeSet::new();
@@ -178,6 +180,7 @@ struct Request<'a> {
     image: &'a Image,
     settings: &'a ControllerSettings,
     placer: Placer<'a>,
+    placement_seed: u64,
     headroom: Headroom<'a>,
     /// Topics of this request, by [`TopicName::collision_form`].
     forms: BTreeMap<String, TopicName>,
@@ -197,8 +200,9 @@ impl Request<'_> {
         }
         let form = name.collision_form();
         self.check_collisions(&name, &form)?;
-        let (overrides, mut settings) = self.overrides(topic)?;
-        let replicas = if topic.assignments.is_empty() { self.place(topic)? } else { self.check_assignments(topic)? };
+        let (overrides, mut settings) = self.overrides(&name, topic)?;
+        let replicas =
+            if topic.assignments.is_empty() { self.place(&name, topic)? } else { self.check_assignments(topic)? };
         let id = Bytes::copy_from_slice(topic.id.0.as_bytes());
         let mut records: Vec<Record> = Vec::with_capacity(1 + overrides.len() + replicas.len());
         let always_flushed = overrides.get(FLUSH_MESSAGES).is_some_and(|value| value == FLUSH_EACH);
@@ -258,7 +262,11 @@ impl Request<'_> {
         }
     }
 
-    fn overrides(&self, topic: &NewTopic) -> Result<(TopicOverrides, TopicSettings), CreateTopicError> {
+    fn overrides(
+        &self,
+        topic_name: &TopicName,
+        topic: &NewTopic,
+    ) -> Result<(TopicOverrides, TopicSettings), CreateTopicError> {
         if topic.settings.len() > MAX_SETTINGS {
             let reason = format!("{} settings given, at most {MAX_SETTINGS} are allowed", topic.settings.len());
             return Err(CreateTopicError::InvalidRequest(reason));
@@ -270,11 +278,15 @@ impl Request<'_> {
             };
             overrides.insert(name.clone(), stored_value(name, value)?.to_owned());
         }
+        if topic_name.is_internal() && self.image.has_feature(Feature::Compaction) {
+            let policy = overrides.entry(CLEANUP_POLICY.to_owned()).or_insert_with(|| COMPACT.to_owned());
+            internal_topics::check_cleanup_policy(topic_name, Some(policy))?;
+        }
         let settings = validate_topic_settings(self.image, &self.settings.topic_defaults, &overrides)?;
         Ok((overrides, settings))
     }
 
-    fn place(&mut self, topic: &NewTopic) -> Result<Vec<Vec<BrokerId>>, CreateTopicError> {
+    fn place(&mut self, name: &TopicName, topic: &NewTopic) -> Result<Vec<Vec<BrokerId>>, CreateTopicError> {
         if topic.replication_factor < -1 || topic.replication_factor == 0 {
             let reason = "replication factor must be larger than 0, or -1 to use the default value";
             return Err(CreateTopicError::InvalidReplicationFactor(reason.to_owned()));
@@ -285,6 +297,14 @@ impl Request<'_> {
         }
         let partitions =
             if topic.partitions == -1 { self.settings.default_partitions.max(1) } else { topic.partitions };
+        if name.is_internal() && topic.replication_factor == -1 {
+            // `default.replication.factor` is for the topics of clients.
+            let (brokers, factor) = internal_topics::first_replicas(self.image);
+            return Placer::new(brokers, self.placement_seed)
+                .with_capacity(|broker| self.headroom.free_replicas(broker))
+                .place(partitions as usize, factor)
+                .map_err(|error| CreateTopicError::InvalidReplicationFactor(placement_message(factor, error)));
+        }
         let factor = match (topic.replication_factor, self.settings.default_replication_factor) {
             (-1, Some(default)) => default,
             (-1, None) => default_replication_factor(self.image),

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The replication factor of internal topics: up to three, as there are brokers that are not cordoned.
+//! The rules for internal topics: they are always compacted, and have up to three replicas, as there are brokers that are not
+//! cordoned.
 //!
 //! Partitions get more replicas as brokers join, and fewer when they have more replicas than there are such brokers. A
 //! broker that is down still counts, since it may return. Each change is a reassignment, so a replica is removed only
@@ -7,14 +8,65 @@
 
 use std::collections::BTreeMap;
 
-use odradek_model::{BrokerId, MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, TopicIdPartition};
+use bytes::Bytes;
+use odradek_model::{BrokerId, MANAGED_REPLICATION_FACTOR, MANAGED_TOPICS, SettingError, TopicIdPartition, TopicName};
 
 use super::maintenance::{MAX_ELECTIONS, progress};
 use super::placement::{self, PlaceableBroker};
 use super::{CommandProgress, ControllerSettings, Decision, reassignment};
-use crate::{BrokerImage, Image, PartitionImage};
+use crate::records::TopicSettingRecord;
+use crate::{BrokerImage, Feature, Image, PartitionImage, Record};
 
-/// Starts reassignments that add replicas, or remove those on brokers that leave.
+pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
+/// The only cleanup policy of an internal topic. Retention would delete the last record of an idle group, queue or
+/// transactional id, and without any policy the topic would grow forever.
+pub(super) const COMPACT: &str = "compact";
+
+fn is_only_compacted(policy: Option<&str>) -> bool {
+    policy.is_some_and(|policy| policy.split(',').all(|item| item.trim() == COMPACT))
+}
+
+/// Rejects any `cleanup.policy` of an internal topic other than [`COMPACT`]. `None` stands for the brokers' default, which
+/// is rejected too, because it can change later.
+pub(super) fn check_cleanup_policy(topic: &TopicName, policy: Option<&str>) -> Result<(), SettingError> {
+    if !topic.is_internal() || is_only_compacted(policy) {
+        return Ok(());
+    }
+    Err(SettingError::Conflict(format!(
+        "the internal topic {topic} must keep {CLEANUP_POLICY}={COMPACT}: retention would delete the state of its coordinators"
+    )))
+}
+
+/// The records that restore the cleanup policy of internal topics for which an earlier version has accepted another one.
+fn restore_compaction(image: &Image) -> Vec<Record> {
+    if !image.has_feature(Feature::Compaction) {
+        return Vec::new();
+    }
+    let topics = MANAGED_TOPICS.into_iter().filter_map(|name| image.topic(name));
+    let changed = topics.filter(|topic| !is_only_compacted(topic.overrides.get(CLEANUP_POLICY).map(String::as_str)));
+    let records = changed.map(|topic| {
+        let topic_id = Bytes::copy_from_slice(topic.id.0.as_bytes());
+        TopicSettingRecord { topic_id, name: CLEANUP_POLICY.to_owned(), value: Some(COMPACT.to_owned()) }.into()
+    });
+    records.collect()
+}
+
+/// The brokers for the replicas of a new internal topic, and the number of replicas.
+///
+/// A broker that is down or restarting counts, so the first group of a cluster gets three replicas even then. The exception
+/// is a single active broker, which could not reach the min ISR of more replicas. [`resize`] adds them later.
+pub(super) fn first_replicas(image: &Image) -> (Vec<PlaceableBroker<'_>>, usize) {
+    let brokers: Vec<_> = image
+        .brokers()
+        .filter(|broker| !broker.cordoned)
+        .map(|broker| PlaceableBroker { id: broker.id, rack: broker.rack.as_deref(), fenced: !broker.is_active() })
+        .collect();
+    let active = brokers.iter().filter(|broker| !broker.fenced).count();
+    let replicas = if active < 2 { 1 } else { brokers.len().min(MANAGED_REPLICATION_FACTOR) };
+    (brokers, replicas)
+}
+
+/// Starts reassignments that add replicas, or remove those on brokers that leave. Also restores the cleanup policy.
 pub(super) fn resize(image: &Image, settings: &ControllerSettings, seed: u64) -> Decision<CommandProgress> {
     let staying: Vec<&BrokerImage> = image.brokers().filter(|broker| !broker.cordoned).map(AsRef::as_ref).collect();
     let placeable = receivers(image);
@@ -24,7 +76,7 @@ pub(super) fn resize(image: &Image, settings: &ControllerSettings, seed: u64) ->
     for replica in internal().flat_map(|topic| topic.partitions.iter().flat_map(|p| p.replicas.iter())) {
         *load.entry(*replica).or_default() += 1;
     }
-    let mut records = Vec::new();
+    let mut records = restore_compaction(image);
     for topic in internal() {
         for (index, partition) in topic.partitions.iter().enumerate() {
             // A broker that leaves may never copy the replica that it was to get.

@@ -191,3 +191,15 @@ fn no_partition_gets_a_copy_of_the_throttled_replicas() {
     assert_eq!(throttled(0), (ThrottledReplicas::All, ThrottledReplicas::NONE));
     assert_eq!(throttled(1), (ThrottledReplicas::All, ThrottledReplicas::All));
 }
+
+#[test]
+fn retention_never_applies_to_an_internal_topic() {
+    let records = [
+        topic(7, odradek_model::SHARE_STATE_TOPIC),
+        setting(7, "cleanup.policy", "delete"),
+        partition(7, 0, &[1], 1, 0).into(),
+    ];
+    let (before, after) = (Image::empty(), changed(&Image::empty(), records));
+    let delta = MetadataDelta::new(LOCAL, &before, &after, &defaults());
+    assert_eq!(delta.changes[0].settings.cleanup, CleanupPolicy { delete: false, compact: true });
+}

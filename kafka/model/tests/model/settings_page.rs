@@ -26,7 +26,8 @@ shown only for topics that set them.
 
 const BROKERS: &str = "
 `min.insync.replicas` defaults to one less than the replicas of a topic, and at least 1. `default.replication.factor` defaults to
-3, or to the number of brokers if there are fewer. A broker describes both as a new topic would get them. It also describes
+3, or to the number of brokers if there are fewer; it does not apply to internal topics such as `__consumer_offsets`, which start with
+up to three replicas and always have `cleanup.policy=compact`. A broker describes both settings as a new topic would get them. It also describes
 `listeners`, `advertised.listeners`, `listener.security.protocol.map`, `log.dirs`, `broker.rack` and `node.id`, which follow
 from other keys of its configuration.
 

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The replication factor of internal topics: up to three, as there are brokers that are not cordoned.
+//! The replicas and the cleanup policy of internal topics.
 
-use odradek_model::OFFSETS_TOPIC;
+use odradek_model::{MANAGED_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 
 use super::*;
+use crate::records::TopicSettingRecord;
 
 fn resize(cluster: &mut Cluster) {
     let reply = cluster.decide(&ControllerCommand::ResizeInternalTopics { placement_seed: 4 });
@@ -131,4 +132,83 @@ fn a_replica_that_a_leaving_broker_was_to_get_is_given_up() {
     cluster.cordon(3, Some("*")).expect("accepted");
     resize(&mut cluster);
     assert_eq!(cluster.show(OFFSETS_TOPIC), "1,2 | 1 @ 1.2 | 1,2 | ");
+}
+
+/// Creates a topic with the default number of replicas, as brokers do.
+fn create(cluster: &mut Cluster, name: &str, policy: Option<&str>) -> Result<CreatedTopic, CreateTopicError> {
+    let topic = NewTopic {
+        name: name.into(),
+        id: TopicId(Uuid::from_u128(cluster.image.end_offset() as u128 + 1)),
+        partitions: 4,
+        replication_factor: -1,
+        assignments: Vec::new(),
+        settings: policy.map(|policy| ("cleanup.policy".to_owned(), Some(policy.to_owned()))).into_iter().collect(),
+    };
+    let command = CreateTopics { topics: vec![topic], validate_only: false, placement_seed: 0 };
+    typed_reply::<CreateTopics>(cluster.decide(&command.into())).expect("supported").remove(0).1
+}
+
+fn cleanup_policy<'a>(cluster: &'a Cluster, topic: &str) -> Option<&'a str> {
+    cluster.image.topic(topic).expect("exists").overrides.get("cleanup.policy").map(String::as_str)
+}
+
+#[test]
+fn new_internal_topics_get_up_to_three_replicas_whatever_the_default_is() {
+    let (fenced, stopping) = (Some(BrokerState::Fenced), Some(BrokerState::ShuttingDown));
+    let cases =
+        [(1, None, 1), (2, None, 2), (3, None, 3), (5, None, 3), (2, fenced, 1), (3, fenced, 3), (3, stopping, 3)];
+    for (brokers, state_of_first, replicas) in cases {
+        for default in [None, Some(1), Some(2), Some(3), Some(4)] {
+            let mut cluster = Cluster::of(brokers);
+            cluster.settings.default_replication_factor = default;
+            if let Some(state) = state_of_first {
+                cluster.set(1, state);
+            }
+            for name in MANAGED_TOPICS {
+                let created = create(&mut cluster, name, None).expect("created");
+                assert_eq!(created.replication_factor, replicas, "{brokers} brokers, {state_of_first:?}, {default:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn no_request_ends_the_compaction_of_an_internal_topic() {
+    let mut cluster = Cluster::of(1);
+    for name in MANAGED_TOPICS {
+        for policy in ["delete", "compact,delete", ""] {
+            assert!(matches!(create(&mut cluster, name, Some(policy)), Err(CreateTopicError::InvalidSetting(_))));
+        }
+        create(&mut cluster, name, None).expect("created");
+        let operations = [
+            Some(SettingOperation::Set(Some("delete".into()))),
+            Some(SettingOperation::Append("delete".into())),
+            Some(SettingOperation::Subtract("compact".into())),
+            Some(SettingOperation::Delete),
+            // AlterConfigs deletes the settings that it does not name.
+            None,
+        ];
+        for operation in operations {
+            let replace_all = operation.is_none();
+            let changes = operation.map(|operation| ("cleanup.policy".to_owned(), operation)).into_iter().collect();
+            let resources =
+                vec![ResourceChanges { resource: SettingsResource::Topic(name.into()), changes, replace_all }];
+            let reply = cluster.decide(&AlterSettings { resources, validate_only: false }.into());
+            let outcome = typed_reply::<AlterSettings>(reply).expect("supported").remove(0).1;
+            assert!(matches!(outcome, Err(AlterSettingsError::InvalidSetting(_))), "{outcome:?}");
+        }
+        assert_eq!(cluster.alter(name, "segment.ms", Some("60000")), Ok(()));
+        assert_eq!(cleanup_policy(&cluster, name), Some("compact"));
+    }
+}
+
+#[test]
+fn the_maintenance_restores_a_cleanup_policy_that_an_earlier_version_has_changed() {
+    for value in [Some("delete".to_owned()), None] {
+        let mut cluster = Cluster::of(1);
+        let topic_id = cluster.topic(SHARE_STATE_TOPIC, &[&[1]], &[]).0.as_bytes().to_vec().into();
+        cluster.apply(&[TopicSettingRecord { topic_id, name: "cleanup.policy".into(), value }.into()]).expect("valid");
+        resize(&mut cluster);
+        assert_eq!(cleanup_policy(&cluster, SHARE_STATE_TOPIC), Some("compact"));
+    }
 }
