@@ -180,6 +180,7 @@ impl Log {
             is_held: self.removals.is_held,
             removal_offset: 0,
             has_kept_expired: false,
+            has_kept_dirty: false,
             planted: self.planted,
         };
         Ok(Some(CleaningPass {

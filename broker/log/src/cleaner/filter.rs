@@ -29,6 +29,8 @@ pub(crate) struct RecordFilter {
     pub(crate) removal_offset: Offset,
     /// Whether an expired one has remained because of `is_held`.
     pub(crate) has_kept_expired: bool,
+    /// Whether an expired tombstone has remained because it lies in the dirty part.
+    pub(crate) has_kept_dirty: bool,
     pub(crate) planted: Planted,
 }
 
@@ -106,10 +108,11 @@ impl RecordFilter {
         if self.last_offsets.get(key).is_some_and(|last| offset < last) {
             return false;
         }
-        record.value.is_some()
-            || !is_expired
-            || self.is_dirty(offset)
-            || self.keeps_expired(offset, PlantedBug::TombstonesRemovedByTimeAlone)
+        if record.value.is_some() || !is_expired {
+            return true;
+        }
+        self.has_kept_dirty |= self.is_dirty(offset);
+        self.is_dirty(offset) || self.keeps_expired(offset, PlantedBug::TombstonesRemovedByTimeAlone)
     }
 
     /// Decides about a tombstone or a marker that this log no longer needs, and notes the decision.

@@ -49,9 +49,12 @@ impl Log {
                 Ok(CleaningState::Running)
             }
             Phase::Complete => {
+                // After a kill, the checkpointed first dirty offset may lie before a tombstone that was held. This pass has
+                // then only compared it with earlier records, and the next one removes it.
+                let is_pending =
+                    pass.filter.has_kept_expired || (self.removals.is_pending && pass.filter.has_kept_dirty);
+                self.removals.set_pending(is_pending && !self.planted.has(PlantedBug::NoPassAfterHold));
                 self.record_removals(0)?;
-                self.removals.is_pending =
-                    pass.filter.has_kept_expired && !self.planted.has(PlantedBug::NoPassAfterHold);
                 self.first_dirty_offset = pass.filter.mapped_end;
                 pass.phase = Phase::Complete;
                 Ok(CleaningState::Complete)

@@ -13,8 +13,10 @@ use odradek_model::Offset;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
-/// Size limit of the checkpoint, which has two short lines and an offset.
+/// Size limit of the checkpoint, which has three short lines and an offset.
 const MAX_FILE_BYTES: usize = 64;
+/// The entry after the offset while [`Removals::is_pending`] holds. Earlier versions read only the first entry.
+const PENDING: &str = "pending";
 
 /// What the writer of a log knows about the removal of tombstones and markers.
 #[derive(Debug, Default)]
@@ -25,7 +27,8 @@ pub(crate) struct Removals {
     is_stale: bool,
     /// See [`Log::hold_removals`].
     pub(crate) is_held: bool,
-    /// Whether the last pass has kept an expired tombstone or marker because removals were held.
+    /// Whether the last pass has kept an expired tombstone or marker because removals were held. The checkpoint stores this,
+    /// because an idle log would otherwise get no further pass after a restart.
     pub(crate) is_pending: bool,
 }
 
@@ -46,7 +49,14 @@ impl Removals {
                 "checkpoint of the removal offset is corrupt; using the first dirty offset instead"
             );
         }
-        Ok(Self { stored, ..Self::default() })
+        let is_pending = checkpoint_lines(&bytes).is_some_and(|mut lines| lines.nth(1) == Some(PENDING));
+        Ok(Self { stored, is_pending, ..Self::default() })
+    }
+
+    /// Sets [`Self::is_pending`] at the end of a pass. [`Log::record_removals`] has to follow, and stores it.
+    pub(crate) fn set_pending(&mut self, is_pending: bool) {
+        self.is_stale |= self.is_pending != is_pending;
+        self.is_pending = is_pending;
     }
 
     /// Whether a pass can remove what the last one had to keep. It needs no new records, so the log may be idle.
@@ -129,7 +139,9 @@ impl Log {
     }
 
     fn store_removal_offset(&mut self, offset: Offset) -> Result<(), DiskError> {
-        let text = checkpoint_text([offset.to_string()].into_iter());
+        let mut entries = vec![offset.to_string()];
+        entries.extend(self.removals.is_pending.then(|| PENDING.to_owned()));
+        let text = checkpoint_text(entries.into_iter());
         // After an error the file has either offset, so the next call writes it again.
         self.removals.is_stale = true;
         write_file_durably(&*self.disk, &self.dir.join(REMOVAL_CHECKPOINT), text.as_bytes())?;

@@ -211,3 +211,30 @@ fn merged_segments_stay_within_the_offset_range_of_their_indexes() {
     let (log, report) = open(&disk, options(compacted(), false, 0, 0));
     assert_eq!((records(&log.reader()), report.truncation), (expected, None));
 }
+
+#[test]
+fn a_held_tombstone_goes_after_a_restart_without_new_records() {
+    for has_cleaner_checkpoint in [true, false] {
+        let (disk, mut log) = new_log(compacted());
+        let later = NOW_MS + DELETE_RETENTION_MS;
+        let tombstone = put(&mut log, 0, NOW_MS, "deleted", None);
+        log.hold_removals(true);
+        for now_ms in [NOW_MS, later] {
+            seal(&mut log, now_ms);
+            clean(&mut log, now_ms).expect("a segment is dirty");
+        }
+        assert!(offsets(&log).contains(&tombstone));
+        let first_dirty = if has_cleaner_checkpoint { log.first_dirty_offset() } else { 0 };
+        drop(log);
+        let mut log = open(&disk, options(compacted(), false, 0, 0)).0;
+        log.set_first_dirty_offset(first_dirty);
+        let passes = std::iter::from_fn(|| clean(&mut log, later)).take(3).count();
+        assert_eq!(passes, if has_cleaner_checkpoint { 1 } else { 2 });
+        assert!(!offsets(&log).contains(&tombstone));
+        let first_dirty = log.first_dirty_offset();
+        drop(log);
+        let mut log = open(&disk, options(compacted(), false, 0, 0)).0;
+        log.set_first_dirty_offset(first_dirty);
+        assert!(clean(&mut log, later).is_none(), "the next start needs no pass");
+    }
+}
