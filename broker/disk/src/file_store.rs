@@ -79,7 +79,13 @@ pub fn write_file_durably(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<
         _ => {}
     }
     let file = disk.open(&temporary, OpenMode::CreateNew)?;
-    file.write_at(bytes, 0)?;
+    if let Err(error) = file.write_at(bytes, 0) {
+        if error.is_no_space() {
+            // The written part holds the last free space of the volume. If this fails too, the next call deletes it.
+            let _ = disk.remove_file(&temporary);
+        }
+        return Err(error);
+    }
     file.sync()?;
     drop(file);
     disk.rename(&temporary, path)?;

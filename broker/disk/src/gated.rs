@@ -8,7 +8,7 @@
 //! [`Gate::pause`] and [`GatedDisk::close`] wait for calls in progress: after they return, the disk does not
 //! change.
 
-use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, DiskVolume, OpenMode};
+use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, DiskVolume, Inodes, OpenMode};
 use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -290,6 +290,11 @@ impl Disk for GatedDisk {
     fn total_bytes(&self, path: &Path) -> Result<u64, DiskError> {
         let _guard = self.pass(DiskOperation::Metadata, path)?;
         self.inner.total_bytes(path)
+    }
+
+    fn inodes(&self, path: &Path) -> Result<Option<Inodes>, DiskError> {
+        let _guard = self.pass(DiskOperation::Metadata, path)?;
+        self.inner.inodes(path)
     }
 
     fn lock(&self, path: &Path) -> Result<Box<dyn DiskLock>, DiskError> {

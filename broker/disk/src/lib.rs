@@ -68,6 +68,15 @@ pub struct DirEntry {
     pub modified_ms: i64,
 }
 
+/// The inodes of a file system, from [`Disk::inodes`]. Each file and each directory takes one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Inodes {
+    /// The number of files and directories that the file system can hold.
+    pub total: u64,
+    /// The number that this process can still create.
+    pub free: u64,
+}
+
 /// A file lock, released when it is dropped or the process ends.
 pub trait DiskLock: Send + Sync + Debug {}
 
@@ -131,6 +140,12 @@ pub trait Disk: Send + Sync + Debug {
 
     /// Size in bytes of the file system of `path`, which must exist.
     fn total_bytes(&self, path: &Path) -> Result<u64, DiskError>;
+
+    /// The inodes of the file system of `path`, which must exist. `None` if it has no limit or reports none, like btrfs and
+    /// many network file systems.
+    fn inodes(&self, _path: &Path) -> Result<Option<Inodes>, DiskError> {
+        Ok(None)
+    }
 
     /// Locks a file exclusively, without waiting. Creates it if it does not exist. [`DiskErrorKind::Locked`] if it
     /// is already locked. The kernel releases the lock when the process ends.

@@ -7,7 +7,7 @@ mod volume;
 #[cfg(target_os = "linux")]
 use rustix::io::{Errno, ReadWriteFlags};
 
-use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, OpenMode};
+use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, Inodes, OpenMode};
 use std::fs::{self, DirBuilder, File, Metadata, OpenOptions, Permissions};
 use std::io;
 #[cfg(target_os = "linux")]
@@ -188,6 +188,14 @@ impl Disk for RealDisk {
     fn total_bytes(&self, path: &Path) -> Result<u64, DiskError> {
         let space = space(path)?;
         Ok(space.f_blocks.saturating_mul(space.f_frsize))
+    }
+
+    fn inodes(&self, path: &Path) -> Result<Option<Inodes>, DiskError> {
+        let space = space(path)?;
+        let (total, free) = (space.f_files, space.f_favail);
+        // Without a limit, btrfs reports a total of 0. Ceph and the shared directories of virtual machines report more free
+        // inodes than their total.
+        Ok((total > 0 && free <= total).then_some(Inodes { total, free }))
     }
 
     fn lock(&self, path: &Path) -> Result<Box<dyn DiskLock>, DiskError> {

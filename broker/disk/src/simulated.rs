@@ -6,7 +6,8 @@
 //!   unsynced name changes. A process crash ([`Outage::ProcessDeath`]) loses nothing.
 //! - [`SimulatedDisk::crash_at`] crashes the process in the n-th mutating call: a write may be torn, any other
 //!   call takes effect or does not. All later calls fail until [`SimulatedDisk::restart`].
-//! - The disk can fill up ([`SimulatedDisk::set_capacity`]), report errors ([`SimulatedDisk::inject`]) and corrupt
+//! - The disk can fill up ([`SimulatedDisk::set_capacity`], [`SimulatedDisk::set_inodes`]),
+//!   report errors ([`SimulatedDisk::inject`]) and corrupt
 //!   data ([`SimulatedDisk::corrupt`]). As on Linux, data whose sync failed is lost at the next power loss, even
 //!   if a later sync succeeds.
 //! - Any call can fail for lack of space or of open files ([`SimulatedDisk::set_shortage`]).
@@ -18,7 +19,7 @@ mod state;
 
 pub use shortage::{Resource, Shortage};
 
-use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, DiskVolume, OpenMode};
+use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, DiskVolume, Inodes, OpenMode};
 use state::{Hook, Node, State};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -178,6 +179,16 @@ impl SimulatedDisk {
         lock(&self.state).capacity = bytes;
     }
 
+    /// Limits the number of files and directories. With `None`, the default, the disk reports no inodes.
+    pub fn set_inodes(&self, total: Option<u64>) {
+        lock(&self.state).max_inodes = total;
+    }
+
+    /// Makes each file take whole blocks of this size from the capacity. The default is 1 byte.
+    pub fn set_block_bytes(&self, bytes: u64) {
+        lock(&self.state).block_bytes = bytes;
+    }
+
     /// Sets the time that later changes of files record ([`DirEntry::modified_ms`]). It starts at 0.
     pub fn set_now_ms(&self, now_ms: i64) {
         lock(&self.state).now_ms = now_ms;
@@ -246,6 +257,7 @@ impl Disk for SimulatedDisk {
         if state.is_dir(path) {
             return Ok(());
         }
+        state.check_free_inodes(DiskOperation::CreateDir, path)?;
         let mutation = state.mutate(DiskOperation::CreateDir, path)?;
         if mutation.apply {
             state.create_dir_all(path);
@@ -284,6 +296,7 @@ impl Disk for SimulatedDisk {
                 if !path.parent().is_some_and(|parent| state.is_dir(parent)) {
                     return Err(no_entry(DiskOperation::Open, path));
                 }
+                state.check_free_inodes(DiskOperation::Open, path)?;
                 let mutation = state.mutate(DiskOperation::Open, path)?;
                 let inode = if mutation.apply { state.create_file(path) } else { 0 };
                 mutation.outcome?;
@@ -381,6 +394,10 @@ impl Disk for SimulatedDisk {
         let mut state = lock(&self.state);
         state.check_available(DiskOperation::Metadata, path)?;
         Ok(state.capacity.unwrap_or(u64::MAX))
+    }
+
+    fn inodes(&self, _path: &Path) -> Result<Option<Inodes>, DiskError> {
+        Ok(lock(&self.state).inode_counts())
     }
 
     fn lock(&self, path: &Path) -> Result<Box<dyn DiskLock>, DiskError> {

@@ -217,6 +217,22 @@ fn a_full_disk_writes_what_fits_and_reports_an_error() {
     assert_eq!(disk.total_bytes(Path::new("/")).expect("space"), 10);
 }
 
+#[test]
+fn files_take_whole_blocks_and_an_inode_each() {
+    let (disk, root) = (SimulatedDisk::new(1), Path::new("/"));
+    assert_eq!(disk.inodes(root).expect("measured"), None);
+    disk.set_capacity(Some(8192));
+    disk.set_block_bytes(4096);
+    disk.set_inodes(Some(3));
+    disk.create_dir_all(Path::new("/d")).expect("created");
+    write_file_durably(&disk, Path::new("/d/a"), b"a").expect("fits");
+    assert!(write_file_durably(&disk, Path::new("/d/b"), &[1; 4097]).expect_err("two blocks").is_no_space());
+    assert_eq!(disk.free_bytes(root).expect("measured"), 4096, "a failed replacement takes no space");
+    disk.open(Path::new("/d/c"), OpenMode::Create).expect("the last inode");
+    assert!(disk.open(Path::new("/d/d"), OpenMode::Create).expect_err("no inode").is_no_space());
+    assert!(disk.create_dir_all(Path::new("/e")).expect_err("no inode").is_no_space());
+}
+
 /// All bytes reach the socket once and in order, however many each call accepts.
 #[cfg(target_os = "linux")]
 #[test]

@@ -5,7 +5,7 @@
 //! the current tree, the synced tree, and the ordered changes between them.
 
 use super::{DiskCall, Fault, OperationCounts, Outage, Resource, Shortage};
-use crate::{DirEntry, DiskError, DiskOperation};
+use crate::{DirEntry, DiskError, DiskOperation, Inodes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
@@ -106,6 +106,8 @@ pub(super) struct State {
     pub(super) has_failed_writeback: bool,
     pub(super) crash_at: Option<u64>,
     pub(super) capacity: Option<u64>,
+    pub(super) block_bytes: u64,
+    pub(super) max_inodes: Option<u64>,
     pub(super) now_ms: i64,
     pub(super) faults: Vec<Fault>,
     pub(super) shortage: Option<Shortage>,
@@ -131,6 +133,8 @@ impl State {
             has_failed_writeback: false,
             crash_at: None,
             capacity: None,
+            block_bytes: 1,
+            max_inodes: None,
             now_ms: 0,
             faults: Vec::new(),
             shortage: None,
@@ -241,6 +245,22 @@ impl State {
         Some(entries)
     }
 
+    /// `None` without a limit. The roots and deleted files do not count.
+    pub(super) fn inode_counts(&self) -> Option<Inodes> {
+        let total = self.max_inodes?;
+        let used = self.names.keys().filter(|path| path.parent().is_some()).count() as u64;
+        Some(Inodes { total, free: total.saturating_sub(used) })
+    }
+
+    /// Fails unless there are inodes for `path` and its missing parents.
+    pub(super) fn check_free_inodes(&self, operation: DiskOperation, path: &Path) -> Result<(), DiskError> {
+        let missing = || path.ancestors().take_while(|path| !self.names.contains_key(*path)).count() as u64;
+        if self.inode_counts().is_some_and(|inodes| inodes.free < missing()) {
+            return Err(DiskError::new(operation, path, Resource::Space.error()));
+        }
+        Ok(())
+    }
+
     fn change(&mut self, change: NameChange) {
         apply_change(&mut self.names, &change);
         self.unsynced_names.push(change);
@@ -335,7 +355,7 @@ impl State {
             Node::Dir => None,
         });
         let held: BTreeSet<u64> = named.chain(self.handles.keys().copied()).collect();
-        held.into_iter().map(|inode| self.len(inode)).sum()
+        held.into_iter().map(|inode| self.len(inode).next_multiple_of(self.block_bytes)).sum()
     }
 
     pub(super) fn handle_opened(&mut self, inode: u64) {
@@ -354,8 +374,9 @@ impl State {
     /// How many of `len` bytes at `offset` fit on the disk.
     pub(super) fn available(&self, inode: u64, offset: u64, len: usize) -> usize {
         let Some(capacity) = self.capacity else { return len };
-        let growth = (offset + len as u64).saturating_sub(self.len(inode));
-        let over = growth.saturating_sub(capacity.saturating_sub(self.used()));
+        let growth = (offset + len as u64).saturating_sub(self.len(inode).next_multiple_of(self.block_bytes));
+        let free = capacity.saturating_sub(self.used());
+        let over = growth.saturating_sub(free - free % self.block_bytes);
         len.saturating_sub(over as usize)
     }
 
