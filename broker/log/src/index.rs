@@ -54,6 +54,14 @@ impl SegmentIndexes {
             || self.aborted.len() >= max_bytes / ABORTED_ENTRY_BYTES
     }
 
+    /// The size of the three index files together.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        let bytes = self.offsets.len() * OFFSET_ENTRY_BYTES
+            + self.times.len() * TIME_ENTRY_BYTES
+            + self.aborted.len() * ABORTED_ENTRY_BYTES;
+        bytes as u64
+    }
+
     /// Whether the offset fits into 32 bits relative to the base offset.
     pub(crate) fn fits(base_offset: Offset, offset: Offset) -> bool {
         offset >= base_offset && offset - base_offset <= i64::from(i32::MAX)

@@ -27,17 +27,19 @@ use crate::flush::{CompletedFlush, FileToSync, FlushHandle};
 use crate::index::SegmentIndexes;
 use crate::partition_files::{write_aborted_index, write_indexes};
 use crate::partition_metadata;
-use crate::planted::Planted;
+use crate::planted::{Planted, PlantedBug};
 use crate::producers::{ProducerDescription, ProducerStateManager, UnstableTransactions};
 use crate::read_guard::ReadGuard;
 use crate::reader::{LogReader, SharedState};
 use crate::recovery::LogLoader;
 use crate::recovery_report::{LogRecoveryReport, RecoveryProgress};
+use crate::reserved_disk::ReservedDisk;
 use crate::seals::SealWriter;
 use crate::segment::Segment;
 use crate::settings::LogSettings;
-use crate::volume_reserve::VolumeReserve;
-use odradek_disk::{Disk, DiskFile, OpenMode};
+use crate::start_space::remove_closing_indexes;
+use crate::volume_reserve::{BLOCK_BYTES, Space, SpaceUse, VolumeReserve};
+use odradek_disk::{Disk, DiskFile, DiskOperation, OpenMode};
 use odradek_model::{Offset, ProducerIdAndEpoch, Timestamp, TopicId, TopicSettings};
 use odradek_records::ValidatedBatch;
 use std::collections::BTreeSet;
@@ -63,7 +65,7 @@ pub struct LogOptions {
     pub log_start_offset: Offset,
     /// What the log must contain; `None` for a new log. Recovery reports anything missing as damage.
     pub expected: Option<ExpectedLog>,
-    /// Space that records must leave free; `None` for all of it to be used.
+    /// Space and inodes that the log must leave free; `None` for all of it to be used.
     pub reserve: Option<Arc<VolumeReserve>>,
 }
 
@@ -205,7 +207,7 @@ impl Log {
         cache: Arc<SegmentCache>,
         options: LogOptions,
         now_ms: Timestamp,
-        bug: crate::PlantedBug,
+        bug: PlantedBug,
     ) -> Result<(Self, LogRecoveryReport), LogError> {
         Self::recover(disk, cache, options, now_ms, &mut |_| {}, false, Planted { bug: Some(bug) })
     }
@@ -229,8 +231,13 @@ impl Log {
             expected,
             reserve,
         } = options;
+        let disk = ReservedDisk::wrap(disk, reserve.as_ref(), &dir, planted);
         let has_topic_id = is_identified || partition_metadata::has_topic_id(&*disk, &dir, topic_id)?;
         if !has_topic_id {
+            if let Some(reserve) = &reserve {
+                // For the first segment and the topic id together, so that a failed attempt leaves no file.
+                reserve.check_use(&*disk, &dir, SpaceUse::Maintenance, Space { bytes: BLOCK_BYTES, inodes: 2 })?;
+            }
             disk.create_dir_all(&dir)?;
             disk.sync_dir(dir.parent().unwrap_or(Path::new(".")))?;
         }
@@ -308,7 +315,7 @@ impl Log {
 
     /// Plants a bug, for tests of checks.
     #[cfg(any(test, feature = "planted-bugs"))]
-    pub fn plant(&mut self, bug: crate::PlantedBug) {
+    pub fn plant(&mut self, bug: PlantedBug) {
         self.planted.bug = Some(bug);
     }
 
@@ -520,7 +527,8 @@ impl Log {
     ///
     /// Does nothing if the log has not changed since the last clean shutdown. Otherwise it usually needs one fsync, so
     /// that a broker with thousands of logs stops within seconds: producer state and indexes have checksums instead. If
-    /// a loss of power destroys them, the next start rebuilds them from the batch headers of the active segment.
+    /// a loss of power destroys them, the next start rebuilds them from the batch headers of the active segment. It also
+    /// does so if the volume is too full for them, which is no error.
     pub fn close_clean(&mut self) -> Result<(), LogError> {
         self.check_writable()?;
         if self.needs_flush_to_close() {
@@ -529,6 +537,22 @@ impl Log {
         let active = self.active().clone();
         if active.size() == 0 || (self.closed_end == Some(self.end) && self.truncations == 0) {
             return Ok(());
+        }
+        match self.write_closing_files(&active) {
+            Err(LogError::Disk(error)) if error.is_no_space() && error.operation != DiskOperation::Sync => {
+                tracing::debug!(%error, "no space for the indexes of a closed log; the next start rebuilds them");
+                Ok(remove_closing_indexes(&*self.disk, &self.dir, active.base_offset)?)
+            }
+            written => written,
+        }
+    }
+
+    /// Writes the files with which the next start need not read the active segment.
+    fn write_closing_files(&mut self, active: &Segment) -> Result<(), LogError> {
+        if let Some(reserve) = &self.shared.reserve
+            && !self.planted.has(PlantedBug::ShutdownFillsReserve)
+        {
+            reserve.check_use(&*self.disk, &self.dir, SpaceUse::Shutdown, self.space_to_seal())?;
         }
         self.write_snapshot()?;
         let mut indexes = active.with_active(|parts| parts.builder.clone().seal()).expect("the last segment is active");

@@ -53,6 +53,10 @@ pub enum PlantedBug {
     AbortedIndexTrusted,
     /// Segments are deleted without storing the log start offset first.
     LogStartNotStored,
+    /// A clean shutdown writes its files into the reserve of the volume.
+    ShutdownFillsReserve,
+    /// The reserve of the volume has only bytes, so logs take the last inode.
+    InodesNotReserved,
 }
 
 /// The planted bug, if any.

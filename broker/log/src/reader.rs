@@ -12,7 +12,7 @@ use crate::error::ReadError;
 use crate::read_guard::ReadGuard;
 use crate::scan::{BatchScanner, ScanError};
 use crate::segment::{ActiveParts, Segment};
-use crate::volume_reserve::VolumeReserve;
+use crate::volume_reserve::{Space, VolumeReserve};
 use bytes::Bytes;
 use odradek_disk::{Disk, DiskError, DiskErrorKind, DiskFile};
 use odradek_model::{LeaderEpoch, Offset, Timestamp, TimestampType};
@@ -78,7 +78,12 @@ impl SharedState {
 
     /// Checks that there is space for `bytes` of records in this file.
     pub(crate) fn check_space(&self, file: &Path, bytes: u64) -> Result<(), DiskError> {
-        self.reserve.as_ref().map_or(Ok(()), |reserve| reserve.check(&*self.disk, file, bytes))
+        self.check_space_and_inodes(file, Space { bytes, inodes: 0 })
+    }
+
+    /// The same for records that need new files.
+    pub(crate) fn check_space_and_inodes(&self, file: &Path, needed: Space) -> Result<(), DiskError> {
+        self.reserve.as_ref().map_or(Ok(()), |reserve| reserve.check_records(&*self.disk, file, needed))
     }
 
     pub(crate) fn segments(&self) -> Arc<[Arc<Segment>]> {

@@ -17,7 +17,7 @@ const MIN_LOGS: usize = 64;
 /// longer than one fsync for each new log: 1 ms at 250 MB/s. A busy broker may have gigabytes of them.
 const MAX_UNWRITTEN_BYTES_PER_LOG: u64 = 256 << 10;
 /// The topic id before it is durable. Recovery deletes the file.
-const UNSYNCED_TOPIC_ID: &str = "partition.metadata.tmp";
+pub(crate) const UNSYNCED_TOPIC_ID: &str = "partition.metadata.tmp";
 
 /// The file system of a data folder.
 #[derive(Debug)]

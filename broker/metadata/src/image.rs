@@ -52,7 +52,7 @@ pub struct Endpoint {
     pub security_protocol: i16,
 }
 
-/// What a broker can hold, given its memory limit. 0 stands for unknown, as with earlier versions.
+/// What a broker can hold, given its memory limit and the inodes of its volume. 0 stands for unknown, as with earlier versions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct BrokerCapacity {
     /// Maximum number of its replicas.

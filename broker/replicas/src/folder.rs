@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use odradek_disk::{Disk, DiskError, DiskErrorKind, read_small_file, write_file_durably};
+use odradek_disk::{Disk, DiskError, DiskErrorKind, Inodes, read_small_file, write_file_durably};
 use odradek_log::{
     CLEANER_CHECKPOINT, ExpectedLog, HIGH_WATERMARK_CHECKPOINT, LOG_START_CHECKPOINT, Log, LogError, LogOptions,
     LogRecoveryReport, LogSettings, LogVolume, PartitionOffsets, RECOVERY_POINT_CHECKPOINT, RecoveryProgress,
@@ -30,6 +30,8 @@ use self::partition_dirs::KnownDir;
 pub use self::set_aside::{SetAsideDirectory, delete_set_aside, list_set_aside, set_aside_name};
 pub use self::strays::Strays;
 
+pub use odradek_log::prepare_space_for_start;
+
 /// The clean-shutdown marker (`CleanShutdownFileHandler`).
 const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 /// The name of that marker from a start until a registration. It keeps the broker epoch of the clean stop for the controller,
@@ -37,6 +39,8 @@ const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 const CLEAN_SHUTDOWN_AT_START_FILE: &str = "clean-shutdown-at-start";
 /// Maximum size of the marker, which holds a version and a number.
 const MAX_CLEAN_SHUTDOWN_BYTES: usize = 1024;
+/// The metadata log grows by at least this much before a snapshot replaces it, however small the image is.
+const METADATA_GROWTH_BYTES: u64 = 1 << 20;
 /// The file with the boot id of the kernel whose page cache has all writes of the last run.
 const BOOT_ID_FILE: &str = "boot-id";
 /// Maximum size of the boot id, a UUID in text form.
@@ -54,6 +58,8 @@ pub struct ReplicaFolder {
     reserve: Arc<VolumeReserve>,
     /// That of `__consumer_offsets`.
     offsets_reserve: Arc<VolumeReserve>,
+    /// See [`Self::max_replicas`].
+    max_replicas: Option<u64>,
     /// Whether the last run stopped cleanly.
     had_clean_shutdown: bool,
     /// The broker epoch of the last clean stop, if no process has opened the logs since.
@@ -125,6 +131,8 @@ pub struct VolumeSpace {
     pub total_bytes: u64,
     /// The bytes that this process can still write.
     pub free_bytes: u64,
+    /// `None` if the file system reports no inodes.
+    pub inodes: Option<Inodes>,
 }
 
 /// The replica whose log is to be opened.
@@ -186,7 +194,8 @@ impl ReplicaFolder {
         };
         let (cache, written) = (Arc::default(), Mutex::new(previous.clone()));
         let reserve = Arc::new(VolumeReserve::new(&path));
-        let offsets_reserve = Arc::new(VolumeReserve::for_offsets(&path));
+        let offsets_reserve = Arc::new(reserve.for_offsets());
+        let max_replicas = reserve.max_logs(disk.as_ref())?;
         let previous = Mutex::new(previous);
         let (writes_survived, unstored_boot_id) = (had_clean_shutdown, Mutex::default());
         Ok(Self {
@@ -196,6 +205,7 @@ impl ReplicaFolder {
             cache,
             reserve,
             offsets_reserve,
+            max_replicas,
             had_clean_shutdown,
             clean_shutdown_of,
             writes_survived,
@@ -345,8 +355,19 @@ impl ReplicaFolder {
 
     /// The size and the free space of the folder's volume.
     pub fn space(&self) -> Result<VolumeSpace, DiskError> {
-        let free_bytes = self.disk.free_bytes(&self.path)?;
-        Ok(VolumeSpace { total_bytes: self.disk.total_bytes(&self.path)?, free_bytes })
+        let (free_bytes, inodes) = (self.disk.free_bytes(&self.path)?, self.disk.inodes(&self.path)?);
+        Ok(VolumeSpace { total_bytes: self.disk.total_bytes(&self.path)?, free_bytes, inodes })
+    }
+
+    /// The number of replicas for which the volume had inodes at the start. `None` if its file system reports none.
+    pub fn max_replicas(&self) -> Option<u64> {
+        self.max_replicas
+    }
+
+    /// Keeps space free for the metadata log and its next snapshot. Beyond the least growth between snapshots,
+    /// they are smaller together than the image is in memory.
+    pub(crate) fn reserve_for_metadata(&self, image_bytes: usize) {
+        self.reserve.set_metadata_bytes(image_bytes as u64 + METADATA_GROWTH_BYTES);
     }
 
     /// The size of a partition's folder in bytes, for the progress of recovery. 0 after a clean stop.

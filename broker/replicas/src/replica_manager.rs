@@ -48,6 +48,10 @@ const FLUSH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_FILE_INTERVAL: Duration = Duration::from_secs(30);
 /// How often the broker looks whether a person has deleted directories that were set aside.
 const SET_ASIDE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Back-off after the directories of deleted partitions could not be removed for lack of open files.
+const REMOVAL_BACK_OFF: Duration = Duration::from_secs(5);
+/// Attempts of that removal, which take a day. A broker that lacks open files for longer needs a restart anyway.
+const MAX_REMOVAL_ATTEMPTS: u32 = 17_280;
 
 #[derive(Debug)]
 pub struct ReplicaManager {
@@ -181,6 +185,7 @@ impl ReplicaManager {
     /// for the first image of a process, whose replicas may have logs. `update_coordinators` is called before the image
     /// is published. If a later image has many new replicas, [`Self::create_next_logs`] has to follow. Blocks on the disk.
     pub fn apply(&self, delta: &MetadataDelta<'_>, image: &Arc<Image>, is_new: bool, update_coordinators: impl Fn()) {
+        self.replicas.folder.reserve_for_metadata(image.size());
         delta.apply(&mut Applier::new(self, image, is_new, update_coordinators));
         self.replication.leadership_changed();
     }
@@ -305,17 +310,21 @@ impl ReplicaManager {
         let folder = Arc::clone(&self.replicas.folder);
         let removal = async move {
             tokio::time::sleep(delay).await;
-            on_blocking_thread(move || {
-                for path in folders {
-                    if let Err(error) = folder.remove(&path) {
-                        tracing::warn!(
-                            %error,
-                            "cannot remove the folder of a deleted partition; the next start retries"
-                        );
-                    }
+            let mut left = folders;
+            for attempt in 0..MAX_REMOVAL_ATTEMPTS {
+                let folder = Arc::clone(&folder);
+                left = on_blocking_thread(move || folder.remove_renamed(left)).await;
+                if left.is_empty() {
+                    return;
                 }
-            })
-            .await;
+                if attempt == 0 {
+                    tracing::warn!(
+                        directories = left.len(),
+                        "cannot remove the directories of deleted partitions for lack of resources; retrying later"
+                    );
+                }
+                tokio::time::sleep(REMOVAL_BACK_OFF).await;
+            }
         };
         self.replica_context.failure.spawn(&self.runtime, "removal of deleted partitions", removal);
     }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Derives from the limits of the process how many replicas and how much metadata a broker can hold. The controller
-//! refuses more (docs/guides/operating.md, "Size of the cluster"). Also divides the open files.
+//! Derives from the limits of the process and its volume how many replicas and how much metadata a broker can hold. The
+//! controller refuses more (docs/guides/operating.md, "Size of the cluster"). Also divides the open files.
 use odradek_metadata::{BrokerCapacity, MAX_METADATA_BYTES};
 
 /// Replicas of a broker with any memory limit. With the longest names their checkpoints have 56 MB, and a start reads
@@ -50,6 +50,15 @@ pub(crate) fn of_broker(memory_bytes: u64) -> BrokerCapacity {
     BrokerCapacity { max_replicas: replicas.clamp(1, MAX_REPLICAS) as u32, max_metadata_bytes: metadata_bytes as u32 }
 }
 
+/// Lowers the capacity to the replicas for which the volume has inodes; `None` if its file system reports none.
+pub(crate) fn limit_by_inodes(capacity: BrokerCapacity, volume_replicas: Option<u64>) -> BrokerCapacity {
+    let Some(replicas) = volume_replicas.filter(|replicas| *replicas < u64::from(capacity.max_replicas)) else {
+        return capacity;
+    };
+    tracing::info!(replicas, "the inodes of the volume limit the number of replicas of this broker");
+    BrokerCapacity { max_replicas: replicas.max(1) as u32, ..capacity }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -63,6 +72,12 @@ mod tests {
         assert_eq!(capacity(512), (32_768, 32));
         assert_eq!(capacity(1 << 20), (200_000, 128));
         assert_eq!(capacity(0), (1, 8));
+    }
+
+    #[test]
+    fn inodes_limit_the_replicas_if_the_file_system_reports_them() {
+        let replicas = |of_volume| limit_by_inodes(of_broker(512 << 20), of_volume).max_replicas;
+        assert_eq!([None, Some(0), Some(7680), Some(u64::MAX)].map(replicas), [32_768, 1, 7680, 32_768]);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use odradek_disk::{Disk, DiskError, RealDisk};
+use odradek_disk::{Disk, DiskError, Inodes, RealDisk};
 use odradek_metadata::{ExpectedMetadata, MetadataLog, MetadataLogError, read_promise};
 use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId, Voter};
 use odradek_process::clock::Random;
@@ -13,7 +13,7 @@ use odradek_quorum::quorum::VoterSets;
 use odradek_quorum::{
     BrokerLock, BrokerLockError, ControllerLease as _, DataFolder, DataFolderError, FileLease, Identity, LeaseError,
 };
-use odradek_replicas::folder::{read_clean_shutdown_epoch, set_aside_name};
+use odradek_replicas::folder::{prepare_space_for_start, read_clean_shutdown_epoch, set_aside_name};
 use uuid::Uuid;
 
 use crate::metadata_node::{QuorumLog, QuorumLogError};
@@ -27,6 +27,8 @@ pub(crate) const LEASE_FILE: &str = "controller-lease.json";
 const MIN_NEW_BYTES: u64 = 8 << 20;
 /// Each start writes small files: identity, promise, metadata.
 const MIN_FREE_BYTES: u64 = 64 << 10;
+/// Some of these files are new, and the others are replaced by way of a temporary file.
+const MIN_FREE_INODES: u64 = 4;
 
 /// Attempts to create a shared Lease file while another broker has it locked, and the pause between them. Creating
 /// the file takes two fsyncs, so ten seconds are enough for a thousand brokers that start together.
@@ -51,6 +53,18 @@ pub enum StorageError {
         free: u64,
         /// Bytes that a start needs.
         needed: u64,
+    },
+    /// Not enough free inodes to start.
+    #[error(
+        "not enough free inodes for the data folder {}: {free} free, {MIN_FREE_INODES} needed; enlarge the volume, or delete \
+         files of other programs",
+        path.display()
+    )]
+    NoInodes {
+        /// The data folder.
+        path: PathBuf,
+        /// Free inodes.
+        free: u64,
     },
     /// The metadata log cannot be opened.
     #[error(transparent)]
@@ -136,8 +150,9 @@ impl Storage {
             check_space(disk.as_ref(), path, MIN_NEW_BYTES)?;
             format(disk, options, random)?;
         }
-        check_space(disk.as_ref(), path, MIN_FREE_BYTES)?;
         let folder = DataFolder::open(Arc::clone(disk), path, options.cluster_id, Some(options.broker_id))?;
+        prepare_space_for_start(disk.as_ref(), path)?;
+        check_space(disk.as_ref(), path, MIN_FREE_BYTES)?;
         // Also for folders of earlier versions.
         if let Err(error) = disk.restrict_access(path) {
             tracing::warn!(%error, "other users of this machine may read the data folder");
@@ -228,7 +243,12 @@ fn check_space(disk: &dyn Disk, path: &Path, needed: u64) -> Result<(), StorageE
     if free < needed {
         return Err(StorageError::NoSpace { path: path.to_owned(), free, needed });
     }
-    Ok(())
+    match disk.inodes(existing)? {
+        Some(Inodes { free, .. }) if free < MIN_FREE_INODES => {
+            Err(StorageError::NoInodes { path: path.to_owned(), free })
+        }
+        _ => Ok(()),
+    }
 }
 
 fn format(disk: &Arc<dyn Disk>, options: &StorageOptions<'_>, random: &dyn Random) -> Result<(), StorageError> {

@@ -14,6 +14,7 @@ use crate::producers::ReplacedProducer;
 use crate::scan::control_record;
 use crate::seals::SegmentSeal;
 use crate::segment::{ActiveParts, Segment};
+use crate::volume_reserve::{BLOCK_BYTES, Space, appended_bytes};
 use bytes::Bytes;
 use odradek_disk::{DiskError, DiskFile, OpenMode};
 use odradek_model::{LeaderEpoch, Offset, Timestamp, TimestampType};
@@ -296,7 +297,7 @@ impl Log {
         let active = self.segments.last().expect("a log always has an active segment");
         let bytes: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
         // First, or refused appends to many new logs would fill the reserve with the files of their epochs.
-        self.shared.check_space(&active.path, bytes + self.epochs.bytes_to_allocate())?;
+        self.shared.check_space_and_inodes(&active.path, self.space_to_append(active.size(), bytes))?;
         if self.epochs.needs_store() {
             self.dir_version += 1;
             self.epochs.store(&*self.disk)?;
@@ -326,6 +327,22 @@ impl Log {
         Ok(())
     }
 
+    /// The space for an append of `bytes` to a segment of `size` bytes, with the first file of the leader epochs.
+    fn space_to_append(&self, size: u64, bytes: u64) -> Space {
+        let epoch_bytes = self.epochs.bytes_to_allocate();
+        Space { bytes: appended_bytes(size, bytes) + epoch_bytes, inodes: u64::from(epoch_bytes > 0) }
+    }
+
+    /// An upper bound of the space that a roll or a clean shutdown needs for the indexes of the active segment and a
+    /// producer snapshot. The shutdown also writes a checksum, and a roll creates a segment.
+    pub(crate) fn space_to_seal(&self) -> Space {
+        let measure =
+            |parts: &mut ActiveParts| (parts.builder.indexes.file_bytes(), !parts.builder.indexes.aborted.is_empty());
+        let (index_bytes, has_aborted) = self.active().with_active(measure).expect("the last segment is active");
+        let inodes = 4 + u64::from(has_aborted);
+        Space { bytes: index_bytes + self.producers.snapshot_bytes() + inodes * BLOCK_BYTES, inodes }
+    }
+
     /// Adds transactions whose abort marker was written to the active segment.
     fn index_aborted(&self, aborted: Vec<AbortedTransaction>) {
         if !aborted.is_empty() {
@@ -351,6 +368,10 @@ impl Log {
     /// recovery takes a gap between segments for lost records. Only a batch beyond the 32-bit offset range of a segment
     /// starts it later.
     fn roll_for(&mut self, header: &BatchHeader, now_ms: Timestamp) -> Result<(), AppendError> {
+        // With the batch and a first file of seals, so that a rejected append leaves no new files.
+        let (seal, append) = (self.space_to_seal(), self.space_to_append(0, header.size_bytes() as u64));
+        let needed = Space { bytes: seal.bytes + append.bytes + BLOCK_BYTES, inodes: seal.inodes + append.inodes + 1 };
+        self.shared.check_space_and_inodes(&self.dir, needed)?;
         let fits = SegmentIndexes::fits(self.end, header.last_offset());
         self.roll(if fits { self.end } else { header.base_offset }, now_ms).map_err(append_error)
     }

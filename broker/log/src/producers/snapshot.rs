@@ -23,6 +23,12 @@ const SNAPSHOT_CHECKED_FROM: usize = 6;
 const MAX_PRODUCERS_WITH_ALL_BATCHES: usize = 100_000;
 
 impl ProducerStateManager {
+    /// An upper bound of the size of a snapshot.
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
+        let entries: usize = self.states.values().map(|state| state.batches().len().max(1)).sum();
+        (SNAPSHOT_HEADER_BYTES + entries * SNAPSHOT_ENTRY_BYTES) as u64
+    }
+
     /// Encodes a snapshot.
     pub(crate) fn encode_snapshot(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(SNAPSHOT_HEADER_BYTES + self.states.len() * SNAPSHOT_ENTRY_BYTES);

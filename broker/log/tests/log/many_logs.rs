@@ -90,9 +90,10 @@ fn a_refused_first_append_takes_nothing_from_the_reserve() {
     for (is_leader, usable_bytes) in [(true, 0), (false, 0), (true, 1000), (false, 1000)] {
         let disk = new_disk(1);
         let reserve = Some(Arc::new(VolumeReserve::new(Path::new("/data"))));
-        let (mut log, _) = open(&disk, LogOptions { reserve, ..options(LogSettings::default(), false, 0, 0) });
         let other = disk.open(Path::new("/data/other"), OpenMode::Create).expect("opened");
         other.write_at(&vec![1; (150 << 10) - usable_bytes], 0).expect("written");
+        disk.set_capacity(Some(160 << 10));
+        let (mut log, _) = open(&disk, LogOptions { reserve, ..options(LogSettings::default(), false, 0, 0) });
         let (mut first, mut fetched) = (batch(NOW_MS, b"a"), Vec::new());
         first.assign(0, 3, None);
         first.write_to(&mut fetched);

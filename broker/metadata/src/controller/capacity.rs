@@ -32,8 +32,8 @@ const MAX_GROUPS_WITH_SETTINGS: usize = 10_000;
 pub enum CapacityError {
     /// A broker would have too many replicas.
     #[error(
-        "broker {broker} would have {wanted} replicas, and its capacity is {limit}; delete \
-         topics, add brokers, or raise their memory limit"
+        "broker {broker} would have {wanted} replicas, and its capacity is {limit}, for which both its memory limit and the \
+         inodes of its volume must suffice; delete topics, add brokers, or restart them with more memory or larger volumes"
     )]
     Replicas {
         broker: BrokerId,

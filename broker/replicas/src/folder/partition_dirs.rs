@@ -8,16 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{MutexGuard, PoisonError};
 
 use odradek_disk::DiskError;
-use odradek_log::LogError;
+use odradek_log::{DELETED_SUFFIX, LogError};
 use odradek_model::{TopicId, TopicIdPartition, TopicName, TopicPartition};
 use uuid::Uuid;
 
 use super::{ReplicaFolder, ReplicaSpec};
 
-/// Suffix of folders that are to be removed.
-pub(super) const DELETED_SUFFIX: &str = "-delete";
-/// Space of a log without records: a block of 4 KiB each for its folder, its topic id and its leader epochs.
-const EMPTY_LOG_BYTES: u64 = 12 << 10;
 /// Maximum length of a file name in bytes.
 pub(super) const MAX_FILE_NAME_BYTES: usize = 255;
 
@@ -49,8 +45,9 @@ impl ReplicaFolder {
         // Recovery has to find that such a log is lost.
         missing.retain(|(at, _)| !self.previous.lock().unwrap_or_else(PoisonError::into_inner).contains(at));
         missing.retain(|(at, _)| !self.is_checkpointed(at));
-        let bytes = missing.len() as u64 * EMPTY_LOG_BYTES;
-        if missing.is_empty() || self.offsets_reserve.check(self.disk.as_ref(), &self.path, bytes).is_err() {
+        let Some((longest, _)) = missing.iter().max_by_key(|(at, _)| at.topic.as_str().len()) else { return };
+        let dir = self.dir(&longest.topic, longest.partition);
+        if self.reserve.check_empty_logs(self.disk.as_ref(), &dir, missing.len() as u64).is_err() {
             return;
         }
         missing.retain(|(at, _)| {
@@ -86,7 +83,7 @@ impl ReplicaFolder {
         if self.known_dir(spec.topic, spec.index).is_some() || self.disk.exists(&dir)? {
             Ok(())
         } else {
-            self.offsets_reserve.check(self.disk.as_ref(), &dir, EMPTY_LOG_BYTES)
+            self.reserve.check_empty_logs(self.disk.as_ref(), &dir, 1)
         }
     }
 
@@ -141,6 +138,24 @@ impl ReplicaFolder {
         let to = self.path.join(name);
         self.disk.rename(&self.dir(topic, index), &to)?;
         Ok(to)
+    }
+
+    /// Removes renamed directories. Returns those that need another attempt, for lack of open files or memory. Other errors
+    /// are logged, and left to the next start.
+    pub(crate) fn remove_renamed(&self, mut renamed: Vec<PathBuf>) -> Vec<PathBuf> {
+        let needs_retry = |result: Result<(), DiskError>| {
+            let Err(error) = result else { return false };
+            if !error.is_lack_of_resources() {
+                tracing::warn!(%error, "cannot remove the directory of a deleted partition; the next start retries");
+            }
+            error.is_lack_of_resources()
+        };
+        // The caller may have lacked a file for this. A loss of power must not bring back a name with half of its files.
+        if let Err(error) = self.sync() {
+            return if needs_retry(Err(error)) { renamed } else { Vec::new() };
+        }
+        renamed.retain(|path| needs_retry(self.remove(path)));
+        renamed
     }
 
     /// Removes a renamed folder.

@@ -7,10 +7,11 @@ use std::path::Path;
 use std::sync::{Arc, PoisonError};
 
 use odradek_disk::{Disk, DiskError};
+use odradek_log::DELETED_SUFFIX;
 use uuid::Uuid;
 
 use super::ReplicaFolder;
-use super::partition_dirs::{DELETED_SUFFIX, MAX_FILE_NAME_BYTES};
+use super::partition_dirs::MAX_FILE_NAME_BYTES;
 
 const SUFFIX: &str = "-stray";
 

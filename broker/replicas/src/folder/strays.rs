@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use odradek_disk::DiskError;
-use odradek_log::{read_latest_leader_epoch, read_topic_id};
+use odradek_log::{DELETED_SUFFIX, read_latest_leader_epoch, read_topic_id};
 use odradek_metadata::{Image, PartitionImage, TopicImage};
 use odradek_model::{BrokerId, TopicId, TopicIdPartition, TopicName, TopicPartition};
 use uuid::Uuid;
 
 use super::ReplicaFolder;
-use super::partition_dirs::{DELETED_SUFFIX, KnownDir};
+use super::partition_dirs::KnownDir;
 use super::set_aside::{former_name, set_aside_name};
 use crate::parallel::in_parallel;
 

@@ -129,7 +129,10 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
             renamed.inspect_err(log).ok()
         });
         let renamed = renamed.collect();
-        if let Err(error) = folder.sync() {
+        // After a lack of open files, the removal repeats the fsync.
+        if let Err(error) = folder.sync()
+            && !error.is_lack_of_resources()
+        {
             tracing::warn!(%error, "cannot fsync the data folder; the next start removes the deleted partitions");
             return;
         }

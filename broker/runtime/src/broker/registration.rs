@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::process::Process;
 use super::sockets::Addresses;
+use crate::capacity::limit_by_inodes;
 use crate::error::{RunError, StartError};
 use crate::lifecycle::task::{self as lifecycle, LifecycleHandle, LifecycleParts};
 use crate::storage::Storage;
@@ -35,7 +36,7 @@ pub(super) fn new(
         supported_feature_level: SUPPORTED_FEATURE_LEVEL,
         version: process.config.version.to_owned(),
         log_dir: broker.replicas.folder.path().display().to_string(),
-        capacity: process.capacity,
+        capacity: limit_by_inodes(process.capacity, broker.replicas.folder.max_replicas()),
         metadata_at_start,
     }
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test says what went wrong by failing")]
 mod checkpoints;
 mod damage;
+mod full_volume;
 mod many_partitions;
 
 use std::collections::BTreeMap;

@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: Apache-2.0
+//! A broker that lacks inodes or open files can still start and free space.
+use super::*;
+
+#[test]
+fn new_replicas_leave_inodes_for_a_start() {
+    let rig = Rig::new();
+    rig.disk.set_inodes(Some(200));
+    let image = (1..=80).fold(Image::empty(), |image, id| with_topic(&image, id, &format!("topic{id}"), None));
+    let free_inodes = || rig.disk.inodes(Path::new(DATA)).unwrap().unwrap().free;
+    // An earlier version created all directories before any file.
+    for id in 30..=80 {
+        rig.disk.create_dir_all(&Path::new(DATA).join(format!("topic{id}-0"))).unwrap();
+    }
+    for _ in 0..2 {
+        let (started, damaged) = rig.try_start(&image).unwrap();
+        started.broker.replicas.write_checkpoints().unwrap();
+        assert_eq!((damaged, started.failure.reason()), (vec![], None));
+        assert!(started.broker.replicas.offline() > 0 && free_inodes() >= 8, "{} inodes are free", free_inodes());
+        rig.kill();
+    }
+}
+
+#[test]
+fn the_removal_of_a_deleted_partition_is_retried_after_a_lack_of_open_files() {
+    // The removal runs only within `block_on`.
+    let rig = Rig::on(Builder::new_current_thread().enable_all().build().unwrap());
+    let deleted = Path::new("/data/orders-0.1-delete");
+    rig.disk.create_dir_all(deleted).unwrap();
+    let _started = rig.start(&Image::empty());
+    rig.disk.set_shortage(Some(Shortage { resource: Resource::OpenFiles, after: 0, times: 1 }));
+    wait_until("the directory is removed", || {
+        rig.runtime.block_on(async { tokio::time::sleep(SHORT_WAIT).await });
+        !rig.disk.exists(deleted).unwrap()
+    });
+    assert_eq!(rig.disk.counts().shortages, 1);
+}
