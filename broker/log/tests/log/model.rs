@@ -5,6 +5,7 @@
 //! truncations, restarts and readers. At any file operation, also in recovery, the process may be killed, the power may fail,
 //! or the operation may lack space or open files. None of that may count as damage. Other logs compete for a tiny cache
 //! of open files. Each history ends with real damage to one file, which must be mended or reported.
+//! The histories of [`volume`] have many logs on one small volume.
 //!
 //! `ODRADEK_LOG_SEEDS=0..100000` chooses the histories, `ODRADEK_THREADS` the number of threads.
 
@@ -29,6 +30,7 @@ mod open_files;
 mod random;
 mod readers;
 mod restarts;
+mod volume;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
