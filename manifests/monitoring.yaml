@@ -222,6 +222,8 @@ spec:
       expr: |
         odradek_volume_available_bytes / odradek_volume_size_bytes < 0.1
         or
+        odradek_volume_available_inodes / odradek_volume_inodes < 0.1
+        or
         odradek_volume_available_bytes / odradek_volume_size_bytes < 0.5
         and predict_linear(odradek_volume_available_bytes[6h], 86400) < 0
       for: 15m

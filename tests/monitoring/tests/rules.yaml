@@ -291,6 +291,10 @@ tests:
     values: 990-1x20
   - series: odradek_volume_size_bytes{odradek_cluster="new",instance="new-0-0"}
     values: 1000x20
+  - series: odradek_volume_available_inodes{odradek_cluster="wide",instance="wide-0-0"}
+    values: 70x20
+  - series: odradek_volume_inodes{odradek_cluster="wide",instance="wide-0-0"}
+    values: 1000x20
   alert_rule_test:
   - {alertname: OdradekVolumeFull, eval_time: 14m, exp_alerts: []}
   - alertname: OdradekVolumeFull
@@ -299,6 +303,10 @@ tests:
     - exp_labels: {severity: warning, odradek_cluster: full, instance: full-0-0}
       exp_annotations:
         summary: The volume of broker full-0-0 has 5% left, and is or will soon be full.
+        runbook_url: docs/guides/alerts.md#odradekvolumefull
+    - exp_labels: {severity: warning, odradek_cluster: wide, instance: wide-0-0}
+      exp_annotations:
+        summary: The volume of broker wide-0-0 has 7% left, and is or will soon be full.
         runbook_url: docs/guides/alerts.md#odradekvolumefull
     - exp_labels: {severity: warning, odradek_cluster: filling, instance: filling-0-0}
       exp_annotations:

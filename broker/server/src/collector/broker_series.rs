@@ -92,6 +92,11 @@ fn write_storage(text: &mut Exposition, measurements: &Measurements) {
     if let Some(volume) = &measurements.volume {
         text.gauge("odradek_volume_size_bytes", "Size of the data folder's volume").value(volume.total_bytes);
         text.gauge("odradek_volume_available_bytes", "Bytes that can still be written to it").value(volume.free_bytes);
+        if let Some(inodes) = volume.inodes {
+            text.gauge("odradek_volume_inodes", "Files and directories that the volume can hold").value(inodes.total);
+            text.gauge("odradek_volume_available_inodes", "Files and directories that can still be created")
+                .value(inodes.free);
+        }
     }
     text.gauge("kafka_log_logmanager_offlinelogdirectorycount", "1 if the size of the volume cannot be read")
         .value(u8::from(measurements.has_volume_failed));
