@@ -165,6 +165,15 @@ struct Found {
     other: BTreeMap<String, serde_json::Value>,
 }
 
+/// The state of one of the two identity files.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum FileState {
+    Intact,
+    /// As older versions leave it: the identity has no checksum, and there is no copy.
+    OfOlderVersion,
+    Damaged,
+}
+
 impl DataFolder {
     /// Formats a missing, empty or incompletely formatted folder, durably. `prepare` creates the other files that the
     /// first start needs. Its second argument is whether an earlier attempt may have left some of them.
@@ -251,16 +260,12 @@ impl DataFolder {
         let disk = self.disk.as_ref();
         for name in [IDENTITY_FILE, COPY_FILE] {
             let file = self.path.join(name);
-            match read(disk, &self.path, name) {
-                Ok(Some(found)) if found.complete && found.identity.directory_id == self.identity.directory_id => {
-                    if found.has_checksum {
-                        continue;
-                    }
-                }
-                Ok(None) if name == COPY_FILE => {}
-                Err(error @ DataFolderError::Disk(_)) => return Err(error),
-                _ => {
-                    tracing::warn!(file = %file.display(), "an identity file is missing or damaged; writing it again from the other one")
+            match state_of(disk, &self.path, name, &self.identity)? {
+                FileState::Intact => continue,
+                FileState::OfOlderVersion => {}
+                FileState::Damaged => {
+                    let file = file.display();
+                    tracing::warn!(%file, "an identity file is missing or damaged; writing it again from the other one");
                 }
             }
             match write(disk, &file, &self.identity, true, self.other.clone()) {
@@ -271,6 +276,21 @@ impl DataFolder {
             }
         }
         Ok(())
+    }
+
+    /// The identity files that [`Self::repair_identity`] would replace for damage. Does not lock or change the folder.
+    ///
+    /// # Errors
+    /// [`DataFolderError`], if neither file is intact.
+    pub fn damaged_identity_files(disk: &dyn Disk, path: &Path) -> Result<Vec<PathBuf>, DataFolderError> {
+        let identity = Self::identity_at(disk, path)?.ok_or_else(|| DataFolderError::NotFormatted(path.to_owned()))?;
+        let mut damaged = Vec::new();
+        for name in [IDENTITY_FILE, COPY_FILE] {
+            if state_of(disk, path, name, &identity)? == FileState::Damaged {
+                damaged.push(path.join(name));
+            }
+        }
+        Ok(damaged)
     }
 
     /// The identity of the folder.
@@ -314,6 +334,18 @@ fn find(disk: &dyn Disk, path: &Path) -> Result<Found, DataFolderError> {
         Some(found) => Ok(found),
         None => Err(without_identity(disk, path)?),
     }
+}
+
+/// Compares one of the two identity files with the identity of its folder.
+fn state_of(disk: &dyn Disk, path: &Path, name: &str, identity: &Identity) -> Result<FileState, DataFolderError> {
+    Ok(match read(disk, path, name) {
+        Ok(Some(found)) if found.complete && found.identity.directory_id == identity.directory_id => {
+            if found.has_checksum { FileState::Intact } else { FileState::OfOlderVersion }
+        }
+        Ok(None) if name == COPY_FILE => FileState::OfOlderVersion,
+        Err(error @ DataFolderError::Disk(_)) => return Err(error),
+        _ => FileState::Damaged,
+    })
 }
 
 /// Reads one of the two identity files; `None` if it does not exist.

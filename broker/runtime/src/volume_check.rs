@@ -4,13 +4,14 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use odradek_disk::{Disk, DiskError, RealDisk, ScratchDisk};
+use odradek_disk::{Disk, DiskError, RealDisk};
 use odradek_metadata::MetadataLog;
 use odradek_model::TopicName;
+use odradek_quorum::DataFolder;
 use odradek_replicas::folder::FolderCheck;
 pub use odradek_replicas::folder::{Consequence, Finding};
 
-use crate::storage::{METADATA_FOLDER, data_folder_identity};
+use crate::storage::METADATA_FOLDER;
 
 /// Why a directory cannot be checked.
 #[derive(Debug, thiserror::Error)]
@@ -80,15 +81,21 @@ impl VolumeCheck {
     pub fn run(self, on_progress: &mut dyn FnMut(u64)) -> Vec<Finding> {
         let mut findings = Vec::new();
         for (path, check) in self.folders {
-            if let Err(error) = data_folder_identity(&path) {
-                findings.push(Finding::new(path.clone(), Consequence::NeedsCopy, error.to_string()));
+            match DataFolder::damaged_identity_files(&RealDisk, &path) {
+                Ok(files) => {
+                    let reason = "it is missing or damaged, but the other identity file is intact";
+                    findings.extend(
+                        files.into_iter().map(|file| Finding::new(file, Consequence::Rebuilt, reason.to_owned())),
+                    );
+                }
+                Err(error) => findings.push(Finding::new(path.clone(), Consequence::NeedsCopy, error.to_string())),
             }
             let metadata = path.join(METADATA_FOLDER);
-            let opened = MetadataLog::open(Arc::new(ScratchDisk::new(Arc::new(RealDisk))), &metadata);
+            let opened = MetadataLog::verify(&RealDisk, &metadata);
             if let Err(error) = &opened {
                 findings.push(Finding::new(metadata, Consequence::NeedsCopy, error.to_string()));
             }
-            let image = opened.ok().map(|(_, image, _)| image);
+            let image = opened.ok().map(|(image, _)| image);
             let topic_id = |name: &TopicName| Some(image.as_ref()?.topic(name.as_str())?.id);
             findings.extend(check.run(&topic_id, on_progress));
         }
