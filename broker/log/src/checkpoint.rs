@@ -28,7 +28,8 @@ const MAX_FILE_BYTES: usize = 64 << 20;
 /// The topic and the partition of the entry with the checksum.
 const CHECKSUM_ENTRY: &str = "__checksum 2147483647 ";
 
-fn checksum<'a>(lines: impl IntoIterator<Item = &'a str>) -> u64 {
+/// The checksum of entries.
+pub(crate) fn checksum<'a>(lines: impl IntoIterator<Item = &'a str>) -> u64 {
     let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
     for line in lines {
         digest.update(line.as_bytes());

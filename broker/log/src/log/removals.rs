@@ -3,7 +3,7 @@
 //! whose log ends below it may have a record that this log no longer cancels (docs/protocol/replication.md, "Tombstones and
 //! markers"). The offset is durable before the log lacks the record. Must not depend on other replicas.
 
-use crate::checkpoint::{checkpoint_lines, checkpoint_text};
+use crate::checkpoint::{checkpoint_lines, checkpoint_text, checksum};
 use crate::error::LogError;
 use crate::file_names::REMOVAL_CHECKPOINT;
 use crate::log::Log;
@@ -13,10 +13,24 @@ use odradek_model::Offset;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
-/// Size limit of the checkpoint, which has three short lines and an offset.
+/// Size limit of the checkpoint, which has four short lines and an offset.
 const MAX_FILE_BYTES: usize = 64;
 /// The entry after the offset while [`Removals::is_pending`] holds. Earlier versions read only the first entry.
 const PENDING: &str = "pending";
+/// The start of the last entry, with the checksum of the others. Earlier versions do not write it.
+const CHECKSUM: &str = "crc ";
+
+/// The entries of the checkpoint before its checksum; none if it is corrupt.
+fn verified_entries(bytes: &[u8]) -> Vec<&str> {
+    let mut entries: Vec<&str> = checkpoint_lines(bytes).into_iter().flatten().collect();
+    if let Some(stored) = entries.last().copied().and_then(|last| last.strip_prefix(CHECKSUM)) {
+        entries.pop();
+        if stored != checksum(entries.iter().copied()).to_string() {
+            entries.clear();
+        }
+    }
+    entries
+}
 
 /// What the writer of a log knows about the removal of tombstones and markers.
 #[derive(Debug, Default)]
@@ -41,7 +55,8 @@ impl Removals {
             Err(error) if error.kind == DiskErrorKind::TooLarge => Vec::new(),
             Err(error) => return Err(error),
         };
-        let stored = checkpoint_lines(&bytes).and_then(|mut lines| lines.next()?.parse().ok());
+        let entries = verified_entries(&bytes);
+        let stored = entries.first().and_then(|offset| offset.parse().ok());
         let stored = stored.filter(|offset: &Offset| *offset >= 0);
         if stored.is_none() {
             tracing::warn!(
@@ -49,7 +64,7 @@ impl Removals {
                 "checkpoint of the removal offset is corrupt; using the first dirty offset instead"
             );
         }
-        let is_pending = checkpoint_lines(&bytes).is_some_and(|mut lines| lines.nth(1) == Some(PENDING));
+        let is_pending = entries.get(1) == Some(&PENDING);
         Ok(Self { stored, is_pending, ..Self::default() })
     }
 
@@ -141,6 +156,7 @@ impl Log {
     fn store_removal_offset(&mut self, offset: Offset) -> Result<(), DiskError> {
         let mut entries = vec![offset.to_string()];
         entries.extend(self.removals.is_pending.then(|| PENDING.to_owned()));
+        entries.push(format!("{CHECKSUM}{}", checksum(entries.iter().map(String::as_str))));
         let text = checkpoint_text(entries.into_iter());
         // After an error the file has either offset, so the next call writes it again.
         self.removals.is_stale = true;

@@ -77,6 +77,7 @@ impl History<'_> {
         // A start without faults restores the files that a lack of resources has cost.
         self.close()?;
         self.reopen(true).map_err(|error| error.to_string())?;
+        let removal_offset = self.log().removal_offset();
         let is_clean = self.random.one_in(2) && self.close()?;
         if !is_clean && self.random.one_in(2) {
             (self.checkpoints.recovery_point, self.checkpoints.high_watermark) = (0, 0);
@@ -131,6 +132,12 @@ impl History<'_> {
         ensure!(
             may_be_damaged || (damage.is_empty() && report.damage.is_none()),
             "records are lost: {damage:?}, {report:?}"
+        );
+        // A lost file stands for the first dirty offset, which this start does not know. An older copy goes unnoticed.
+        let found = self.log().removal_offset();
+        ensure!(
+            harm != Harm::FlipBit || [0, removal_offset.min(end)].contains(&found),
+            "the removal offset is {found}"
         );
         if !may_be_damaged {
             compare_epochs(&self.process.as_ref().expect("the process runs").log, &self.model, self.epoch)?;
