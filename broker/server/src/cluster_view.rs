@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_metadata::{BrokerImage, BrokerSettingsScope, Image};
-use odradek_model::TopicPartition;
-use odradek_status_api::{BrokerView, ClusterView, ControllerView, DynamicSettingView, PartitionCounts};
+use odradek_model::{BrokerId, TopicPartition};
+use odradek_status_api::{
+    BrokerView, ClusterView, ControllerView, DynamicSettingView, LeaderlessView, PartitionCounts,
+};
 
 use crate::broker::Broker;
 
@@ -50,11 +52,25 @@ impl Broker {
                 under_replicated: health.under_replicated as u32,
             },
             leaderless_partitions: names(&health.leaderless_partitions),
+            first_leaderless: health.leaderless_partitions.first().and_then(|first| leaderless(&image, first)),
             under_min_in_sync_partitions: names(&health.under_min_in_sync_partitions),
             operator_settings: image.broker_settings(BrokerSettingsScope::Operator).cloned().unwrap_or_default(),
             dynamic_settings: dynamic_settings(&image),
         })
     }
+}
+
+fn leaderless(image: &Image, name: &TopicPartition) -> Option<LeaderlessView> {
+    let partition = image.topic(&name.topic)?.partitions.get(usize::try_from(name.partition).ok()?)?;
+    let replicas = |matches: &dyn Fn(BrokerId) -> bool| -> Vec<i32> {
+        partition.replicas.iter().filter(|id| matches(**id)).map(|id| id.0).collect()
+    };
+    Some(LeaderlessView {
+        down: replicas(&|id| image.broker(id).is_none_or(|broker| broker.fenced)),
+        lost_logs: replicas(&|id| partition.lost_logs.contains(&id)),
+        older_copies: replicas(&|id| partition.is_older_copy(id)),
+        unconfirmed: replicas(&|id| partition.is_unconfirmed(id) && !partition.is_older_copy(id)),
+    })
 }
 
 fn dynamic_settings(image: &Image) -> BTreeMap<String, DynamicSettingView> {

@@ -29,6 +29,9 @@ pub struct ClusterView {
     pub partitions: PartitionCounts,
     /// Partitions without a leader, as `topic-partition`; at most 10.
     pub leaderless_partitions: Vec<String>,
+    /// Why the first of these partitions has no leader; `None` if there is none, or if the broker has an older version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_leaderless: Option<LeaderlessView>,
     /// Partitions with a leader and fewer in-sync replicas than `min.insync.replicas`; at most 10.
     pub under_min_in_sync_partitions: Vec<String>,
     /// The operator's settings, by name; at most 16 KiB of values.
@@ -37,6 +40,20 @@ pub struct ClusterView {
     /// For which brokers dynamic settings exist, by their name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub dynamic_settings: BTreeMap<String, DynamicSettingView>,
+}
+
+/// What keeps the replicas of a partition from being elected. Each list contains broker ids, and a broker can be in several.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct LeaderlessView {
+    /// Brokers that are fenced or not registered.
+    pub down: Vec<i32>,
+    /// Brokers whose log of the partition is damaged, offline, or was lost with their volume.
+    pub lost_logs: Vec<i32>,
+    /// Brokers whose volume was restored from an older copy.
+    pub older_copies: Vec<i32>,
+    /// Brokers that have restarted without a clean stop, and whose log has yet to be compared with the other replicas.
+    pub unconfirmed: Vec<i32>,
 }
 
 /// The brokers for which a dynamic setting exists.
@@ -194,6 +211,7 @@ mod tests {
             r#""voters":[0,1,2],"brokers":[{"id":0,"fenced":false,"shuttingDown":true,"version":"0.1.0","#,
             r#""inSync":true,"cordoned":false,"replicas":104}],"partitions":{"total":300,"leaderless":1,"#,
             r#""underMinInSync":2,"atMinInSync":3,"underReplicated":4},"leaderlessPartitions":["a-0"],"#,
+            r#""firstLeaderless":{"down":[0],"lostLogs":[1],"olderCopies":[2],"unconfirmed":[]},"#,
             r#""underMinInSyncPartitions":["b-1","b-2"],"operatorSettings":{"log.level":"debug"},"#,
             r#""dynamicSettings":{"log.retention.ms":{"allBrokers":true,"brokers":[2]}}}"#
         ));

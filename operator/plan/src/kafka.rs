@@ -9,7 +9,7 @@ pub mod wire;
 use std::collections::BTreeMap;
 
 use futures::future::BoxFuture;
-pub use odradek_status_api::{BrokerView, ClusterView, DynamicSettingView, StopBlocker, StopCheck};
+pub use odradek_status_api::{BrokerView, ClusterView, DynamicSettingView, LeaderlessView, StopBlocker, StopCheck};
 pub use odradek_wire::messages::{LogDirFindings, ReplicaFinding, ReplicaFindings, SetAsideLogDir};
 use thiserror::Error;
 

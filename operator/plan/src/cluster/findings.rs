@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::rebalance::size;
 use crate::conditions::{self, NewCondition, new_condition};
-use crate::kafka::{LogDirFindings, ReplicaFindings};
+use crate::kafka::{ClusterView, LogDirFindings, ReplicaFindings};
 
 /// Type of the condition about damaged replicas.
 pub const REPLICA_DAMAGED: &str = "ReplicaDamaged";
@@ -57,6 +57,28 @@ pub fn ended(previous: &[Condition], current: &[Condition]) -> Vec<(&'static str
     ];
     let has_ended = |type_| conditions::find(previous, type_).is_some() && conditions::find(current, type_).is_none();
     events.into_iter().filter(|(type_, ..)| has_ended(type_)).map(|(_, reason, note)| (reason, note)).collect()
+}
+
+/// Why the first partition without a leader has none, and the next step, as a continuation of the message of `Available`.
+/// `None` if the brokers give no reason.
+pub(super) fn leaderless_cause(view: &ClusterView) -> Option<String> {
+    let (name, first) = view.leaderless_partitions.first().zip(view.first_leaderless.as_ref())?;
+    let states = [
+        (&first.down, "is down"),
+        (&first.lost_logs, "has a lost or damaged log"),
+        (&first.older_copies, "runs on an older copy of its volume"),
+        (&first.unconfirmed, "has restarted and waits until the logs are compared"),
+    ];
+    let causes: Vec<String> =
+        states.iter().flat_map(|(ids, state)| ids.iter().map(move |id| format!("broker {id} {state}"))).collect();
+    let step = if !first.down.is_empty() {
+        "start the brokers that are down"
+    } else if first.unconfirmed.is_empty() {
+        "if this lasts for minutes, see docs/guides/alerts.md#odradekpartitionsoffline"
+    } else {
+        "the controller then elects a leader by itself"
+    };
+    (!causes.is_empty()).then(|| format!("; for {name}, {}; {step}", causes.join(", ")))
 }
 
 fn unrepaired(findings: &BTreeMap<i32, LogDirFindings>) -> Option<NewCondition> {
@@ -143,7 +165,7 @@ mod tests {
     use k8s_openapi::jiff::Timestamp;
 
     use super::*;
-    use crate::kafka::{ReplicaFinding, SetAsideLogDir};
+    use crate::kafka::{LeaderlessView, ReplicaFinding, SetAsideLogDir};
 
     fn affected(count: i32, detail: &str) -> ReplicaFindings {
         let first = vec![ReplicaFinding { topic: "orders".into(), partition_index: 3, detail: detail.into() }];
@@ -170,6 +192,19 @@ mod tests {
         assert_eq!(next(&found, &[1, 10], &[(10, &healthy)]), [], "only another broker is silent");
         assert_eq!(next(&found, &[1], &[(1, &healthy)]), [], "the damaged broker was removed");
         assert_eq!((ended(&found, &found).len(), ended(&found, &[])[0].0), (0, "DamageCleared"));
+    }
+
+    #[test]
+    fn a_partition_without_a_leader_is_explained_if_the_brokers_give_a_reason() {
+        let cause = |first_leaderless| {
+            let leaderless_partitions = vec!["orders-3".to_owned()];
+            leaderless_cause(&ClusterView { leaderless_partitions, first_leaderless, ..ClusterView::default() })
+        };
+        assert_eq!([cause(None), cause(Some(LeaderlessView::default()))], [None, None]);
+        assert_eq!(
+            cause(Some(LeaderlessView { down: vec![2], older_copies: vec![0], ..LeaderlessView::default() })).unwrap(),
+            "; for orders-3, broker 2 is down, broker 0 runs on an older copy of its volume; start the brokers that are down"
+        );
     }
 
     #[test]

@@ -291,13 +291,14 @@ fn available(report: &ReconcileReport) -> NewCondition {
     if view.brokers.iter().all(|broker| broker.fenced) {
         return no_broker("the brokers respond, but all are fenced");
     }
-    let partitions = |reason, what, count: u32, listed: &[String]| {
-        let message = format!("{count} partitions {what}: {}", listed.join(", "));
+    let partitions = |reason, what, count: u32, listed: &[String], cause: &str| {
+        let message = format!("{count} partitions {what}: {}{cause}", listed.join(", "));
         new_condition("Available", false, reason, message)
     };
     let counts = view.partitions;
     if counts.leaderless > 0 {
-        return partitions("PartitionsOffline", "have no leader", counts.leaderless, &view.leaderless_partitions);
+        let (listed, cause) = (&view.leaderless_partitions, findings::leaderless_cause(view).unwrap_or_default());
+        return partitions("PartitionsOffline", "have no leader", counts.leaderless, listed, &cause);
     }
     if counts.under_min_in_sync > 0 {
         let listed = &view.under_min_in_sync_partitions;
@@ -306,6 +307,7 @@ fn available(report: &ReconcileReport) -> NewCondition {
             "have fewer in-sync replicas than min.insync.replicas",
             counts.under_min_in_sync,
             listed,
+            "",
         );
     }
     new_condition("Available", true, "PartitionsOnline", "all partitions have a leader and enough in-sync replicas")
