@@ -330,7 +330,11 @@ fn a_crash_at_any_disk_call_of_retention_leaves_no_gap() {
             }
         }
     }
-    assert!(starts.len() > 2, "crashes hit different segments: {starts:?}");
+    assert_eq!(
+        starts.len(),
+        2,
+        "the log start is stored before the first deletion, so none is left half done: {starts:?}"
+    );
 }
 
 #[test]

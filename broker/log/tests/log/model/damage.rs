@@ -110,6 +110,8 @@ impl History<'_> {
         let may_be_damaged = is_segment(name) || (name == "leader-epoch-checkpoint" && harm == Harm::FlipBit);
         let report = match self.reopen(is_clean) {
             Err(LogError::UnknownProducerState { .. }) if is_segment(name) => return Ok(()),
+            // The data folder sets such a directory aside, and reports the replica as damaged.
+            Err(LogError::TopicIdMismatch { .. }) if name == "partition.metadata" => return Ok(()),
             opened => opened.map_err(|error| format!("the log does not open: {error}"))?,
         };
         let end = self.log().log_end_offset();
@@ -174,6 +176,8 @@ impl History<'_> {
             Harm::Shorten => bytes.truncate(at),
             Harm::ZeroBlock => bytes.iter_mut().skip(at).take(200).for_each(|byte| *byte = 0),
             Harm::FlipBit => bytes.iter_mut().skip(at).take(1).for_each(|byte| *byte ^= 1 << self.random.between(0, 7)),
+            // A lack of resources can cost the seals that tell the versions of a compacted segment apart.
+            Harm::OlderCopy if is_segment(name) && self.disk.counts().shortages > 0 => {}
             Harm::OlderCopy => bytes = self.backup.remove(name).unwrap_or(bytes),
         }
         let file = self.disk.open(&path(name), OpenMode::ReadWrite).expect("it was listed");

@@ -229,6 +229,8 @@ fn batches_that_return_with_an_older_log_start_get_their_epochs_back() {
     }
     log.advance_log_start(3).expect("deleted");
     log.append(batch(NOW_MS, b"value"), 3, NOW_MS).expect("appended");
+    // A loss of power can take the log start from both files that store it.
+    disk.remove_file(&Path::new(DIR).join("segment-seals")).expect("it has the log start");
     assert_eq!(epochs(&reopen(&disk, false, 0, 0).0), [(0, 0), (2, 2), (3, 4)]);
     // What an earlier version has made of that.
     write_file_durably(&disk, &Path::new(DIR).join("leader-epoch-checkpoint"), b"0\n2\n2 0\n3 4\n").expect("written");
