@@ -150,6 +150,8 @@ pub struct Partition {
     log: LogSlot,
     /// Whether [`FollowerStep::AwaitWrite`](crate::FollowerStep::AwaitWrite) was returned.
     awaits_log: bool,
+    /// See [`Self::lost_log_end`]; 0 for none.
+    lost_log_end: Offset,
     /// Batches of the leader that no job writes yet, in the order of the log.
     queue: Vec<QueuedBatch>,
     /// Producers whose transactions include the partition, and batches that wait for such a confirmation.
@@ -223,6 +225,7 @@ impl Partition {
             planted: Planted::default(),
             log: LogSlot::new(log),
             awaits_log: false,
+            lost_log_end: 0,
             queue: Vec::new(),
             transactions: Transactions::default(),
             refusals: Refusals::default(),
@@ -277,6 +280,16 @@ impl Partition {
     /// above the latest one.
     pub fn epoch_end_offset(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         if epoch < 0 { None } else { self.log.epoch_end_offset(epoch) }
+    }
+
+    /// Notes that the log is known to have ended exactly at `offset` before it lost its last records.
+    pub fn set_lost_log_end(&mut self, offset: Offset) {
+        self.lost_log_end = offset;
+    }
+
+    /// Where the log ended before it lost its last records, if that is known. It applies until the partition has a leader again.
+    pub fn lost_log_end(&self) -> Option<Offset> {
+        (self.lost_log_end > 0 && self.leader_epoch() < 0).then_some(self.lost_log_end)
     }
 
     /// Records below this offset survive a loss of power.

@@ -344,7 +344,11 @@ impl ReplicaFolder {
             || recovery_point.max(high_watermark).max(first_dirty) > report.log_end_offset;
         let id = NamedPartition { id: spec.topic_id, topic_partition: at };
         let (local, settings) = (spec.local.clone(), PartitionSettings::new(spec.settings));
-        let partition = Partition::new(id, local, settings, log, high_watermark);
+        let mut partition = Partition::new(id, local, settings, log, high_watermark);
+        // A clean stop writes the log end as the recovery point.
+        if self.had_clean_shutdown && report.damage.is_some() && recovery_point > report.log_end_offset {
+            partition.set_lost_log_end(recovery_point);
+        }
         Ok(OpenedLog { partition, report, has_stale_checkpoint })
     }
 

@@ -15,5 +15,6 @@ pub fn replica_log(partition: &Partition) -> ReplicaLog {
         (offset > log_start).then_some(ReplicaLogEnd { last_epoch, offset })
     };
     let earlier_epochs = std::iter::successors(previous(&end), previous).take(ReplicaLog::MAX_EARLIER_EPOCHS).collect();
-    ReplicaLog { end, log_start, high_watermark: partition.high_watermark(), earlier_epochs }
+    let high_watermark = partition.lost_log_end().unwrap_or(partition.high_watermark());
+    ReplicaLog { end, log_start, high_watermark, earlier_epochs }
 }

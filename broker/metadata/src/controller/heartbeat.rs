@@ -39,6 +39,7 @@ pub struct ReplicaLog {
     /// The log start offset; 0 if the broker's version does not report it.
     pub log_start: Offset,
     /// The replica knows that the records below this offset are committed; 0 if the broker's version does not report it.
+    /// A damaged log that has lost its last records since a clean stop reports here where it ended at that stop.
     pub high_watermark: Offset,
     /// Where the leader epochs before the last one end in this log, the latest first; at most [`Self::MAX_EARLIER_EPOCHS`].
     pub earlier_epochs: Vec<ReplicaLogEnd>,

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use odradek_model::{BrokerId, TopicName};
 
-use super::log_reports::ReportedLogs;
+use super::log_reports::{Report, ReportedLogs};
 use super::min_isr::effective_min_isr;
 use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::{MAX_CHANGES, is_active};
@@ -107,9 +107,15 @@ fn most_advanced(
     // Each committed record reached at least `min_isr` replicas.
     let has_intact_copy = partition.replicas.iter().filter(|broker| has_lost_records(broker)).count() < min_isr;
     let had_no_more = |lost: BrokerId| {
-        let ends_equally =
-            logs.of(lost).is_some_and(|report| report.log.end.offset > 0 && Some(report.log.end) == end_of(leader));
-        ends_equally || (confirmation::is_unseen(partition, lost, leader) && !partition.is_older_copy(leader))
+        let is_covered = logs.of(lost).zip(end_of(leader)).is_some_and(|(Report { log, .. }, elected)| {
+            if log.high_watermark > log.end.offset {
+                // The log has lost its tail, and knows where that ended.
+                elected.offset >= log.high_watermark && elected >= log.end
+            } else {
+                log.end.offset > 0 && log.end == elected
+            }
+        });
+        is_covered || (confirmation::is_unseen(partition, lost, leader) && !partition.is_older_copy(leader))
     };
     // A broker that has returned without its log brings no more records, however long the controller waits.
     let is_dispensable = |broker: &BrokerId| {

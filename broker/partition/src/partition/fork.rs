@@ -24,6 +24,7 @@ impl Partition {
             generation: self.generation,
             log: self.log.fork(log),
             awaits_log: false,
+            lost_log_end: self.lost_log_end,
             last_batch: None,
             queue: self.queue.clone(),
             writing_bytes: self.writing_bytes,

@@ -180,7 +180,13 @@ fn an_interrupted_start_is_no_restore_and_keeps_the_clean_stop() {
 
 #[test]
 fn a_damaged_last_leader_is_replaced_only_if_it_cannot_have_had_more_records() {
-    for (has_led_alone, own_end, leader) in [(false, 3, Some(1)), (true, 10, Some(1)), (true, 3, None)] {
+    for (has_led_alone, own_end, high_watermark, leader) in [
+        (false, 3, 3, Some(1)),
+        (true, 10, 10, Some(1)),
+        (true, 3, 3, None),
+        (true, 3, 10, Some(1)),
+        (true, 10, 11, None),
+    ] {
         let mut test = Outage::new(&[("min.insync.replicas", "1")]);
         test.start_all(&[1, 2]);
         if has_led_alone {
@@ -188,7 +194,7 @@ fn a_damaged_last_leader_is_replaced_only_if_it_cannot_have_had_more_records() {
         }
         let damaged = vec![test.cluster.key("t", 0)];
         test.start(3, |start| start.damaged_logs = damaged);
-        test.report(3, &log(&[(0, own_end)]));
+        test.report(3, &ReplicaLog { high_watermark, ..log(&[(0, own_end)]) });
         assert_eq!([1, 2].map(|id| test.report(id, &log(&[(0, 10)]))), [None, leader]);
     }
 }
