@@ -183,11 +183,14 @@ impl ReplicaFolder {
         let Some(partition) = partition_of(topic, at.partition).filter(|_| topic.name == at.topic) else {
             return Ok(Verdict::SetAside("the topic in its partition.metadata has no partition with this name"));
         };
-        // These lists are all empty after metadata was lost with excluded voters, which also raises the leader epochs.
-        let has_history =
-            !(partition.isr.is_empty() && partition.elr.is_empty() && partition.last_known_isr.is_empty());
+        // Without a leader the other replicas may be lost or restored, and this directory may be the last copy.
+        if partition.leader.is_none() || partition.recovering {
+            return Ok(Verdict::SetAside(
+                "the metadata assigns it to other brokers, but none of them has a complete log",
+            ));
+        }
         let latest = read_latest_leader_epoch(self.disk.as_ref(), &dir)?;
-        Ok(if has_history && latest.is_none_or(|latest| latest <= partition.leader_epoch) {
+        Ok(if latest.is_none_or(|latest| latest <= partition.leader_epoch) {
             Verdict::Delete
         } else {
             Verdict::SetAside("the metadata assigns it to other brokers, but may be older than its records")
