@@ -12,6 +12,7 @@ use std::sync::Arc;
 use odradek_model::TopicIdPartition;
 
 use super::Image;
+use crate::records::{ProducerIdsRecord, Record};
 
 /// Added to the epochs of partitions. A million lost elections of one partition would take weeks at one election
 /// every two seconds. An `i32` has room for 2,000 exclusions.
@@ -22,6 +23,13 @@ const BROKER_EPOCH_JUMP: i64 = 1 << 32;
 const PRODUCER_ID_JUMP: i64 = 1 << 40;
 
 impl Image {
+    /// The record that skips all producer ids which lost records may have allocated. Otherwise a new producer could get the
+    /// id of a running one, and its batches would be dropped as duplicates.
+    pub fn skip_lost_producer_ids(&self) -> Record {
+        let next_producer_id = self.next_producer_id + PRODUCER_ID_JUMP;
+        ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id }.into()
+    }
+
     /// Raises all epochs and ids, fences all brokers until they register again, and removes all leaders. Afterwards a
     /// leader is elected uncleanly, or if it is the only replica and its log is intact.
     pub(super) fn reset_after_voter_exclusion(&mut self) {

@@ -333,6 +333,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
         let excluded_voters = candidate.excluded_voters.clone();
         let epoch_start = self.storage.position().end;
         if self.storage.position() < candidate.recorded_commit {
+            self.has_lost_commit = true;
             error!(
                 log_end = epoch_start,
                 committed_end = candidate.recorded_commit.end,

@@ -150,6 +150,8 @@ pub struct QuorumMember<S: QuorumStorage> {
     pub(super) logged_missing: BTreeSet<Voter>,
     /// The brokers last logged as awaited for committed records.
     pub(super) logged_awaited: BTreeSet<BrokerId>,
+    /// See [`Self::take_lost_commit`].
+    pub(super) has_lost_commit: bool,
     pub(super) effects: Vec<QuorumEffect>,
     next_request: RequestId,
     stopped: bool,
@@ -194,6 +196,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
             excluded: BTreeSet::new(),
             logged_missing: BTreeSet::new(),
             logged_awaited: BTreeSet::new(),
+            has_lost_commit: false,
             effects: Vec::new(),
             next_request,
             stopped: false,
@@ -287,6 +290,11 @@ impl<S: QuorumStorage> QuorumMember<S> {
             effects.truncate(stop + 1);
         }
         effects
+    }
+
+    /// Whether this member has started an epoch without records that the Lease showed as committed, since the last call.
+    pub fn take_lost_commit(&mut self) -> bool {
+        std::mem::take(&mut self.has_lost_commit)
     }
 
     pub fn storage(&self) -> &S {

@@ -574,17 +574,20 @@ impl MetadataNode {
             Err(error) => return self.stop(format!("cannot apply the metadata log: {error}")),
         };
         let end = image.end_offset();
-        let records = bootstrap(&image, &self.identity.cluster_id);
+        let mut records = bootstrap(&image, &self.identity.cluster_id);
+        if self.member.take_lost_commit() {
+            records.push(image.skip_lost_producer_ids());
+        }
         if !records.is_empty() {
             for record in &records {
-                image.apply_mut(epoch, record).expect("the bootstrap records apply to an empty image");
+                image.apply_mut(epoch, record).expect("the first records of a controller apply to its image");
             }
             match self.member.append(self.context.now_ms, &records) {
                 Ok((_, effects)) => self.quorum_effects.extend(effects),
                 Err(error) => {
                     self.quorum_effects.extend(self.member.take_effects());
                     if let AppendError::Storage(error) = error {
-                        self.stop(format!("cannot write the first records of the metadata log: {error}"));
+                        self.stop(format!("cannot write the first records of the controller: {error}"));
                     }
                     return;
                 }
