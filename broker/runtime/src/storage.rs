@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use odradek_disk::{Disk, DiskError, Inodes, RealDisk};
-use odradek_metadata::{ExpectedMetadata, MetadataLog, MetadataLogError, read_promise};
+use odradek_metadata::{ExpectedMetadata, Image, MetadataLog, MetadataLogError, read_promise};
 use odradek_model::{BrokerId, BrokerIncarnation, ClusterId, DirectoryId, Voter};
 use odradek_process::clock::Random;
 use odradek_quorum::quorum::VoterSets;
@@ -211,10 +211,17 @@ fn open_metadata_log(
         Err(error) if error.is_damage() => error,
         Err(error) => return Err(error.into()),
     };
+    // If the records are intact, the damage is in the promise file.
+    let image = MetadataLog::verify_records(disk.as_ref(), &dir, expected).ok();
+    let is_alone = |image: &&Image| image.brokers().map(|broker| broker.id).eq([voter.broker_id]);
+    if let Some(image) = image.as_ref().filter(is_alone) {
+        tracing::warn!(%error, "replacing the damaged promise file; no metadata is lost, and no other broker relies on it");
+        MetadataLog::replace_promise(disk.as_ref(), &dir, image)?;
+        return Ok(MetadataLog::open(Arc::clone(disk), &dir)?.0);
+    }
     let sets = read_promise(disk.as_ref(), &dir).ok().and_then(|stored| VoterSets::decode(&stored.voters).ok());
     // An older copy of the promise file may be from the time when the cluster had one voter.
-    let is_promise_intact = !matches!(&error, MetadataLogError::Corrupt { path, .. } if path.ends_with("promise"));
-    if options.is_single_broker || (is_promise_intact && sets.is_some_and(|sets| sets.has_sole_voter(voter))) {
+    if options.is_single_broker || (image.is_none() && sets.is_some_and(|sets| sets.has_sole_voter(voter))) {
         return Err(StorageError::OnlyMetadataDamaged(error));
     }
     let kept = options.path.join(set_aside_name(METADATA_FOLDER, random.uuid()));

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use odradek_disk::{DirEntry, Disk, FAILED_SYNC_MARKER, OpenMode, clear_failed_sync, read_small_file, rewrite_durably};
-use odradek_model::{BrokerEpoch, ControllerEpoch, LogPosition, Offset};
+use odradek_model::{BrokerEpoch, ControllerEpoch, LogPosition, Offset, Promise};
 use tracing::warn;
 
 use super::batch::{self, Batch, MAX_BATCH_BYTES};
@@ -69,6 +69,24 @@ impl MetadataLog {
     /// As [`Self::open`].
     pub fn verify(disk: &dyn Disk, dir: &Path) -> Result<(Image, MetadataRecoveryReport), MetadataLogError> {
         read_checked(disk, dir, ExpectedMetadata::default()).map(|(_, replayed)| (replayed.image, replayed.report))
+    }
+
+    /// As [`Self::verify`], but ignores the promise file.
+    ///
+    /// # Errors
+    /// As [`Self::open_expecting`].
+    pub fn verify_records(disk: &dyn Disk, dir: &Path, expected: ExpectedMetadata) -> Result<Image, MetadataLogError> {
+        replay_checked(disk, dir, DurableState::read(disk, dir)?, expected).map(|replayed| replayed.image)
+    }
+
+    /// Replaces a damaged promise file by one without voters and without a holder. Only safe if no other broker relies on the
+    /// promise. `image` is from [`Self::verify_records`].
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn replace_promise(disk: &dyn Disk, dir: &Path, image: &Image) -> Result<(), MetadataLogError> {
+        let epoch = DurableState::read(disk, dir)?.map_or(0, |stored| stored.promised_epoch).max(image.epoch());
+        Ok(promise::write(disk, dir, &PromiseFile { promise: Promise { epoch, holder: None }, voters: Vec::new() })?)
     }
 
     /// As [`Self::open`]. A log that falls short of `expected` is damaged.
@@ -151,6 +169,15 @@ fn read_checked(
         let reason = format!("it is an older copy with epoch {promised}, but epoch {promised_epoch} was promised");
         return Err(MetadataLogError::Corrupt { path: promise::path(dir), position: 0, reason });
     }
+    Ok((promise_file, replay_checked(disk, dir, stored, expected)?))
+}
+
+fn replay_checked(
+    disk: &dyn Disk,
+    dir: &Path,
+    stored: Option<DurableState>,
+    expected: ExpectedMetadata,
+) -> Result<Replayed, MetadataLogError> {
     let replayed = replay(disk, dir)?;
     let found = LogPosition { epoch: replayed.image.epoch(), end: replayed.image.end_offset() };
     let proof = match (stored, expected.registration) {
@@ -165,7 +192,7 @@ fn read_checked(
         {
             format!("the clean-shutdown marker names a later registration with broker epoch {epoch}")
         }
-        _ => return Ok((promise_file, replayed)),
+        _ => return Ok(replayed),
     };
     let (start, position) = replayed.segments.last().copied().unwrap_or((found.end, 0));
     let reason = format!("the log ends at offset {}, but {proof}", found.end);

@@ -71,6 +71,9 @@ async fn a_single_broker_refuses_an_older_log_and_keeps_the_topics_that_older_me
     put_back(&newer);
     assert_eq!(write_one(&data, "late", false).await, 1, "the directory is taken back");
     assert_eq!(set_aside(&data), "No directory is set aside.\n");
+
+    std::fs::write(data.join("__metadata/promise"), "").unwrap();
+    assert_eq!(write_one(&data, "late", false).await, 2, "the only broker needs no old promise");
 }
 
 #[tokio::test(flavor = "multi_thread")]
