@@ -225,7 +225,8 @@ impl LogLoader<'_> {
         for stale in &later_snapshots - &files.snapshots {
             self.remove_snapshot(stale, &mut files.snapshots)?;
         }
-        if state.contradicts_epochs(self.log_start..self.recovery_point) {
+        files.suspected.extend(state.doubtful);
+        if state.contradicts_epochs() {
             let path = self.dir.join(LEADER_EPOCH_CHECKPOINT);
             tracing::warn!(path = %path.display(), "leader epochs contradict the last batch; rebuilding them");
             self.disk.remove_file(&path)?;

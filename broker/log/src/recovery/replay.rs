@@ -30,8 +30,12 @@ pub(super) struct ReplayedState {
     latest_stored: Option<LeaderEpoch>,
     /// The epochs in the file.
     stored: LeaderEpochs,
-    /// Last offset and leader epoch of the last replayed batch.
-    last_batch: Option<(Offset, LeaderEpoch)>,
+    /// The offsets for which no crash can have made the file outdated.
+    trusted: Range<Offset>,
+    /// The stored epoch and the own epoch of the last two batches with a trusted one.
+    last_epochs: [Option<(LeaderEpoch, LeaderEpoch)>; 2],
+    /// The offset of the last batch that contradicts a trusted epoch. A verification decides which of the two is wrong.
+    pub(super) doubtful: Option<Offset>,
     pub(super) producers: ProducerReplay,
 }
 
@@ -43,18 +47,24 @@ impl ReplayedState {
         bases[after.saturating_sub(1)]
     }
 
-    /// Whether the last batch is among the `fsynced` offsets, and the file of the epochs has another epoch for it. No crash
-    /// explains that, so the file is an older copy or corrupt.
-    pub(super) fn contradicts_epochs(&self, fsynced: Range<Offset>) -> bool {
-        self.last_batch.is_some_and(|(offset, epoch)| {
-            epoch >= 0
-                && fsynced.contains(&offset)
-                && self.stored.epoch_at(offset).is_some_and(|stored| stored != epoch)
-        })
+    /// Whether the file of the epochs has to be rebuilt, because it is an older copy or corrupt. No checksum covers the epoch of
+    /// a batch either, so a single batch that differs in one bit does not prove that.
+    pub(super) fn contradicts_epochs(&self) -> bool {
+        let [previous, Some((stored, epoch))] = self.last_epochs else { return false };
+        let is_confirmed = previous.is_some_and(|(_, previous)| previous == epoch) || (stored ^ epoch).count_ones() > 1;
+        epoch >= 0 && stored != epoch && is_confirmed
+    }
+
+    /// The epoch that the file has for a batch, unless a crash can have made that outdated.
+    fn trusted_epoch(&self, header: &BatchHeader) -> Option<LeaderEpoch> {
+        self.stored.epoch_at(header.last_offset()).filter(|_| self.trusted.contains(&header.last_offset()))
     }
 
     /// Removes the epochs that contradict a batch: a power loss has brought back the file from before a truncation.
     pub(super) fn remove_stale_epochs(&mut self, header: &BatchHeader) {
+        if self.trusted_epoch(header).is_some() {
+            return;
+        }
         let (epoch, stored) = (header.partition_leader_epoch, self.epochs.epoch_at(header.last_offset()));
         if epoch >= 0 && stored.is_some_and(|stored| stored != epoch) && self.epochs.latest() >= Some(epoch) {
             self.epochs.truncate_from_end(header.base_offset - 1);
@@ -72,8 +82,10 @@ impl ReplayedState {
         control: Option<ControlRecord>,
     ) -> Option<AbortedTransaction> {
         let epoch = header.partition_leader_epoch;
-        self.last_batch = Some((header.last_offset(), epoch));
-        if epoch >= 0 && self.epochs.latest().is_none_or(|last| epoch > last) {
+        if let Some(stored) = self.trusted_epoch(header) {
+            self.last_epochs = [self.last_epochs[1], Some((stored, epoch))];
+            self.doubtful = (stored != epoch).then(|| header.last_offset()).or(self.doubtful);
+        } else if epoch >= 0 && self.epochs.latest().is_none_or(|last| epoch > last) {
             self.epochs.assign(epoch, header.base_offset);
         }
         self.producers.apply(header, control)
@@ -117,7 +129,10 @@ impl LogLoader<'_> {
         let latest_stored = epochs.latest();
         let producers = self.load_producer_snapshot(usable, &mut files.snapshots, report)?;
         let stored = LeaderEpochs::clone(&epochs);
-        Ok(ReplayedState { epochs, epochs_missing, latest_stored, stored, last_batch: None, producers })
+        let is_complete = self.had_clean_shutdown || self.has_all_writes(files);
+        let trusted = self.log_start..if is_complete { Offset::MAX } else { self.recovery_point };
+        let (last_epochs, doubtful) = ([None; 2], None);
+        Ok(ReplayedState { epochs, epochs_missing, latest_stored, stored, trusted, last_epochs, doubtful, producers })
     }
 
     /// `None` if the file is lost or corrupt. A log without batches needs none.

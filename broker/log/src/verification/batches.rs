@@ -193,7 +193,7 @@ impl BatchCheck {
 
     /// The leader epochs of the batches, if the stored ones are wrong.
     pub(super) fn corrected_epochs(&mut self) -> Option<Vec<EpochEntry>> {
-        self.epochs.is_file_wrong.then(|| std::mem::take(&mut self.epochs.found))
+        self.epochs.is_file_wrong().then(|| std::mem::take(&mut self.epochs.found))
     }
 }
 
@@ -232,16 +232,31 @@ struct EpochCheck {
     previous: Option<BatchHeader>,
     /// The first batches that differ, at most [`MAX_RANGES`].
     differing: Vec<BatchHeader>,
-    is_file_wrong: bool,
+    /// Whether two successive batches have the same epoch, and the list has another one.
+    has_differing_run: bool,
+    /// Whether an epoch is lower than an earlier one. Then a batch is damaged, and no list may be derived from the batches.
+    has_fallen: bool,
 }
 
 impl EpochCheck {
     fn new(stored: LeaderEpochs) -> Self {
-        Self { stored, found: Vec::new(), previous: None, differing: Vec::new(), is_file_wrong: false }
+        Self {
+            stored,
+            found: Vec::new(),
+            previous: None,
+            differing: Vec::new(),
+            has_differing_run: false,
+            has_fallen: false,
+        }
+    }
+
+    fn is_file_wrong(&self) -> bool {
+        self.has_differing_run && !self.has_fallen
     }
 
     fn add(&mut self, header: &BatchHeader) {
         let epoch = header.partition_leader_epoch;
+        self.has_fallen |= self.found.last().is_some_and(|last| epoch < last.epoch);
         if epoch >= 0 && self.found.last().is_none_or(|last| last.epoch < epoch) {
             self.found.push(EpochEntry { epoch, start_offset: header.base_offset });
         }
@@ -249,7 +264,7 @@ impl EpochCheck {
         let differs = self.stored.epoch_at(header.last_offset()).is_some_and(|stored| stored != epoch);
         let previous = std::mem::replace(&mut self.previous, differs.then_some(*header));
         if differs {
-            self.is_file_wrong |=
+            self.has_differing_run |=
                 epoch >= 0 && previous.is_some_and(|previous| previous.partition_leader_epoch == epoch);
             if self.differing.len() < MAX_RANGES {
                 self.differing.push(*header);
@@ -258,7 +273,7 @@ impl EpochCheck {
     }
 
     fn damaged_batches(&self) -> impl Iterator<Item = (Range<Offset>, String)> {
-        self.differing.iter().filter(|_| !self.is_file_wrong).map(|header| {
+        self.differing.iter().filter(|_| !self.is_file_wrong()).map(|header| {
             let (epoch, offset) = (header.partition_leader_epoch, header.base_offset);
             let reason =
                 format!("the leader epoch {epoch} of the batch at offset {offset} contradicts the log's epochs");

@@ -107,7 +107,8 @@ impl History<'_> {
         // No surviving file reveals that.
         let may_lose_tail = segments.last() == Some(&name) && self.checkpoints.recovery_point < self.model.end;
         // A wrong list of epochs can look like a wrong epoch in a batch.
-        let may_be_damaged = is_segment(name) || (name == "leader-epoch-checkpoint" && harm == Harm::FlipBit);
+        let may_be_damaged =
+            is_segment(name) || (name == "leader-epoch-checkpoint" && matches!(harm, Harm::FlipBit | Harm::OlderCopy));
         let report = match self.reopen(is_clean) {
             Err(LogError::UnknownProducerState { .. }) if is_segment(name) => return Ok(()),
             // The data folder sets such a directory aside, and reports the replica as damaged.
@@ -141,7 +142,7 @@ impl History<'_> {
             harm != Harm::FlipBit || [0, removal_offset.min(end)].contains(&found),
             "the removal offset is {found}"
         );
-        if !may_be_damaged {
+        if damage.is_empty() && !is_segment(name) && (harm != Harm::FlipBit || !may_be_damaged) {
             compare_epochs(&self.process.as_ref().expect("the process runs").log, &self.model, self.epoch)?;
         }
         if damage.is_empty() {
@@ -162,11 +163,11 @@ impl History<'_> {
         let mut bytes = content.to_vec();
         let mut at = self.random.between(0, bytes.len().max(1) as i64 - 1) as usize;
         if is_segment(name) {
-            // No checksum covers the base offset and the leader epoch of a batch. `corrupt_offsets.rs` has their limits.
+            // No checksum covers the base offset of a batch. `corrupt_offsets.rs` has the limits of its check.
             let sizes = Batches::new(content).map(|batch| batch.expect("a batch").bytes.len());
             let mut starts = sizes.scan(0, |end, size| Some(std::mem::replace(end, *end + size)));
             if let Some(start) = starts.find(|start| (*start..start + 16).contains(&at)) {
-                at = start + self.random.pick(&[9, 10, 11, 16]);
+                at = start + self.random.pick(&[9, 10, 11, 14, 15, 16]);
             }
         }
         self.note(format_args!("at byte {at}"));
