@@ -15,6 +15,8 @@ pub struct ClusterSummary {
     pub is_controller: bool,
     /// Number of voters of the metadata log.
     pub voters: usize,
+    /// Number of brokers that are unfenced, and so are listed in Metadata responses.
+    pub active_brokers: usize,
     /// Number of partitions that each registered broker leads.
     pub leaders: BTreeMap<i32, usize>,
 }
@@ -27,6 +29,7 @@ impl ClusterSummary {
             controller_epoch: status.epoch,
             is_controller: status.is_controller,
             voters: status.voters.len(),
+            active_brokers: image.brokers().filter(|broker| broker.is_active()).count(),
             leaders: leaders.collect(),
         }
     }

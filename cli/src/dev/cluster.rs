@@ -117,6 +117,7 @@ impl Cluster {
 
     /// Waits until a new cluster has three voters, since users may kill a broker as soon as they see the ready
     /// message. With fewer voters that may stop metadata changes. The controller adds voters one at a time.
+    /// Also waits until each broker lists all others, since clients choose their replication factor from the first response.
     async fn wait_for_voters(&self) {
         let wanted = if self.brokers.len() < 3 { self.brokers.len() } else { 3 };
         let have_voters = || {
@@ -125,8 +126,14 @@ impl Cluster {
                 .filter_map(|broker| broker.summary())
                 .any(|summary| summary.is_controller && summary.voters >= wanted)
         };
+        let know_each_other = || {
+            self.brokers
+                .iter()
+                .filter_map(|broker| broker.summary())
+                .all(|summary| summary.active_brokers >= self.brokers.len())
+        };
         let deadline = Instant::now() + VOTERS_TIMEOUT;
-        while wanted > 1 && !have_voters() && Instant::now() < deadline {
+        while wanted > 1 && !(have_voters() && know_each_other()) && Instant::now() < deadline {
             tokio::time::sleep(VOTERS_POLL_INTERVAL).await;
         }
     }
