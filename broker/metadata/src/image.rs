@@ -170,7 +170,7 @@ pub struct PartitionImage {
     pub last_known_isr: Vec<LastKnownReplica>,
     /// The replicas outside the ISR whose volume is, or may be, an older copy.
     pub doubted: Box<[(BrokerId, Doubt)]>,
-    /// The leader epoch of the latest election that may have lost committed records. Every later leader must have all records
+    /// The leader epoch of the latest election that gave up committed records permanently. A follower does not truncate records
     /// that were committed in this epoch or after it.
     pub unclean_epoch: LeaderEpoch,
     /// Encoded fields that this version does not know.

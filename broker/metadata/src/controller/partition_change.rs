@@ -65,6 +65,9 @@ pub(super) struct PartitionChange<'a> {
     /// Without the replicas that leave the ISR with this change.
     pub(super) last_known_isr: Vec<LastKnownReplica>,
     pub(super) doubted: Vec<(BrokerId, Doubt)>,
+    /// The election no longer waits for replicas that may return with more records. They must not truncate these records, so
+    /// the election does not count for [`PartitionImage::unclean_epoch`].
+    pub(super) skips_replicas: bool,
     elr: Vec<BrokerId>,
     is_unclean: bool,
 }
@@ -97,6 +100,7 @@ impl<'a> PartitionChange<'a> {
             last_known_isr: partition.last_known_isr.clone(),
             doubted: partition.doubted.to_vec(),
             elr: partition.elr.clone(),
+            skips_replicas: false,
             is_unclean: false,
         }
     }
@@ -133,7 +137,7 @@ impl<'a> PartitionChange<'a> {
         }
         let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
         let leader_epoch = old.leader_epoch + i32::from(raises_epoch);
-        let unclean_epoch = if self.is_unclean { leader_epoch } else { old.unclean_epoch };
+        let unclean_epoch = if self.is_unclean && !self.skips_replicas { leader_epoch } else { old.unclean_epoch };
         let record = PartitionRecord {
             topic_id: Bytes::copy_from_slice(self.key.topic.0.as_bytes()),
             partition: self.key.partition,

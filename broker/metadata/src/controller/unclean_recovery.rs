@@ -58,6 +58,7 @@ pub(super) fn decide(
             let min_isr = effective_min_isr(topic, partition, &settings.topic_defaults);
             let Some((leader, missing)) = most_advanced(image, settings, partition, min_isr, logs) else { continue };
             change.election = Election::MostAdvanced(leader);
+            change.skips_replicas = missing.iter().any(|broker| !partition.lost_logs.contains(broker));
             (leader, Some(missing))
         };
         let record = change.build(|broker| is_active(image, broker));

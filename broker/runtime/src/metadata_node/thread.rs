@@ -259,7 +259,8 @@ impl NodeThread {
                 tracing::warn!(
                     %topic, ?partitions, ?missing,
                     "not all replicas returned with their logs after a loss of power or a restore; elected the most \
-                     advanced one: records that only the missing brokers had are lost"
+                     advanced one: a missing broker that returns with more committed records keeps them, and \
+                     stays out of sync"
                 );
             }
         }

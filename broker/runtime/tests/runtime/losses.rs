@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use crate::support::cluster::{Cluster, create, get};
-use crate::support::{BY_NAME, batch, fetch_request, now_ms, produce, try_start};
+use crate::support::{BY_NAME, batch, config, fetch_request, now_ms, produce, try_start};
 use odradek_harness::TIMEOUT;
 use odradek_runtime::{HostResources, StartError, VoterExclusionPlan};
 use odradek_wire::Records;
@@ -186,7 +186,12 @@ enum Damage {
 
 /// Kills the follower, then the leader, and restarts the follower alone. It is elected unless its log is damaged.
 async fn restart_follower_alone(damage: Damage) {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::with_lease_in_memory();
+    // For this long the controller waits for the leader, in case the follower's volume is a snapshot.
+    for broker in &mut cluster.configs {
+        broker.settings = config(&broker.data_folder, &[("unclean.recovery.timeout.ms", "2000")]).settings;
+    }
+    cluster.start_all().await;
     let (controller, _) = cluster.controller().await;
     cluster.three_voters().await;
     let (leader, follower) = ((controller + 1) % 3, (controller + 2) % 3);

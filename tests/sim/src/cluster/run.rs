@@ -192,6 +192,7 @@ impl World {
         let (mut log_ends, mut copied_at) = (BTreeMap::new(), self.sim.faults_end);
         while self.sim.violation.is_none() {
             self.run_until(self.sim.now + 100);
+            self.settle_refused_truncations();
             let waited = self.sim.now - self.sim.faults_end;
             if waited <= WRITES_MS {
                 continue;
@@ -224,6 +225,16 @@ impl World {
             if self.sim.now - copied_at > RECOVERY_MS {
                 let states = self.states();
                 self.sim.violate(format!("no recovery within {RECOVERY_MS} ms: {missing}; {states}"));
+            }
+        }
+    }
+
+    /// A follower refuses to truncate only if its leader has really lost committed records. That needs an administrator.
+    fn settle_refused_truncations(&mut self) {
+        let processes = self.machines.iter_mut().filter_map(|machine| machine.process.as_mut());
+        for key in processes.flat_map(Process::give_up_refused_records).collect::<Vec<_>>() {
+            if !self.may_lose_records.contains(&key) && !self.may_stay_leaderless.contains(&key) {
+                self.sim.violate(format!("a follower of {key:?} refuses to truncate, although no record may be lost"));
             }
         }
     }

@@ -155,6 +155,8 @@ fn missing_replicas_are_given_up_after_the_timeout_except_for_the_last_leader() 
             assert_eq!(report_both(&mut test), Some(vec![]));
         }
         assert_eq!(test.leader(), Some(present[1]));
+        let is_absent_one_protected = test.cluster.partition("t", 0).unclean_epoch == 0;
+        assert_eq!(is_absent_one_protected, is_elected, "only a broker that a person has given up loses its records");
     }
 }
 

@@ -368,6 +368,19 @@ impl Process {
         }
     }
 
+    /// Lets the followers that refuse a truncation give up their records, as an administrator does by allowing unclean
+    /// elections for a while. Returns their partitions.
+    pub(in crate::cluster) fn give_up_refused_records(&mut self) -> Vec<TopicIdPartition> {
+        let refusing = self.replicas.iter_mut().filter(|(_, replica)| replica.partition.refused_truncation().is_some());
+        let give_up = |(key, replica): (&TopicIdPartition, &mut Replica)| {
+            let settings = TopicSettings { unclean_leader_election: true, ..replica.settings.clone() };
+            // A follower has no waiting producers, so there are no effects.
+            drop(replica.partition.update_settings(&settings));
+            *key
+        };
+        refusing.map(give_up).collect()
+    }
+
     // === effects ===
 
     pub(super) fn apply_effects(&mut self, key: TopicIdPartition, effects: Vec<PartitionEffect>) {
