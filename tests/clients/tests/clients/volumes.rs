@@ -43,7 +43,6 @@ fn run_cases(cases: Vec<Case>) -> Result<()> {
 }
 
 #[test]
-#[ignore = "fails until brokers detect and repair damage"]
 fn damage_that_once_lost_records_is_repaired_or_reported() -> Result<()> {
     run_cases(KNOWN_FAULTS.iter().map(|case| case.parse()).collect::<Result<_>>()?)
 }

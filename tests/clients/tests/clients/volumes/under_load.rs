@@ -21,7 +21,6 @@ const REPAIRS: &str = "odradek_replica_repairs_total";
 const FLIPPED_BYTE: u64 = 300;
 
 #[test]
-#[ignore = "fails until brokers detect and repair damage"]
 fn the_scrubber_finds_flipped_bits_and_the_replicas_are_repaired_without_a_restart() -> Result<()> {
     in_directory(|directory| {
         let mut cluster = Cluster::configure(&directory, &free_hosts(3)?)?;
