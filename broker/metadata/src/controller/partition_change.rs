@@ -116,7 +116,7 @@ impl<'a> PartitionChange<'a> {
         // After an unclean election the leader's log is the partition's log, even if it was marked as lost.
         lost_logs.retain(|broker| !self.isr.contains(broker));
         self.update_last_known_isr();
-        self.drop_settled_doubts(&lost_logs);
+        self.drop_settled_doubts();
         let removes_replica = old.replicas.iter().any(|broker| !self.replicas.contains(broker));
         let from_elr = leader.is_some_and(|leader| old.elr.contains(&leader));
         let keeps_epoch = from_elr && self.settings.has(PlantedBug::LeaderEpochNotRaised);
@@ -214,13 +214,13 @@ impl<'a> PartitionChange<'a> {
         leave_elr(&mut self.last_known_isr, &from_elr);
     }
 
-    /// A doubt ends when the replica is in sync again. An unconfirmed replica matters only while it is eligible, or while its
-    /// damaged log holds up an election.
-    fn drop_settled_doubts(&mut self, lost_logs: &[BrokerId]) {
+    /// A doubt ends when the replica is in sync again. An unconfirmed replica matters only while it is eligible, or while the
+    /// partition has no leader: its log may turn out to be damaged, and must not hold up the election then.
+    fn drop_settled_doubts(&mut self) {
         self.doubted.retain(|(broker, doubt)| match doubt {
             Doubt::OlderCopy => self.replicas.contains(broker) && !self.isr.contains(broker),
             Doubt::Unconfirmed { .. } => {
-                self.elr.contains(broker) || (self.isr.is_empty() && lost_logs.contains(broker))
+                self.elr.contains(broker) || (self.isr.is_empty() && self.replicas.contains(broker))
             }
         });
     }
@@ -285,7 +285,8 @@ impl<'a> PartitionChange<'a> {
         let is_allowed =
             self.election == Election::Unclean || self.settings.has(PlantedBug::UncleanElectionWithoutPermission);
         if is_allowed {
-            let is_current = |broker: &BrokerId| is_intact(broker) && !self.is_doubted(*broker);
+            let is_current =
+                |broker: &BrokerId| is_intact(broker) && !self.doubted.contains(&(*broker, Doubt::OlderCopy));
             active().find(is_current).or_else(|| active().find(is_intact)).or_else(|| active().next())
         } else {
             active().find(|broker| (is_sole || is_most_advanced(broker)) && is_intact(broker))

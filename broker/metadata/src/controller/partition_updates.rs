@@ -110,7 +110,7 @@ pub(super) fn after_restart(
             // A later start does not make the volume any newer, although its metadata log has caught up meanwhile.
             _ if partition.doubt(broker).is_some() => partition.doubt(broker),
             LogsAfterRestart::Complete => None,
-            _ if !is_eligible || settings.has(PlantedBug::KilledReplicaTrusted) => None,
+            _ if settings.has(PlantedBug::KilledReplicaTrusted) => None,
             _ => doubt_after_unclean_stop(image, partition, broker, metadata),
         };
         change.doubted.retain(|(doubted, _)| *doubted != broker);
@@ -118,7 +118,7 @@ pub(super) fn after_restart(
     })
 }
 
-/// The doubt about an eligible replica whose volume has the metadata up to `metadata`. There is none if that includes the
+/// The doubt about a replica that was eligible, and whose volume has the metadata up to `metadata`. There is none if that includes the
 /// removal of all other replicas from the ISR: even a snapshot of the volume then has all committed records that they have.
 fn doubt_after_unclean_stop(
     image: &Image,

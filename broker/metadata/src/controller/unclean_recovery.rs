@@ -116,7 +116,12 @@ fn most_advanced(
                 log.end.offset > 0 && log.end == elected
             }
         });
-        is_covered || (confirmation::is_unseen(partition, lost, leader) && !partition.is_older_copy(leader))
+        // A replica that stayed in the ISR for longer got every record that was committed with the lost one.
+        let mut later = last_known().skip_while(|replica| replica.broker != lost).map(|replica| replica.broker);
+        let was_outlasted = later.any(|broker| present.contains(&broker) && !partition.is_older_copy(broker));
+        is_covered
+            || was_outlasted
+            || (confirmation::is_unseen(partition, lost, leader) && !partition.is_older_copy(leader))
     };
     // A broker that has returned without its log brings no more records, however long the controller waits.
     let is_dispensable = |broker: &BrokerId| {

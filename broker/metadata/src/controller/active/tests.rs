@@ -142,7 +142,9 @@ fn only_elections_that_may_lose_records_are_counted() {
     assert_eq!([test.controller.take_unclean_elections(), test.controller.take_unclean_elections()], [1, 0]);
     // The partition is still marked as recovering when its leader leaves and returns with its log.
     test.handle(ControllerEvent::BrokerReplaced(BrokerId(2)));
-    let next = RegisterBroker { incarnation: Uuid::from_u128(9), ..start_of(2) };
+    let metadata_at_start =
+        odradek_model::LogPosition { epoch: test.replayed.epoch(), end: test.replayed.end_offset() };
+    let next = RegisterBroker { incarnation: Uuid::from_u128(9), metadata_at_start, ..start_of(2) };
     test.handle(ControllerEvent::Command(1, ControllerCommand::RegisterBroker(next)));
     test.handle(ControllerEvent::Heartbeat(2, test.heartbeat(2)));
     assert_eq!(test.replayed.leadership_count(BrokerId(2)), 2);

@@ -283,7 +283,8 @@ fn after_a_power_failure_only_topics_that_always_fsynced_each_record_keep_their_
     assert_eq!(["flushed", "usual", "later", "once"].map(always), [true, false, false, false]);
     // With a new data folder the log is lost nevertheless.
     cluster.restart(1, |start| start.directory_id = DirectoryId(Uuid::from_u128(99)));
-    assert_eq!(cluster.show("flushed"), "1,2 | 2 @ 3.4 | 2 |  | lost 1");
+    assert_eq!(cluster.show("flushed"), "1,2 | none @ 3.4 |  | 2 | lost 1");
+    assert!(cluster.partition("flushed", 0).is_unconfirmed(BrokerId(2)), "its next heartbeat elects it");
 }
 
 #[test]
