@@ -62,6 +62,11 @@ impl ReportedLogs {
         self.of(broker).filter(|_| is_intact && is_active(image, broker))
     }
 
+    /// Whether both brokers have reported their logs, and the first one ends later.
+    pub(super) fn is_ahead(&self, broker: BrokerId, other: BrokerId) -> bool {
+        self.of(broker).zip(self.of(other)).is_some_and(|(report, other)| report.log.end > other.log.end)
+    }
+
     /// How long the broker of this report has waited for an election.
     pub(super) fn age_ms(&self, report: &Report) -> i64 {
         self.now - report.first_at

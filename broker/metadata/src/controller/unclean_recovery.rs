@@ -58,7 +58,8 @@ pub(super) fn decide(
             let min_isr = effective_min_isr(topic, partition, &settings.topic_defaults);
             let Some((leader, missing)) = most_advanced(image, settings, partition, min_isr, logs) else { continue };
             change.election = Election::MostAdvanced(leader);
-            change.skips_replicas = missing.iter().any(|broker| !partition.lost_logs.contains(broker));
+            change.skips_replicas =
+                missing.iter().any(|broker| !partition.lost_logs.contains(broker) || logs.is_ahead(*broker, leader));
             (leader, Some(missing))
         };
         let record = change.build(|broker| is_active(image, broker));
@@ -123,13 +124,18 @@ fn most_advanced(
             || was_outlasted
             || (confirmation::is_unseen(partition, lost, leader) && !partition.is_older_copy(leader))
     };
-    // A broker that has returned without its log brings no more records, however long the controller waits.
+    // A broker that has returned without its log brings no more records. If the rest of its log is still the most advanced one,
+    // an administrator gets until the timeout to choose it.
+    let is_late = logs.waited_ms >= logs.timeout_ms;
     let is_dispensable = |broker: &BrokerId| {
-        is_lost(broker) && is_active(image, *broker) && (has_last_leader || has_intact_copy || had_no_more(*broker))
+        is_lost(broker)
+            && is_active(image, *broker)
+            && (is_late || !logs.is_ahead(*broker, leader))
+            && (has_last_leader || has_intact_copy || had_no_more(*broker))
     };
     // A log that was closed cleanly is complete, however long its broker stays away. An administrator can unregister it.
     let is_closed = |id: &BrokerId| image.broker(*id).is_some_and(|broker| broker.shutting_down_at.is_some());
     let awaits_complete_log = partition.elr.iter().any(|broker| missing.contains(broker) && is_closed(broker));
-    let has_timed_out = logs.waited_ms >= logs.timeout_ms && has_last_leader && !awaits_complete_log;
+    let has_timed_out = is_late && has_last_leader && !awaits_complete_log;
     (missing.iter().all(is_dispensable) || has_timed_out).then_some((leader, missing))
 }

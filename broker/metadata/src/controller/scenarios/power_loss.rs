@@ -266,6 +266,8 @@ fn a_lost_log_is_no_candidate() {
     let damaged = vec![test.cluster.key("t", 0)];
     test.boot_all(&[2, 3]);
     test.boot_with(1, |start| start.damaged_logs = damaged);
-    assert_eq!([1, 2, 3].map(|id| test.report(id, 0, 100 - i64::from(id))), [None, None, Some(vec![1])]);
+    assert_eq!([1, 2, 3].map(|id| test.report(id, 0, 100 - i64::from(id))), [None, None, None]);
+    test.now += UNCLEAN_RECOVERY_TIMEOUT_MS;
+    assert_eq!(test.report(3, 0, 97), Some(vec![1]));
     assert_eq!(test.leader(), Some(2));
 }
