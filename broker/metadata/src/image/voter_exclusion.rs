@@ -26,7 +26,8 @@ impl Image {
     /// The record that skips all producer ids which lost records may have allocated. Otherwise a new producer could get the
     /// id of a running one, and its batches would be dropped as duplicates.
     pub fn skip_lost_producer_ids(&self) -> Record {
-        let next_producer_id = self.next_producer_id + PRODUCER_ID_JUMP;
+        // The same copies may be restored twice, but the epoch of the Lease does not repeat.
+        let next_producer_id = self.next_producer_id.saturating_add(PRODUCER_ID_JUMP + (self.epoch << 30));
         ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id }.into()
     }
 

@@ -38,7 +38,7 @@ impl<S: QuorumStorage> QuorumMember<S> {
         if self.is_sole_voter() && self.logged_awaited.insert(self.me.broker_id) {
             warn!(
                 "this broker is the sole voter and its metadata log was damaged, so there is no controller; restore its \
-                 volume, or exclude it (docs/guides/operating.md, \"A damaged metadata log\")"
+                 volume (docs/guides/operating.md, \"A damaged metadata log\")"
             );
         }
     }
