@@ -140,6 +140,11 @@ impl LogReader {
 }
 
 impl SegmentVerification {
+    /// The offset after the part of the log that this verifies.
+    pub fn end_offset(&self) -> Offset {
+        self.offsets.end
+    }
+
     /// Verifies the next batches: at least one, and otherwise about `max_bytes`. Blocks.
     ///
     /// # Errors

@@ -272,7 +272,7 @@ impl Budget {
     /// responses. `None` if it must not even contain the first batch, which is otherwise always allowed: the flow leaves three
     /// quarters of the budget unread, or has a part in a flood of unread responses.
     pub fn read_allowance(&self, flow: &Flow) -> Option<usize> {
-        // Usually little is unread, and the look-up with its lock is not needed.
+        // Usually little is unread, and the lookup with its lock is not needed.
         let unread = if self.unread.load(Ordering::Relaxed) > self.total / 8 { self.unread_of(flow) } else { 0 };
         let is_withheld = unread > self.total / 4 * 3 || (unread > 0 && self.is_flooded_with_unread());
         // Reads in progress do not count for their flow yet, and two large ones could take the whole budget. So its last

@@ -124,15 +124,23 @@ fn facts<'a>(
     entry: &mut RepairEntry,
 ) -> Option<RepairFacts<'a>> {
     let partition = image.partition(key).filter(|partition| partition.replicas.contains(&replicas.id))?;
-    let (condition, high_watermark) = if let Some(replica) = replicas.replica(key) {
+    let (condition, damaged_ranges, high_watermark) = if let Some(replica) = replicas.replica(key) {
         entry.last_fetch_epoch = entry.last_fetch_epoch.max(replica.last_fetch_epoch());
-        (replica.condition(), replica.status().high_watermark)
+        (replica.condition(), replica.damage().len(), replica.status().high_watermark)
     } else {
         let at = TopicPartition { topic: entry.shown.topic.clone(), partition: key.partition };
-        (LogCondition::Offline, replicas.folder.previous_high_watermark(&at))
+        (LogCondition::Offline, 0, replicas.folder.previous_high_watermark(&at))
     };
     let last_fetch_epoch = entry.last_fetch_epoch;
-    Some(RepairFacts { local: replicas.id, image, partition, condition, high_watermark, last_fetch_epoch })
+    Some(RepairFacts {
+        local: replicas.id,
+        image,
+        partition,
+        condition,
+        damaged_ranges,
+        high_watermark,
+        last_fetch_epoch,
+    })
 }
 
 // === impl RepairTask: the list of damaged replicas ===
@@ -344,7 +352,8 @@ fn log_state(shown: &DamagedReplica, before: RepairState, state: RepairState) {
         ),
         RepairState::NoIntactCopy => tracing::error!(
             %topic, partition, file, first_offset, last_offset, reason,
-            "no other replica has the damaged records; restore them from a backup, or give them up with DeleteRecords"
+            "no other replica has the damaged records; restore them from a backup, or give them up (see \"Without another \
+             replica\" in docs/protocol/log.md)"
         ),
         RepairState::Repairing | RepairState::Copying => {}
     }

@@ -146,7 +146,13 @@ fn verify(
             None => replica.verify_segment(offsets)?,
         };
         let Some(mut verification) = verification else { return Ok((ScrubProgress::LogEnd, 0)) };
-        match verification.run_step(max_bytes)? {
+        let step = match verification.run_step(max_bytes) {
+            // Retention or compaction has deleted or rewritten the segment. To start again could take for ever: a busy log loses
+            // its oldest segment faster than the scrubber reads it.
+            Err(ReadError::Outdated) => return Ok((ScrubProgress::Segment(verification.end_offset()), 0)),
+            step => step?,
+        };
+        match step {
             VerificationStep::Continue { bytes } => {
                 *running = Some(verification);
                 Ok((ScrubProgress::Partial, bytes))
@@ -166,8 +172,7 @@ fn verify(
     })();
     match step {
         Ok(step) => step,
-        // Retention, compaction or a truncation has changed the segment, so the next step starts again.
-        Err(LogError::Read(ReadError::Outdated)) if replica.is_open() => (ScrubProgress::Partial, 0),
+        // The log was closed or truncated.
         Err(LogError::Read(ReadError::Outdated)) => (ScrubProgress::LogEnd, 0),
         Err(error) => {
             tracing::warn!(

@@ -70,6 +70,8 @@ pub struct RepairFacts<'a> {
     pub partition: &'a PartitionImage,
     /// The condition of the log.
     pub condition: LogCondition,
+    /// The number of damaged ranges in the log.
+    pub damaged_ranges: usize,
     /// The last known high watermark of the replica.
     pub high_watermark: Offset,
     /// The highest leader epoch in which this process has fetched for the partition; -1 if there is none.
@@ -186,7 +188,7 @@ enum Phase {
     /// A change of the partition or of its live replicas ends the pause early.
     BackingOff {
         until: MonotonicTime,
-        seen: (PartitionEpoch, usize),
+        seen: (PartitionEpoch, usize, usize),
     },
     /// The log is intact, and the replica has not joined the ISR yet.
     CatchingUp,
@@ -444,7 +446,7 @@ impl ReplicaRepair {
     }
 }
 
-/// What may let an attempt succeed that has just failed.
-fn circumstances(facts: &RepairFacts<'_>) -> (PartitionEpoch, usize) {
-    (facts.partition.partition_epoch, facts.live_replicas().len())
+/// What may let an attempt succeed that has just failed. Other replicas may have the records of new damage.
+fn circumstances(facts: &RepairFacts<'_>) -> (PartitionEpoch, usize, usize) {
+    (facts.partition.partition_epoch, facts.live_replicas().len(), facts.damaged_ranges)
 }

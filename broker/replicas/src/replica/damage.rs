@@ -50,11 +50,6 @@ impl Replica {
         self.reader.is_damaged() || self.fetch_epochs.max.load(Ordering::Relaxed) < LeaderEpoch::MAX
     }
 
-    /// Whether the replica is neither closed nor offline.
-    pub(crate) fn is_open(&self) -> bool {
-        !self.lock().is_closed()
-    }
-
     /// The ranges of offsets that cannot be read, in order.
     pub(crate) fn damage(&self) -> Vec<LogDamage> {
         self.reader.damage()

@@ -51,7 +51,15 @@ impl Test {
         let (condition, high_watermark) = (*condition, *high_watermark);
         call(
             repair,
-            &RepairFacts { local: BrokerId(1), image, partition, condition, high_watermark, last_fetch_epoch: 0 },
+            &RepairFacts {
+                local: BrokerId(1),
+                image,
+                partition,
+                condition,
+                damaged_ranges: 1,
+                high_watermark,
+                last_fetch_epoch: 0,
+            },
             *now,
         )
     }

@@ -138,6 +138,7 @@ impl Process {
             image,
             partition,
             condition: if is_damaged { LogCondition::Damaged } else { LogCondition::Intact },
+            damaged_ranges: replica.partition.reader().damage().len(),
             high_watermark: replica.partition.high_watermark(),
             last_fetch_epoch: replica.last_fetch_epoch,
         })
