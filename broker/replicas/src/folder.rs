@@ -294,14 +294,16 @@ impl ReplicaFolder {
         if is_new && !is_created {
             self.create_partition_dir(spec)?;
         }
-        let (existed, first_dirty, (high_watermark, recovery_point, log_start_offset)) = {
+        let (existed, end_at_stop, first_dirty, (high_watermark, recovery_point, log_start_offset)) = {
             let mut previous = self.previous.lock().unwrap_or_else(PoisonError::into_inner);
             let existed = previous.contains(&at);
             if spec.is_new {
                 previous.remove(&at);
             }
             let known = if is_new { &Checkpoints::default() } else { &*previous };
-            (existed, known.first_dirty.get(&at).copied().unwrap_or(0), known.offsets(&at))
+            // A clean stop writes the log end as the recovery point.
+            let end_at_stop = previous.recovery_points.get(&at).copied().filter(|_| self.had_clean_shutdown);
+            (existed, end_at_stop, known.first_dirty.get(&at).copied().unwrap_or(0), known.offsets(&at))
         };
         let expected = ExpectedLog {
             existed,
@@ -345,9 +347,8 @@ impl ReplicaFolder {
         let id = NamedPartition { id: spec.topic_id, topic_partition: at };
         let (local, settings) = (spec.local.clone(), PartitionSettings::new(spec.settings));
         let mut partition = Partition::new(id, local, settings, log, high_watermark);
-        // A clean stop writes the log end as the recovery point.
-        if self.had_clean_shutdown && report.damage.is_some() && recovery_point > report.log_end_offset {
-            partition.set_lost_log_end(recovery_point);
+        if let Some(end) = end_at_stop.filter(|end| report.damage.is_some() && *end > report.log_end_offset) {
+            partition.set_lost_log_end(end);
         }
         Ok(OpenedLog { partition, report, has_stale_checkpoint })
     }

@@ -41,7 +41,7 @@ fn the_check_names_each_damaged_file_and_changes_nothing() {
     let mut dev = Dev::start(&["--data-dir", broker.to_str().unwrap(), "--no-registry", "--no-rest-proxy"]);
     dev.ok(&["topic", "create", "orders", "--partitions", "1", "--set", "segment.bytes=1048576"]);
     for _ in 0..10 {
-        dev.ok_with(&["produce", "orders", "--compression", "none"], &[b'x'; 300_000]);
+        dev.ok_with(&["produce", "orders", "--compression", "none"], &vec![b'x'; 300_000]);
     }
     assert_eq!(dev.terminate(), Some(0));
     for example in help_examples(BINARY.as_ref(), &["volume", "check"]).unwrap() {

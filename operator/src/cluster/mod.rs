@@ -269,8 +269,17 @@ fn event_type(condition: &Condition, was_available: bool) -> Option<EventType> {
         ("Ready" | "Available" | "Paused", "True") | ("ListenersReady", "False") => Some(EventType::Normal),
         // A new Cluster is not available yet.
         ("Available", "False") if condition.reason == "Deleting" || !was_available => None,
-        ("Stalled" | "NodeLost" | "NodeShared" | "DiskNearlyFull" | "ScaleDownBlocked", "True")
-        | (REPLICA_DAMAGED | TRUNCATION_REFUSED | DIRECTORIES_SET_ASIDE, "True")
+        (
+            "Stalled"
+            | "NodeLost"
+            | "NodeShared"
+            | "DiskNearlyFull"
+            | "ScaleDownBlocked"
+            | REPLICA_DAMAGED
+            | TRUNCATION_REFUSED
+            | DIRECTORIES_SET_ASIDE,
+            "True",
+        )
         | ("Available", "False") => Some(EventType::Warning),
         ("RolloutComplete", "False") => match condition.reason.as_str() {
             "Creating" | "Rolling" | "Scaling" => None,

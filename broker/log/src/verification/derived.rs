@@ -70,11 +70,11 @@ impl DerivedCheck {
         if matches!(control, Some(ControlRecord::Commit { .. })) {
             return;
         }
-        let is_entry = |entry: &&AbortedTransaction| {
+        let is_entry = |entry: &AbortedTransaction| {
             (entry.producer_id, entry.last_offset) == (header.producer_id, header.last_offset())
                 && first_offset.is_none_or(|first_offset| entry.first_offset <= first_offset)
         };
-        if self.aborted.as_ref().and_then(|aborted| aborted.get(*aborts)).filter(is_entry).is_some() {
+        if self.aborted.as_ref().and_then(|aborted| aborted.get(*aborts)).is_some_and(is_entry) {
             *aborts += 1;
         } else if first_offset.is_some() && matches!(control, Some(ControlRecord::Abort { .. })) {
             self.aborted = None;

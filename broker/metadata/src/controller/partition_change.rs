@@ -42,6 +42,7 @@ pub(super) enum Election {
 }
 
 /// A change of a partition. The fields hold the wanted next state.
+#[expect(clippy::struct_excessive_bools, reason = "independent properties of one change")]
 pub(super) struct PartitionChange<'a> {
     key: TopicIdPartition,
     /// The state before the change.

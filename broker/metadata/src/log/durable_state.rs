@@ -55,7 +55,7 @@ pub(super) struct DurableStateFile(Option<Arc<dyn DiskFile>>);
 
 impl DurableStateFile {
     /// Opens or creates the file. The caller fsyncs the directory.
-    pub(super) fn open(disk: &dyn Disk, dir: &Path) -> Result<Self, DiskError> {
+    pub(super) fn in_dir(disk: &dyn Disk, dir: &Path) -> Result<Self, DiskError> {
         match disk.open(&dir.join(FILE), OpenMode::Create) {
             Err(error) if error.is_no_space() && !disk.exists(&dir.join(FILE))? => Ok(Self(None)),
             opened => Ok(Self(Some(opened?))),

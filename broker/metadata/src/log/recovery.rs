@@ -107,7 +107,7 @@ impl MetadataLog {
             }
             clear_failed_sync(&*disk, dir)?;
         }
-        let durable_state = DurableStateFile::open(disk.as_ref(), dir)?;
+        let durable_state = DurableStateFile::in_dir(disk.as_ref(), dir)?;
         // A killed process may have renamed a promise or a snapshot into place without an fsync of the folder.
         disk.sync_dir(dir)?;
         for path in &replayed.obsolete {

@@ -144,7 +144,7 @@ impl FolderCheck {
         let id_file = dir.join("partition.metadata");
         match (read_topic_id(self.disk.as_ref(), dir)?, topic_id) {
             (None, _) if existed => {
-                findings.push(Finding::new(id_file, Consequence::Rebuilt, "the file is missing or corrupt"))
+                findings.push(Finding::new(id_file, Consequence::Rebuilt, "the file is missing or corrupt"));
             }
             (Some(found), Some(id)) if found != id => {
                 let reason = format!("the topic id is {found}, but the metadata has {id}");

@@ -62,7 +62,7 @@ impl World {
     pub(super) fn continue_restore(&mut self, attempts: u32) {
         match std::mem::take(&mut self.restore) {
             Restore::Planned { id, voter, .. } if attempts == 0 || voter != self.machines[id].voter => {
-                self.plan_snapshot()
+                self.plan_snapshot();
             }
             Restore::Planned { id, snapshot, .. } if self.sim.now >= self.quiet_until && self.may_restore(id) => {
                 self.begin_quiet_time(id);

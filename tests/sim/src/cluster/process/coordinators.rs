@@ -286,10 +286,10 @@ impl Process {
                 }
                 self.run_coordinator::<M>(key);
             }
-            // The disk has failed.
-            Some(Ok(Err(LoadError::Read { .. })) | Err(_)) | None => self.end_coordinator::<M>(key),
-            // The scrubber finds the corrupt batch, and another replica takes over.
-            Some(Ok(Err(LoadError::Batch { .. }))) => self.end_coordinator::<M>(key),
+            // The disk has failed, or a batch is corrupt. The scrubber finds that batch, and another replica takes over.
+            Some(Ok(Err(LoadError::Read { .. } | LoadError::Batch { .. })) | Err(_)) | None => {
+                self.end_coordinator::<M>(key)
+            }
             Some(Ok(Err(error))) => panic!("a journal that coordinators wrote cannot be loaded: {error}"),
         }
     }
