@@ -86,7 +86,7 @@ impl Sweep {
         });
         let Progress { finished, damages, losses, failures, .. } = progress.into_inner()?;
         println!("{finished} cases with {damages} damaged files and directories in {:.0?}", begun.elapsed());
-        println!("cases in which a single broker did not serve everything: {losses:?}");
+        println!("cases with an allowed loss, refusal or exception: {losses:?}");
         ensure!(
             failures.is_empty(),
             "{} of {finished} cases have failed:\n\n{}",

@@ -11,7 +11,7 @@ use super::ledger::{Ledger, OFFSETS_TOPIC, SHARE_STATE_TOPIC, Usage};
 use super::reading::{Fault, Symptom};
 use super::wire::crc32c;
 use anyhow::{Context, Result, ensure};
-use odradek_harness::{BrokerHost, Random, eventually};
+use odradek_harness::{BrokerHost, Election, Random, elect_leaders, eventually};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use std::time::Duration;
 /// How long the brokers that start first are alone. There is no event to wait for, since they may be unable to serve clients.
 const HEAD_START: Duration = Duration::from_secs(3);
 
-/// An allowed outcome other than serving everything. Only a single broker may have one.
+/// An allowed outcome other than serving everything without help. All but the last one are for a single broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Loss {
     /// The broker has refused to start, and has named the file.
@@ -30,6 +30,9 @@ pub(super) enum Loss {
     LostTail,
     /// The whole directory is an older copy, and the broker serves all that the copy contains.
     OlderDirectory,
+    /// The last in-sync replica of a topic with `min.insync.replicas=1` has returned with an empty volume. Nothing shows
+    /// whether it had committed records alone, so a person has to request the election. All records must survive that.
+    UncleanElection,
 }
 
 /// A damage that was applied.
@@ -85,12 +88,27 @@ impl<'a> Trial<'a> {
         }
         self.start()?;
         self.wait_for_scrubber()?;
+        let is_volume_empty =
+            self.wounds.iter().any(|wound| wound.target == WHOLE_DIRECTORY && wound.damage == Damage::Empty);
+        let has_needed_election = is_volume_empty && self.elect_for_empty_volume()?;
         audit_strictly(&mut self.cluster, &mut self.ledger, self.timeout)?;
         self.check_writes()?;
         if self.fixture.has_scrubber {
             self.cluster.wait_for_metric(self.case.victim, DAMAGED_REPLICAS, |replicas| replicas == 0)?;
         }
-        Ok(BTreeSet::new())
+        Ok(has_needed_election.then_some(Loss::UncleanElection).into_iter().collect())
+    }
+
+    /// Requests an unclean election once only topics with `min.insync.replicas=1` are out of sync. Returns whether one needed it.
+    fn elect_for_empty_volume(&self) -> Result<bool> {
+        let (mut client, victim) = (self.cluster.client(), self.case.victim);
+        let address = self.cluster.brokers.host(victim)?.client;
+        eventually(self.timeout, || {
+            for (topic, placement) in client.topics(victim)? {
+                ensure!(placement.isr.len() == self.case.brokers || topic.ends_with(".isr1"), "{topic}: {placement:?}");
+            }
+            Ok(elect_leaders(address, Election::Unclean, self.timeout)? > 0)
+        })
     }
 
     fn stop_victim_alone(&mut self) -> Result<()> {
