@@ -77,6 +77,8 @@ struct LargeRequest {
 #[derive(Debug, Default)]
 struct FlowShare {
     bytes: AtomicUsize,
+    /// The part of them that is for the records in unread responses.
+    records: AtomicUsize,
 }
 
 /// A connection whose requests are charged to a budget.
@@ -116,7 +118,7 @@ impl BudgetConnection {
         state.growing.insert(id, growing);
         drop(state);
         let request = RequestCharge { id, is_growing: true, connection: Arc::clone(self) };
-        Charge { budget: Arc::clone(&self.budget), bytes: 0, request: Some(request), unread: None }
+        Charge { budget: Arc::clone(&self.budget), bytes: 0, request: Some(request), unread: None, records: 0 }
     }
 
     /// What the connection has received since the last measurement; `None` if that says nothing about the client.
@@ -245,16 +247,22 @@ impl Budget {
         let bytes = requested.min(free).max(minimum);
         self.used.fetch_add(bytes, Ordering::Relaxed);
         drop(state);
-        Charge { budget: Arc::clone(self), bytes, request: None, unread: None }
+        Charge { budget: Arc::clone(self), bytes, request: None, unread: None, records: 0 }
     }
 
     /// Charges a response that a client of this flow does not read as fast as it is written. Never waits.
     pub fn charge_unread(self: &Arc<Self>, flow: Flow, bytes: usize) -> Charge {
-        let share = self.share(flow);
+        self.charge_unread_with_records(flow, bytes, 0)
+    }
+
+    /// As [`Self::charge_unread`], for a response of which up to `records` bytes are records.
+    pub fn charge_unread_with_records(self: &Arc<Self>, flow: Flow, bytes: usize, records: usize) -> Charge {
+        let (share, records) = (self.share(flow), records.min(bytes));
+        share.records.fetch_add(records, Ordering::Relaxed);
         share.bytes.fetch_add(bytes, Ordering::Relaxed);
         self.unread.fetch_add(bytes, Ordering::Relaxed);
         self.used.fetch_add(bytes, Ordering::Relaxed);
-        Charge { budget: Arc::clone(self), bytes, request: None, unread: Some(share) }
+        Charge { budget: Arc::clone(self), bytes, request: None, unread: Some(share), records }
     }
 
     /// The responses that the clients of a flow have not read.
@@ -264,8 +272,14 @@ impl Budget {
     }
 
     /// Whether the unread responses of a flow take more than half of the budget. Its expensive requests then wait.
+    ///
+    /// Records do not count: [`Self::read_allowance`] limits them, and ordinary consumers leave them unread between two polls.
     pub fn has_too_much_unread(&self, flow: &Flow) -> bool {
-        self.unread_of(flow) > self.total / 2
+        let shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        shares.get(flow).and_then(Weak::upgrade).is_some_and(|share| {
+            let records = share.records.load(Ordering::Relaxed);
+            share.bytes.load(Ordering::Relaxed).saturating_sub(records) > self.total / 2
+        })
     }
 
     /// How many bytes of records the next response to a flow may contain: half of the budget, less the flow's unread
@@ -363,6 +377,8 @@ pub struct Charge {
     request: Option<RequestCharge>,
     /// The flow of an unread response.
     unread: Option<Arc<FlowShare>>,
+    /// The part of `bytes` that is for the records in an unread response.
+    records: usize,
 }
 
 /// The part of a charge for a request.
@@ -423,6 +439,9 @@ impl Charge {
         if let Some(share) = &self.unread {
             self.budget.unread.fetch_sub(surplus, Ordering::Relaxed);
             share.bytes.fetch_sub(surplus, Ordering::Relaxed);
+            let records = self.records.min(surplus);
+            self.records -= records;
+            share.records.fetch_sub(records, Ordering::Relaxed);
         }
         if let Some(request) = &self.request {
             match &mut state.large {

@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::held_responses::HeldResponses;
 use self::rare_events::{Interruption, Interruptions, RareEvents};
-use super::budget::Budget;
+use super::budget::{Budget, Charge};
 use super::connection_quota::ConnectionPermit;
 use super::direct_wake::{is_guest, on_own_runtime};
 use super::fair_queue::FairQueue;
@@ -240,11 +240,19 @@ impl<'a> Pipeline<'a> {
         if is_guest() && !self.admits_guest() {
             return context.waker().wake_by_ref();
         }
+        let mut uncharged = 0;
         for request in &mut self.requests {
-            let was_complete = matches!(request.state, State::Complete(_));
+            if matches!(request.state, State::Complete(_)) {
+                continue;
+            }
+            // One append can wake all Fetch requests of the connection. Each has to see what the earlier ones have copied.
+            if uncharged > UNCHARGED_RESPONSE {
+                self.held.add_bytes(std::mem::take(&mut uncharged));
+            }
             request.state.advance(context);
-            if !was_complete && let State::Complete(outcome) = &request.state {
+            if let State::Complete(outcome) = &request.state {
                 let bytes = outcome.bytes_in_memory();
+                uncharged += bytes;
                 request.bytes += bytes;
                 self.bytes += bytes;
             }
@@ -562,7 +570,9 @@ async fn write_response(
     let (flow, unread) = (connection.flow(), writer.bytes_in_memory());
     let stalled = Stalled { after: limits.stall_timeout(), memory: &limits.responses, flow: &flow };
     // Unlike the response's own charge, this one covers all of its bytes and counts towards the client's share.
-    let unread = (unread > UNCHARGED_RESPONSE).then(|| limits.responses.charge_unread(flow.clone(), unread));
+    let records = charge.as_ref().map_or(0, Charge::bytes);
+    let unread = (unread > UNCHARGED_RESPONSE)
+        .then(|| limits.responses.charge_unread_with_records(flow.clone(), unread, records));
     drop(charge);
     let time = limits.write_time + Duration::from_secs(writer.len() as u64 / limits.slowest_bytes_per_second);
     let written = timeout(time, writer.write(transport, stalled)).await;

@@ -62,6 +62,11 @@ pub(crate) struct QuotaClient {
 }
 
 impl QuotaClient {
+    /// The length of the client id, which can be 32 KiB.
+    pub(crate) fn client_id_bytes(&self) -> usize {
+        self.client_id.len()
+    }
+
     fn subject(&self) -> QuotaSubject<'_> {
         QuotaSubject::Client { user: &self.connection.principal().name, client_id: &self.client_id }
     }

@@ -26,6 +26,8 @@ const READ_PARTITION_BYTES: usize = 1 << 10;
 /// One request with this many partitions fits into the 64 KiB that each connection may have. So an ordinary consumer takes no
 /// lock, and can wait even if other clients with its principal have used up the share.
 const MAX_UNCHARGED_PARTITIONS: usize = 60;
+/// The rack and the client id of such a request may have this many bytes together.
+const MAX_UNCHARGED_NAME_BYTES: usize = 1 << 10;
 /// The throttle of a client beyond its share. It would otherwise repeat its request at once.
 const BACKOFF_MS: i64 = 100;
 
@@ -93,14 +95,21 @@ impl FetchLimits {
         }
     }
 
-    /// Permits a request to wait for records of existing partitions. `None` if it has to respond now.
-    pub(crate) fn permit_wait(&self, account: &FetchAccount, partitions: usize) -> Option<WaitPermit> {
-        let bytes = WAIT_BYTES + partitions * WAITING_PARTITION_BYTES;
-        permit(&self.waits, account, bytes, partitions <= MAX_UNCHARGED_PARTITIONS)
+    /// Permits a request to wait for records of existing partitions. `name_bytes` is the memory of the rack and the client id
+    /// that it keeps. `None` if it has to respond now.
+    pub(crate) fn permit_wait(
+        &self,
+        account: &FetchAccount,
+        partitions: usize,
+        name_bytes: usize,
+    ) -> Option<WaitPermit> {
+        let bytes = WAIT_BYTES + partitions * WAITING_PARTITION_BYTES + name_bytes;
+        let is_small = partitions <= MAX_UNCHARGED_PARTITIONS && name_bytes <= MAX_UNCHARGED_NAME_BYTES;
+        permit(&self.waits, account, bytes, is_small)
     }
 
-    /// Permits a request to wait for the disk. `name_bytes` is the memory of the names of unknown topics in it. `None` if it
-    /// has to respond without records.
+    /// Permits a request to wait for the disk. `name_bytes` is the memory of its rack, its client id and the names of unknown
+    /// topics in it. `None` if it has to respond without records.
     pub(crate) fn permit_disk_read(
         &self,
         account: &FetchAccount,

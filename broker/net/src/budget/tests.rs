@@ -124,3 +124,18 @@ async fn charge_available_takes_free_bytes_and_at_least_the_minimum() {
     big.shrink_to(10);
     assert_eq!(budget.used(), 60);
 }
+
+#[test]
+fn unread_records_limit_reads_but_not_other_requests() {
+    let (budget, flow) = (Budget::new(TOTAL), Flow::new(None, [127, 0, 0, 1].into()));
+    let small = budget.charge_unread(flow.clone(), KIB);
+    let records = budget.charge_unread_with_records(flow.clone(), 800 * KIB, 799 * KIB);
+    assert_eq!(budget.read_allowance(&flow), None);
+    assert!(!budget.has_too_much_unread(&flow));
+    drop(records);
+    assert!(budget.read_allowance(&flow).is_some());
+    let large = budget.charge_unread(flow.clone(), TOTAL / 2);
+    assert!(budget.has_too_much_unread(&flow));
+    drop((small, large));
+    assert_eq!(budget.used(), 0);
+}

@@ -32,6 +32,12 @@ impl<'a> HeldResponses<'a> {
         }
     }
 
+    /// Adds responses that have just become complete, until [`Self::set_bytes`] is called again.
+    pub(super) fn add_bytes(&mut self, more: usize) {
+        let charged = self.charge.as_ref().map_or(0, Charge::bytes);
+        self.set_bytes(charged + more);
+    }
+
     /// Ready if the connection has to be closed: it has held responses for some time, and others need the memory. That
     /// may be its own earlier request, which waits until its client has fewer unread responses.
     pub(super) fn poll_must_close(&mut self, context: &mut Context<'_>) -> Poll<()> {

@@ -75,7 +75,8 @@ pub(crate) fn handle(
         .min(quota.as_ref().map_or(usize::MAX, |client| broker.client_quotas.largest_fetch(client)));
     let account = FetchAccount::new(context.connection, false);
     // A client beyond its share does not wait, and one with too many unread responses gets no records.
-    let permit = (!wait.is_zero()).then(|| broker.fetch_limits.permit_wait(&account, partitions.len()));
+    let name_bytes = quota.as_ref().map_or(0, QuotaClient::client_id_bytes);
+    let permit = (!wait.is_zero()).then(|| broker.fetch_limits.permit_wait(&account, partitions.len(), name_bytes));
     let allowance = broker.reads.read_allowance(&account.flow);
     let is_limited = matches!(permit, Some(None)) || allowance.is_none();
     let max_bytes = max_bytes.min(allowance.unwrap_or(0).max(SEND_FROM));

@@ -146,14 +146,28 @@ impl ResolvedFetch {
 
     /// Permits the request to wait for records. Otherwise throttles the client, which has to get its response now.
     pub(super) fn permit_wait(&self, broker: &Broker) -> Option<WaitPermit> {
-        self.back_off_without(broker.fetch_limits.permit_wait(&self.account, self.partitions.len()))
+        self.back_off_without(broker.fetch_limits.permit_wait(
+            &self.account,
+            self.partitions.len(),
+            self.client_bytes(),
+        ))
     }
 
     /// As [`Self::permit_wait`], for a read from the disk.
     pub(super) fn permit_disk_read(&self, broker: &Broker) -> Option<WaitPermit> {
         let unknown = self.partitions.iter().filter(|partition| partition.replica.is_err());
-        let name_bytes = unknown.map(|partition| partition.requested.topic.name.len()).sum();
+        let name_bytes =
+            unknown.map(|partition| partition.requested.topic.name.len()).sum::<usize>() + self.client_bytes();
         self.back_off_without(broker.fetch_limits.permit_disk_read(&self.account, self.partitions.len(), name_bytes))
+    }
+
+    /// The memory of the rack and the client id, whose lengths the client chooses.
+    fn client_bytes(&self) -> usize {
+        let rack_bytes = match &self.client {
+            FetchClient::Consumer { rack, .. } => rack.len(),
+            FetchClient::Follower { .. } => 0,
+        };
+        rack_bytes + self.quota_client.as_ref().map_or(0, QuotaClient::client_id_bytes)
     }
 
     fn back_off_without(&self, permit: Option<WaitPermit>) -> Option<WaitPermit> {

@@ -180,6 +180,9 @@ impl Pass<'_> {
         let Some(plan) = planned.map_err(|error| self.note_refusal(partition, error)).ok().flatten() else {
             return Ok(());
         };
+        if self.pause_if_withheld() {
+            return Ok(());
+        }
         let read = Read {
             log,
             plan,
@@ -191,7 +194,14 @@ impl Pass<'_> {
         let found = match read.run(broker, Thread::Connection) {
             Ok(found) => found,
             Err(_) if self.has_records() => return Ok(()),
-            Err(thread) => read.run_elsewhere(broker, &account.flow, thread).await,
+            Err(thread) => {
+                let found = read.run_elsewhere(broker, &account.flow, thread).await;
+                // Other requests of the client may have responded meanwhile.
+                if self.pause_if_withheld() {
+                    return Ok(());
+                }
+                found
+            }
         };
         let found = match found {
             Ok(found) => found,
@@ -222,6 +232,16 @@ impl Pass<'_> {
             self.result.deliveries.insert(partition, Delivery { replica: read.log.replica, acquired, records, file });
         }
         Ok(())
+    }
+
+    /// Whether the client has too many unread responses to get records now. The pass is then repeated after a pause. Each pass
+    /// has to ask, since one append can wake thousands of requests that would each copy its batch.
+    fn pause_if_withheld(&mut self) -> bool {
+        let is_withheld = self.fetch.session.driver.broker.reads.read_allowance(&self.fetch.account.flow).is_none();
+        if is_withheld {
+            self.next = self.next.max(Next::Pause);
+        }
+        is_withheld
     }
 
     /// Java's client throws at a partition with an error of the session or the coordinator, so these are not reported.
