@@ -127,7 +127,7 @@ fn the_wait_for_absent_replicas_is_bounded_and_outlasts_a_restart() {
         let epoch = test.cluster.epoch(3);
         test.cluster.restart(3, |start| start.clean_shutdown_of = Some(epoch));
         test.cluster.set(3, BrokerState::Unfenced);
-        let report = |test: &mut Outage| present.iter().filter_map(|id| test.report(*id, &log(&[(0, 10)]))).next();
+        let report = |test: &mut Outage| present.iter().find_map(|id| test.report(*id, &log(&[(0, 10)])));
         assert_eq!(report(&mut test), None);
         test.now = wait_ms - 1;
         assert_eq!(report(&mut test), None);

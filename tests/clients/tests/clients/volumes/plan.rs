@@ -9,11 +9,14 @@ use anyhow::Result;
 use odradek_harness::Random;
 use std::collections::BTreeMap;
 
+/// Where a file exists: after which kind of stop, on which broker, and with which path.
+type Place = (Stop, i32, String);
+
 /// The cases for one size of cluster. `filter` lists parts of the wanted `KIND:DAMAGE`, separated by commas.
 pub(super) fn cases(brokers: usize, fixtures: &[(Stop, &Fixture)], seed: u64, filter: &str) -> Result<Vec<Case>> {
     let mut random = Random::new(seed ^ brokers as u64);
     // Some files exist only after one kind of stop, or only on some brokers.
-    let mut places: BTreeMap<(String, Damage), Vec<(Stop, i32, String)>> = BTreeMap::new();
+    let mut places: BTreeMap<(String, Damage), Vec<Place>> = BTreeMap::new();
     for (stop, fixture) in fixtures {
         for victim in 0..brokers as i32 {
             let volume = fixture.volume(victim);
