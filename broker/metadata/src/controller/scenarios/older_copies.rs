@@ -193,13 +193,18 @@ fn a_damaged_last_leader_is_replaced_only_if_it_cannot_have_had_more_records() {
             test.metadata_end.end = test.cluster.image.end_offset();
         }
         let damaged = vec![test.cluster.key("t", 0)];
-        // As a real broker does, it reports the damage with a second registration.
-        let mut again = start_of(3);
-        test.start(3, |start| {
+        // As a real broker does, it reports the damage with a second registration, before it is unfenced.
+        let (mut again, epoch) = (start_of(3), test.cluster.epoch(3));
+        test.cluster.restart(3, |start| {
+            start.metadata_at_start = test.metadata_end;
+            if has_led_alone {
+                start.clean_shutdown_of = Some(epoch);
+            }
             start.boot_id = "another".into();
             again = RegisterBroker { damaged_logs: damaged, ..start.clone() };
         });
         test.cluster.register(&again).expect("registers");
+        test.cluster.set(3, BrokerState::Unfenced);
         test.report(3, &ReplicaLog { high_watermark, ..log(&[(0, own_end)]) });
         assert_eq!([1, 2].map(|id| test.report(id, &log(&[(0, 10)]))), [None, leader]);
     }
