@@ -105,7 +105,7 @@ impl<'a> Trial<'a> {
         let address = self.cluster.brokers.host(victim)?.client;
         eventually(self.timeout, || {
             for (topic, placement) in client.topics(victim)? {
-                ensure!(placement.isr.len() == self.case.brokers || topic.ends_with(".isr1"), "{topic}: {placement:?}");
+                ensure!(placement.isr.len() == self.case.brokers || topic.contains(".isr1"), "{topic}: {placement:?}");
             }
             Ok(elect_leaders(address, Election::Unclean, self.timeout)? > 0)
         })

@@ -288,7 +288,7 @@ impl Process {
             }
             // The disk has failed, or a batch is corrupt. The scrubber finds that batch, and another replica takes over.
             Some(Ok(Err(LoadError::Read { .. } | LoadError::Batch { .. })) | Err(_)) | None => {
-                self.end_coordinator::<M>(key)
+                self.end_coordinator::<M>(key);
             }
             Some(Ok(Err(error))) => panic!("a journal that coordinators wrote cannot be loaded: {error}"),
         }
