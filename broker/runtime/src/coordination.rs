@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What the configuration says about the quorum of the metadata log: the controller Lease (in the data folder, in
 //! memory, in a shared file, or on Kubernetes), timeouts, and the known brokers.
-use std::path::Path;
 use std::sync::Arc;
 
 use odradek_disk::Disk;
@@ -34,10 +33,12 @@ pub(crate) enum ConfiguredLease<'a> {
 
 impl<'a> ConfiguredLease<'a> {
     pub(crate) fn new(config: &'a Config, disk: &Arc<dyn Disk>) -> Self {
-        let file = |path: &Path| Self::File(Arc::new(FileLease::at(Arc::clone(disk), path)));
+        let file = |lease: FileLease| Self::File(Arc::new(lease));
         match &config.coordination {
-            Coordination::SingleBroker => file(&config.data_folder.join(LEASE_FILE)),
-            Coordination::File(path) => file(path),
+            Coordination::SingleBroker => {
+                file(FileLease::of_single_broker(Arc::clone(disk), &config.data_folder.join(LEASE_FILE)))
+            }
+            Coordination::File(path) => file(FileLease::at(Arc::clone(disk), path)),
             Coordination::InProcess(lease) => Self::InProcess(Arc::clone(lease)),
             Coordination::Kubernetes { cluster_name } => Self::Kubernetes { cluster_name },
         }

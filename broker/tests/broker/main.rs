@@ -121,6 +121,8 @@ fn a_malformed_or_foreign_lease_is_reported_and_not_changed() {
     process.wait_until_ready();
     let lease = root.join("lease");
     let whole = std::fs::read_to_string(&lease).unwrap();
+    // Without its checksum, as an earlier version writes it. Otherwise each edit would be reported as a wrong checksum.
+    let whole = whole.replace("\"checksum\"", "\"unused\"");
     let holder = whole.split("\"holderIdentity\": ").nth(1).unwrap().lines().next().unwrap();
     let cases = [
         ("{", "EOF while parsing"),

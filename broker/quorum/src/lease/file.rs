@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The controller Lease of brokers on one machine: a JSON file, replaced atomically while its lock file is locked.
 //!
-//! A damaged file counts as a lost Lease, which the brokers recover (docs/protocol/coordination.md, "Lease recovery").
+//! A malformed file is reported and never overwritten, since it may not be a Lease at all. Only in the data directory of a single
+//! broker does it count as a lost Lease, which the broker recovers (docs/protocol/coordination.md, "Lease recovery").
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +25,8 @@ pub struct FileLease {
     path: PathBuf,
     /// Excludes brokers of the same process, which share this Lease. The lock file excludes other processes.
     writing: Mutex<()>,
+    /// Whether the file is in the data directory of the cluster's only broker.
+    is_private: bool,
     /// Whether the last read found the file damaged, so that the warning is not repeated.
     is_damaged: AtomicBool,
 }
@@ -64,7 +67,18 @@ impl Stored {
 impl FileLease {
     /// The Lease in this file, which need not exist yet.
     pub fn at(disk: Arc<dyn Disk>, path: &Path) -> Self {
-        Self { disk, path: path.to_owned(), writing: Mutex::default(), is_damaged: AtomicBool::new(false) }
+        Self {
+            disk,
+            path: path.to_owned(),
+            writing: Mutex::default(),
+            is_private: false,
+            is_damaged: AtomicBool::new(false),
+        }
+    }
+
+    /// As [`Self::at`], for the file in the data directory of a single broker. If that file is damaged, the Lease is lost.
+    pub fn of_single_broker(disk: Arc<dyn Disk>, path: &Path) -> Self {
+        Self { is_private: true, ..Self::at(disk, path) }
     }
 
     /// Creates the first Lease, durably. Only when a cluster is formatted: a missing Lease never starts a new cluster.
@@ -118,6 +132,9 @@ impl FileLease {
 impl ControllerLease for FileLease {
     fn read(&self) -> Result<Option<LeaseView>, LeaseError> {
         let found = self.read_file();
+        if !self.is_private {
+            return found;
+        }
         let was_damaged = self.is_damaged.swap(matches!(found, Err(LeaseError::Malformed(_))), Ordering::Relaxed);
         let Err(LeaseError::Malformed(reason)) = found else { return found };
         if !was_damaged {

@@ -25,7 +25,7 @@ fn change(epoch: i64, id: i32) -> LeaseChange {
 
 fn file(disk: &SimulatedDisk) -> FileLease {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    FileLease::at(disk, Path::new("/leases/controller.json"))
+    FileLease::of_single_broker(disk, Path::new("/leases/controller.json"))
 }
 
 fn file_disk() -> SimulatedDisk {
