@@ -637,6 +637,8 @@ fn after_unnoticed_loss(kept: usize, unclean_epoch: i32) -> Replicas {
     let mut replicas = Replicas::new(3, plain(1));
     replicas.unclean_epoch = Some(0);
     replicas.elect(2, 0, 0, &[2]);
+    // Otherwise it would join the ISR, and hold back the high watermark.
+    replicas.registered.change(0, |status| status.fenced = true);
     for batch in 1..=4 {
         replicas.append(2, 1);
         if batch <= kept {

@@ -53,7 +53,7 @@ pub(crate) struct Replicas {
     pub(crate) each: Vec<Replica>,
     pub(crate) now: MonotonicTime,
     pub(crate) settings: PartitionSettings,
-    /// The epoch of the last unclean election. Without one, every election may be unclean.
+    /// The epoch of the last unclean election. Without one, followers give up whatever their leader lacks.
     pub(crate) unclean_epoch: Option<LeaderEpoch>,
     compaction: Option<CompactionSettings>,
 }
@@ -183,7 +183,7 @@ impl Replicas {
         leader_epoch: LeaderEpoch,
         partition_epoch: i32,
     ) -> Vec<PartitionEffect> {
-        let (now, unclean_epoch) = (self.now, self.unclean_epoch.unwrap_or(leader_epoch));
+        let (now, unclean_epoch) = (self.now, self.unclean_epoch.unwrap_or(LeaderEpoch::MAX));
         self.on(follower).become_follower(
             Followership {
                 leader: id(leader),

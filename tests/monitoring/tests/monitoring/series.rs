@@ -16,7 +16,8 @@ const OPERATOR_PREFIX: &str = "odradek_operator_";
 pub(crate) const REGISTRY_PREFIX: &str = "odradek_registry_";
 pub(crate) const PROXY_PREFIX: &str = "odradek_rest_proxy_";
 /// Words that look like series.
-const OTHER_WORDS: [&str; 7] = [
+const OTHER_WORDS: [&str; 8] = [
+    "kafka_cleanshutdown",
     "kafka_exporter",
     "kafka_offset",
     "kafka_partition",
