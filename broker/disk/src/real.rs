@@ -278,7 +278,7 @@ impl DiskFile for RealFile {
     #[cfg(target_os = "linux")]
     fn read_without_caching(&self, buffer: &mut Vec<u8>, len: usize, offset: u64) -> Result<usize, DiskError> {
         use rustix::fs::{Advice, fadvise};
-        // Advice may fail without harm. With read-ahead, the next read would take its pages for those of another reader.
+        // Advice may fail without harm. With read-ahead, the next read would assume that another reader cached its pages.
         let _ = fadvise(&self.file, 0, None, Advice::Random);
         let _ = fadvise(&self.file, 0, None, Advice::NoReuse);
         let was_cached = self.is_cached(offset, len);

@@ -247,7 +247,7 @@ impl SegmentRepair {
         Ok(RewriteProgress::Complete)
     }
 
-    /// Adds those of another replica's batches that are proved to be the damaged ones. Returns whether there was any.
+    /// Adds the batches of another replica that are proved to be the damaged ones. Returns whether there was any.
     /// Blocks.
     ///
     /// # Errors
@@ -280,7 +280,7 @@ impl SegmentRepair {
         self.file.as_ref().map_or(0, |(_, len)| *len)
     }
 
-    /// Beyond the end of the damaged file, the offsets may be those of several lost segments. Each gets a file again.
+    /// Beyond the end of the damaged file, the offsets may belong to several lost segments. Each gets a file again.
     fn is_complete(&self) -> bool {
         let starts_segment = self.snapshots.contains(&self.next_offset) || self.position >= self.segment_bytes;
         self.next_offset >= self.end_offset || (self.position >= self.own_len().max(1) && starts_segment)

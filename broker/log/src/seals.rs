@@ -137,7 +137,7 @@ fn decode_header(header: &[u8]) -> Option<Offset> {
 pub(crate) struct StoredSeals {
     /// The broker has deleted no segment with records at or above this offset.
     pub(crate) log_start: Option<Offset>,
-    /// The last seal of each base offset, including those of deleted segments.
+    /// The last seal of each base offset, even if its segment is deleted.
     pub(crate) latest: BTreeMap<Offset, SegmentSeal>,
     /// Base offset, end offset and size of the segments that were replaced.
     replaced: BTreeSet<(Offset, Offset, u64)>,

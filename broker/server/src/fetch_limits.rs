@@ -18,8 +18,8 @@ const WAIT_BYTES: usize = 4 << 10;
 /// Memory of each of its partitions: the position (180 bytes), and the entries in the replica's two lists of waiters with
 /// their unused capacity.
 const WAITING_PARTITION_BYTES: usize = 512;
-/// What a request counts while it waits for the disk. With 512 MiB, at most 256 reads of one client are queued before those of
-/// another client.
+/// What a request counts while it waits for the disk. With 512 MiB, at most 256 reads of one client are queued ahead of
+/// another client's read.
 const DISK_READ_BYTES: usize = 64 << 10;
 /// Memory of each of its partitions: the position, a view of the log, and the part of the response.
 const READ_PARTITION_BYTES: usize = 1 << 10;

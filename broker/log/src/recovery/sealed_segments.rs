@@ -93,7 +93,7 @@ impl LogLoader<'_> {
                 if let Some(range) = self.find_damage(files, order, seal, &end)? {
                     let is_outdated = range.damage.kind == DamageKind::Outdated;
                     files.damage.push(range);
-                    // Readers must not reach a torn batch, and indexes of a part must not replace those of the whole.
+                    // Readers must not reach a torn batch, and partial indexes must not replace the complete ones.
                     files.sizes.insert(base, end.position);
                     if is_outdated || seal.is_none_or(|seal| seal.size != end.position) {
                         files.indexed.insert(base);

@@ -20,8 +20,8 @@ pub const LOGS_PER_CREATION_STEP: usize = 128;
 /// Up to this many logs are not divided, so that no step is left with too few for a sync of the volume.
 const MAX_UNDIVIDED_LOGS: usize = 2 * LOGS_PER_CREATION_STEP;
 
-/// The partitions whose logs are still to be created, by topic. No set is empty. Each step removes its entries, including
-/// those of partitions that were deleted, moved or opened meanwhile.
+/// The partitions whose logs are still to be created, by topic. No set is empty. Each step removes its entries, even if
+/// their partitions were deleted, moved or opened meanwhile.
 pub(super) type DeferredCreations = BTreeMap<TopicId, BTreeSet<i32>>;
 
 impl ReplicaManager {

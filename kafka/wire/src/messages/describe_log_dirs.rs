@@ -69,7 +69,7 @@ pub struct LogDirFindings {
     pub unrepaired: ReplicaFindings,
     /// Replicas that keep committed records which their leader lacks.
     pub refusing_truncation: ReplicaFindings,
-    /// Number of directories that the broker has set aside instead of deleting them, such as those of unknown topics.
+    /// Number of directories that the broker has set aside instead of deleting them, for example for unknown topics.
     pub set_aside_count: i32,
     /// Their total size in bytes.
     pub set_aside_bytes: i64,

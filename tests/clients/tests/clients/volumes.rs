@@ -23,7 +23,7 @@ use sweep::{Sweep, in_directory, variable};
 
 /// Damage that has lost records in earlier versions.
 const KNOWN_FAULTS: [&str; 8] = [
-    // The complete replicas truncated their logs to those of a restored volume.
+    // The complete replicas truncated their logs to match a restored volume.
     "brokers=3 start=first ./:Backup",
     "brokers=3 stop=kill ./:Snapshot",
     // Consumers skipped a lost segment, and the followers dropped a first segment that their leader had lost.

@@ -31,7 +31,7 @@ pub(super) enum Usage {
     Compacted,
     /// Every second transaction is aborted.
     Transactional,
-    /// A share group accepts all jobs except for those of the last batch.
+    /// A share group accepts all jobs except for the last batch.
     Queue,
 }
 
