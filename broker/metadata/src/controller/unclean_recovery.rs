@@ -108,22 +108,6 @@ fn most_advanced(
     let has_last_leader = last_leader.is_some_and(|last| present.contains(&last) && !partition.is_older_copy(last));
     // Each committed record reached at least `min_isr` replicas.
     let has_intact_copy = partition.replicas.iter().filter(|broker| has_lost_records(broker)).count() < min_isr;
-    let had_no_more = |lost: BrokerId| {
-        let is_covered = logs.of(lost).zip(end_of(leader)).is_some_and(|(Report { log, .. }, elected)| {
-            if log.high_watermark > log.end.offset {
-                // The log has lost its tail, and knows where that ended.
-                elected.offset >= log.high_watermark && elected >= log.end
-            } else {
-                log.end.offset > 0 && log.end == elected
-            }
-        });
-        // A replica that stayed in the ISR for longer got every record that was committed with the lost one.
-        let mut later = last_known().skip_while(|replica| replica.broker != lost).map(|replica| replica.broker);
-        let was_outlasted = later.any(|broker| present.contains(&broker) && !partition.is_older_copy(broker));
-        is_covered
-            || was_outlasted
-            || (confirmation::is_unseen(partition, lost, leader) && !partition.is_older_copy(leader))
-    };
     // A broker that has returned without its log brings no more records. If the rest of its log is still the most advanced one,
     // an administrator gets until the timeout to choose it.
     let is_late = logs.waited_ms >= logs.timeout_ms;
@@ -131,11 +115,39 @@ fn most_advanced(
         is_lost(broker)
             && is_active(image, *broker)
             && (is_late || !logs.is_ahead(*broker, leader))
-            && (has_last_leader || has_intact_copy || had_no_more(*broker))
+            && (has_last_leader
+                || has_intact_copy
+                || had_no_further_records(partition, logs, *broker, leader, &present))
     };
     // A log that was closed cleanly is complete, however long its broker stays away. An administrator can unregister it.
     let is_closed = |id: &BrokerId| image.broker(*id).is_some_and(|broker| broker.shutting_down_at.is_some());
     let awaits_complete_log = partition.elr.iter().any(|broker| missing.contains(broker) && is_closed(broker));
     let has_timed_out = is_late && has_last_leader && !awaits_complete_log;
     (missing.iter().all(is_dispensable) || has_timed_out).then_some((leader, missing))
+}
+
+/// Whether the replica on `lost`, whose log is damaged or gone, provably had no committed record that `leader` lacks. `present`
+/// are the candidates that have reported their logs, and `leader` is the most advanced of them.
+fn had_no_further_records(
+    partition: &PartitionImage,
+    logs: &ReportedLogs,
+    lost: BrokerId,
+    leader: BrokerId,
+    present: &[BrokerId],
+) -> bool {
+    let is_covered = logs.of(lost).zip(logs.of(leader)).is_some_and(|(Report { log, .. }, elected)| {
+        let elected = elected.log.end;
+        if log.high_watermark > log.end.offset {
+            // The log has lost its tail, and knows where that ended.
+            elected.offset >= log.high_watermark && elected >= log.end
+        } else {
+            log.end.offset > 0 && log.end == elected
+        }
+    });
+    // A replica that stayed in the ISR for longer got every record that was committed with the lost one.
+    let mut later = partition.last_known_isr.iter().map(|replica| replica.broker).skip_while(|broker| *broker != lost);
+    let was_outlasted = later.any(|broker| present.contains(&broker) && !partition.is_older_copy(broker));
+    is_covered
+        || was_outlasted
+        || (confirmation::is_unseen(partition, lost, leader) && !partition.is_older_copy(leader))
 }
