@@ -4,6 +4,7 @@
 mod check;
 mod checkpoint_updates;
 mod metadata_at_start;
+mod moved;
 mod partition_dirs;
 mod repair_files;
 mod set_aside;
@@ -26,6 +27,7 @@ use odradek_partition::{LocalBroker, Partition, PartitionSettings};
 use odradek_process::health::LogRecovery;
 
 pub use self::check::{Consequence, Finding, FolderCheck};
+pub use self::moved::{MovedReplica, MovedStep};
 use self::partition_dirs::KnownDir;
 pub use self::set_aside::{SetAsideDirectory, delete_set_aside, list_set_aside, set_aside_name};
 pub use self::strays::Strays;

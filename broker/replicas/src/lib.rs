@@ -12,6 +12,7 @@ mod follower_watch;
 mod log_cleaner;
 mod metadata_cache;
 pub mod metrics;
+mod moved_replicas;
 mod parallel;
 mod repair;
 pub mod repair_steps;

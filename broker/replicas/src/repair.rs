@@ -54,6 +54,8 @@ pub(crate) struct RepairListState {
     pub(crate) damaged: Vec<DamagedReplica>,
     /// Those that the controller has to remove from the ISR.
     pub(crate) to_report: Vec<TopicIdPartition>,
+    /// The directories of moved replicas that the start has found, until their task takes them.
+    pub(crate) moved: Vec<String>,
 }
 
 impl RepairList {

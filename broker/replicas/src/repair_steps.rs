@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! What the steps of a repair do to logs, on the damaged replica and on the one that it reads from. The repair task and the
 //! simulation both use these functions. All of them block. Must not depend on tasks or connections.
-use odradek_log::{LogError, LogReader, ReadError, RewriteProgress, SegmentRepair};
+use odradek_log::{LeaderEpochs, LogError, LogReader, ReadError, RewriteProgress, SegmentRepair};
 use odradek_model::Offset;
 use odradek_replication::RepairOutcome;
 use odradek_wire::ErrorCode;
@@ -71,11 +71,19 @@ fn refusal(response: &ReadReplicaResponse) -> Option<RepairOutcome> {
 ///
 /// Any role may answer, even beyond its high watermark: the reader accepts a batch only if its own log has the same leader epoch
 /// at that offset.
-pub fn answer_read(log: Option<&LogReader>, offset: Offset, verify_only: bool) -> ReadReplicaResponse {
+pub fn answer_read(log: Option<(LogReader, LeaderEpochs)>, offset: Offset, verify_only: bool) -> ReadReplicaResponse {
     let refused = |code: ErrorCode| ReadReplicaResponse { error_code: code.code(), ..ReadReplicaResponse::default() };
-    let Some(log) = log else { return refused(ErrorCode::ReplicaNotAvailable) };
+    let Some((log, epochs)) = log else { return refused(ErrorCode::ReplicaNotAvailable) };
     let (is_damaged, log_start, log_end) = (log.is_damaged(), log.log_start_offset(), log.log_end_offset());
-    let empty = ReadReplicaResponse { is_damaged, log_end, next_offset: log_start, ..refused(ErrorCode::None) };
+    let leader_epoch = epochs.epoch_at(offset).filter(|_| offset < log_end).unwrap_or(-1);
+    let empty = ReadReplicaResponse {
+        is_damaged,
+        log_start,
+        log_end,
+        leader_epoch,
+        next_offset: log_start,
+        ..refused(ErrorCode::None)
+    };
     if verify_only && is_damaged {
         return refused(ErrorCode::CorruptMessage);
     }

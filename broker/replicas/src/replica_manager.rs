@@ -146,8 +146,10 @@ impl ReplicaManager {
         folder.remove_metadata_at_start()?;
         // Shows that the start is not stuck: without the page cache, 100,000 folders take a while.
         let progress = || self.health.begin_step(VitalThread::MetadataPublisher);
-        let Strays { deleted, displaced } = folder.rename_strays((image, id), progress, || self.random.uuid())?;
+        let Strays { deleted, displaced, moved } =
+            folder.rename_strays((image, id), progress, || self.random.uuid())?;
         self.damaged.lock().unwrap_or_else(PoisonError::into_inner).extend(displaced);
+        self.repairs.lock().moved = moved;
         // The delay before their removal ended with the previous process.
         self.remove_folders_later(deleted, Duration::ZERO);
         let logs = image.partitions_on(id).inspect(|_| self.health.begin_step(VitalThread::MetadataPublisher));

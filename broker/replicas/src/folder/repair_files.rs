@@ -81,11 +81,7 @@ impl ReplicaFolder {
 
     /// The directories that [`Self::keep_damaged_directory`] has left, with their partitions.
     pub(crate) fn damaged_directories(&self) -> Result<Vec<(TopicIdPartition, PathBuf)>, DiskError> {
-        let parse = |name: &str| {
-            let mut parts = name.strip_suffix(DAMAGED_SUFFIX)?.rsplit('.').skip(1);
-            let (partition, topic) = (parts.next()?, parts.next()?);
-            Some((parse_key(topic, partition)?, self.path.join(name)))
-        };
+        let parse = |name: &str| Some((partition_of_damaged_directory(name)?, self.path.join(name)));
         Ok(self
             .disk
             .list(&self.path)?
@@ -100,6 +96,13 @@ impl ReplicaFolder {
         let kept = self.damaged_directories()?;
         kept.iter().filter(|(of, _)| *of == key).try_for_each(|(_, path)| self.disk.remove_dir_all(path))
     }
+}
+
+/// `None` unless this is the name of a directory that [`ReplicaFolder::keep_damaged_directory`] has left.
+pub(super) fn partition_of_damaged_directory(name: &str) -> Option<TopicIdPartition> {
+    let mut parts = name.strip_suffix(DAMAGED_SUFFIX)?.rsplit('.').skip(1);
+    let (partition, topic) = (parts.next()?, parts.next()?);
+    parse_key(topic, partition)
 }
 
 fn parse_key(topic_id: &str, partition: &str) -> Option<TopicIdPartition> {

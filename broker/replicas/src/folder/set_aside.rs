@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Directories that are set aside: the broker does not use them, but cannot prove that their content was deleted
-//! (docs/guides/operating.md, "Directories that are set aside"). Only a person deletes them.
+//! (docs/guides/operating.md, "Directories that are set aside"). Only a person deletes them, except for
+//! the directories of [moved replicas](super::moved).
 //!
-//! Their names are `<former name>.<unique>-stray`, as in Kafka. Older versions ignore such names.
+//! Their names are `<former name>.<unique>-stray`, as in Kafka, or end with `-moved`. Older versions ignore such names.
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
 
@@ -13,7 +14,8 @@ use uuid::Uuid;
 use super::ReplicaFolder;
 use super::partition_dirs::MAX_FILE_NAME_BYTES;
 
-const SUFFIX: &str = "-stray";
+pub(super) const STRAY_SUFFIX: &str = "-stray";
+pub(super) const MOVED_SUFFIX: &str = "-moved";
 
 /// A directory that is set aside.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,14 +28,18 @@ pub struct SetAsideDirectory {
 
 /// The name under which a directory is set aside. A long name loses the end of its topic, but keeps the partition.
 pub fn set_aside_name(name: &str, unique: Uuid) -> String {
+    name_with_suffix(name, unique, STRAY_SUFFIX)
+}
+
+pub(super) fn name_with_suffix(name: &str, unique: Uuid, suffix: &str) -> String {
     let (topic, partition) = name.split_at(name.rfind('-').unwrap_or(name.len()));
-    let end = format!("{partition}.{}{SUFFIX}", unique.simple());
+    let end = format!("{partition}.{}{suffix}", unique.simple());
     topic.chars().take(MAX_FILE_NAME_BYTES.saturating_sub(end.len())).chain(end.chars()).collect()
 }
 
 /// The name that a directory had before it was set aside; `None` for other directories.
 pub(super) fn former_name(name: &str) -> Option<&str> {
-    let (former, unique) = name.strip_suffix(SUFFIX)?.rsplit_once('.')?;
+    let (former, unique) = name.strip_suffix(STRAY_SUFFIX).or(name.strip_suffix(MOVED_SUFFIX))?.rsplit_once('.')?;
     Uuid::try_parse(unique).is_ok().then_some(former)
 }
 
@@ -82,7 +88,7 @@ impl ReplicaFolder {
     }
 
     /// Adds directories with these names to [`Self::set_aside`], and returns them.
-    pub(super) fn note_set_aside(&self, names: Vec<String>) -> Result<Vec<SetAsideDirectory>, DiskError> {
+    pub(crate) fn note_set_aside(&self, names: Vec<String>) -> Result<Vec<SetAsideDirectory>, DiskError> {
         let measured = names.into_iter().filter_map(|name| measure(self.disk.as_ref(), &self.path, name).transpose());
         let added = measured.collect::<Result<Vec<_>, _>>()?;
         self.change_set_aside(|all| all.extend_from_slice(&added));

@@ -2,8 +2,9 @@
 //! Decides about directories that belong to no replica of this broker
 //! (docs/decisions/0029-only-proof-deletes-a-directory.md).
 //!
-//! Such a directory is deleted only if the metadata proves that its topic was deleted or that its replica moved away.
-//! Otherwise the metadata may be older than the directory, or the directory's topic id may be damaged, so it is set aside.
+//! Such a directory is deleted only if the metadata proves that its topic was deleted, or if its replica
+//! [moved away](super::moved) and the new leader has its records. Otherwise the metadata may be older than the directory, or the
+//! directory's topic id may be damaged, so it is set aside.
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -15,7 +16,8 @@ use uuid::Uuid;
 
 use super::ReplicaFolder;
 use super::partition_dirs::KnownDir;
-use super::set_aside::{former_name, set_aside_name};
+use super::repair_files::partition_of_damaged_directory;
+use super::set_aside::{MOVED_SUFFIX, STRAY_SUFFIX, former_name, name_with_suffix};
 use crate::parallel::in_parallel;
 
 /// Several threads read this number of topic ids. One thread needs about a second for them without the page cache.
@@ -29,6 +31,8 @@ pub struct Strays {
     /// The replicas of this broker whose directories were set aside for another topic id. They may have lost their records,
     /// so they count as damaged.
     pub displaced: Vec<TopicIdPartition>,
+    /// The new names of the directories whose replicas have moved away, for [`ReplicaFolder::read_moved_replica`].
+    pub moved: Vec<String>,
 }
 
 /// What happens to a directory with the name of a partition.
@@ -36,6 +40,8 @@ pub struct Strays {
 enum Verdict {
     Keep,
     Delete,
+    /// Its replica has moved away, and it is deleted once the leader has shown that it has the records.
+    AskLeader,
     /// With the reason.
     SetAside(&'static str),
 }
@@ -62,17 +68,18 @@ impl ReplicaFolder {
         mut unique: impl FnMut() -> Uuid,
     ) -> Result<Strays, DiskError> {
         let (mut strays, mut found, mut set_aside) = (Strays::default(), Vec::new(), Vec::new());
+        let deleted_topics: BTreeSet<_> = image.deleted_topic_ids().collect();
         for entry in self.disk.list(&self.path)?.into_iter().filter(|entry| entry.is_dir) {
-            if entry.name.ends_with(DELETED_SUFFIX) {
+            let damaged = partition_of_damaged_directory(&entry.name);
+            if entry.name.ends_with(DELETED_SUFFIX) || damaged.is_some_and(|key| deleted_topics.contains(&key.topic)) {
                 strays.deleted.push(self.path.join(&entry.name));
             } else if former_name(&entry.name).is_some() {
-                set_aside.push(entry.name);
+                if entry.name.ends_with(MOVED_SUFFIX) { &mut strays.moved } else { &mut set_aside }.push(entry.name);
             } else {
                 found.extend(self.partition_named(&entry.name));
             }
         }
-        let deleted_topics: BTreeSet<_> = image.deleted_topic_ids().collect();
-        let (mut doomed, mut unproven) = (Vec::new(), Vec::new());
+        let (mut doomed, mut moved, mut unproven) = (Vec::new(), Vec::new(), Vec::new());
         let read = |at: &TopicPartition| read_topic_id(self.disk.as_ref(), &self.dir(&at.topic, at.partition));
         for step in found.chunks(IDS_PER_STEP) {
             let ids =
@@ -85,18 +92,23 @@ impl ReplicaFolder {
                         self.known_dirs().insert(at.clone(), id.map_or(KnownDir::Present, KnownDir::Identified));
                     }
                     Verdict::Delete => {
-                        tracing::info!(directory = %at, "removing the directory of a deleted topic or a moved replica");
+                        tracing::info!(directory = %at, "removing the directory of a deleted topic or of an empty replica");
                         doomed.push(at.clone());
                     }
+                    Verdict::AskLeader => moved.push(at.clone()),
                     Verdict::SetAside(reason) => unproven.push((at.clone(), reason)),
                 }
             }
         }
         // The checkpoints of a displaced replica stay: they tell each later start that its log is missing.
         let unneeded = unproven.iter().map(|(at, _)| at).filter(|at| replica_named(image, broker, at).is_none());
-        self.forget(&unneeded.chain(&doomed).cloned().collect::<Vec<_>>())?;
+        self.forget(&unneeded.chain(&doomed).chain(&moved).cloned().collect::<Vec<_>>())?;
         for at in &doomed {
             strays.deleted.push(self.rename_without_sync(&at.topic, at.partition, unique())?);
+        }
+        for at in &moved {
+            progress();
+            strays.moved.push(self.rename_with_suffix(at, unique(), MOVED_SUFFIX)?);
         }
         let earlier = set_aside.len();
         for (at, reason) in &unproven {
@@ -111,7 +123,7 @@ impl ReplicaFolder {
                 kept.push(name);
             }
         }
-        if earlier > 0 || !kept.is_empty() || !strays.deleted.is_empty() {
+        if earlier > 0 || !kept.is_empty() || !strays.deleted.is_empty() || !moved.is_empty() {
             self.sync()?;
         }
         let kept = self.note_set_aside(kept)?;
@@ -151,7 +163,7 @@ impl ReplicaFolder {
         self.note_set_aside(vec![name]).map(|_| None)
     }
 
-    fn partition_named(&self, name: &str) -> Option<TopicPartition> {
+    pub(super) fn partition_named(&self, name: &str) -> Option<TopicPartition> {
         let (topic, index) = name.rsplit_once('-')?;
         let at = TopicPartition { topic: TopicName::new(topic).ok()?, partition: index.parse().ok()? };
         // `orders-01` is not the directory of a partition.
@@ -190,10 +202,12 @@ impl ReplicaFolder {
             ));
         }
         let latest = read_latest_leader_epoch(self.disk.as_ref(), &dir)?;
-        Ok(if latest.is_none_or(|latest| latest <= partition.leader_epoch) {
-            Verdict::Delete
-        } else {
+        Ok(if latest.is_some_and(|latest| latest > partition.leader_epoch) {
             Verdict::SetAside("the metadata assigns it to other brokers, but may be older than its records")
+        } else if self.has_records(&dir)? {
+            Verdict::AskLeader
+        } else {
+            Verdict::Delete
         })
     }
 
@@ -203,11 +217,16 @@ impl ReplicaFolder {
     }
 
     /// Returns the new name. [`Self::sync`] has to follow.
-    fn rename_to_set_aside(&self, at: &TopicPartition, reason: &str, unique: Uuid) -> Result<String, DiskError> {
+    fn rename_with_suffix(&self, at: &TopicPartition, unique: Uuid, suffix: &str) -> Result<String, DiskError> {
         self.known_dirs().remove(at);
-        let dir = self.dir(&at.topic, at.partition);
-        let name = set_aside_name(&format!("{}-{}", at.topic, at.partition), unique);
-        self.disk.rename(&dir, &self.path.join(&name))?;
+        let name = name_with_suffix(&format!("{}-{}", at.topic, at.partition), unique, suffix);
+        self.disk.rename(&self.dir(&at.topic, at.partition), &self.path.join(&name))?;
+        Ok(name)
+    }
+
+    /// As [`Self::rename_with_suffix`], for a directory that only a person may delete.
+    fn rename_to_set_aside(&self, at: &TopicPartition, reason: &str, unique: Uuid) -> Result<String, DiskError> {
+        let (dir, name) = (self.dir(&at.topic, at.partition), self.rename_with_suffix(at, unique, STRAY_SUFFIX)?);
         tracing::warn!(directory = %dir.display(), renamed = name, reason, "set a directory aside; its records are not served");
         Ok(name)
     }
@@ -232,7 +251,7 @@ impl ReplicaFolder {
             return Ok(false);
         }
         if displaced.contains(&TopicIdPartition { topic: topic.id, partition: at.partition }) {
-            // The checkpoints are those of the directory that had this name until now.
+            // The checkpoints belong to the directory that had this name until now.
             self.forget(std::slice::from_ref(&at))?;
         }
         self.disk.rename(&from, &to)?;

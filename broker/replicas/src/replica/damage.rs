@@ -86,9 +86,10 @@ impl Replica {
         self.maintain_log(|job| job.rebuild_files(verified)).unwrap_or(Ok(()))
     }
 
-    /// Answers the read of a damaged replica on another broker. Blocks.
+    /// Answers a ReadReplica request. Blocks.
     pub(crate) fn answer_read(&self, offset: Offset, verify_only: bool) -> ReadReplicaResponse {
-        repair_steps::answer_read(Some(&self.reader), offset, verify_only)
+        let epochs = self.lock().leader_epochs();
+        repair_steps::answer_read(Some((self.reader.clone(), epochs)), offset, verify_only)
     }
 
     /// Verifies the batch at `offset`, which a reader has found corrupt. If it is, a repair follows. Blocks.

@@ -12,12 +12,14 @@ use tokio_util::task::TaskTracker;
 
 use super::ReplicaManager;
 use super::metadata_applier::Applier;
+use crate::moved_replicas;
 use crate::repair::{self, DamagedReplica, RepairParts, ReplaceLog};
 use crate::repair_steps;
 use crate::scrubber::{self, ScrubberParts};
 
 impl ReplicaManager {
-    /// Starts the scrubber and the repairs. `replace_log` has to call [`Self::replace_log`].
+    /// Starts the scrubber, the repairs, and the removal of replicas that have moved away. `replace_log` has to call
+    /// [`Self::replace_log`].
     pub fn spawn_repairs(&self, replace_log: ReplaceLog, tasks: &TaskTracker, stopping: &CancellationToken) {
         let scrubber = ScrubberParts {
             replicas: Arc::clone(&self.replicas),
@@ -36,6 +38,13 @@ impl ReplicaManager {
         let failure = &self.replica_context.failure;
         failure.spawn(&self.runtime, "scrubber", tasks.track_future(scrubber::run(scrubber, stopping.clone())));
         failure.spawn(&self.runtime, "repair of replicas", tasks.track_future(repair::run(repair, stopping.clone())));
+        let moved = std::mem::take(&mut self.repairs.lock().moved);
+        if !moved.is_empty() {
+            let removal = moved_replicas::run(moved, Arc::clone(&self.replicas), Arc::clone(&self.replication));
+            let stopping = stopping.clone();
+            let removal = async move { stopping.run_until_cancelled(removal).await.unwrap_or_default() };
+            failure.spawn(&self.runtime, "removal of moved replicas", tasks.track_future(removal));
+        }
     }
 
     /// The replicas that are damaged or under repair, as of the last second. Does no I/O.

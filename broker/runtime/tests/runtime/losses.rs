@@ -16,7 +16,7 @@ use odradek_wire::messages::{
 };
 
 /// Writes a record to partition 0, through its current leader.
-async fn write(cluster: &Cluster, asked: usize, topic: &str, value: &[u8]) -> i64 {
+pub(crate) async fn write(cluster: &Cluster, asked: usize, topic: &str, value: &[u8]) -> i64 {
     let begun = Instant::now();
     loop {
         let leader = cluster.partition(asked, topic, 0, |partition| partition.leader_id >= 0).await.leader_id;
@@ -162,7 +162,7 @@ async fn metadata_recovers_without_a_permanently_lost_voter_once_it_is_excluded(
 }
 
 /// Creates a topic with two replicas and min.insync.replicas=2.
-async fn create_pair(client: &mut Connection, topic: &str, replicas: [usize; 2]) {
+pub(crate) async fn create_pair(client: &mut Connection, topic: &str, replicas: [usize; 2]) {
     let config = CreatableTopicConfig { name: "min.insync.replicas".into(), value: Some("2".into()) };
     let assignment =
         CreatableReplicaAssignment { partition_index: 0, broker_ids: replicas.map(|id| id as i32).to_vec() };

@@ -12,6 +12,7 @@ mod groups;
 mod hostile;
 mod losses;
 mod metrics;
+mod moved_replicas;
 mod new_topics;
 mod panics;
 mod refusals;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //! ReadReplica: a damaged replica reads batches from another replica of its partition, whatever role that one has
 //! (docs/protocol/replication.md, "Repair of a damaged replica"). Unlike a Fetch, it does not count as progress of a follower.
+//! A broker also sends it before it deletes the directory of a replica that has moved away.
 
 use bytes::Bytes;
 use odradek_wire_derive::Wire;
@@ -28,8 +29,12 @@ pub struct ReadReplicaResponse {
     pub error_code: i16,
     /// Whether the log has known damage at any offset.
     pub is_damaged: bool,
+    /// The log start offset of the replica.
+    pub log_start: i64,
     /// The log end offset of the replica.
     pub log_end: i64,
+    /// The leader epoch of the requested offset in this log; -1 if the log does not contain the offset.
+    pub leader_epoch: i32,
     /// The offset after the last batch.
     pub next_offset: i64,
     /// Whole batches. There are none below the log start.

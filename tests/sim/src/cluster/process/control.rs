@@ -12,6 +12,7 @@ use odradek_model::{BrokerId, TRANSACTIONS_TOPIC, TopicIdPartition, TopicPartiti
 use odradek_partition::IsrChangeOutcome;
 use odradek_peers::controller::{CommittedReply, ControllerError, HeartbeatResult};
 use odradek_quorum::quorum::QuorumInput;
+use odradek_replicas::folder::MovedReplica;
 use odradek_replication::{AlterPartitionBatch, AlterPartitionItem, ConfirmationRequest};
 use odradek_runtime::lifecycle::{HeartbeatError, LifecycleEffect, LifecycleInput, OwnRegistration};
 use odradek_runtime::metadata_node::{InputContext, NodeEffect, NodeInput};
@@ -42,6 +43,8 @@ pub(super) enum Purpose {
         key: TopicIdPartition,
         verify_only: bool,
     },
+    /// The question whether the leader has the records of a replica that has moved away.
+    Moved(MovedReplica),
     /// The markers for a broker.
     Markers(BrokerId),
 }
@@ -384,6 +387,10 @@ impl Process {
             (Some(Purpose::Repair { key, verify_only }), Response::ReadReplica(response)) => {
                 self.handle_replica_read(key, verify_only, Some(&response));
             }
+            (Some(Purpose::Moved(moved)), Response::ReadReplica(response)) => {
+                let is_covered = moved.is_covered_by(&response);
+                self.settle_moved_replica(moved, is_covered);
+            }
             (Some(Purpose::Verifications(lane)), Response::Answers(answers)) => {
                 self.handle_answers(lane, Some(&answers));
             }
@@ -407,6 +414,7 @@ impl Process {
             Some(Purpose::Leader(sent)) => self.handle_leader_failure(call, &sent),
             Some(Purpose::Confirmation(request)) => self.handle_confirmation(&request, None),
             Some(Purpose::Repair { key, verify_only }) => self.handle_replica_read(key, verify_only, None),
+            Some(Purpose::Moved(moved)) => self.settle_moved_replica(moved, false),
             Some(Purpose::Verifications(lane)) => self.handle_answers(lane, None),
             Some(Purpose::Markers(broker)) => self.handle_markers_response(broker, None),
             None => {

@@ -2,12 +2,13 @@
 //! The scrubber and the repairs of this broker, driven as `scrubber.rs` and `repair.rs` of `broker/replicas` drive them. Other
 //! events happen between their steps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use odradek_log::{LogError, ReadError, SegmentRepair, VerificationStep};
 use odradek_metadata::{ControllerCommand, Image, RegisterBroker};
 use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, Offset, TopicIdPartition};
 use odradek_partition::PartitionEffect;
+use odradek_replicas::folder::{MovedReplica, MovedStep};
 use odradek_replicas::repair_steps::{self, DamagedLog, ReadReplicaResponse};
 use odradek_replication::{
     LogCondition, RepairFacts, RepairOutcome, RepairStep, ReplicaRepair, ScrubProgress, ScrubStep, Scrubber,
@@ -34,13 +35,22 @@ pub(super) struct Repairs {
     running: Option<(TopicIdPartition, Option<SegmentRepair>)>,
     /// Whether it waits for another broker.
     is_reading: bool,
+    /// The replicas that have moved away, whose leaders are asked in turn.
+    pub(super) moved: VecDeque<MovedReplica>,
     pub(super) due: u64,
 }
 
 impl Repairs {
     pub(super) fn new(now: u64) -> Self {
         let scrubber = Scrubber::new(None, MonotonicTime(now as i64));
-        Self { scrubber, replicas: BTreeMap::new(), running: None, is_reading: false, due: now + POLL_MS }
+        Self {
+            scrubber,
+            replicas: BTreeMap::new(),
+            running: None,
+            is_reading: false,
+            moved: VecDeque::new(),
+            due: now + POLL_MS,
+        }
     }
 
     /// Drops the unfinished segment of a replica that is closed.
@@ -71,6 +81,7 @@ impl Process {
             return;
         }
         self.scrub();
+        self.ask_about_moved_replica();
         self.refresh_repairs();
         let running = self.repairs.running.as_ref().map(|(key, _)| *key);
         for key in running.into_iter().chain(self.repairs.replicas.keys().copied()).collect::<Vec<_>>() {
@@ -78,6 +89,30 @@ impl Process {
                 self.repairs.due = self.now + self.random.between(1, PAUSE_MS);
                 break;
             }
+        }
+    }
+
+    fn ask_about_moved_replica(&mut self) {
+        let Some(moved) = self.repairs.moved.pop_front() else { return };
+        let (key, offset) = (moved.key, moved.last_offset);
+        match moved.next_step(&self.applied) {
+            MovedStep::Delete => self.settle_moved_replica(moved, true),
+            MovedStep::Wait => self.settle_moved_replica(moved, false),
+            MovedStep::Ask(leader) if leader == self.id => {
+                let is_covered = moved.is_covered_by(&self.answer_replica_read(key, offset, true));
+                self.settle_moved_replica(moved, is_covered);
+            }
+            MovedStep::Ask(leader) => {
+                let request = Request::ReadReplica { key, offset, verify_only: true };
+                self.call(leader, request, Purpose::Moved(moved), READ_TIMEOUT_MS);
+            }
+        }
+    }
+
+    /// Deletes the directory of a moved replica, or keeps it for a later question.
+    pub(super) fn settle_moved_replica(&mut self, moved: MovedReplica, is_dispensable: bool) {
+        if !is_dispensable || self.folder.delete_moved_replica(&moved).is_err() {
+            self.repairs.moved.push_back(moved);
         }
     }
 
@@ -263,7 +298,8 @@ impl Process {
         offset: Offset,
         verify_only: bool,
     ) -> ReadReplicaResponse {
-        let log = self.replicas.get(&key).map(|replica| replica.partition.reader());
-        repair_steps::answer_read(log.as_ref(), offset, verify_only)
+        let log =
+            self.replicas.get(&key).map(|replica| (replica.partition.reader(), replica.partition.leader_epochs()));
+        repair_steps::answer_read(log, offset, verify_only)
     }
 }

@@ -166,6 +166,8 @@ impl Process {
         let strays = self.folder.rename_strays((image, id), || {}, || Uuid::from_u128(random.number().into()));
         let removed = strays.and_then(|strays| {
             self.damaged.extend(strays.displaced);
+            let moved = strays.moved.iter().filter_map(|name| self.folder.read_moved_replica(name).ok().flatten());
+            self.repairs.moved = moved.collect();
             strays.deleted.iter().try_for_each(|stray| self.folder.remove(stray))
         });
         if let Err(error) = removed {
