@@ -46,6 +46,10 @@ pub enum Planted {
     DamageForgotten,
     /// A broker registers with the end of its metadata log, though an interrupted start has fetched a part of it.
     InterruptedStartForgotten,
+    /// The cleaner stores only the high watermarks before a pass, and not the recovery points.
+    RecoveryPointNotStored,
+    /// A broker finds damage, but never repairs it.
+    DamageNotRepaired,
 }
 
 /// The faults that are most frequent. Each profile but [`Self::Faultless`] has all the others too.

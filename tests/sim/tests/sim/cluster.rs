@@ -143,7 +143,7 @@ fn every_mistake_about_links_is_found() {
 #[test]
 #[ignore = "minutes: make sim-mistakes"]
 fn every_mistake_about_damaged_logs_is_found() {
-    let all = [Planted::DamageNotReported, Planted::DamageForgotten];
+    let all = [Planted::DamageNotReported, Planted::DamageForgotten, Planted::DamageNotRepaired];
     find_mistakes(all.map(|planted| (planted, Emphasis::Disks)));
 }
 
@@ -163,7 +163,11 @@ fn every_mistake_about_restored_volumes_is_found() {
 fn every_mistake_about_repeated_losses_of_power_is_found() {
     let profile_of =
         |seed, planted, is_planted: bool| Profile { planted: is_planted.then_some(planted), ..with_slow_flushes(seed) };
-    crate::histories::find_mistakes([Planted::InterruptedStartForgotten], profile_of, run);
+    crate::histories::find_mistakes(
+        [Planted::InterruptedStartForgotten, Planted::RecoveryPointNotStored],
+        profile_of,
+        run,
+    );
 }
 
 #[test]

@@ -6,8 +6,10 @@ use odradek_log::{CleanerOptions, CleaningPass, CleaningState, CleaningStep, Log
 use odradek_model::{Offset, TopicIdPartition};
 use odradek_partition::{Isolation, MaintenanceJob};
 
+use super::replicas::OpenReplicas;
 use super::{Output, Process, ProcessObservation, READ_BYTES};
 use crate::Random;
+use crate::cluster::profile::Planted;
 use crate::cluster::workload::visible_records;
 
 /// `log.cleaner.backoff.ms`, far shorter than the default.
@@ -107,13 +109,20 @@ impl Process {
         }
         let Some((_, key)) = dirtiest else { return };
         if let Some(Ok(Some(pass))) = self.maintain_log(key, |job| job.start_cleaning(wall_ms, options))
-            && self.write_checkpoints()
+            && self.checkpoint_before_pass()
         {
             self.cleaner.running = Some((key, pass));
             let high_watermark = self.high_watermark(key);
             let started = ProcessObservation::CompactionStarted { key, high_watermark, wall_ms };
             self.out.push(Output::Observed(started));
         }
+    }
+
+    fn checkpoint_before_pass(&mut self) -> bool {
+        if self.planted == Some(Planted::RecoveryPointNotStored) {
+            return self.folder.checkpoint_high_watermarks(&OpenReplicas(&self.replicas)).is_ok();
+        }
+        self.write_checkpoints()
     }
 
     fn high_watermark(&self, key: TopicIdPartition) -> Offset {

@@ -18,6 +18,7 @@ use odradek_replication::{
 use super::control::Purpose;
 use super::{Output, Process, ProcessObservation};
 use crate::cluster::message::Request;
+use crate::cluster::profile::Planted;
 
 /// Interval of the looks for damage, as in the server.
 const POLL_MS: u64 = 500;
@@ -83,6 +84,9 @@ impl Process {
         self.scrub();
         self.ask_about_moved_replica();
         self.refresh_repairs();
+        if self.planted == Some(Planted::DamageNotRepaired) {
+            return;
+        }
         let running = self.repairs.running.as_ref().map(|(key, _)| *key);
         for key in running.into_iter().chain(self.repairs.replicas.keys().copied()).collect::<Vec<_>>() {
             if self.repairs.is_reading || self.advance_repair(key) {

@@ -61,7 +61,7 @@ impl Replica {
     }
 }
 
-struct OpenReplicas<'a>(&'a BTreeMap<TopicIdPartition, Replica>);
+pub(super) struct OpenReplicas<'a>(pub(super) &'a BTreeMap<TopicIdPartition, Replica>);
 
 impl FolderReplicas for OpenReplicas<'_> {
     fn open_replicas(&self) -> Vec<(TopicPartition, ReplicaOffsets)> {
