@@ -6,7 +6,7 @@
 #
 # usage: tools/setup/clients.sh [--jars | --clients-jar | --connect-jars | --connect-plugins | --streams-jars |
 #                         --flink-jars | --spring-jars | --postgres | --python | --registry-jars | --registry-python |
-#                         --registry-node | --rest-proxy-python]
+#                         --registry-node | --rest-proxy-python | --older-clients]
 #   (nothing)           install what is missing; says nothing when all is there
 #   --jars              print the folder of Apache Kafka's jars, whether they are there or not
 #   --clients-jar       print the path of the kafka-clients jar (ODRADEK_KAFKA_CLIENTS_JAR)
@@ -21,6 +21,7 @@
 #   --registry-python   print the path of the Python that has Confluent's serialisers and the formats' reference libraries
 #   --registry-node     print the folder node_modules with the clients of the schema registry
 #   --rest-proxy-python print the path of the Python that has the clients of the REST proxy
+#   --older-clients     print the folder that has a folder of jars for each older version of the Java client
 if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   set -euo pipefail
   . "$(dirname "${BASH_SOURCE[0]}")/cache.sh"
@@ -36,7 +37,12 @@ jars_folder() {
   echo "$cache/jars-$(key "" "${poms[@]}")"
 }
 
+# The oldest Java client that Kafka 4 supports (KIP-896), the last one of each later major version, and one from the range that
+# fails on a feature whose lowest version is 0 (KAFKA-17011).
+older_client_versions=(2.1.1 2.8.2 3.4.1 3.9.1)
+
 clients_folder() { jars_folder kafka; }
+older_clients_folder() { echo "$cache/older-clients-$(key "${older_client_versions[*]}" "$setup/jars/kafka/pom.xml")"; }
 connect_folder() { jars_folder connect; }
 streams_folder() { jars_folder streams; }
 flink_folder() { jars_folder flink; }
@@ -82,6 +88,27 @@ install_clients() {
   [ -d "$clients" ] || locked jars fetch_jars "$clients" "Apache Kafka (about 55 MB)" kafka
   [ -d "$connect" ] || locked jars fetch_jars "$connect" "Kafka Connect (about 35 MB)" connect
   locked python fetch_python_packages "$(python_folder)" "confluent-kafka (about 5 MB)" "$setup/clients-requirements.txt"
+}
+
+fetch_older_clients() {
+  local version artifact
+  [ -d "$1" ] && return
+  for version in "${older_client_versions[@]}"; do
+    for artifact in "org.apache.kafka:kafka-clients:$version" org.slf4j:slf4j-{api,simple}:1.7.36; do
+      # The pom has the version of Maven's plugin.
+      step jars "downloading $artifact from Maven Central" mvn -B -f "$setup/jars/kafka/pom.xml" dependency:copy \
+        -Dartifact="$artifact" -DoutputDirectory="$1.new/$version"
+    done
+  done
+  mv "$1.new" "$1"
+}
+
+install_older_clients() {
+  local jars
+  jars="$(older_clients_folder)"
+  [ -d "$jars" ] || need maven mvn
+  packages_present
+  [ -d "$jars" ] || locked jars fetch_older_clients "$jars"
 }
 
 # Kafka Streams, for the checks of transactions and streams groups.
@@ -161,6 +188,7 @@ if [ "${BASH_SOURCE[0]}" = "$0" ]; then
   "") install_clients ;;
   --jars) echo "$(clients_folder)/kafka" ;;
   --clients-jar) clients_jar ;;
+  --older-clients) older_clients_folder ;;
   --connect-jars) echo "$(connect_folder)/connect" ;;
   --streams-jars) echo "$(streams_folder)/streams" ;;
   --flink-jars) echo "$(flink_folder)/flink" ;;

@@ -17,9 +17,12 @@ fn folder(option: &str) -> Result<PathBuf> {
 
 /// All jars in the folder that `tools/setup/clients.sh` prints for `option`.
 fn classpath(option: &str) -> Result<Vec<PathBuf>> {
-    let folder = folder(option)?;
+    jars_in(&folder(option)?)
+}
+
+fn jars_in(folder: &Path) -> Result<Vec<PathBuf>> {
     let mut jars = Vec::new();
-    for entry in std::fs::read_dir(&folder).into_iter().flatten() {
+    for entry in std::fs::read_dir(folder).into_iter().flatten() {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "jar") {
             jars.push(path);
@@ -37,6 +40,23 @@ fn classpath(option: &str) -> Result<Vec<PathBuf>> {
 /// The jars are missing; with the command that installs them.
 pub fn apache_kafka_classpath() -> Result<Vec<PathBuf>> {
     classpath("--jars")
+}
+
+/// The older versions of Kafka's Java client, each with its jars.
+///
+/// # Errors
+/// The jars are missing; with the command that installs them.
+pub fn older_client_classpaths() -> Result<Vec<(String, Vec<PathBuf>)>> {
+    let folder = folder("--older-clients")?;
+    let missing = || format!("{} is missing: run `tools/setup/install older-clients`", folder.display());
+    let mut versions = Vec::new();
+    for entry in std::fs::read_dir(&folder).with_context(missing)? {
+        let entry = entry?;
+        versions.push((entry.file_name().to_string_lossy().into_owned(), jars_in(&entry.path())?));
+    }
+    ensure!(!versions.is_empty(), missing());
+    versions.sort();
+    Ok(versions)
 }
 
 /// All jars of Kafka Connect's worker, its file connectors and MirrorMaker 2.

@@ -47,11 +47,14 @@ pub(crate) fn handle(
             min_version_level: level(image.feature_level()),
         }];
         for (_, name, level) in KAFKA_FEATURES.into_iter().filter(|(feature, ..)| image.has_feature(*feature)) {
-            response.supported_features.push(SupportedFeatureKey {
-                name: name.into(),
-                min_version: 0,
-                max_version: level,
-            });
+            // Java clients from before version 4 of this request fail on a lowest version of 0 (KAFKA-17011).
+            if context.version >= 4 {
+                response.supported_features.push(SupportedFeatureKey {
+                    name: name.into(),
+                    min_version: 0,
+                    max_version: level,
+                });
+            }
             response.finalized_features.push(FinalizedFeatureKey {
                 name: name.into(),
                 max_version_level: level,

@@ -105,6 +105,11 @@ async fn the_feature_level_is_a_feature_that_cannot_be_lowered() {
     let supported = &versions.supported_features[0];
     assert_eq!((&*supported.name, supported.min_version, supported.max_version), ("odradek.level", 1, LEVEL));
     assert_eq!(versions.finalized_features[0].max_version_level, LEVEL);
+    // Only clients that know version 4 accept a feature whose lowest version is 0.
+    assert!(versions.supported_features.iter().any(|feature| feature.min_version == 0));
+    let for_old_clients = cluster.ask(&request, 3).await;
+    assert_eq!(for_old_clients.supported_features, std::slice::from_ref(supported));
+    assert_eq!(for_old_clients.finalized_features, versions.finalized_features);
 }
 
 fn reassignments(partitions: &[(&str, i32, Option<&[i32]>)]) -> AlterPartitionReassignmentsRequest {

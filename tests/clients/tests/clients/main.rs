@@ -15,6 +15,7 @@ mod kcat;
 mod kill;
 mod native;
 mod numbered;
+mod older_java;
 mod private_tls;
 mod queues;
 mod registry;
