@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use odradek_metadata::TopicImage;
-use odradek_model::{BrokerId, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicIdPartition, Voter};
+use odradek_model::{BrokerId, OFFSETS_TOPIC, Offset, TRANSACTIONS_TOPIC, TopicIdPartition, Voter};
 use odradek_partition::Isolation;
 
 use super::folder::log_folder;
@@ -381,7 +381,7 @@ impl World {
                 self.sim.tally.note(Happening::LeaderlessAtEnd);
                 continue;
             }
-            let mut first: Option<(usize, Vec<Entry>)> = None;
+            let mut first: Option<(usize, Option<Offset>, Vec<Entry>)> = None;
             for broker in &partition.replicas {
                 let id = broker.0 as usize;
                 let mut log = entries_on_disk(&self.machines[id].disk, &log_folder(&topic.name, key.partition));
@@ -403,24 +403,26 @@ impl World {
                 for entry in &log {
                     self.sim.add_to_hash(entry.value ^ (entry.offset as u64) << 40);
                 }
-                let is_same = if self.oracle.records.is_compacted(key) { agree } else { is_same };
-                match &first {
-                    Some((other, same)) if !is_same(same, &log) => {
-                        let place = same.iter().zip(&log).position(|(a, b)| a != b);
-                        self.sim.violate(format!("{key:?}: the logs of brokers {other} and {id} differ at {place:?}"));
-                    }
-                    Some(_) => {}
-                    None => first = Some((id, log)),
+                let Some((other, other_start, other_log)) = &first else {
+                    first = Some((id, start, log));
+                    continue;
+                };
+                let from = start.max(*other_start).unwrap_or(0);
+                let is_compacted = self.oracle.records.is_compacted(key);
+                if !if is_compacted { agree(other_log, &log) } else { is_same(other_log, &log, from) } {
+                    let place = other_log.iter().zip(&log).position(|(a, b)| a != b);
+                    self.sim.violate(format!(
+                        "{key:?}: the logs of brokers {other} and {id}, which start at {other_start:?} and {start:?}, differ at {place:?}"
+                    ));
                 }
             }
         }
     }
 }
 
-/// Whether two logs are equal where both have records: retention deletes segments of each replica in its own time.
-fn is_same(some: &[Entry], others: &[Entry]) -> bool {
-    let start = |log: &[Entry]| log.first().map_or(0, |entry| entry.offset);
-    let from = start(some).max(start(others));
+/// Whether two logs are equal from the higher of their log start offsets on: retention deletes segments of each replica in its
+/// own time.
+fn is_same(some: &[Entry], others: &[Entry], from: Offset) -> bool {
     some.iter().filter(|entry| entry.offset >= from).eq(others.iter().filter(|entry| entry.offset >= from))
 }
 
