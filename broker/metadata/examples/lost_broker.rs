@@ -169,5 +169,6 @@ fn registration(id: i32, cluster_id: &ClusterId) -> RegisterBroker {
         log_dir: String::new(),
         capacity: odradek_metadata::BrokerCapacity::default(),
         metadata_at_start: LogPosition::default(),
+        metadata_seen: None,
     }
 }

@@ -52,6 +52,7 @@ pub(crate) fn register_request(command: &RegisterBroker) -> RegisterBrokerReques
         version: (&command.version).into(),
         metadata_epoch_at_start: command.metadata_at_start.epoch,
         metadata_end_at_start: command.metadata_at_start.end,
+        metadata_seen: command.metadata_seen.unwrap_or(-1),
         log_dir: (&command.log_dir).into(),
         max_replicas: command.capacity.max_replicas,
         max_metadata_bytes: command.capacity.max_metadata_bytes,
@@ -81,6 +82,7 @@ pub fn decode_register_request(request: &RegisterBrokerRequest) -> Result<Regist
         log_dir: (&request.log_dir).into(),
         capacity: BrokerCapacity { max_replicas: request.max_replicas, max_metadata_bytes: request.max_metadata_bytes },
         metadata_at_start: LogPosition { epoch: request.metadata_epoch_at_start, end: request.metadata_end_at_start },
+        metadata_seen: Some(request.metadata_seen).filter(|end| *end >= 0),
     })
 }
 
@@ -102,6 +104,7 @@ pub fn register_response(
         RegisterBrokerError::FeatureLevel { present, .. } => (6, i64::from(present), String::new()),
         RegisterBrokerError::TooManyDamagedLogs(_) => (7, -1, String::new()),
         RegisterBrokerError::HandingOver => (8, -1, String::new()),
+        RegisterBrokerError::Outdated => (9, -1, String::new()),
     };
     RegisterBrokerResponse { error, broker_epoch: number, detail: detail.into(), ..response }
 }
@@ -127,6 +130,7 @@ pub(crate) fn decode_register_response(
         },
         7 => RegisterBrokerError::TooManyDamagedLogs(command.damaged_logs.len()),
         8 => RegisterBrokerError::HandingOver,
+        9 => RegisterBrokerError::Outdated,
         _ => return Err(MalformedMessage("error number")),
     }))
 }

@@ -64,6 +64,7 @@ impl Cluster {
                     max_metadata_bytes: MAX_METADATA_BYTES as u32,
                 },
                 metadata_at_start: LogPosition::default(),
+                metadata_seen: None,
             }))?;
             let broker_epoch = cluster.image.broker(broker_id).expect("registered").epoch;
             let change =

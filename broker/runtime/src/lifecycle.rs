@@ -244,6 +244,7 @@ impl BrokerLifecycle {
                 self.next_heartbeat_at = self.now + HEARTBEAT_INTERVAL_MS;
             }
             Some(Err(RegisterBrokerError::HandingOver)) => self.next_registration_at = self.now,
+            Some(Err(RegisterBrokerError::Outdated)) => self.next_registration_at = self.now + RETRY_MS,
             // Before this broker has served, the other process may have ended. Later, it has taken the id over.
             Some(Err(RegisterBrokerError::LiveSession(_))) if !self.has_served && self.may_have_ended() => {
                 self.next_registration_at = self.now + RETRY_MS;

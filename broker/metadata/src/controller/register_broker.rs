@@ -16,7 +16,7 @@ mod stop_proof;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use odradek_model::{BrokerEpoch, BrokerId, ClusterId, DirectoryId, LogPosition, TopicIdPartition};
+use odradek_model::{BrokerEpoch, BrokerId, ClusterId, DirectoryId, LogPosition, Offset, TopicIdPartition};
 use thiserror::Error;
 use uuid::Uuid;
 
@@ -57,6 +57,18 @@ pub struct RegisterBroker {
     /// The end of the broker's metadata log at the first start after its last registered process, which has applied
     /// nothing above.
     pub metadata_at_start: LogPosition,
+    /// The end of the committed metadata that the process knew when it sent this request. Older versions do not send it.
+    pub metadata_seen: Option<Offset>,
+}
+
+impl RegisterBroker {
+    /// Whether the sender did not know of the broker's last run. That is true of every late request of a process that has ended,
+    /// which would otherwise look like a start on a restored volume.
+    pub fn is_outdated(&self, image: &Image) -> bool {
+        let before = image.broker(self.broker_id).filter(|before| before.incarnation != self.incarnation);
+        let known = self.metadata_seen.map(|seen| seen.max(self.metadata_at_start.end));
+        known.zip(before.and_then(|before| before.last_unfenced_registration)).is_some_and(|(known, run)| known <= run)
+    }
 }
 
 /// Why a registration was refused.
@@ -101,6 +113,9 @@ pub enum RegisterBrokerError {
     /// One decision cannot change all partitions of the broker: register again at once (`REQUEST_TIMED_OUT`).
     #[error("the partitions of the broker's previous process are still being handed over; try again")]
     HandingOver,
+    /// The sender did not know of the broker's last run. It registers again when it has fetched more metadata.
+    #[error("the request is older than the broker's last registration; try again")]
+    Outdated,
 }
 
 /// Maximum number of endpoints of a broker; keeps the record small.
@@ -215,6 +230,9 @@ fn check(image: &Image, command: &RegisterBroker) -> Result<(), RegisterBrokerEr
     }
     if present < Feature::Replication.level() {
         return Ok(());
+    }
+    if command.is_outdated(image) {
+        return Err(RegisterBrokerError::Outdated);
     }
     let owner = image.brokers().find(|broker| broker.directory_id == command.directory_id);
     match owner.filter(|owner| owner.id != command.broker_id) {

@@ -259,6 +259,7 @@ pub(super) fn start_of(id: i32) -> RegisterBroker {
         log_dir: "/data".into(),
         capacity: BrokerCapacity::default(),
         metadata_at_start: LogPosition::default(),
+        metadata_seen: None,
     }
 }
 

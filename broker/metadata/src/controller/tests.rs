@@ -85,6 +85,7 @@ fn registration(id: i32, incarnation: u128) -> RegisterBroker {
         log_dir: String::new(),
         capacity: crate::BrokerCapacity::default(),
         metadata_at_start: LogPosition::default(),
+        metadata_seen: None,
     }
 }
 

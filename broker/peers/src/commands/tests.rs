@@ -32,6 +32,7 @@ fn registration() -> RegisterBroker {
         log_dir: "/data".into(),
         capacity: BrokerCapacity { max_replicas: 7, max_metadata_bytes: 8 },
         metadata_at_start: LogPosition { epoch: 3, end: 99 },
+        metadata_seen: Some(120),
     }
 }
 
@@ -62,6 +63,7 @@ fn registration_replies_survive_a_round_trip() {
         Err(RegisterBrokerError::FeatureLevel { supported: 2, present: 4 }),
         Err(RegisterBrokerError::TooManyDamagedLogs(1)),
         Err(RegisterBrokerError::HandingOver),
+        Err(RegisterBrokerError::Outdated),
     ];
     for reply in replies {
         let response = register_response(ControllerResponseHeader::default(), reply.clone());

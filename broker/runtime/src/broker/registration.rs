@@ -38,6 +38,7 @@ pub(super) fn new(
         log_dir: broker.replicas.folder.path().display().to_string(),
         capacity: limit_by_inodes(process.capacity, broker.replicas.folder.max_replicas()),
         metadata_at_start,
+        metadata_seen: None,
     }
 }
 

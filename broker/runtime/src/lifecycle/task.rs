@@ -83,6 +83,7 @@ async fn run(mut parts: LifecycleParts, serving: oneshot::Sender<Result<(), Star
             match effect {
                 LifecycleEffect::Register => {
                     parts.broker.health.wait_for(Some("a controller"));
+                    parts.registration.metadata_seen = Some(parts.images.borrow().end_offset());
                     reports_damage = !parts.registration.damaged_logs.is_empty();
                     send_request(&parts, &event_sender, register);
                 }

@@ -371,10 +371,14 @@ impl MetadataNode {
         if let ControllerCommand::RegisterBroker(registration) = &command {
             // The registering process has the folder's lock, so the previous process of this folder has ended.
             let is_new = self.active.as_ref().is_some_and(|active| {
-                let before = active.controller.image().broker(registration.broker_id);
-                before.is_some_and(|before| {
-                    before.directory_id == registration.directory_id && before.incarnation != registration.incarnation
-                })
+                let image = active.controller.image();
+                // A late request of an even earlier process says nothing about the registered one.
+                image.broker(registration.broker_id).filter(|_| !registration.is_outdated(image)).is_some_and(
+                    |before| {
+                        before.directory_id == registration.directory_id
+                            && before.incarnation != registration.incarnation
+                    },
+                )
             });
             if is_new {
                 self.step_controller(ControllerEvent::BrokerReplaced(registration.broker_id));

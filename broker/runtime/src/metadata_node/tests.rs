@@ -322,6 +322,7 @@ fn registration(id: i32, starts: u32, directory_id: DirectoryId) -> ControllerCo
         log_dir: "/data".into(),
         capacity: odradek_metadata::BrokerCapacity::default(),
         metadata_at_start: LogPosition::default(),
+        metadata_seen: None,
     })
 }
 
@@ -370,6 +371,17 @@ fn a_single_broker_is_elected_without_delay_and_a_restart_ends_its_previous_sess
     );
     assert!(!cluster.send_heartbeat(0, 0, next).unwrap().1.unwrap().fenced);
     assert!(cluster.node(0).image().topics().all(|topic| topic.partitions[0].leader == Some(BrokerId(0))));
+}
+
+#[test]
+fn a_late_registration_of_an_earlier_process_does_not_end_the_session() {
+    let (mut cluster, leader) = three_voters();
+    let epoch = cluster.node(leader).image().broker(BrokerId(1)).unwrap().epoch;
+    let ControllerCommand::RegisterBroker(late) = registration(1, 77, cluster.hosts[&1].directory) else { panic!() };
+    let late = ControllerCommand::RegisterBroker(RegisterBroker { metadata_seen: Some(0), ..late });
+    let decided = cluster.execute(leader, late).unwrap();
+    assert!(matches!(decided.reply, ControllerReply::RegisterBroker(Err(_))), "{decided:?}");
+    assert!(!cluster.send_heartbeat(leader, 1, epoch).unwrap().1.unwrap().fenced);
 }
 
 /// A cluster of three registered brokers that are voters, and the id of the controller.

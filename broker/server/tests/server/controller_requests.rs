@@ -60,6 +60,7 @@ async fn a_broker_registers_and_reopens_closed_connections() {
         log_dir: String::new(),
         capacity: odradek_metadata::BrokerCapacity::default(),
         metadata_at_start: odradek_model::LogPosition::default(),
+        metadata_seen: None,
     };
     let client = &one.broker.controller_client;
     assert_eq!(client.register(&registration(Some("a")), TIMEOUT).await.unwrap(), Ok(17));

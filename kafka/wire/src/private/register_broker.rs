@@ -48,6 +48,9 @@ pub struct RegisterBrokerRequest {
     /// Maximum size of the metadata that the broker can hold; 0 if unknown.
     #[wire(tag = 4, tagged = "0+")]
     pub max_metadata_bytes: u32,
+    /// End offset of the committed metadata that the process knew when it sent this request; -1 from older versions.
+    #[wire(tag = 5, tagged = "0+", default = -1)]
+    pub metadata_seen: i64,
 }
 
 /// An endpoint of a broker.
@@ -79,7 +82,7 @@ pub struct RegisterBrokerResponse {
     pub controller: ControllerResponseHeader,
     /// 0, or an error: 1 another cluster, 2 invalid endpoints, 3 invalid broker id, 4 another process has a live
     /// session, 5 the data directory belongs to another broker, 6 unsupported feature level, 7 too many damaged
-    /// logs, 8 the broker's partitions are being handed over.
+    /// logs, 8 the broker's partitions are being handed over, 9 the sender did not know of the broker's last run.
     pub error: i8,
     /// Broker epoch. With error 5 the owner of the directory, with 6 the current feature level.
     #[wire(default = -1)]

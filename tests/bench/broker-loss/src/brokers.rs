@@ -217,6 +217,7 @@ impl Brokers {
             log_dir: String::new(),
             capacity: odradek_metadata::BrokerCapacity::default(),
             metadata_at_start: LogPosition::default(),
+            metadata_seen: None,
         };
         let broker_epoch = match self.command(ControllerCommand::RegisterBroker(registration))? {
             ControllerReply::RegisterBroker(epoch) => epoch?,

@@ -414,6 +414,7 @@ impl Process {
             log_dir: String::new(),
             capacity: odradek_metadata::BrokerCapacity::default(),
             metadata_at_start: folder.store_metadata_at_start(log_end).map_err(|error| text(&error))?,
+            metadata_seen: None,
         };
         let cleaner = LogCleaner::new(&mut random, now);
         let applied_brokers = Arc::new(AppliedBrokers::default());

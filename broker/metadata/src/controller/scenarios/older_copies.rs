@@ -147,6 +147,19 @@ fn replicas_whose_removal_the_broker_has_seen_are_not_waited_for() {
 }
 
 #[test]
+fn a_late_registration_of_an_earlier_process_is_not_taken_for_an_older_copy() {
+    let mut test = Outage::new(&[]);
+    let (metadata_at_start, metadata_seen) = (test.metadata_end, Some(test.metadata_end.end));
+    let late = RegisterBroker { incarnation: Uuid::from_u128(77), metadata_at_start, metadata_seen, ..start_of(1) };
+    test.start(1, |_| {});
+    assert_eq!(test.cluster.register(&late), Err(RegisterBrokerError::Outdated));
+    // A process on a restored volume fetches the metadata, and is accepted then.
+    let restored = RegisterBroker { metadata_seen: Some(test.cluster.image.end_offset()), ..late };
+    test.cluster.register(&restored).expect("registers");
+    assert!(test.cluster.partition("t", 0).is_older_copy(BrokerId(1)));
+}
+
+#[test]
 fn a_recognised_copy_waits_for_the_other_replicas_without_a_limit() {
     let mut test = Outage::new(&[("min.insync.replicas", "1")]);
     // The leader removes the others one by one, which leaves only the last of them in the last known ISR.

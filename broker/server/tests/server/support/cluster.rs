@@ -109,6 +109,7 @@ impl Cluster {
             log_dir: "/data".into(),
             capacity: odradek_metadata::BrokerCapacity::default(),
             metadata_at_start: odradek_model::LogPosition::default(),
+            metadata_seen: None,
         }));
         assert!(matches!(registered, ControllerReply::RegisterBroker(Ok(_))), "{registered:?}");
         self.set(id, BrokerState::Unfenced);

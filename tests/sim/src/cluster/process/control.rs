@@ -223,6 +223,7 @@ impl Process {
         for effect in self.lifecycle.handle(self.now, input) {
             match effect {
                 LifecycleEffect::Register => {
+                    self.registration.metadata_seen = Some(self.newest.end_offset());
                     self.reports_damage = !self.registration.damaged_logs.is_empty();
                     let command = ControllerCommand::RegisterBroker(self.registration.clone());
                     self.request_controller(ControllerRequest::Command(command), OwnRequest::Register);

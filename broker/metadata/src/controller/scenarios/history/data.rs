@@ -174,6 +174,7 @@ impl Process {
             clean_shutdown_of: self.marker,
             damaged_logs: self.damaged.iter().map(|index| keys[*index]).collect(),
             metadata_at_start: LogPosition { epoch: self.image.epoch(), end: self.image.end_offset() },
+            metadata_seen: None,
             ..first
         }
     }
