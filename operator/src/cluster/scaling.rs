@@ -180,7 +180,11 @@ impl Scaler<'_> {
     /// Takes the next step towards the removal of a broker.
     async fn remove(&self, broker: i32, layout: Option<&Layout>, report: &mut ScalingReport) {
         let check = self.context.kafka.may_stop(&key(self.cluster), self.ask, broker).await;
-        let step = removal::next_step(broker, self.observed, &check, layout);
+        let mut step = removal::next_step(broker, self.observed, &check, layout);
+        if step == RemovalStep::Stop && self.deletes_volumes() {
+            let findings = self.context.kafka.findings(&key(self.cluster), &[broker]).await;
+            step = removal::step_before_deletion(broker, findings.get(&broker));
+        }
         let done = match &step {
             RemovalStep::Keep { reason } => {
                 report.kept.insert(broker, reason.clone());
@@ -241,13 +245,17 @@ impl Scaler<'_> {
         Ok(())
     }
 
+    fn deletes_volumes(&self) -> bool {
+        self.cluster.spec.storage.on_scale_in.unwrap_or_default() == DeletionPolicy::Delete
+    }
+
     async fn retire_volume(&self, broker: i32) -> Result<(), PhaseFailure> {
         let Some(claim) = self.observed.volume_claims.get(&broker) else { return Ok(()) };
         let is_ours = claim.annotations().get(names::CLUSTER_ID_ANNOTATION) == Some(&self.valid.cluster_id);
         if !is_ours || claim.metadata.deletion_timestamp.is_some() {
             return Ok(());
         }
-        if self.cluster.spec.storage.on_scale_in.unwrap_or_default() == DeletionPolicy::Delete {
+        if self.deletes_volumes() {
             let name = claim.name_any();
             let mounted = find_mounted(std::slice::from_ref(&name), &self.valid.namespace, self.context).await;
             if let Some((_, pod)) = mounted.map_err(reconcile_failure)?.first() {

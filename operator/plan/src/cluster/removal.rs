@@ -7,7 +7,7 @@
 use k8s_openapi::api::apps::v1::StatefulSet;
 
 use super::{ObservedCluster, lease};
-use crate::kafka::{KafkaError, StopCheck};
+use crate::kafka::{KafkaError, LogDirFindings, StopCheck};
 use crate::placement::Layout;
 
 /// The next step towards the removal of a broker.
@@ -68,6 +68,19 @@ pub fn next_step(
     }
 }
 
+/// Takes the place of [`RemovalStep::Stop`] if the broker's volume will be deleted. A directory that is set aside may be the last
+/// copy of its records, so only a person may give it up. `findings` is `None` if the broker does not respond.
+pub fn step_before_deletion(broker: i32, findings: Option<&LogDirFindings>) -> RemovalStep {
+    if findings.is_none_or(|findings| findings.set_aside_count == 0) {
+        return RemovalStep::Stop;
+    }
+    RemovalStep::Keep {
+        reason: format!(
+            "broker {broker} has directories that are set aside; delete them, or set spec.storage.onScaleIn to Retain"
+        ),
+    }
+}
+
 fn is_scaled_to_zero(live: &StatefulSet) -> bool {
     live.spec.as_ref().and_then(|spec| spec.replicas) == Some(0)
 }
@@ -115,6 +128,15 @@ mod tests {
         assert!(matches!(next_step(4, &running, &Err(unreachable), None), RemovalStep::Keep { .. }));
         let in_lease = observed(1, true, "0:a,4:b");
         assert!(matches!(next_step(4, &in_lease, &Ok(Some(empty())), None), RemovalStep::Keep { .. }));
+    }
+
+    #[test]
+    fn a_volume_with_directories_that_are_set_aside_is_not_deleted() {
+        let step = |set_aside_count| {
+            step_before_deletion(4, Some(&LogDirFindings { set_aside_count, ..LogDirFindings::default() }))
+        };
+        assert_eq!(step(0), RemovalStep::Stop);
+        assert!(matches!(step(1), RemovalStep::Keep { .. }));
     }
 
     #[test]
