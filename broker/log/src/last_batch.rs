@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Finds the last batch of a log that is not open, without recovering or changing it.
 
+use crate::damage::has_corrupt_length;
 use crate::file_names::FileKind;
+use crate::planted::Planted;
 use crate::scan::{BatchScanner, ScanError};
 use odradek_disk::{Disk, DiskError, OpenMode};
-use odradek_records::BatchHeader;
+use odradek_records::{BatchError, BatchHeader};
 use std::path::Path;
 
-/// The header of the last readable batch of the log in `dir`, or `None` if there is none. Usually reads the headers of one
-/// segment.
+/// The header of the last complete batch of the log in `dir`. `None` if there is no such batch, or if damage hides where the log
+/// ends. Usually reads the headers of one segment.
 ///
 /// # Errors
 /// The directory or a segment cannot be read.
@@ -24,8 +26,14 @@ pub fn read_last_batch(disk: &dyn Disk, dir: &Path) -> Result<Option<BatchHeader
         loop {
             match scanner.peek() {
                 Ok(Some(header)) => scanner.skip(last.insert(header)),
-                // A crash may have torn the last write.
-                Ok(None) | Err(ScanError::Batch(_)) => break,
+                Ok(None) => break,
+                // A crash has torn the last write.
+                Err(ScanError::Batch(BatchError::Incomplete { .. }))
+                    if !has_corrupt_length(&*file, scanner.position(), size, Planted::default())? =>
+                {
+                    break;
+                }
+                Err(ScanError::Batch(_)) => return Ok(None),
                 Err(ScanError::Disk(error)) => return Err(error),
             }
         }

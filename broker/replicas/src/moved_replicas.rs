@@ -17,14 +17,14 @@ use crate::replication::Replication;
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 /// The longest pause. Retention on a leader can make a directory dispensable at any later time.
 const MAX_PAUSE: Duration = Duration::from_secs(600);
-/// The round after which the remaining directories are shown as set aside, about half a minute after the start. Until then a
-/// leader may just be starting.
-const ROUND_OF_REPORT: u32 = 6;
+/// The round after which the remaining directories are logged, about half a minute after the start. Until then a leader may just
+/// be starting.
+const ROUND_OF_WARNING: u32 = 6;
 
 /// Runs until all the directories with these names are deleted.
 pub(crate) async fn run(names: Vec<String>, replicas: Arc<Replicas>, replication: Arc<Replication>) {
     let mut pending = Vec::new();
-    for name in names.iter().cloned() {
+    for name in names {
         let folder = Arc::clone(&replicas.folder);
         match on_blocking_thread(move || folder.read_moved_replica(&name)).await {
             Ok(moved) => pending.extend(moved),
@@ -34,7 +34,7 @@ pub(crate) async fn run(names: Vec<String>, replicas: Arc<Replicas>, replication
         }
     }
     let (mut round, mut pause) = (0, FIRST_PAUSE);
-    while !pending.is_empty() || round <= ROUND_OF_REPORT {
+    while !pending.is_empty() {
         let mut silent = BTreeSet::new();
         for moved in std::mem::take(&mut pending) {
             if !(is_dispensable(&moved, &replicas, &replication, &mut silent).await && delete(&moved, &replicas).await)
@@ -42,8 +42,12 @@ pub(crate) async fn run(names: Vec<String>, replicas: Arc<Replicas>, replication
                 pending.push(moved);
             }
         }
-        if round == ROUND_OF_REPORT {
-            report(names.clone(), &replicas).await;
+        for moved in pending.iter().filter(|_| round == ROUND_OF_WARNING) {
+            tracing::warn!(
+                directory = moved.name,
+                "keeping the directory of a replica that has moved away, because the partition's leader has not shown that it has \
+                 these records"
+            );
         }
         tokio::time::sleep(pause).await;
         (round, pause) = (round + 1, (2 * pause).min(MAX_PAUSE));
@@ -57,23 +61,23 @@ async fn is_dispensable(
     replication: &Replication,
     silent: &mut BTreeSet<BrokerId>,
 ) -> bool {
-    let (key, offset) = (moved.key, moved.last_offset);
+    let key = moved.key;
     let step = moved.next_step(&replicas.image());
     let response = match step {
         MovedStep::Delete => return true,
         // The replica has moved back.
-        MovedStep::Ask(leader) if leader == replicas.id => match replicas.replica(key) {
-            Some(replica) => Some(on_blocking_thread(move || replica.answer_read(offset, true)).await),
+        MovedStep::Ask(leader, offset) if leader == replicas.id => match replicas.replica(key) {
+            Some(replica) => Some(on_blocking_thread(move || replica.answer_read(offset, false)).await),
             None => None,
         },
-        MovedStep::Ask(leader) if !silent.contains(&leader) => {
+        MovedStep::Ask(leader, offset) if !silent.contains(&leader) => {
             let request =
-                ReadReplicaRequest { topic_id: key.topic.0, partition: key.partition, offset, verify_only: true };
+                ReadReplicaRequest { topic_id: key.topic.0, partition: key.partition, offset, verify_only: false };
             let response = replication.read_replica(leader, request).await.ok().flatten();
             silent.extend(response.is_none().then_some(leader));
             response
         }
-        MovedStep::Ask(_) | MovedStep::Wait => None,
+        MovedStep::Ask(..) | MovedStep::Wait => None,
     };
     response.is_some_and(|response| moved.is_covered_by(&response))
 }
@@ -87,21 +91,4 @@ async fn delete(moved: &MovedReplica, replicas: &Replicas) -> bool {
         Err(error) => tracing::warn!(%error, "cannot delete the directory of a moved replica; retrying later"),
     }
     deleted.is_ok()
-}
-
-/// Shows the directories that still exist in the metrics, the console and the Cluster's status.
-async fn report(names: Vec<String>, replicas: &Replicas) {
-    let folder = Arc::clone(&replicas.folder);
-    match on_blocking_thread(move || folder.note_set_aside(names)).await {
-        Ok(kept) => {
-            for directory in kept {
-                tracing::warn!(
-                    directory = directory.name,
-                    "keeping the directory of a replica that has moved away, because the partition's leader has not shown that it \
-                     has these records"
-                );
-            }
-        }
-        Err(error) => tracing::warn!(%error, "cannot measure the directories of moved replicas"),
-    }
 }

@@ -88,14 +88,14 @@ impl ReplicaFolder {
     }
 
     /// Adds directories with these names to [`Self::set_aside`], and returns them.
-    pub(crate) fn note_set_aside(&self, names: Vec<String>) -> Result<Vec<SetAsideDirectory>, DiskError> {
+    pub(super) fn note_set_aside(&self, names: Vec<String>) -> Result<Vec<SetAsideDirectory>, DiskError> {
         let measured = names.into_iter().filter_map(|name| measure(self.disk.as_ref(), &self.path, name).transpose());
         let added = measured.collect::<Result<Vec<_>, _>>()?;
         self.change_set_aside(|all| all.extend_from_slice(&added));
         Ok(added)
     }
 
-    fn change_set_aside(&self, change: impl FnOnce(&mut Vec<SetAsideDirectory>)) {
+    pub(super) fn change_set_aside(&self, change: impl FnOnce(&mut Vec<SetAsideDirectory>)) {
         let mut shared = self.set_aside.lock().unwrap_or_else(PoisonError::into_inner);
         let mut all = shared.to_vec();
         change(&mut all);

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::ReplicaFolder;
 use super::partition_dirs::KnownDir;
 use super::repair_files::partition_of_damaged_directory;
-use super::set_aside::{MOVED_SUFFIX, STRAY_SUFFIX, former_name, name_with_suffix};
+use super::set_aside::{MOVED_SUFFIX, STRAY_SUFFIX, SetAsideDirectory, former_name, name_with_suffix};
 use crate::parallel::in_parallel;
 
 /// Several threads read this number of topic ids. One thread needs about a second for them without the page cache.
@@ -73,8 +73,10 @@ impl ReplicaFolder {
             let damaged = partition_of_damaged_directory(&entry.name);
             if entry.name.ends_with(DELETED_SUFFIX) || damaged.is_some_and(|key| deleted_topics.contains(&key.topic)) {
                 strays.deleted.push(self.path.join(&entry.name));
+            } else if let Some(key) = damaged {
+                set_aside.extend(self.rename_damaged_if_moved((image, broker), key, &entry.name, unique())?);
             } else if former_name(&entry.name).is_some() {
-                if entry.name.ends_with(MOVED_SUFFIX) { &mut strays.moved } else { &mut set_aside }.push(entry.name);
+                set_aside.push(entry.name);
             } else {
                 found.extend(self.partition_named(&entry.name));
             }
@@ -106,11 +108,11 @@ impl ReplicaFolder {
         for at in &doomed {
             strays.deleted.push(self.rename_without_sync(&at.topic, at.partition, unique())?);
         }
+        let earlier = set_aside.len();
         for at in &moved {
             progress();
-            strays.moved.push(self.rename_with_suffix(at, unique(), MOVED_SUFFIX)?);
+            set_aside.push(self.rename_with_suffix(at, unique(), MOVED_SUFFIX)?);
         }
-        let earlier = set_aside.len();
         for (at, reason) in &unproven {
             progress();
             set_aside.push(self.rename_to_set_aside(at, reason, unique())?);
@@ -123,10 +125,12 @@ impl ReplicaFolder {
                 kept.push(name);
             }
         }
-        if earlier > 0 || !kept.is_empty() || !strays.deleted.is_empty() || !moved.is_empty() {
+        if earlier > 0 || !kept.is_empty() || !strays.deleted.is_empty() {
             self.sync()?;
         }
-        let kept = self.note_set_aside(kept)?;
+        let is_moved = |directory: &SetAsideDirectory| directory.name.ends_with(MOVED_SUFFIX);
+        let (moved, kept): (Vec<_>, Vec<_>) = self.note_set_aside(kept)?.into_iter().partition(is_moved);
+        strays.moved = moved.into_iter().map(|directory| directory.name).collect();
         if !kept.is_empty() {
             tracing::warn!(
                 directories = kept.len(),
@@ -135,6 +139,22 @@ impl ReplicaFolder {
             );
         }
         Ok(strays)
+    }
+
+    /// Treats the old directory of a damaged log like any moved replica, if the partition is no longer assigned to this broker.
+    /// Returns its new name.
+    fn rename_damaged_if_moved(
+        &self,
+        (image, broker): (&Image, BrokerId),
+        key: TopicIdPartition,
+        name: &str,
+        unique: Uuid,
+    ) -> Result<Option<String>, DiskError> {
+        let is_assigned = image.partition(key).is_some_and(|partition| partition.replicas.contains(&broker));
+        let Some(topic) = image.topic_by_id(key.topic).filter(|_| !is_assigned) else { return Ok(None) };
+        let renamed = name_with_suffix(&format!("{}-{}", topic.name, key.partition), unique, MOVED_SUFFIX);
+        self.disk.rename(&self.path.join(name), &self.path.join(&renamed))?;
+        Ok(Some(renamed))
     }
 
     /// Frees the name of a replica that is new on this broker. Returns a renamed directory that is to be removed: one of a
@@ -247,7 +267,9 @@ impl ReplicaFolder {
         };
         let at = TopicPartition { topic: topic.name.clone(), partition: former.partition };
         let to = self.dir(&at.topic, at.partition);
-        if replica_named(image, broker, &at).is_none() || self.disk.exists(&to)? {
+        // A replica that is only being added follows its leader, and would give up the records that the leader lacks.
+        let is_added = partition_of(topic, at.partition).is_some_and(|partition| partition.adding.contains(&broker));
+        if replica_named(image, broker, &at).is_none() || is_added || self.disk.exists(&to)? {
             return Ok(false);
         }
         if displaced.contains(&TopicIdPartition { topic: topic.id, partition: at.partition }) {

@@ -98,16 +98,16 @@ impl Process {
 
     fn ask_about_moved_replica(&mut self) {
         let Some(moved) = self.repairs.moved.pop_front() else { return };
-        let (key, offset) = (moved.key, moved.last_offset);
+        let key = moved.key;
         match moved.next_step(&self.applied) {
             MovedStep::Delete => self.settle_moved_replica(moved, true),
             MovedStep::Wait => self.settle_moved_replica(moved, false),
-            MovedStep::Ask(leader) if leader == self.id => {
-                let is_covered = moved.is_covered_by(&self.answer_replica_read(key, offset, true));
+            MovedStep::Ask(leader, offset) if leader == self.id => {
+                let is_covered = moved.is_covered_by(&self.answer_replica_read(key, offset, false));
                 self.settle_moved_replica(moved, is_covered);
             }
-            MovedStep::Ask(leader) => {
-                let request = Request::ReadReplica { key, offset, verify_only: true };
+            MovedStep::Ask(leader, offset) => {
+                let request = Request::ReadReplica { key, offset, verify_only: false };
                 self.call(leader, request, Purpose::Moved(moved), READ_TIMEOUT_MS);
             }
         }
