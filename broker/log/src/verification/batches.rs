@@ -8,6 +8,7 @@ use crate::batch_order::{BatchOrder, offsets_error};
 use crate::damage::{CHECKED_FROM, DamageKind, LogDamage};
 use crate::damaged_ranges::is_unreadable;
 use crate::epochs::{EpochEntry, LeaderEpochs};
+use crate::file_names::LEADER_EPOCH_CHECKPOINT;
 use crate::index::SegmentIndexes;
 use crate::scan::{BatchScanner, ScanBuffer, ScanError};
 use crc_fast::{CrcAlgorithm, Digest};
@@ -276,7 +277,10 @@ impl EpochCheck {
         self.differing.iter().filter(|_| !self.is_file_wrong()).map(|header| {
             let (epoch, offset) = (header.partition_leader_epoch, header.base_offset);
             let reason =
-                format!("the leader epoch {epoch} of the batch at offset {offset} contradicts the log's epochs");
+                format!(
+                "the leader epoch {epoch} of the batch at offset {offset} contradicts {LEADER_EPOCH_CHECKPOINT}, which may be the \
+                 damaged file; the next start rebuilds that file if you delete it"
+            );
             (offset..header.next_offset(), reason)
         })
     }

@@ -48,7 +48,7 @@ fn damage_that_once_lost_records_is_repaired_or_reported() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes a quarter of an hour; run by `make check-volumes`"]
+#[ignore = "takes ten minutes; run by `make check-volumes`"]
 fn every_file_with_every_damage_is_repaired_or_reported() -> Result<()> {
     if let Some(cases) = variable::<String>("CASE")? {
         return run_cases(cases.split(';').map(str::parse).collect::<Result<_>>()?);
