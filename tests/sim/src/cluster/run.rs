@@ -28,6 +28,8 @@ const READY_MS: u64 = 20_000;
 const RECOVERY_MS: u64 = 90_000;
 /// Clients still write for this time after the faults.
 const WRITES_MS: u64 = 1_500;
+/// The checks wait this long for a corrupt batch to be found. A scrubber starts its first round 3 s after its broker.
+const SCRUBBING_MS: u64 = 10_000;
 
 /// Runs the seed's history. `has_trace` keeps it as text.
 pub fn run(seed: u64, profile: &Profile, has_trace: bool) -> Outcome {
@@ -208,6 +210,9 @@ impl World {
                     Client::GroupMember(client) => client.member.end_faults(),
                     Client::Administrator(_) => {}
                 }
+            }
+            if waited <= SCRUBBING_MS && self.has_unrepaired_log() {
+                continue;
             }
             let Some(missing) = self.missing() else {
                 self.sim.tally.add(Happening::RecoveredOnSlowLinks, is_slow.into());
