@@ -123,6 +123,10 @@ enum FirstRead {
 
 /// Builds the response: adds current leaders, lets the session select the partitions and updates the metrics.
 fn finish(broker: &Broker, fetch: &ResolvedFetch, read: ReadResult) -> PreparedResponse<FetchResponse> {
+    // Even without records, thousands of unread responses that list their partitions would use up the budget for reads.
+    if read.is_withheld {
+        return without_partitions(fetch);
+    }
     if let Some(client) = fetch.quota_client.as_ref().filter(|_| read.bytes > 0)
         && !broker.client_quotas.admit_fetch(client, read.bytes)
     {

@@ -24,6 +24,7 @@ use crate::error_table::{follower_fetch_code, leadership_code, read_code};
 use crate::fetch_sessions::Revisit;
 
 /// The result of a read pass.
+#[derive(Default)]
 pub(super) struct ReadResult {
     /// By partition, in the order of the request.
     pub(super) partitions: Vec<PartitionData>,
@@ -33,8 +34,10 @@ pub(super) struct ReadResult {
     pub(super) revisits: Vec<(usize, Revisit)>,
     pub(super) bytes: usize,
     /// Whether a partition requires an immediate response: an error, a diverging epoch, a preferred read replica, or a
-    /// log start for which a follower is awaited. Also if the client gets no records because of its unread responses.
+    /// log start for which a follower is awaited.
     must_respond: bool,
+    /// Whether nothing was read, because the client leaves too many responses unread.
+    pub(super) is_withheld: bool,
     /// Whether a consumer could read more, but not in this response.
     has_more: bool,
     pub(super) charge: Option<Charge>,
@@ -47,7 +50,7 @@ impl ReadResult {
     pub(super) fn is_complete(&self, fetch: &ResolvedFetch) -> bool {
         let has_no_partitions = fetch.partitions.is_empty() && !fetch.session.is_watched();
         let is_enough = self.bytes >= fetch.min_bytes || (self.bytes > 0 && self.has_more);
-        self.must_respond || is_enough || has_no_partitions
+        self.must_respond || self.is_withheld || is_enough || has_no_partitions
     }
 }
 
@@ -193,25 +196,24 @@ pub(super) fn try_read(
         .min(fetch.max_bytes);
     let is_charged = wanted > 0 && matches!(fetch.client, FetchClient::Consumer { .. });
     let allowance = if is_charged { broker.reads.read_allowance(&fetch.account.flow) } else { Some(wanted) };
-    let is_withheld = allowance.is_none();
-    if is_withheld {
+    let Some(allowance) = allowance else {
         fetch.account.back_off();
-    }
-    let (allowed, minimum) = allowance.map_or((0, 0), |allowed| (wanted.min(allowed), wanted.min(SEND_FROM)));
-    let mut charge = is_charged.then(|| broker.reads.charge_available(allowed, minimum));
+        return Some(ReadResult { is_withheld: true, ..ReadResult::default() });
+    };
+    let mut charge = is_charged.then(|| broker.reads.charge_available(wanted.min(allowance), wanted.min(SEND_FROM)));
     let mut left = charge.as_ref().map_or(wanted, Charge::bytes);
     let (mut total, mut copied) = (0, 0);
-    let (mut must_respond, mut has_more, mut throttled_bytes) = (is_withheld, false, 0);
+    let (mut must_respond, mut has_more, mut throttled_bytes) = (false, false, 0);
     let (mut files, mut revisits) = (Vec::new(), Vec::new());
     let mut partitions = Vec::with_capacity(fetch.partitions.len());
     for ((partition, source), visible_end) in fetch.partitions.iter().zip(sources).zip(&visible_ends) {
         let max_bytes = partition.max_bytes.min(left);
         let located = locate_records(broker, fetch, partition, source, max_bytes);
-        if located.is_none() && disk == DiskAccess::CachedOnly && !is_withheld && may_block(fetch, partition, source) {
+        if located.is_none() && disk == DiskAccess::CachedOnly && may_block(fetch, partition, source) {
             return None;
         }
-        let ReadPartition { data, file, next_offset } = located
-            .unwrap_or_else(|| read_partition(broker, fetch, partition, source, max_bytes, total == 0 && !is_withheld));
+        let ReadPartition { data, file, next_offset } =
+            located.unwrap_or_else(|| read_partition(broker, fetch, partition, source, max_bytes, total == 0));
         let bytes = data.records.as_ref().map_or(0, Records::len);
         copied += if file.is_none() { bytes } else { 0 };
         files.extend(file);
@@ -236,7 +238,17 @@ pub(super) fn try_read(
         Some(charge) => charge.add(copied - charge.bytes()),
         None => {}
     }
-    Some(ReadResult { partitions, visible_ends, revisits, bytes: total, must_respond, has_more, charge, files })
+    Some(ReadResult {
+        partitions,
+        visible_ends,
+        revisits,
+        bytes: total,
+        must_respond,
+        is_withheld: false,
+        has_more,
+        charge,
+        files,
+    })
 }
 
 fn revisit(fetch: &ResolvedFetch, partition: &ResolvedPartition, source: &PartitionSource) -> Option<Revisit> {
