@@ -16,7 +16,7 @@ use crate::replication::Replication;
 /// The pause after the first round of questions. It doubles after each round.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 /// The longest pause. Retention on a leader can make a directory dispensable at any later time.
-const MAX_PAUSE: Duration = Duration::from_secs(600);
+const MAX_PAUSE: Duration = Duration::from_mins(10);
 /// The round after which the remaining directories are logged, about half a minute after the start. Until then a leader may just
 /// be starting.
 const ROUND_OF_WARNING: u32 = 6;
@@ -29,7 +29,7 @@ pub(crate) async fn run(names: Vec<String>, replicas: Arc<Replicas>, replication
         match on_blocking_thread(move || folder.read_moved_replica(&name)).await {
             Ok(moved) => pending.extend(moved),
             Err(error) => {
-                tracing::warn!(%error, "cannot read the directory of a moved replica; the next start retries")
+                tracing::warn!(%error, "cannot read the directory of a moved replica; the next start retries");
             }
         }
     }

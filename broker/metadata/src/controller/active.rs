@@ -65,6 +65,7 @@ pub type CorrelationId = u64;
 
 /// Input of the active controller.
 #[derive(Clone, PartialEq, Debug)]
+#[expect(clippy::large_enum_variant, reason = "events are handled one at a time, and never stored")]
 pub enum ControllerEvent {
     /// A command from a client or broker. `RegisterBroker` is first checked against the existing sessions.
     Command(CorrelationId, ControllerCommand),

@@ -67,6 +67,7 @@ pub(super) enum Requester {
     Client(Endpoint, CallId),
 }
 
+#[expect(clippy::large_enum_variant, reason = "a request is sent at once, and never stored")]
 enum ControllerRequest {
     Command(ControllerCommand),
     Heartbeat(Heartbeat),
