@@ -69,7 +69,7 @@ fn registration_replies_survive_a_round_trip() {
         let response = register_response(ControllerResponseHeader::default(), reply.clone());
         assert_eq!(decode_register_response(&command, &response), Ok(reply));
     }
-    let unknown = RegisterBrokerResponse { error: 9, ..RegisterBrokerResponse::default() };
+    let unknown = RegisterBrokerResponse { error: 99, ..RegisterBrokerResponse::default() };
     assert_eq!(decode_register_response(&command, &unknown), Err(MalformedMessage("error number")));
 }
 
