@@ -30,7 +30,7 @@ use crate::partition_files::{remove_indexes, remove_segment_files, write_aborted
 use crate::planted::{Planted, PlantedBug};
 use crate::producers::ProducerStateManager;
 use crate::recovery_report::{LogRecoveryReport, RecoveryProgress};
-use crate::seals::{SegmentSeal, StoredSeals};
+use crate::seals::{SEALS, SegmentSeal, StoredSeals};
 use crate::segment::{ActiveParts, Segment};
 use crate::segment_check::{CheckContext, CheckedSegment, InvalidBatch, check_segment};
 use crate::truncation_marker::{mark_truncation, unmark_truncation};
@@ -181,7 +181,7 @@ impl LogLoader<'_> {
         on_progress: &mut dyn FnMut(RecoveryProgress),
     ) -> Result<Attempt, LogError> {
         let mut report = LogRecoveryReport::default();
-        self.remove_segments_below_log_start(&mut files.sizes)?;
+        self.remove_segments_below_log_start(&mut files)?;
         self.replace_lost_first_segment(&mut files)?;
         let bases: Vec<Offset> = files.sizes.keys().copied().collect();
         if bases.is_empty() {
@@ -273,11 +273,15 @@ impl LogLoader<'_> {
             // The new segment comes first: after a crash, the next start must not take the log for missing.
             let sizes = std::mem::take(&mut files.sizes);
             files.damage.clear();
+            mark_truncation(self.disk, self.dir)?;
             let log = self.create_empty_log(files, report)?;
             self.disk.sync_dir(self.dir)?;
             for (base, _) in sizes.range(..=valid.active_base) {
                 self.remove_segment(*base)?;
             }
+            // If a power loss brought the old segments back, the next start would truncate the log at their end.
+            self.disk.sync_dir(self.dir)?;
+            unmark_truncation(self.disk, self.dir);
             return Ok(log);
         }
         self.restore(files, state, valid, report)
@@ -516,14 +520,19 @@ impl LogLoader<'_> {
 
     /// Deletes segments below the log start, which a crash left behind or brought back. Corruption in them must
     /// not truncate the log.
-    fn remove_segments_below_log_start(&self, sizes: &mut BTreeMap<Offset, u64>) -> Result<(), LogError> {
-        let mut bases = sizes.keys().copied();
+    fn remove_segments_below_log_start(&self, files: &mut ListedFiles) -> Result<(), LogError> {
+        let mut bases = files.sizes.keys().copied();
         let Some(mut base) = bases.next() else { return Ok(()) };
         let below: Vec<Offset> =
             bases.take_while(|next| *next <= self.log_start).map(|next| std::mem::replace(&mut base, next)).collect();
+        if !below.is_empty() && files.stored.log_start.is_some() {
+            // The last process may have been killed before it fsynced the log start. With the earlier one, a start after a
+            // power loss would take these segments for lost.
+            self.disk.open(&self.dir.join(SEALS), OpenMode::ReadWrite)?.sync()?;
+        }
         for base in below {
             self.remove_segment(base)?;
-            sizes.remove(&base);
+            files.sizes.remove(&base);
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! An empty file that exists while a log is truncated.
+//! An empty file that exists while a log is truncated, or while its seals are deleted.
 //!
 //! If the process is killed before the fsyncs of a truncation, the next one sees a truncated log and appends to it. A power
 //! loss would then bring the old records back, in place of the new ones. With the marker, recovery completes the fsyncs. The

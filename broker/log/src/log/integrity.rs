@@ -9,6 +9,7 @@ use crate::partition_files::replace_indexes;
 use crate::planted::PlantedBug;
 use crate::recovery::Integrity;
 use crate::seals::{SegmentSeal, StoredSeals};
+use crate::truncation_marker::{mark_truncation, unmark_truncation};
 use crate::verification::{VerificationStep, VerifiedSegment};
 use odradek_disk::DiskError;
 use std::sync::Arc;
@@ -87,8 +88,10 @@ impl Log {
         self.seals = stored.writer();
         // A seal of the active segment would suggest to the next start that a later segment is lost.
         let is_stale = stored.latest.range(self.active().base_offset..).next().is_some();
-        if is_stale || stored.log_start.is_none() {
-            self.discard_seals()?;
+        // A power loss must not bring back a higher log start, which would hide the records that are appended from now on.
+        let has_other_start = stored.log_start.is_none_or(|start| start > self.log_start_offset());
+        if is_stale || has_other_start {
+            self.discard_seals_outside_truncation()?;
             self.store_all_seals();
             return Ok(());
         }
@@ -122,7 +125,7 @@ impl Log {
             Ok(()) => Ok(()),
             failed @ Err(_) => {
                 report_failure(failed);
-                self.discard_seals()
+                self.discard_seals_outside_truncation()
             }
         }
     }
@@ -130,6 +133,16 @@ impl Log {
     /// To be called before a truncation that unseals a segment or lowers the log start. [`Self::store_all_seals`] follows it.
     pub(super) fn discard_seals(&mut self) -> Result<(), DiskError> {
         self.seals.discard((&*self.disk, &self.dir))
+    }
+
+    /// The marker makes the next start fsync the directory if this process is killed before it has done that.
+    fn discard_seals_outside_truncation(&mut self) -> Result<(), DiskError> {
+        if self.seals.entries().is_some() {
+            mark_truncation(&*self.disk, &self.dir)?;
+            self.discard_seals()?;
+            unmark_truncation(&*self.disk, &self.dir);
+        }
+        Ok(())
     }
 
     /// A log with one segment and no deleted records needs no file, and most logs of an idle broker are like that.

@@ -140,7 +140,8 @@ fn is_tail_valid(
         {
             return Ok(false);
         }
-        if header.base_offset >= replay_from {
+        // The last batch decides where the log ends, and no successor confirms its number of offsets.
+        if header.base_offset >= replay_from || (is_last && header.next_offset() != bounds.end_offset) {
             scanner.verified_control(&header, bounds.end_offset)?;
         } else {
             scanner.control(&header)?;

@@ -12,6 +12,14 @@ use odradek_disk::{DiskError, OpenMode};
 use odradek_model::Offset;
 use std::sync::Arc;
 
+/// The batches at the start of a log whose leader epochs are lower than the oldest known one.
+struct EarlierBatches {
+    epochs: Vec<EpochEntry>,
+    count: usize,
+    /// The offset of the first other batch, if there is one.
+    end: Option<Offset>,
+}
+
 impl LogLoader<'_> {
     /// Adds the epochs of batches before the oldest known epoch. Returns whether there were any.
     pub(super) fn restore_oldest_epochs(
@@ -27,8 +35,13 @@ impl LogLoader<'_> {
         if (start <= log_start && !may_be_too_low) || self.planted.has(PlantedBug::OldestEpochMovedBack) {
             return Ok(false);
         }
-        let (earlier, end) = self.find_earlier_epochs(segments, known.first())?;
-        if earlier.is_empty() {
+        let EarlierBatches { epochs: earlier, count, end } = self.find_earlier_batches(segments, known.first())?;
+        // No checksum covers the epoch of a batch, so one batch that differs in one bit does not prove the file wrong.
+        let may_be_flipped =
+            |(found, stored): (&EpochEntry, &EpochEntry)| (found.epoch ^ stored.epoch).count_ones() == 1;
+        let is_damage =
+            start <= log_start && count == 1 && earlier.first().zip(known.first()).is_some_and(may_be_flipped);
+        if earlier.is_empty() || is_damage {
             return Ok(false);
         }
         epochs.truncate_from_end(-1);
@@ -42,13 +55,13 @@ impl LogLoader<'_> {
         Ok(true)
     }
 
-    /// The epochs of the batches below the epoch `oldest`, and the offset of the first other batch. Reads only headers.
-    fn find_earlier_epochs(
+    /// Finds the batches below the epoch `oldest`. Reads only headers.
+    fn find_earlier_batches(
         &self,
         segments: &[Arc<Segment>],
         oldest: Option<&EpochEntry>,
-    ) -> Result<(Vec<EpochEntry>, Option<Offset>), DiskError> {
-        let mut earlier: Vec<EpochEntry> = Vec::new();
+    ) -> Result<EarlierBatches, DiskError> {
+        let mut earlier = EarlierBatches { epochs: Vec::new(), count: 0, end: None };
         for segment in segments.iter().filter(|segment| segment.size() > 0) {
             let file = self.disk.open(&FileKind::Log.path(self.dir, segment.base_offset), OpenMode::Read)?;
             let mut scanner = BatchScanner::headers(&*file, 0, segment.size());
@@ -61,14 +74,15 @@ impl LogLoader<'_> {
                 };
                 let epoch = header.partition_leader_epoch;
                 if oldest.is_some_and(|oldest| epoch >= oldest.epoch) {
-                    return Ok((earlier, Some(header.base_offset)));
+                    return Ok(EarlierBatches { end: Some(header.base_offset), ..earlier });
                 }
-                if epoch >= 0 && earlier.last().is_none_or(|last| epoch > last.epoch) {
-                    earlier.push(EpochEntry { epoch, start_offset: header.base_offset });
+                if epoch >= 0 && earlier.epochs.last().is_none_or(|last| epoch > last.epoch) {
+                    earlier.epochs.push(EpochEntry { epoch, start_offset: header.base_offset });
                 }
+                earlier.count += 1;
                 scanner.skip(&header);
             }
         }
-        Ok((earlier, None))
+        Ok(earlier)
     }
 }
