@@ -29,7 +29,8 @@ pub(super) fn confirmed_leader(image: &Image, partition: &PartitionImage, logs: 
         let (reported, absent): (Vec<_>, Vec<_>) =
             awaited.partition(|other| logs.of_candidate(image, *other).is_some());
         let has_witness = reported.iter().any(|other| !partition.is_older_copy(*other));
-        let timeout_ms = if has_witness { logs.timeout_ms / SHORTER_WAIT_DIVISOR } else { logs.timeout_ms };
+        let is_short = has_witness && !absent.iter().any(|other| is_returning(image, partition, *other));
+        let timeout_ms = if is_short { logs.timeout_ms / SHORTER_WAIT_DIVISOR } else { logs.timeout_ms };
         absent.is_empty() || logs.age_ms(report) >= timeout_ms
     };
     if !eligible().any(has_waited_enough) {
@@ -37,13 +38,24 @@ pub(super) fn confirmed_leader(image: &Image, partition: &PartitionImage, logs: 
     }
     // Each member of the ELR that is not an older copy has all committed records, so the most advanced one is a safe choice.
     let (best, Report { log: own, .. }) = eligible().max_by_key(|(_, report)| report.log.progress())?;
+    let has_all_reports = partition
+        .replicas
+        .iter()
+        .all(|other| !is_unseen(partition, best, *other) || logs.of_candidate(image, *other).is_some());
     let is_ahead = |(other, Report { log, .. }): &(BrokerId, &Report)| {
         let proves_a_loss = log.high_watermark > own.end.offset;
-        // With a lower log start it would bring back records that DeleteRecords has deleted.
-        let has_all_records = log.contains(own) && log.log_start >= own.log_start;
+        // Each replica applies retention at its own time, so a lower log start is normal. It can bring back records only if a
+        // leader has acknowledged DeleteRecords without this replica, and that leader wins here unless it is absent.
+        let has_all_records = log.contains(own) && (has_all_reports || log.log_start >= own.log_start);
         is_unseen(partition, best, *other) && log.progress() > own.progress() && (proves_a_loss || has_all_records)
     };
     Some(present().filter(is_ahead).max_by_key(|(_, report)| report.log.progress()).map_or(best, |(other, _)| other))
+}
+
+/// Whether the broker has registered again since it left the ISR. It then reports as soon as it has recovered its logs.
+fn is_returning(image: &Image, partition: &PartitionImage, broker: BrokerId) -> bool {
+    let left = partition.last_known_isr.iter().find(|replica| replica.broker == broker);
+    left.zip(image.broker(broker)).is_some_and(|(left, registered)| registered.epoch >= left.left_at.end)
 }
 
 /// Whether the volume of the unconfirmed replica `broker` does not know that `other` has left the ISR. The broker then committed

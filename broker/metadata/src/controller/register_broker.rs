@@ -62,12 +62,12 @@ pub struct RegisterBroker {
 }
 
 impl RegisterBroker {
-    /// Whether the sender did not know of the broker's last run. That is true of every late request of a process that has ended,
+    /// Whether the sender did not know of the broker's last registration. That is true of every late request of a process that has ended,
     /// which would otherwise look like a start on a restored volume.
     pub fn is_outdated(&self, image: &Image) -> bool {
         let before = image.broker(self.broker_id).filter(|before| before.incarnation != self.incarnation);
         let known = self.metadata_seen.map(|seen| seen.max(self.metadata_at_start.end));
-        known.zip(before.and_then(|before| before.last_unfenced_registration)).is_some_and(|(known, run)| known <= run)
+        known.zip(before).is_some_and(|(known, before)| known <= before.registered_at)
     }
 }
 
@@ -113,7 +113,7 @@ pub enum RegisterBrokerError {
     /// One decision cannot change all partitions of the broker: register again at once (`REQUEST_TIMED_OUT`).
     #[error("the partitions of the broker's previous process are still being handed over; try again")]
     HandingOver,
-    /// The sender did not know of the broker's last run. It registers again when it has fetched more metadata.
+    /// The sender did not know of the broker's last registration. It registers again when it has fetched more metadata.
     #[error("the request is older than the broker's last registration; try again")]
     Outdated,
 }

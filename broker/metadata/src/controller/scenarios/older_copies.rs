@@ -106,14 +106,41 @@ fn a_longer_log_replaces_the_eligible_one_only_if_that_loses_nothing() {
         (ReplicaLog { log_start: 2, ..log(&[(0, 8), (1, 12)]) }, 3),
         // Unless the other replica knows that more was committed than the eligible one has.
         (ReplicaLog { high_watermark: 11, ..log(&[(0, 8), (1, 12)]) }, 2),
-        // The offsets 0 and 1 are deleted.
-        (log(&[(0, 12)]), 3),
+        // Retention has not yet deleted the offsets 0 and 1 there.
+        (log(&[(0, 12)]), 2),
     ] {
         let mut test = Outage::new(&[("min.insync.replicas", "1")]);
         test.start_all(&[1, 2, 3]);
         assert_eq!((test.report(1, &own), test.report(2, &other)), (None, None));
         assert_eq!(test.report(3, &own), Some(leader), "{other:?}");
     }
+}
+
+#[test]
+fn a_lower_log_start_does_not_win_while_a_replica_is_absent() {
+    let mut test = Outage::new(&[("min.insync.replicas", "1")]);
+    test.cluster.set(1, BrokerState::Fenced);
+    test.start_all(&[2, 3]);
+    // Broker 1 may have acknowledged the deletion of the offsets 0 and 1.
+    let (own, other) = (ReplicaLog { log_start: 2, ..log(&[(0, 10)]) }, log(&[(0, 12)]));
+    assert_eq!((test.report(2, &other), test.report(3, &own)), (None, None));
+    test.now = UNCLEAN_RECOVERY_TIMEOUT_MS;
+    assert_eq!(test.report(3, &own), Some(3));
+}
+
+#[test]
+fn a_second_report_does_not_shorten_the_wait_for_a_broker_that_recovers_its_logs() {
+    let mut test = Outage::new(&[]);
+    test.cluster.set(1, BrokerState::Fenced);
+    test.start_all(&[2, 3]);
+    let metadata_end = test.metadata_end;
+    test.cluster.restart(1, |start| start.metadata_at_start = metadata_end);
+    for now in [0, UNCLEAN_RECOVERY_TIMEOUT_MS - 1] {
+        test.now = now;
+        assert_eq!([2, 3].map(|id| test.report(id, &log(&[(0, 10)]))), [None, None]);
+    }
+    test.cluster.set(1, BrokerState::Unfenced);
+    assert_eq!(test.report(1, &log(&[(0, 12)])), Some(1));
 }
 
 #[test]
@@ -151,7 +178,9 @@ fn a_late_registration_of_an_earlier_process_is_not_taken_for_an_older_copy() {
     let mut test = Outage::new(&[]);
     let (metadata_at_start, metadata_seen) = (test.metadata_end, Some(test.metadata_end.end));
     let late = RegisterBroker { incarnation: Uuid::from_u128(77), metadata_at_start, metadata_seen, ..start_of(1) };
-    test.start(1, |_| {});
+    test.cluster.restart(1, |start| start.metadata_at_start = metadata_at_start);
+    assert_eq!(test.cluster.register(&late), Err(RegisterBrokerError::Outdated), "the successor is still fenced");
+    test.cluster.set(1, BrokerState::Unfenced);
     assert_eq!(test.cluster.register(&late), Err(RegisterBrokerError::Outdated));
     // A process on a restored volume fetches the metadata, and is accepted then.
     let restored = RegisterBroker { metadata_seen: Some(test.cluster.image.end_offset()), ..late };
