@@ -164,7 +164,7 @@ pub(crate) struct Refusals {
 }
 
 impl Refusals {
-    /// Whether [`Self::admit`] admits all batches.
+    /// Whether [`Self::admit`] admits all batches outside transactions.
     pub(crate) fn is_empty(&self) -> bool {
         self.table.is_empty()
     }
@@ -231,7 +231,9 @@ impl Refusals {
         }
         let retry = AppendError::FirstSequenceUnconfirmed { producer_id: producer.id, sequence: first };
         let is_oldest = match self.table.lowest.get(&producer) {
-            None => first == 0 || self.table.missed_at.is_none(),
+            // The leadership may have moved away and back without this replica knowing it yet. A transaction would fail if
+            // its first batch had gone to the other leader, so it always pays the retry.
+            None => first == 0 || (self.table.missed_at.is_none() && !batch.header().is_transactional()),
             Some(lowest) if !is_after(first, lowest.sequence) => true,
             Some(lowest) if self.may_be_appended(lowest, log, now) => false,
             Some(lowest) if lowest.is_probe && now.millis_since(lowest.at) >= PROBE_TIMEOUT_MS => false,

@@ -187,7 +187,7 @@ impl Partition {
         self.writing_bytes = self.queue.iter().map(QueuedBatch::size_bytes).sum();
         let mut batches = std::mem::take(&mut self.queue);
         let mut overtaking = Vec::new();
-        if !self.refusals.is_empty() {
+        if !self.refusals.is_empty() || batches.iter().any(|queued| queued.batch.header().is_transactional()) {
             let mut admitted = BTreeSet::new();
             batches.retain(|queued| match self.refusals.admit(&queued.batch, &log, &mut admitted, self.now) {
                 Ok(()) => true,

@@ -39,6 +39,20 @@ fn the_first_leader_accepts_any_sequence() {
 }
 
 #[test]
+fn even_the_first_leader_lets_a_transaction_retry_its_oldest_batch() {
+    let mut replicas = leading();
+    let partition = replicas.on(0);
+    let check = send(partition, 1, transactional(PRODUCER, 1)).expect("a check");
+    assert!(partition.complete_transaction_check(&check, Ok(())).refused.is_empty());
+    let job = partition.next_write().expect("the batch is queued");
+    let result = partition.complete_write(job.run()).0.pop().expect("an outcome").result;
+    assert!(matches!(result, Err(AppendError::FirstSequenceUnconfirmed { sequence: 1, .. })), "{result:?}");
+    assert_eq!(send(partition, 2, transactional(PRODUCER, 0)), None);
+    assert_eq!(send(partition, 3, transactional(PRODUCER, 1)), None);
+    assert_eq!(write(partition), [(2, Some(0)), (3, Some(1))]);
+}
+
+#[test]
 fn a_batch_that_the_coordinator_has_not_confirmed_is_not_overtaken() {
     let mut replicas = leading();
     let partition = replicas.on(0);
