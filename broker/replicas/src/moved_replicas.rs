@@ -15,7 +15,7 @@ use crate::replication::Replication;
 
 /// The pause after the first round of questions. It doubles after each round.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
-/// The longest pause. Retention on a leader can make a directory dispensable at any later time.
+/// The longest pause. The election or the repair of a leader can make a directory dispensable at any later time.
 const MAX_PAUSE: Duration = Duration::from_mins(10);
 /// The round after which the remaining directories are logged, about half a minute after the start. Until then a leader may just
 /// be starting.

@@ -48,22 +48,31 @@ impl MovedReplica {
         }
     }
 
-    /// Whether the leader's response proves that it has all records of the directory, or has deleted them.
+    /// Whether the leader's response proves that it has all records of the directory.
     ///
     /// Two logs with the same leader epoch at an offset are equal up to that offset (KIP-101). That does not hold if the metadata
-    /// was restored and has given out the epoch again, so the batches must be equal too, unless compaction has changed them.
+    /// was restored and has given out the epoch again, so the leader must also have the directory's last batch. If it has
+    /// deleted that offset, nothing is proved: after a restore, the deleted records may have been other ones.
     pub fn is_covered_by(&self, response: &ReadReplicaResponse) -> bool {
-        let Some(own) = self.last_batch.filter(|_| response.error_code == ErrorCode::None.code()) else { return false };
-        let is_compacted = |batch: &BatchHeader| {
-            batch.base_offset > own.last_offset()
-                || batch.record_count <= batch.last_offset_delta
-                || batch.delete_horizon_ms().is_some()
-        };
-        let is_equal = |batch: BatchHeader| batch.crc == own.crc || is_compacted(&batch) || is_compacted(&own);
-        own.last_offset() < response.log_start
-            || (response.leader_epoch == own.partition_leader_epoch
-                && BatchHeader::parse(&response.records).is_ok_and(is_equal))
+        let is_intact = response.error_code == ErrorCode::None.code() && !response.is_damaged;
+        let Some(own) = self.last_batch.filter(|_| is_intact) else { return false };
+        response.leader_epoch == own.partition_leader_epoch
+            && BatchHeader::parse(&response.records).is_ok_and(|batch| is_same_batch(&own, &batch))
     }
+}
+
+/// Whether two replicas have these headers for the same batch. Compaction changes the checksum, but keeps the offsets, the
+/// producer, and in most cases one of the two timestamps.
+fn is_same_batch(own: &BatchHeader, other: &BatchHeader) -> bool {
+    let origin = |batch: &BatchHeader| {
+        (batch.base_offset, batch.last_offset_delta, batch.producer_id, batch.producer_epoch, batch.base_sequence)
+    };
+    let is_compacted =
+        |batch: &BatchHeader| batch.record_count <= batch.last_offset_delta || batch.delete_horizon_ms().is_some();
+    let timestamps = [(own.base_timestamp, other.base_timestamp), (own.max_timestamp, other.max_timestamp)];
+    let shares_timestamp = timestamps.iter().any(|(own, other)| own == other && *own >= 0);
+    origin(own) == origin(other)
+        && (own.crc == other.crc || ((is_compacted(own) || is_compacted(other)) && shares_timestamp))
 }
 
 impl ReplicaFolder {
@@ -90,5 +99,61 @@ impl ReplicaFolder {
             _ => self.change_set_aside(|all| all.retain(|listed| listed.name != moved.name)),
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use odradek_model::TopicId;
+    use odradek_records::{Batch, BatchBuilder, BatchOptions};
+
+    use super::*;
+
+    /// A batch with two records, from offset 0 on.
+    fn batch(value: &[u8], timestamp_ms: i64) -> Vec<u8> {
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        for key in [b"a", b"b"] {
+            builder.append(timestamp_ms, Some(key), Some(value), &[]);
+        }
+        builder.build().to_vec()
+    }
+
+    fn emptied(batch: &[u8]) -> Vec<u8> {
+        Batch::parse(batch).expect("valid").without_records().to_vec()
+    }
+
+    fn is_covered(own: &[u8], records: Vec<u8>) -> bool {
+        is_covered_with(own, records, ReadReplicaResponse::default())
+    }
+
+    fn is_covered_with(own: &[u8], records: Vec<u8>, response: ReadReplicaResponse) -> bool {
+        let own = BatchHeader::parse(own).expect("valid");
+        let key = TopicIdPartition { topic: TopicId::ZERO, partition: 0 };
+        let (leader_epoch, records) = (own.partition_leader_epoch, records.into());
+        let response = ReadReplicaResponse { leader_epoch, records, ..response };
+        MovedReplica { name: String::new(), key, last_batch: Some(own) }.is_covered_by(&response)
+    }
+
+    #[test]
+    fn a_leader_with_damage_or_without_these_offsets_proves_nothing() {
+        let own = batch(b"value", 1_000);
+        let damaged = ReadReplicaResponse { is_damaged: true, ..ReadReplicaResponse::default() };
+        assert!(!is_covered_with(&own, own.clone(), damaged));
+        let purged = ReadReplicaResponse { log_start: 10, ..ReadReplicaResponse::default() };
+        assert!(!is_covered_with(&own, Vec::new(), purged));
+    }
+
+    #[test]
+    fn an_epoch_that_restored_metadata_has_given_out_again_proves_nothing() {
+        let own = batch(b"value", 1_000);
+        assert!(is_covered(&own, own.clone()));
+        assert!(is_covered(&own, emptied(&own)) && is_covered(&emptied(&own), own.clone()));
+        assert!(!is_covered(&own, batch(b"other", 1_000)));
+        let later = batch(b"value", 2_000);
+        assert!(!is_covered(&own, emptied(&later)) && !is_covered(&emptied(&own), later));
+        // Compaction has removed the batch at this offset, and the response begins with the next one.
+        let mut next = own.clone();
+        next[..8].copy_from_slice(&2_i64.to_be_bytes());
+        assert!(!is_covered(&own, next));
     }
 }

@@ -183,6 +183,17 @@ impl ReplicaFolder {
         self.note_set_aside(vec![name]).map(|_| None)
     }
 
+    /// Sets the directory of a closed replica aside that was reassigned while it refused to truncate its log.
+    ///
+    /// # Errors
+    /// The directory cannot be renamed, or the data folder cannot be fsynced.
+    pub fn set_aside_last_copy(&self, at: &TopicPartition, unique: Uuid) -> Result<(), DiskError> {
+        let name =
+            self.rename_to_set_aside(at, "it has committed records that the partition's leader lacks", unique)?;
+        self.sync()?;
+        self.note_set_aside(vec![name]).map(drop)
+    }
+
     pub(super) fn partition_named(&self, name: &str) -> Option<TopicPartition> {
         let (topic, index) = name.rsplit_once('-')?;
         let at = TopicPartition { topic: TopicName::new(topic).ok()?, partition: index.parse().ok()? };

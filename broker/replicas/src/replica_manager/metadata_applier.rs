@@ -60,8 +60,15 @@ impl<'a, F> Applier<'a, F> {
     }
 }
 
+/// A replica that no longer belongs to this broker.
+pub(super) struct ClosedReplica {
+    replica: Arc<Replica>,
+    /// Whether its topic still exists, and it has committed records that the leader lacks.
+    is_last_copy: bool,
+}
+
 impl<F: Fn()> MetadataApplier for Applier<'_, F> {
-    type Closed = Arc<Replica>;
+    type Closed = ClosedReplica;
 
     fn action(&self, change: &PartitionDelta<'_>) -> ReplicaAction {
         let topic = self.manager.replicas.topic_by_id(change.key.topic);
@@ -79,19 +86,21 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
         &mut self,
         deleted_topics: &[&Arc<TopicImage>],
         reassigned: &[&PartitionDelta<'_>],
-    ) -> Vec<Arc<Replica>> {
+    ) -> Vec<ClosedReplica> {
         let manager = self.manager;
         let mut closed = Vec::new();
         for topic in deleted_topics {
             if let Some(replicas) = manager.replicas.remove(topic.id) {
-                closed.extend(replicas.partitions.iter().flatten().cloned());
+                let open = replicas.partitions.iter().flatten().cloned();
+                closed.extend(open.map(|replica| ClosedReplica { replica, is_last_copy: false }));
             }
             manager.metrics.forget_topic(&topic.name);
         }
         // The next start removes the folders of offline replicas as strays.
-        closed.extend(reassigned.iter().filter_map(|change| manager.replicas.replica(change.key)));
+        let open = reassigned.iter().filter_map(|change| manager.replicas.replica(change.key));
+        closed.extend(open.map(|replica| ClosedReplica { is_last_copy: replica.status().refuses_truncation, replica }));
         manager.set_replicas(reassigned.iter().map(|change| (*change, UpdatedReplica::default())));
-        for replica in &closed {
+        for ClosedReplica { replica, .. } in &closed {
             manager.replication.assign_fetcher(replica.key(), None, true, manager.replicas.clock.monotonic());
             replica.delete();
         }
@@ -114,11 +123,18 @@ impl<F: Fn()> MetadataApplier for Applier<'_, F> {
         }
     }
 
-    fn delete_folders(&mut self, closed: Vec<Arc<Replica>>) {
+    fn delete_folders(&mut self, closed: Vec<ClosedReplica>) {
         let manager = self.manager;
         let folder = &manager.replicas.folder;
-        let renamed = closed.iter().filter_map(|replica| {
+        let renamed = closed.iter().filter_map(|ClosedReplica { replica, is_last_copy }| {
             manager.health.begin_step(VitalThread::MetadataPublisher);
+            if *is_last_copy {
+                let at = TopicPartition { topic: replica.topic.clone(), partition: replica.index };
+                if let Err(error) = folder.set_aside_last_copy(&at, manager.random.uuid()) {
+                    tracing::warn!(partition = %at, %error, "cannot set the folder of a partition aside; the next start does that");
+                }
+                return None;
+            }
             let renamed = folder.rename_without_sync(&replica.topic, replica.index, manager.random.uuid());
             let log = |error: &DiskError| {
                 tracing::warn!(
