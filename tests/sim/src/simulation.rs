@@ -97,7 +97,8 @@ pub(crate) struct Simulation<I, E> {
     processes: Vec<ProcessState>,
     /// Data folders that were ever formatted.
     folders: u64,
-    queue: BTreeMap<(u64, u64), Scheduled<I, E>>,
+    /// The events are large. In boxes they are not copied whenever the map moves its entries.
+    queue: BTreeMap<(u64, u64), Box<Scheduled<I, E>>>,
     scheduled: u64,
     events: u64,
     hash: u64,
@@ -142,7 +143,7 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
 
     fn push(&mut self, after_ms: u64, event: Scheduled<I, E>) {
         self.scheduled += 1;
-        self.queue.insert((self.now + after_ms, self.scheduled), event);
+        self.queue.insert((self.now + after_ms, self.scheduled), Box::new(event));
     }
 
     pub(crate) fn schedule(&mut self, after_ms: u64, event: E) {
@@ -166,7 +167,7 @@ impl<I: From<QuorumInput>, E> Simulation<I, E> {
             if self.events > MAX_EVENTS {
                 self.violate(format!("more than {MAX_EVENTS} events"));
             }
-            let event = match event {
+            let event = match *event {
                 Scheduled::Input(process, input) => self.input_arrives(process, input),
                 Scheduled::Wake(process) => self.wake(process),
                 Scheduled::Message { from, to, message } => self.message_arrives(from, to, message),

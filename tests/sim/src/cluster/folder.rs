@@ -4,7 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use odradek_disk::{Disk, SimulatedDisk, read_small_file};
-use odradek_model::TopicName;
+use odradek_log::RECOVERY_POINT_CHECKPOINT;
+use odradek_model::{Offset, TopicName};
 
 pub(super) const DATA: &str = "/data";
 pub(super) const METADATA: &str = "/data/metadata";
@@ -40,4 +41,11 @@ pub(super) fn has_clean_shutdown(disk: &SimulatedDisk) -> bool {
 
 pub(super) fn log_folder(topic: &TopicName, index: i32) -> PathBuf {
     Path::new(DATA).join(format!("{topic}-{index}"))
+}
+
+/// The recovery point with which the next start would open this log. `None` if the checkpoint cannot be read.
+pub(super) fn stored_recovery_point(disk: &SimulatedDisk, topic: &TopicName, index: i32) -> Option<Offset> {
+    let bytes = read_small_file(disk, &Path::new(DATA).join(RECOVERY_POINT_CHECKPOINT), 1 << 20).ok()?;
+    let (text, prefix) = (String::from_utf8(bytes.unwrap_or_default()).ok()?, format!("{topic} {index} "));
+    text.lines().find_map(|line| line.strip_prefix(&prefix)).map_or(Some(0), |offset| offset.parse().ok())
 }

@@ -8,7 +8,7 @@ use odradek_model::{MANAGED_TOPICS, Offset, TopicIdPartition};
 
 use super::World;
 use crate::Happening;
-use crate::cluster::folder::log_folder;
+use crate::cluster::folder::{log_folder, stored_recovery_point};
 use crate::cluster::oracle::{CommittedLog, segments_on_disk};
 use crate::cluster::process::{Process, ProcessObservation};
 use crate::cluster::workload::{Observation, TRANSACTIONAL};
@@ -27,7 +27,8 @@ impl World {
                 self.check_committed_log(key, &log);
             }
             ProcessObservation::CompactionCompleted { key, high_watermark } => {
-                let Some((replica, _)) = self.cleaning_state(id, key) else { return };
+                let Some((replica, first_dirty)) = self.cleaning_state(id, key) else { return };
+                self.check_stored_recovery_point(id, key, first_dirty);
                 let Some(log) = self.committed_log(id, key, high_watermark) else { return };
                 let removed = self.oracle.removals.pass_completed(key, replica, &log);
                 self.sim.tally.add(Happening::TombstoneRemoved, removed.tombstones);
@@ -35,6 +36,18 @@ impl World {
                 self.sim.tally.add(Happening::RemovalHeld, removed.kept);
             }
             _ => {}
+        }
+    }
+
+    /// After a loss of power, recovery truncates a log at a corrupt batch above the stored recovery point. If that batch had
+    /// replaced an earlier record, the log would lack both. Few histories have all these faults, so this checks the precondition.
+    fn check_stored_recovery_point(&mut self, id: usize, key: TopicIdPartition, compacted_end: Offset) {
+        let Some(topic) = self.newest_image.topic_by_id(key.topic) else { return };
+        let stored = stored_recovery_point(&self.machines[id].disk, &topic.name, key.partition);
+        if let Some(stored) = stored.filter(|stored| *stored < compacted_end) {
+            self.sim.violate(format!(
+                "{key:?}: broker {id} has compacted below {compacted_end}, but has stored the recovery point {stored}"
+            ));
         }
     }
 
