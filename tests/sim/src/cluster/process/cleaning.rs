@@ -59,6 +59,12 @@ impl Process {
         self.replicas.get(&key).map(|replica| (replica.number, replica.partition.first_dirty_offset()))
     }
 
+    /// Whether a replica has fsynced the records below `end`, and is going to truncate some of them.
+    pub(in crate::cluster) fn plans_truncation_below(&self, key: TopicIdPartition, end: Offset) -> bool {
+        let partition = self.replicas.get(&key).map(|replica| &replica.partition);
+        partition.is_some_and(|partition| partition.checkpointed_recovery_point() < end.min(partition.recovery_point()))
+    }
+
     /// Whether the cleaner needs one pass for each log. With a small map it falls behind the producers by minutes.
     pub(in crate::cluster) fn has_fast_cleaner(&self) -> bool {
         self.cleaner.options.offset_map_bytes > SMALL_MAP_BYTES

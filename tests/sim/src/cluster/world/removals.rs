@@ -43,6 +43,12 @@ impl World {
     /// replaced an earlier record, the log would lack both. Few histories have all these faults, so this checks the precondition.
     fn check_stored_recovery_point(&mut self, id: usize, key: TopicIdPartition, compacted_end: Offset) {
         let Some(topic) = self.newest_image.topic_by_id(key.topic) else { return };
+        let Some(process) = &self.machines[id].process else { return };
+        // The first dirty offset is never below the log start, which retention may have moved past the recovery point. A follower
+        // that is about to copy the log again lowers its checkpoints first.
+        if process.log_start(key) >= Some(compacted_end) || process.plans_truncation_below(key, compacted_end) {
+            return;
+        }
         let stored = stored_recovery_point(&self.machines[id].disk, &topic.name, key.partition);
         if let Some(stored) = stored.filter(|stored| *stored < compacted_end) {
             self.sim.violate(format!(
