@@ -9,7 +9,7 @@ use super::damage::Volume;
 use super::files::copy_tree;
 use super::ledger::{CONSUMED_TOPIC, Ledger, Usage};
 use super::reading::Reading;
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use odradek_harness::{TIMEOUT, eventually};
 use std::path::{Path, PathBuf};
 
@@ -37,6 +37,8 @@ impl Fixture {
         cause_metadata_snapshot(&mut client)?;
         ledger.write_rounds(&mut client, 9)?;
         ledger.trim(&mut client, 4)?;
+        // A tombstone needs two passes, and an idle log gets no second one. So the first must precede the later rounds.
+        wait_for_compaction(&mut client, &ledger, Removed::DeletedRecord)?;
         settle(&mut cluster, &mut ledger)?;
         let ledger_of_backup = ledger.clone();
         if has_scrubber {
@@ -53,7 +55,7 @@ impl Fixture {
         settle(&mut cluster, &mut ledger)?;
         ledger.write_rounds(&mut client, 11)?;
         ledger.trim(&mut client, 7)?;
-        wait_for_compaction(&mut client, &ledger)?;
+        wait_for_compaction(&mut client, &ledger, Removed::Tombstone)?;
         settle(&mut cluster, &mut ledger)?;
         let ledger_of_snapshot = ledger.clone();
         ids.iter().try_for_each(|id| cluster.snapshot(*id, &volume(directory, *id).snapshot))?;
@@ -110,15 +112,25 @@ fn cause_metadata_snapshot(client: &mut Client) -> Result<()> {
     eventually(TIMEOUT, || client.set_topic_setting(CONSUMED_TOPIC, SETTING, ""))
 }
 
-/// Waits until each replica of the compacted topics has removed its first tombstone.
-fn wait_for_compaction(client: &mut Client, ledger: &Ledger) -> Result<()> {
+/// What compaction removes of the first key that was deleted.
+#[derive(Clone, Copy)]
+enum Removed {
+    DeletedRecord,
+    Tombstone,
+}
+
+/// Waits until each replica of the compacted topics has removed this.
+fn wait_for_compaction(client: &mut Client, ledger: &Ledger, removed: Removed) -> Result<()> {
     for topic in ledger.topics.iter().filter(|topic| topic.usage == Usage::Compacted) {
-        let tombstone =
-            topic.records.iter().find(|(_, record)| record.value.is_none()).map_or(0, |(offset, _)| *offset);
+        let tombstone = topic.records.values().find(|record| record.value.is_none()).context("no key was deleted")?;
+        let is_tombstone = matches!(removed, Removed::Tombstone);
+        let mut of_key = topic.records.iter().filter(|(_, record)| record.key == tombstone.key);
+        let (offset, _) =
+            of_key.find(|(_, record)| record.value.is_none() == is_tombstone).context("no such record")?;
         for broker in client.brokers() {
             eventually(TIMEOUT, || {
                 let reading = Reading::of(client, broker, &topic.name, 0, topic.end)?;
-                ensure!(!reading.records.contains_key(&tombstone), "broker {broker} has not compacted {}", topic.name);
+                ensure!(!reading.records.contains_key(offset), "broker {broker} has not compacted {}", topic.name);
                 Ok(())
             })?;
         }
