@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Disk errors, with operation and path. Callers decide by [`DiskErrorKind`], not by error codes of the operating
-//! system.
+//! Disk errors, each with the operation and the path that failed. Callers choose how to react by looking at the
+//! [`DiskErrorKind`], not at the operating system's error code.
 
 use rustix::io::Errno;
 use std::fmt;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Small files, read completely and replaced atomically: checkpoints, identities, snapshots.
+//! Stores small files that are always read in full and replaced atomically, such as checkpoints, identities and
+//! snapshots.
 
 use crate::{Disk, DiskError, DiskErrorKind, DiskFile, DiskOperation, OpenMode};
 use std::io;

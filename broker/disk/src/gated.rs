@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A disk whose calls can be blocked, or made to fail. It pauses or kills one of several brokers in a process.
+//! A wrapper around a disk that can make its calls block or fail. When several brokers run in one process, this is how
+//! one of them is paused or killed.
 //!
 //! - While the [`Gate`] is [`GateState::Paused`], calls block, as if the process were stopped.
-//! - When it is [`GateState::Closed`], all calls fail, including blocked ones, and file locks are released, as if
-//!   the process had been killed. Data that was written stays, synced or not.
+//! - When the gate is [`GateState::Closed`], all calls fail, including those that are blocked, and file locks are
+//!   released, as if the process had been killed. Data that was already written is kept, whether or not it was synced.
 //!
-//! [`Gate::pause`] and [`GatedDisk::close`] wait for calls in progress: after they return, the disk does not
-//! change.
+//! [`Gate::pause`] and [`GatedDisk::close`] wait for the calls that are in progress, so the disk no longer changes once
+//! they have returned.
 
 use crate::{DirEntry, Disk, DiskError, DiskFile, DiskLock, DiskOperation, DiskVolume, Inodes, OpenMode};
 use std::collections::BTreeMap;

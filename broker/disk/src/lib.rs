@@ -1,21 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Disk access behind the traits [`Disk`] and [`DiskFile`]. [`RealDisk`] is the only code that uses real files.
+//! The broker's interface to its data files: the traits [`Disk`] and [`DiskFile`], and their implementations.
 //!
-//! Tests and the simulation use [`SimulatedDisk`], which loses unsynced data, tears writes, fills up and reports
-//! errors. [`GatedDisk`] wraps another disk and can block or fail its calls. [`ScratchDisk`] wraps one, and keeps all
-//! changes in memory. All calls block the thread.
+//! The partition logs, the metadata log and the quorum do all their file I/O through these traits, so that tests can
+//! replace the disk. All calls block the calling thread. Start with the two traits in this file.
 //!
-//! Must not depend on what is stored: no topics, records or formats.
+//! - [`RealDisk`] is the only implementation that uses real files.
+//! - [`SimulatedDisk`] is an in-memory disk for tests and the simulation. It can lose unsynced data, tear writes, fill
+//!   up and report errors.
+//! - [`GatedDisk`] wraps another disk, and can make its calls block or fail.
+//! - [`ScratchDisk`] reads from another disk, but keeps all changes in memory.
 //!
-//! Durability contract of all implementations:
+//! This crate must not depend on what is stored in the files, such as topics, records or file formats.
+//!
+//! All implementations follow the same durability contract:
 //! - Bytes written with [`DiskFile::write_at`] survive a process crash. They survive a power loss only after a
 //!   successful [`DiskFile::sync`] of the file.
 //! - Creating, renaming or deleting a file survives a power loss only after [`Disk::sync_dir`] of its directory.
-//! - The kernel may forget a failed background write of a file that is not open, together with the bytes. A later
-//!   [`DiskFile::sync`] then succeeds; [`DiskVolume::sync`] does not.
-//! - A failed sync is final: the kernel may have dropped the dirty pages and marked them clean, so a second sync
-//!   can succeed without writing the data. Callers must never retry it; they must stop using the file, and usually
-//!   exit the process.
+//! - If a background write fails while the file is not open, the kernel may drop the bytes and forget the error. A
+//!   later [`DiskFile::sync`] then succeeds, whereas [`DiskVolume::sync`] still reports the failure.
+//! - A failed sync is final: the kernel may have dropped the dirty pages and marked them clean, so a second sync can
+//!   succeed without writing the data. Callers must never retry it; they must stop using the file, and usually exit the
+//!   process.
 
 mod error;
 mod file_store;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The index of aborted transactions of a segment (`TransactionIndex` in Kafka), from which consumers learn which records
-//! to leave out. Only segments with the end of an aborted transaction have the file.
+//! A segment's index of aborted transactions (`TransactionIndex` in Kafka), which tells consumers which records to
+//! skip.
+//!
+//! The index file exists only for segments in which an aborted transaction ends.
 
 use odradek_model::{Offset, ProducerId};
 

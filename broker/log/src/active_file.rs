@@ -1,11 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The file of an active segment, which is open only while it is used, and the bounded cache of these files
+//! The file of an active segment, which stays open only while it is in use, and the bounded cache of these open files
 //! (docs/protocol/log.md, "Open files").
 //!
-//! - A file is opened by its name, so it is *retired* before that name stands for other bytes.
-//! - Closing a file needs no fsync, so an append never waits for another log. But the kernel may forget a failed write of a
-//!   closed file. It has then dropped the pages too, so the next fsync *reads back* the batches that were unsynced meanwhile.
-//! - No lock is held during I/O. A hit takes only the lock of its file. The lock of the cache comes first.
+//! - A closed file is reopened by its name. It must therefore be *retired*, which means closed permanently, before that
+//!   name refers to different content.
+//! - Files are closed without an fsync, so that an append never waits for another log. However, the kernel may forget a
+//!   failed write to a closed file. In that case it has also dropped the cached pages, so the next fsync detects the
+//!   failure by *reading back* the batches that were unsynced while the file was closed.
+//! - No lock is held during I/O, and a cache hit takes only the lock of the file concerned. Code that needs both locks
+//!   takes the cache's lock first.
 
 use crate::batch_order::offsets_error;
 use crate::directory::{LogDirectory, is_lost_file};

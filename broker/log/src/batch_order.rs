@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Checks the base offsets of the batches that a read passes. No checksum covers a base offset, so neither a consumer
-//! nor a follower would notice a corrupt one: they would skip records, or get them with other offsets.
+//! Checks the base offsets of the batches that a read passes over.
 //!
-//! A base offset that is too low overlaps with the batch before it. One that is too high looks like a gap that compaction
-//! has left, but overlaps with the batch after it, or with the end of the segment. Only a batch that moves within a real gap
-//! goes unnoticed.
+//! No checksum covers a base offset, so neither a consumer nor a follower would notice a corrupt one: they would skip
+//! records, or receive them with the wrong offsets.
+//!
+//! If a base offset is too low, the batch overlaps with the one before it. If it is too high, the jump looks like a gap
+//! left by compaction, but the batch overlaps with the one after it, or with the end of the segment. Corruption goes
+//! unnoticed only if it moves a batch within a real gap.
 
 use odradek_model::Offset;
 use odradek_records::{BatchError, BatchHeader};

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The open files of all logs of a broker, whose number does not depend on that of the partitions: an LRU cache of sealed
-//! segments with their indexes, and the cache of `active_file`. Must not depend on how a segment is loaded.
+//! The caches of open files that all logs of a broker share, so that the number of open files does not depend on the
+//! number of partitions.
+//!
+//! There are two: an LRU cache of sealed segments with their indexes, and the cache of active segments from
+//! `active_file`. This module must not depend on how a segment is loaded.
 
 use crate::active_file::{ActiveFileCache, FileCounts};
 use crate::error::FlushError;

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Kafka's text checkpoint files (`CheckpointFile`): version 0, entry count, one line per entry. Includes the
-//! checkpoints of a data directory with one offset per partition.
+//! Reads and writes Kafka's text checkpoint files (`CheckpointFile`), which consist of the version (0), the number of
+//! entries, and one line for each entry.
 //!
-//! One flipped digit in those could delete segments or commit records, so they end with a checksum. It has the form of an
-//! entry for a partition that cannot exist. So it is replaced atomically with the offsets, and a version that does not know
-//! it reads the file, and leaves it out when it writes the file.
+//! These include the checkpoints in a data directory that store one offset for each partition. A single flipped digit
+//! in such a file could delete segments or commit records, so the file ends with a checksum. The checksum takes the
+//! form of an entry for a partition that cannot exist. It is therefore replaced atomically together with the offsets,
+//! and a broker version without checksums can still read the file, and drops the entry when it rewrites the file.
 
 use crc_fast::{CrcAlgorithm, Digest};
 use odradek_disk::{Disk, DiskError, DiskErrorKind, read_small_file, write_file_durably};

@@ -1,24 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Compaction: removes records that have a later one with the same key (`Cleaner` in Kafka).
+//! Log compaction, which removes each record that is superseded by a later record with the same key (`Cleaner` in
+//! Kafka).
 //!
-//! A [`CleaningPass`] works on sealed segments without the log's writer, in steps of about one mebibyte:
-//! 1. It reads the keys of the *dirty* records, those since the last pass, into a map of their last offsets. If the map
-//!    is full, the pass covers only the offsets so far, and the next one continues there.
-//! 2. It copies the segments from the log start on and leaves out what is obsolete. Small segments are merged.
-//! 3. After each copied segment, [`Log::commit_cleaning`] replaces the old ones with it. That is short.
+//! A [`CleaningPass`] works on sealed segments without involving the log's writer, in steps of about one mebibyte:
+//! 1. It reads the keys of the *dirty* records, which are those appended since the last pass, into a map from each key
+//!    to its last offset. If the map fills up, the pass covers only the offsets read so far, and the next pass
+//!    continues from there.
+//! 2. It copies the segments, beginning at the log start offset, and omits the obsolete records. Small segments are
+//!    merged.
+//! 3. Whenever a new segment is complete, [`Log::commit_cleaning`] swaps it in for the old ones, which takes little
+//!    time.
 //!
-//! Offsets never change. A tombstone gets a delete horizon in the first pass that keeps it, and is removed in a pass
-//! after `delete.retention.ms`, unless removals are held ([`Log::hold_removals`]). So is a transaction marker once its
-//! batches are gone. A pass removes either only if the records that it cancels were gone before the pass: a replica that
-//! starts to copy the log meanwhile relies on that.
+//! Offsets never change. The first pass that keeps a tombstone gives it a delete horizon, and a pass that runs after
+//! `delete.retention.ms` removes it, unless removals are on hold ([`Log::hold_removals`]). A transaction marker is
+//! treated in the same way once the batches of its transaction are gone. A pass removes a tombstone or marker only if
+//! the records that it cancels were already gone before the pass began. A replica that starts to copy the log during
+//! the pass relies on this.
 //!
-//! These batches remain even without records, as headers of 61 bytes:
-//! - the last batch of a segment: without it, recovery takes the gap to the next segment for lost records;
-//! - the first batch of a leader epoch: replicas that copy the log learn from it where the epoch starts;
-//! - the last batch of a producer that has state, for its sequence number and epoch. Later batches above the high watermark do
-//!   not count, since they may be truncated.
+//! The following batches are kept even if they contain no more records, as headers of 61 bytes:
+//! - The last batch of a segment. Without it, recovery would mistake the gap before the next segment for lost records.
+//! - The first batch of a leader epoch, because it tells replicas that copy the log where the epoch starts.
+//! - The last batch of each producer whose state the log still holds, because it records the producer's sequence number
+//!   and epoch. Later batches above the high watermark do not count here, since they may still be truncated.
 //!
-//! Must not depend on the high watermark, on rates, or on other logs.
+//! This module must not depend on the high watermark, on rate limits, or on other logs.
 
 mod cleanable;
 mod filter;

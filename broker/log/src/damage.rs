@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Detects logs that lack expected records, and remembers that in a marker file.
+//! Detects that a log lacks records that it should contain, and records this fact in a marker file.
 //!
-//! After recovery has truncated a damaged log, the next start would find it intact. So recovery writes the marker,
-//! an empty file, before it changes anything. The marker stays until [`remove_damage_marker`].
+//! Once recovery has truncated a damaged log, the log would look intact at the next start. Recovery therefore writes
+//! the marker, an empty file, before it changes anything. The marker stays until [`remove_damage_marker`] is called.
 
 use crate::planted::{Planted, PlantedBug};
 use crate::recovery_report::LogRecoveryReport;

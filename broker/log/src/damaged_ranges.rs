@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The ranges of offsets that a log cannot serve, although it has records before and after them.
+//! Tracks the ranges of offsets that a log cannot serve, although it contains records before and after them.
 //!
-//! Only a start and a verification record a range. A read that fails only marks its segment as suspected, since it knows
-//! neither the extent of the damage nor whether the error will last.
+//! Only recovery and verification record a damaged range. A failed read merely marks its segment as suspected, because
+//! the read knows neither how far the damage extends nor whether the error is permanent.
 //!
-//! The file `damaged-segments` lists an offset of each range. A start verifies those segments again instead of trusting stored
-//! ranges, so it also notices that an administrator has restored a file.
+//! The file `damaged-segments` lists one offset from each range. At the next start, the log verifies those segments
+//! again instead of trusting stored ranges, so it also notices when an administrator has restored a file.
 
 use crate::checkpoint::{checkpoint_lines, checkpoint_text};
 use crate::damage::{DamageKind, LogDamage};

@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Leader epochs and their start offsets (KIP-101, `LeaderEpochFileCache`), stored in `leader-epoch-checkpoint`.
 //!
-//! Epochs increase strictly, and start offsets never decrease. The file has Kafka's checkpoint format, one `epoch
-//! start_offset` line per epoch.
+//! Epochs increase strictly, and start offsets never decrease. The file uses Kafka's checkpoint format, with one
+//! `epoch start_offset` line for each epoch.
 //!
-//! A failover adds an epoch to thousands of logs before their next append. So a short file is created or appended to in
-//! place, and the log's next flush syncs it. Until then all batches of the new epoch are above the recovery point,
-//! where recovery finds them. A power loss leaves the old content, the new one, or one whose entry count does
-//! not match its lines. The last is detected as corruption, and the epochs are rebuilt from all batches.
+//! After a failover, thousands of logs must each add an epoch before their next append. To keep this cheap, a short
+//! file is created or appended to in place, and is only synced by the log's next flush. Until that flush, all batches
+//! of the new epoch lie above the recovery point, where recovery will find them. A power loss leaves the file with its
+//! old content, with its new content, or with an entry count that does not match its lines. Recovery detects the last
+//! case as corruption, and rebuilds the epochs from all batches.
 
 use crate::checkpoint::{checkpoint_lines, checkpoint_text};
 use crate::file_names::LEADER_EPOCH_CHECKPOINT;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Fsync of a log without blocking its writer. A [`FlushHandle`] has the files and runs on any thread; the
-//! log then records the result. One run covers all earlier appends (group commit).
+//! Fsyncs a log without blocking its writer.
+//!
+//! A [`FlushHandle`] holds the files to sync and can run on any thread; afterwards the log records the result. A single
+//! flush covers all earlier appends (group commit).
 
 use crate::active_file::ActiveFile;
 use crate::cache::SegmentCache;

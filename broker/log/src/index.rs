@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The sparse offset index and time index of a segment, in memory and in Kafka's file formats.
+//! The sparse offset index and time index of a segment, both in memory and in Kafka's file formats.
 //!
-//! - Offset index (`OffsetIndex`): 8 bytes per entry: last offset of a batch relative to the segment's base
-//!   offset, and position of the batch, 32 bits each.
-//! - Time index (`TimeIndex`): 12 bytes per entry: largest timestamp so far, and the relative last offset of its
-//!   batch.
+//! - An entry of the offset index (`OffsetIndex`) takes 8 bytes. It contains the last offset of a batch, relative to
+//!   the segment's base offset, and the batch's position in the file, in 32 bits each.
+//! - An entry of the time index (`TimeIndex`) takes 12 bytes. It contains the largest timestamp so far, and the
+//!   relative last offset of the batch with that timestamp.
 //!
-//! Both fields of each index increase strictly. The index of aborted transactions is in `aborted`.
+//! In each index, both fields increase strictly. The index of aborted transactions is in the module `aborted`.
 
 use crate::aborted::{self, ABORTED_ENTRY_BYTES, AbortedTransaction};
 use crc_fast::CrcAlgorithm;

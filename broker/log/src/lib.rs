@@ -1,26 +1,40 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The log of one partition, stored in Kafka's file format.
 //!
-//! Each directory `<topic>-<partition>` contains, per segment, `<base offset>.log` (record batches v2), `.index`
-//! and `.timeindex` (written when the segment is sealed or the log is closed, rebuilt if missing), `.txnindex` with the aborted
-//! transactions, producer state
-//! `.snapshot` files, `leader-epoch-checkpoint` and `partition.metadata`. Kafka's DumpLogSegments can read them. A compacted
-//! log also has `removal-offset-checkpoint` ([`LogReader::removal_offset`]).
+//! This crate appends and reads record batches, recovers a log after a restart, and implements retention and
+//! compaction. It does blocking file I/O through `odradek-disk`, on the caller's thread. Its main callers are
+//! `odradek-partition` and `odradek-replicas`. Start reading at `log.rs` for writes, `reader.rs` for reads and
+//! `recovery.rs` for opening a log.
 //!
-//! `segment-seals` lets a start notice lost and changed segments. [`SegmentVerification`] finds other damage, and reads fail
-//! in a damaged range ([`LogDamage`]) instead of skipping it. [`SegmentRepair`] fills it from another replica.
+//! # Files
+//! Each log is a directory named `<topic>-<partition>`. It contains the following files, which Kafka's DumpLogSegments
+//! can read:
+//! - for each segment, `<base offset>.log` with the record batches (format v2);
+//! - for each segment, an `.index` and a `.timeindex`, which are written when the segment is sealed or the log is
+//!   closed, and rebuilt if they are missing;
+//! - `.txnindex` files, which list the aborted transactions of a segment;
+//! - `.snapshot` files with the producer state;
+//! - `leader-epoch-checkpoint` and `partition.metadata`.
 //!
-//! An idle log has no open file ([`SegmentCache`]). [`LogVolume`] creates and flushes many logs together.
+//! A compacted log also contains `removal-offset-checkpoint` (see [`LogReader::removal_offset`]).
 //!
-//! Compaction ([`CleaningPass`]) runs beside the writer.
+//! # Writing and reading
+//! [`Log`] is the only writer, and appends successive batches with a single positional write. Other work proceeds
+//! concurrently with it: [`LogReader`]s read the log, a [`FlushHandle`] runs fsync, and a [`CleaningPass`] compacts it.
 //!
-//! [`Log`] is the single writer; successive batches are appended with one positional write. [`LogReader`]s read
-//! concurrently. A [`FlushHandle`] runs fsync without blocking the writer. The caller stores the recovery point and the
-//! log start offset (see [`write_offset_checkpoint`]), and tells [`Log::open`] whether the previous shutdown was clean
-//! and what the log must contain.
+//! The caller is responsible for storing the recovery point and the log start offset (see [`write_offset_checkpoint`]).
+//! It also tells [`Log::open`] whether the previous shutdown was clean, and what the log is expected to contain.
 //!
-//! Must not depend on clocks (time is a parameter), the high watermark (callers pass an end offset), the wire
-//! protocol, or threads.
+//! To support many logs on one broker, an idle log keeps no file open (see [`SegmentCache`]), and [`LogVolume`] creates
+//! and flushes many logs together.
+//!
+//! # Damage
+//! The file `segment-seals` lets recovery notice segments that were lost or changed, and [`SegmentVerification`] finds
+//! other kinds of damage. A read in a damaged range ([`LogDamage`]) fails instead of skipping the range.
+//! [`SegmentRepair`] restores the range from another replica.
+//!
+//! This crate must not depend on clocks (time is a parameter), the high watermark (callers pass an end offset), the
+//! wire protocol, or threads.
 
 mod aborted;
 mod active_file;

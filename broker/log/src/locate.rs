@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the file region of batches, so that the caller can send it with `sendfile` instead of reading it. Uses
-//! only data in the page cache, and reads only batch headers.
+//! Finds the region of a segment file that contains the requested batches, so that the caller can send them with
+//! `sendfile` instead of reading them.
+//!
+//! The search reads only batch headers, and uses only data that is already in the page cache.
 
 use crate::batch_order::BatchOrder;
 use crate::read_guard::RegionReceiver;

@@ -177,7 +177,8 @@ impl Log {
     /// and is in [`LogReader::damage`] instead of the report.
     ///
     /// # Errors
-    /// I/O errors, or a directory with another topic id. Damage is not an error.
+    /// I/O errors, or a directory with another topic id. Damage is an error only if it hides the outcome of transactions
+    /// ([`LogError::UnknownProducerState`]).
     pub fn open(
         disk: Arc<dyn Disk>,
         cache: Arc<SegmentCache>,

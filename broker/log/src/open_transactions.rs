@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Completes a replay of producer state: compares the open transactions of its snapshot with the batches of a compacted log
-//! (see [`ProducerReplay`]).
+//! The last step in replaying producer state: checks the snapshot's open transactions against the batches that remain
+//! in a compacted log (see [`ProducerReplay`]).
 
 use crate::cache::SegmentCache;
 use crate::error::ReadError;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `partition.metadata`: the topic id of a partition directory (`PartitionMetadataFile` in Kafka). It identifies
-//! directories of deleted topics.
+//! The file `partition.metadata`, which stores the topic id of a partition directory (`PartitionMetadataFile` in
+//! Kafka). The id lets the broker recognise directories of deleted topics.
 
 use crate::error::LogError;
 use crate::file_names::PARTITION_METADATA;

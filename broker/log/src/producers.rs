@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! State of idempotent and transactional producers (KIP-98, KIP-890; `ProducerStateManager` in Kafka): detects
-//! duplicates, sequence gaps and fenced epochs, and knows the open transactions. Only the leader checks; followers and
-//! recovery take over what the log has. Must not do I/O.
+//! The state of idempotent and transactional producers (KIP-98, KIP-890; `ProducerStateManager` in Kafka).
+//!
+//! The state is used to detect duplicates, sequence gaps and fenced epochs, and it tracks the open transactions. Only
+//! the leader checks batches against it; followers and recovery accept whatever the log contains. This module must not
+//! do I/O.
 
 mod entry;
 mod replay;

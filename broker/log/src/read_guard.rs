@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What readers and the writer know of each other, so that neither waits for the other. Appends, rolls, retention and
-//! compaction never change bytes that a reader can reach. A truncation does, and the files of a closed log may belong to
-//! another topic (docs/protocol/replication.md, "Reads").
+//! The state through which a log's readers and its writer coordinate, so that neither has to wait for the other.
 //!
-//! All accesses are sequentially consistent. A reader records its region and then checks the generation; the writer raises
-//! the generation and then looks for regions. So at least one of them notices the other.
+//! Appends, rolls, retention and compaction never change bytes that a reader can reach. Two cases need a guard: a
+//! truncation does change such bytes, and once a log is closed, its file names may belong to another topic
+//! (docs/protocol/replication.md, "Reads"). Both change the log's *generation*, a number that readers check.
+//!
+//! All accesses are sequentially consistent. A reader first records the file region that it hands out, and then checks
+//! the generation. The writer first raises the generation, and then looks for recorded regions. So at least one of them
+//! notices the other.
 
 use crate::error::ReadError;
 use odradek_disk::FileRegion;

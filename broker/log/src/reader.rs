@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads a log concurrently with its writer, from a snapshot of the segment list. Rolls and retention replace the
-//! list, and never change a file that a reader has open. A read that overlaps with a truncation fails. Must not depend on
-//! the high watermark: callers pass an end offset.
+//! Reads a log concurrently with its writer, using a snapshot of the segment list.
+//!
+//! Rolls and retention replace the list, and never change a file that a reader has open. A read that runs at the same
+//! time as a truncation fails. This module must not depend on the high watermark: callers pass an end offset instead.
 
 use crate::aborted::AbortedTransaction;
 use crate::batch_order::BatchOrder;

@@ -1,9 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Recovery at open: finds the log's files, validates batches that may not have been fsynced, truncates an invalid
-//! tail, and rebuilds indexes, leader epochs and producer state. Corruption never fails an open; the report
-//! describes it.
+//! Recovers a log when it is opened.
 //!
-//! Batches below the recovery point were fsynced, so mostly only their headers are read (`BatchScanner::verified_control`).
+//! Recovery finds the log's files, validates the batches that may not have been fsynced, truncates an invalid tail, and
+//! rebuilds the indexes, the leader epochs and the producer state. Corruption is described in the recovery report and
+//! does not make the open fail, with one exception: if no producer snapshot covers a corrupt batch in an fsynced
+//! segment that has to be replayed, the open fails with `UnknownProducerState`.
+//!
+//! Batches below the recovery point were fsynced, so for most of them recovery reads only the header (see
+//! `BatchScanner::verified_control`).
 
 mod closed_segment;
 mod damaged_tail;

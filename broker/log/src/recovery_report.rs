@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the recovery of a log has found and changed, and its progress.
+//! The types that report the progress of a log's recovery, and what the recovery has found and changed.
 
 use odradek_model::Offset;
 

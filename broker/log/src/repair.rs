@@ -1,15 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Repairs a damaged segment: writes a new one from its intact batches and from batches of another replica, and replaces the
-//! old one as compaction does (docs/protocol/log.md, "Repair of a segment"). The old file stays until the new one is complete.
+//! Repairs a damaged segment (docs/protocol/log.md, "Repair of a segment").
 //!
-//! The new segment contains exactly the batches that the old one had before the damage, at the same positions. So it agrees
-//! with the tombstones, markers and producer snapshots in the rest of the log. A batch of another replica is accepted only
-//! with a proof of that:
-//! - In a log without compaction, offset and leader epoch identify a batch, and no offset is left out.
-//! - In a compacted log, the other replica may have more or fewer records. Its batch has to equal the damaged bytes in all
-//!   but one of their fields.
+//! A repair writes a new segment from the intact batches of the damaged one and from batches supplied by another
+//! replica. It then replaces the old segment in the same way as compaction does. The old file stays until the new one
+//! is complete.
 //!
-//! Must not depend on where the batches come from.
+//! The new segment contains exactly the batches that the old one contained before the damage, at the same positions.
+//! This keeps it consistent with the tombstones, markers and producer snapshots in the rest of the log. A batch from
+//! another replica is therefore accepted only with proof that it is the original batch:
+//! - In a log without compaction, the offset and the leader epoch identify a batch, and the offsets must continue
+//!   without a gap.
+//! - In a compacted log, the other replica may have kept more or fewer records. Its batch must therefore match the
+//!   damaged bytes in all fields but one.
+//!
+//! This module must not depend on where the batches come from.
 
 use crate::batch_order::BatchOrder;
 use crate::cleaner::output::{CleanedSegment, SegmentWriter};

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The disk of one log, which creates no file in the broker's own part of the [`VolumeReserve`].
+//! A wrapper around the disk of one log, which prevents the log from creating files in the part of the
+//! [`VolumeReserve`] that the broker keeps for itself.
 //!
-//! A small file is harmless, but a stop, a recovery or retention may create one for each of 100,000 logs. Checking here
-//! covers all of them, and all callers handle a full volume anyway. Writes to open files are not checked: a caller that
-//! writes much has to ask the reserve itself.
+//! One small file would be harmless, but a shutdown, a recovery or retention may create one for each of 100,000 logs. A
+//! check in this wrapper covers all these cases, and every caller has to handle a full volume anyway. Writes to files
+//! that are already open are not checked, so a caller that writes a lot of data must consult the reserve itself.
 
 use crate::damage;
 use crate::file_names::FileKind;

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Rebuilds indexes and producer state from a sealed segment, also if a batch has a corrupt base offset.
+//! Rebuilds indexes and producer state from a sealed segment, even if one of its batches has a corrupt base offset.
 //!
-//! A batch whose offset is in doubt counts as if it directly followed its predecessor. That differs from the truth only by a gap,
-//! which has no records. It gets no index entry, since a read that starts at an entry trusts that all earlier batches have lower
-//! offsets. So reads reach it from its predecessor and fail there, and the rest of the segment stays readable.
+//! A batch whose offset is in doubt is treated as if it directly followed its predecessor. This estimate can be wrong
+//! only by the size of a gap, which contains no records. The batch gets no index entry, because a read that starts at
+//! an entry assumes that all earlier batches have lower offsets. Reads therefore reach the batch from its predecessor
+//! and fail there, while the rest of the segment stays readable.
 
 use crate::aborted::AbortedTransaction;
 use crate::batch_order::{BatchOrder, offsets_error};

@@ -1,12 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The file `segment-seals`, which records what the sealed segments of a log were like when the broker wrote them, and the
-//! log start offset. With it, a start notices lost and changed files without reading the segments.
+//! The file `segment-seals`, which lets recovery notice lost and changed files without reading the segments.
 //!
-//! The file is evidence, not truth. It may be missing, lack entries or be outdated, since it is rarely fsynced and earlier
-//! versions ignore it. So a segment that differs from its seal is compared with its batches, which decide.
+//! The file stores the log start offset and, for each sealed segment, a *seal* that describes the segment as the broker
+//! wrote it.
 //!
-//! A header with the log start offset is followed by one entry for each roll and each replacement of a segment. The last
-//! entry of a base offset counts. The header and each entry end with their own checksum.
+//! The file is not authoritative. It may be missing, incomplete or outdated, since it is rarely fsynced and earlier
+//! broker versions ignore it. So when a segment differs from its seal, recovery examines the segment's batches to
+//! decide whether it is damaged.
+//!
+//! The file begins with a header that contains the log start offset, followed by one entry for each roll and for each
+//! replacement of a segment. If several entries share a base offset, the last one applies. The header and each entry
+//! end with their own checksum.
 
 use crate::aborted::{self, AbortedTransaction};
 use crate::index::SegmentIndexes;

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! One segment, shared by the writer and readers: file, current size, indexes.
+//! One segment of a log, with its file, current size and indexes. The writer and the readers share this state.
 //!
-//! The active segment has its file and indexes here; those of sealed segments are loaded on demand and kept in the
-//! [`SegmentCache`].
+//! The active segment holds its file and indexes directly. For a sealed segment, they are loaded on demand and kept in
+//! the [`SegmentCache`].
 
 use crate::aborted::AbortedTransaction;
 use crate::active_file::ActiveFile;

@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Replaces the files of segments with a cleaned one, atomically also if the process or the machine crashes.
+//! Replaces the files of one or more segments with a cleaned segment. The replacement is atomic even if the process or
+//! the machine crashes.
 //!
-//! 0. If there are aborted transactions, their index is renamed to `<base offset>.txnindex.swap`, since it cannot be rebuilt.
+//! 0. If the new segment contains aborted transactions, their index is renamed to `<base offset>.txnindex.swap`, since
+//!    it cannot be rebuilt.
 //! 1. The complete, fsynced file `<base offset>.log.cleaned` is renamed to `<base offset>-<end offset>.swap`, and the
-//!    directory is fsynced. From then on the replacement is decided: recovery completes it.
-//! 2. All old files of these offsets are deleted, except the first `.log` file. The new index replaces the old one.
-//! 3. The new file gets the name of the first `.log` file and replaces it.
+//!    directory is fsynced. This commits the replacement: after a crash, recovery performs the remaining steps.
+//! 2. All old files for these offsets are deleted, except the first `.log` file. The new index replaces the old one.
+//! 3. The new file is renamed to the name of the first `.log` file, and so replaces it.
 
 use crate::file_names::{FileKind, aborted_swap_path, parse_swap, swap_path};
 use crate::partition_files::remove_segment_files;

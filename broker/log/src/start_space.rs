@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Makes room for a start on a volume that another program or an earlier version has filled in spite of the reserve
-//! (docs/protocol/log.md, "The reserve"). Must delete only files that contain no state of their own.
+//! Frees enough space for the broker to start on a full volume (docs/protocol/log.md, "The reserve").
+//!
+//! Despite the reserve, another program or an earlier broker version may have filled the volume. This module must
+//! delete only files that contain no state of their own.
 
 use crate::file_names::{FileKind, INDEX_CHECKSUM};
 use crate::partition_files::remove_indexes;

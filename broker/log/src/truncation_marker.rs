@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! An empty file that exists while a log is truncated, or while its seals are deleted.
+//! An empty marker file that exists while a log is being truncated, or while its seals are being deleted.
 //!
-//! If the process is killed before the fsyncs of a truncation, the next one sees a truncated log and appends to it. A power
-//! loss would then bring the old records back, in place of the new ones. With the marker, recovery completes the fsyncs. The
-//! marker itself needs none: after a power loss, everything that recovery sees is durable.
+//! If the process is killed before a truncation has been fsynced, the next process sees a truncated log and appends to
+//! it. A power loss could then bring the old records back in place of the new ones. The marker tells recovery to
+//! perform the missing fsyncs first. The marker itself needs no fsync, because after a power loss everything that
+//! recovery sees is already durable.
 
 use odradek_disk::{Disk, DiskError, OpenMode, remove_if_exists};
 use std::path::Path;

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Verifies one segment and its indexes in bounded steps, beside the writer of the log.
+//! Verifies one segment and its indexes in bounded steps, concurrently with the log's writer.
 //!
-//! A verification opens the file itself, so it changes neither the cache of segments nor, as far as the system allows, the
-//! page cache. Retention, truncation and compaction may change the files meanwhile. Each of them leaves a trace in memory
-//! before it touches a file, so a result counts only if there is no such trace afterwards. Must not depend on rates or on
-//! other logs.
+//! A verification opens the segment file itself, so it disturbs neither the segment cache nor, as far as the operating
+//! system allows, the page cache.
+//!
+//! Retention, truncation and compaction may change the files while they are being verified. Each of these operations
+//! updates the log's state in memory before it touches a file. The verification checks that state after reading, and
+//! discards its result if the segment has changed. This module must not depend on rate limits or on other logs.
 
 mod batches;
 mod derived;

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Creates or flushes many logs with one sync of their file system, instead of three fsyncs for each. What fails here is
-//! left to the ordinary path of each log, which reports the errors.
+//! Creates or flushes many logs at once by syncing their whole file system, instead of running three fsyncs for each
+//! log.
+//!
+//! If the operation fails for a log, that log falls back to its ordinary way of being created or flushed, which reports
+//! the errors.
 
 use crate::file_names::{FileKind, PARTITION_METADATA};
 use crate::flush::{CompletedFlush, FlushHandle};

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Bytes and inodes of the volume that logs never use (docs/protocol/log.md, "The reserve"). The metadata log and the
-//! checkpoints are on the same volume. Without the reserve, a broker could neither start nor delete a topic once clients
-//! have filled it.
+//! The reserve of bytes and inodes that logs leave unused on their volume (docs/protocol/log.md, "The reserve").
+//!
+//! The metadata log and the checkpoints are on the same volume. Without the reserve, a broker could neither start nor
+//! delete a topic once clients have filled the volume.
 
 use odradek_disk::{Disk, DiskError, DiskOperation};
 use std::io;

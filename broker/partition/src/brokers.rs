@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a leader looks up about other brokers, as a trait. Must not depend on how metadata is replicated.
+//! The trait through which a leader looks up information about other brokers. Must not depend on how metadata is
+//! replicated.
 
 use std::fmt::Debug;
 use std::sync::Arc;

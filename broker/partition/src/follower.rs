@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! State of a follower: its leader, the next request, and where to truncate a log that diverges
-//! (`AbstractFetcherThread`). Decides only; must not touch the log.
+//! The state of a follower: its leader, its next request, and where to truncate a log that diverges from the leader's
+//! (`AbstractFetcherThread`).
+//!
+//! This module only makes decisions, and must not touch the log.
 
 use std::ops::Range;
 

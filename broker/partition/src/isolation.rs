@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What consumers see of transactions.
+//! The isolation level, which determines which transactional records a consumer sees.
 
 /// Isolation level of a consumer (KIP-98).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

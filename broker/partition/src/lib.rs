@@ -1,37 +1,45 @@
 // SPDX-License-Identifier: Apache-2.0
-//! One replica of one partition: its log, role, high watermark and waiting requests.
+//! One replica of one partition: its log, its role as leader or follower, its high watermark, and the requests that are
+//! waiting for it.
 //!
-//! [`Partition`] is a state machine: each call brings the time and returns [`PartitionEffect`]s. The caller carries
-//! them out: it wakes requests, flushes, writes checkpoints and sends ISR changes to the controller. The caller holds a
-//! lock around the partition for each call. Jobs write to the log without it, one at a time; reads use a
-//! [`PartitionView`].
+//! [`Partition`] is a state machine. The caller passes in the current time, and gets back [`PartitionEffect`]s that it
+//! has to carry out: waking requests, flushing the log, writing checkpoints and sending ISR changes to the controller.
+//! In a broker, that caller is `odradek-replicas`. Start reading at `partition.rs`.
+//!
+//! The caller holds a lock on the partition during each call. So that the lock is not held during I/O, writes to the
+//! log are handed to the caller as *jobs*, which run one at a time without the lock, and reads use a [`PartitionView`].
 //!
 //! # How to drive it
-//! 1. **Metadata.** Call [`Partition::change_role`] for each change of the partition, in the metadata's order, and
-//!    [`Partition::close`] when the replica is deleted.
-//! 2. **Leader.** Call [`Partition::enqueue`] for produces and run the job of [`Partition::next_write`]. Call
-//!    [`Partition::follower_fetch`] when a follower's fetch arrives, [`Partition::tick`] every half of
-//!    `replica.lag.time.max.ms`, and [`Partition::handle_broker_changes`] when broker statuses have changed. Send
-//!    [`PartitionEffect::ProposeIsr`] to the controller and pass the response to [`Partition::handle_isr_outcome`]; a
-//!    committed change arrives with the metadata. One is in flight at a time.
-//! 3. **Follower.** In a loop, send the request of [`Partition::next_step`], pass the response to
-//!    [`Partition::start_fetch_response`] or [`Partition::start_offsets_response`], and run the job. After an error or
-//!    without a response, back off before the next step. The log is truncated and filled by these jobs alone.
+//! 1. **Metadata.** Call [`Partition::change_role`] for each change to the partition's metadata, in the order of those
+//!    changes. Call [`Partition::close`] when the replica is deleted.
+//! 2. **Leader.** Call [`Partition::enqueue`] for produce requests, and run the job that [`Partition::next_write`]
+//!    returns. Call [`Partition::follower_fetch`] when a follower's fetch arrives, [`Partition::tick`] at intervals of
+//!    half of `replica.lag.time.max.ms`, and [`Partition::handle_broker_changes`] when the status of a broker has
+//!    changed. Send [`PartitionEffect::ProposeIsr`] to the controller, and pass the response to
+//!    [`Partition::handle_isr_outcome`]. A committed ISR change arrives with the metadata. Only one ISR change is in
+//!    flight at a time.
+//! 3. **Follower.** In a loop, send the request that [`Partition::next_step`] returns, pass the response to
+//!    [`Partition::start_fetch_response`] or [`Partition::start_offsets_response`], and run the resulting job. After an
+//!    error, or if no response arrives, back off before the next step. Only these jobs truncate a follower's log and
+//!    append to it.
 //! 4. **Any role.** Carry out [`PartitionEffect::Flush`] and [`PartitionEffect::Checkpoint`] without the lock, then
-//!    call [`Partition::complete_flush`] and [`Partition::finish_checkpoint`].
+//!    call [`Partition::complete_flush`] and [`Partition::finish_checkpoint`] respectively.
 //!
 //! # Differences from Kafka, all for safety
-//! - A leader resets its followers' progress with each leader epoch, also if it stays leader: the metadata may have
-//!   skipped an epoch in which a follower truncated its log.
-//! - Repeated metadata does not cancel a pending ISR change.
-//! - An ISR change is committed only by the metadata, and attempts are numbered ([`IsrChange::attempt`]).
-//! - A follower's high watermark falls only by truncation, not with a new leader that does not know it yet.
-//! - With `flush.messages=1` a follower fetches only from what it has flushed.
+//! - A leader resets its followers' progress with each new leader epoch, even if it remains the leader. The metadata
+//!   may have skipped an epoch in which a follower truncated its log.
+//! - Receiving the same metadata again does not cancel a pending ISR change.
+//! - An ISR change counts as committed only when it appears in the metadata, and the attempts to make it are numbered
+//!   ([`IsrChange::attempt`]).
+//! - A follower lowers its high watermark only when it truncates its log, not because a new leader has yet to learn the
+//!   current high watermark.
+//! - With `flush.messages=1`, a follower flushes its log before it fetches again, so its fetch offset covers only
+//!   flushed records.
 //!
-//! The protocol is described in docs/protocol/replication.md. In Kafka it is in `Partition.scala`, `Replica`,
+//! The protocol is described in docs/protocol/replication.md. Kafka implements it in `Partition.scala`, `Replica`,
 //! `AbstractFetcherThread`, `ReplicaFetcherThread`, `ReplicaManager.scala`, `DelayedProduce` and `DelayedFetch`.
 //!
-//! Invariant: must not depend on the wire protocol, clocks, tasks, other partitions or how metadata is replicated.
+//! This crate must not depend on the wire protocol, clocks, tasks, other partitions, or how metadata is replicated.
 
 mod brokers;
 mod error;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The replica's log, which a job takes to write to it without the partition's lock. Until the job returns it, the
-//! partition knows the log as it was before: nothing that is not completely written becomes visible.
+//! Holds the replica's log, and lends it to a job that writes to it without the partition's lock.
+//!
+//! Until the job returns the log, the partition sees the state from before the job began. So nothing becomes visible
+//! before it is completely written.
 
 use odradek_log::{LogState, UnstableTransactions};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};

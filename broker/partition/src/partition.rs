@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! One replica: its log, role and high watermark, and the requests that wait for it. Calls bring messages and time,
-//! and return [`PartitionEffect`]s. Jobs do the log's I/O. This file has the API for clients' requests,
-//! `partition/` that for each role.
+//! The state machine of one replica: its log, role and high watermark, and the requests that are waiting for it.
+//!
+//! Its methods take messages and the current time, and return [`PartitionEffect`]s. The log's I/O is done by separate
+//! jobs. This file contains the API for clients' requests, and the files in `partition/` contain the API for each role.
 
 mod appends;
 mod checkpoints;

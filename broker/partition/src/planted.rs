@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Bugs that tests switch on to show that their checks find them. Product builds contain none, and each check for
-//! one is `false` at compile time. Must not hold behaviour.
+//! Deliberate bugs that tests switch on to prove that their checks detect them.
+//!
+//! Production builds contain none of these bugs: there, every check for one is `false` at compile time. This module
+//! only names the bugs, and must not implement any behaviour.
 
 /// A bug in the replication protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

@@ -1,10 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Keeps a refused batch from being overtaken (docs/protocol/client-contract.md, "Producers without state"). A log accepts any
-//! sequence number from a producer without state, since its state may have expired. If it took the second batch in flight
-//! after the first one was refused, the first could never be appended, and some clients report it as delivered.
+//! Prevents a rejected batch from being overtaken by a later batch of the same producer
+//! (docs/protocol/client-contract.md, "Producers without state").
 //!
-//! So brokers remember the lowest refused sequence number, and refuse higher ones. A leader that may have missed a refusal
-//! lets the client retry once: clients begin their retries with the oldest batch that is not acknowledged.
+//! A log accepts any sequence number from a producer for which it holds no state, since that state may have expired.
+//! Suppose that such a producer has two batches in flight, and the first is rejected. If the log accepted the second,
+//! the first could never be appended, and some clients would nevertheless report it as delivered.
+//!
+//! Brokers therefore remember the lowest sequence number that they have rejected, and reject higher ones too. A leader
+//! that may have missed such a rejection makes the client retry once. This restores the order, because clients begin
+//! their retries with the oldest unacknowledged batch.
 
 use std::collections::{BTreeMap, BTreeSet};
 

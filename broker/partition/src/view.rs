@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A snapshot of a replica's watermarks with a reader of its log. It is taken under the partition's lock and used
-//! without it. All its reads come from one state of the log. They fail once the log was truncated or closed, since the
-//! watermarks no longer apply then. Must not depend on waiting requests or on writes.
+//! A snapshot of a replica's watermarks, together with a reader of its log.
+//!
+//! A view is taken under the partition's lock, and then used without the lock. All its reads see the same state of the
+//! log. They fail once the log has been truncated or closed, because the watermarks then no longer apply. This module
+//! must not depend on waiting requests or on writes.
 
 use std::ops::Range;
 

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Requests that wait for a partition (`DelayedOperationPurgatory`). Each is woken exactly when its condition
-//! holds. They are ordered by condition, so an event costs as much as it wakes, however many wait. Must not advance
-//! watermarks or answer requests.
+//! The requests that are waiting for a partition (`DelayedOperationPurgatory`).
+//!
+//! Each request is woken exactly when its condition is met. The requests are sorted by condition, so the cost of an
+//! event depends on how many requests it wakes, not on how many are waiting. This module must not advance watermarks or
+//! respond to requests.
 
 mod wait_set;
 

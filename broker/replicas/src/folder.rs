@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The data folder with the logs: opens logs, detects damage, writes checkpoints of offsets and the clean-shutdown
-//! marker, removes deleted partitions. All operations block. Must not depend on the wire protocol.
+//! Manages the data directory that contains the logs.
+//!
+//! This module opens logs, detects damage, writes the offset checkpoints and the clean-shutdown marker, and removes
+//! deleted partitions. All its operations block. It must not depend on the wire protocol.
 mod check;
 mod checkpoint_updates;
 mod metadata_at_start;

@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Tells the fetch sessions of followers which replicas have changed, so that idle ones cost a request nothing. The holder
-//! of a partition's lock compares its [`FetchedState`] when it releases the lock, so no change can be missed.
+//! Tells the followers' fetch sessions which replicas have changed, so that a fetch request spends no time on idle
+//! replicas.
 //!
-//! The order of locks is: partition, [`Watchers`], [`ChangeList`].
+//! Whenever a thread releases a partition's lock, it compares the partition's [`FetchedState`] with the state that the
+//! sessions last saw. So no change can be missed.
+//!
+//! Locks are taken in this order: the partition, [`Watchers`], [`ChangeList`].
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};

@@ -1,12 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The replicas of one broker: their logs, and the tasks that write, fsync, replicate, compact, verify, repair and delete them.
+//! The replicas of one broker: their logs, and the tasks that write, fsync, replicate, compact, verify, repair and
+//! delete them.
 //!
-//! - [`Replicas`]: the replicas by topic. [`Replica`]: a partition's state machine behind a lock.
-//! - [`ReplicaManager`]: opens, changes and deletes replicas as the metadata requires.
-//! - [`replication`]: fetchers, ISR changes and read barriers.
-//! - [`folder`]: the data folder.
+//! This crate drives the state machines of `odradek-partition` and `odradek-replication`, and adds the locks, tasks and
+//! disk I/O that they need. Its main callers are the broker's runtime, the request handlers in `odradek-server`, and
+//! the coordinators. Start reading at `replica.rs`, then `replica_manager.rs`.
 //!
-//! Must not depend on sockets, nor on the requests of clients: other brokers are reached through traits.
+//! - [`Replica`] wraps the state machine of one partition in a lock, and [`Replicas`] holds all replicas by topic.
+//! - [`ReplicaManager`] opens, changes and deletes replicas as the metadata requires.
+//! - [`replication`] runs the fetchers, sends ISR changes and implements read barriers.
+//! - [`folder`] manages the data directory.
+//!
+//! This crate must not depend on sockets or on clients' requests. It reaches other brokers through traits.
 pub mod folder;
 mod follower_watch;
 mod log_cleaner;

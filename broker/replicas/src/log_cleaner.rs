@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Compacts the logs of this broker, one at a time, the dirtiest first (`LogCleaner` in Kafka). A log whose compaction
-//! fails is left out for ten minutes and does not stop the others.
+//! Compacts the logs of this broker one at a time, starting with the dirtiest (`LogCleaner` in Kafka).
+//!
+//! If the compaction of a log fails, that log is skipped for ten minutes, and the other logs are still compacted.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The newest applied metadata image (`KRaftMetadataCache`). Replicas query it about other brokers; their own role
-//! changes are applied before the image appears here.
+//! Holds the newest metadata image that this broker has applied (`KRaftMetadataCache`).
+//!
+//! Replicas use the image to look up other brokers. Changes to their own roles are applied before the image is
+//! published here.
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 

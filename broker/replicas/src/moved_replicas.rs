@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The task that deletes the directories of replicas which moved away while the broker was down. [`MovedReplica`] decides
-//! when; this file asks the leaders.
+//! The task that deletes the directories of replicas that moved away while the broker was down.
+//!
+//! [`MovedReplica`] decides when a directory may be deleted, and this file sends the necessary requests to the leaders.
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the steps of a repair do to logs, on the damaged replica and on the one that it reads from. The repair task and the
-//! simulation both use these functions. All of them block. Must not depend on tasks or connections.
+//! The operations that a repair performs on logs, both on the damaged replica and on the replica that supplies the
+//! batches.
+//!
+//! The repair task and the simulation share these functions, all of which block. This module must not depend on tasks
+//! or connections.
 use odradek_log::{LeaderEpochs, LogError, LogReader, ReadError, RewriteProgress, SegmentRepair};
 use odradek_model::Offset;
 use odradek_replication::RepairOutcome;

@@ -1,10 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! One replica: the partition's state machine behind a lock, and the tasks that wait for it. Executes the effects of
-//! the state machine, or passes them to the [`Replicator`]. Must not depend on requests, folders or checkpoints.
+//! One replica: the partition's state machine behind a lock, and the tasks that are waiting for it.
 //!
-//! The lock is held for the state machine only. Batches are validated before it is taken, and read and written after it
-//! is released. This file has the operations for clients, `replica/writes.rs` the writes to the log, `replica/roles.rs`
-//! the operations of leaders and followers, `replica/status.rs` what the metrics read without the lock.
+//! The replica carries out the effects of the state machine, or passes them to the [`Replicator`]. It must not depend
+//! on requests, directories or how checkpoints are written.
+//!
+//! The lock is held only while the state machine runs. Batches are validated before the lock is taken, and are read and
+//! written after it is released.
+//!
+//! This file contains the operations for clients. Writes to the log are in `replica/writes.rs`, the operations of
+//! leaders and followers are in `replica/roles.rs`, and the values that the metrics read without the lock are in
+//! `replica/status.rs`.
 mod damage;
 mod roles;
 mod status;

@@ -1,8 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The tasks of replication between brokers: one per leader and lane that fetches the partitions that this broker
-//! follows ([`odradek_replication::Fetcher`] decides what and when), one that sends ISR changes to the controller,
-//! one that writes checkpoints after logs were truncated, and one for read barriers. Must not depend on sockets: other
-//! brokers are reached through [`ReplicaClient`] and [`ControllerChannel`].
+//! The tasks that carry out replication between brokers.
+//!
+//! - For each leader and lane, a task fetches the partitions that this broker follows. [`odradek_replication::Fetcher`]
+//!   decides what to fetch and when.
+//! - One task sends ISR changes to the controller.
+//! - One task writes the checkpoints after logs have been truncated.
+//! - One task handles read barriers.
+//!
+//! This module must not depend on sockets. It reaches other brokers through [`ReplicaClient`] and
+//! [`ControllerChannel`].
 mod checkpointing;
 mod fetching;
 mod isr_changes;

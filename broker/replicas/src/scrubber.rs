@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The task that verifies the logs of this broker in the background. [`Scrubber`] decides what is read and when; this file
-//! executes its steps. It also verifies at once, whatever the rate, each segment in which a read has failed.
+//! The task that verifies the logs of this broker in the background.
+//!
+//! [`Scrubber`] decides what is read and when, and this file executes its steps. In addition, any segment in which a
+//! read has failed is verified immediately, regardless of the rate limit.
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The replicas that each periodic task has to visit, so that idle replicas cost no time.
+//! Lists the replicas that each periodic task has to visit, so that the tasks spend no time on idle replicas.
 //!
-//! Each change of a replica puts it on all lists. A task takes its list, and puts back the replicas that need another visit
-//! without a change. A replica leaves a list under its partition's lock and before the visit, so no change is missed.
+//! Whenever a replica changes, it is added to every list. A task takes all entries from its list, and puts back the
+//! replicas that will need another visit even if they do not change. A replica is removed from a list under its
+//! partition's lock, and before the task visits it, so no change is missed.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Collects the ISR changes of the leaders on this broker and sends them to the controller in batches
-//! (`AlterPartitionManager.scala`). One batch is in flight at a time. Must not send batches or apply changes.
+//! Collects the ISR changes of the leaders on this broker into batches for the controller
+//! (`AlterPartitionManager.scala`).
 //!
-//! Attempts for one partition must reach the controller in order, because a late one must not take effect after a
-//! later one was refused ([`IsrChange::attempt`]). The sequence number tells the controller which batch is newest.
+//! Only one batch is in flight at a time. This module must not send the batches or apply the changes itself.
+//!
+//! The attempts for one partition must reach the controller in order, because a delayed attempt must not take effect
+//! after a newer one has been rejected ([`IsrChange::attempt`]). Each batch therefore carries a sequence number, which
+//! tells the controller which batch is the newest.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Whatever clients request, each broker can apply the metadata and start with it. Random commands go through the
-//! controller's decisions, the image and [`MetadataDelta`]; bytes, replicas and allocated memory are measured and
-//! compared with the capacity that the brokers have reported. `ODRADEK_COST_SEEDS` sets the number of histories.
+//! Tests that, whatever clients request, every broker can still apply the resulting metadata and start with it.
+//!
+//! Random commands pass through the controller's decisions, the metadata image and [`MetadataDelta`]. The tests measure
+//! bytes, replicas and allocated memory, and compare them with the capacity that the brokers have reported.
+//! `ODRADEK_COST_SEEDS` sets the number of histories.
 
 mod commands;
 mod heap;

@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Builds the Fetch requests to one leader on one lane (`AbstractFetcherThread`): which partitions the next request
-//! names, in which order, and which partitions back off after an error. Must not send requests or change logs.
+//! Builds the Fetch requests to one leader on one lane (`AbstractFetcherThread`).
 //!
-//! The leader keeps a fetch session (KIP-227). A request names only partitions that are new or changed, a response
-//! only partitions with news. A partition that the request does not name is fetched with the request that the
-//! session already has.
+//! The fetcher decides which partitions the next request names, in which order, and which partitions back off after an
+//! error. It must not send requests or change logs.
 //!
-//! The leader does not repeat what it has sent in a session. So a partition whose data was not applied leaves the
-//! session and is added again, or the session is restarted.
+//! The leader keeps a fetch session (KIP-227). A request names only the partitions that are new or have changed, and a
+//! response only those for which there is something new to report. For a partition that the request omits, the leader
+//! uses the fetch parameters already stored in the session.
+//!
+//! Within a session, the leader does not repeat what it has already sent. So if a partition's data could not be
+//! applied, the fetcher either removes the partition from the session and adds it again, or restarts the session.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Assigns the partitions that this broker follows to fetchers (`ReplicaFetcherManager`). A fetcher starts with its
-//! first partition and stops with its last. The throttled fetchers share one rate. Must not depend on what a
-//! [`crate::Fetcher`] does.
+//! Assigns the partitions that this broker follows to fetchers (`ReplicaFetcherManager`).
 //!
-//! A record is committed only after the response in flight and its own are applied. So busy partitions move to a fetcher of
-//! their own, and the responses for the others stay small.
+//! A fetcher starts when it gets its first partition, and stops when it loses its last one. All throttled fetchers
+//! share one rate limit. This module must not depend on what a [`crate::Fetcher`] does.
+//!
+//! Before a new record can be committed, the follower has to apply both the response that is already in flight and the
+//! response that contains the record. Large responses therefore delay commits. For this reason, busy partitions move to
+//! a separate fetcher, so that the responses for the other partitions stay small.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads that wait until other replicas have confirmed that no later leader can have committed records: which
-//! brokers to ask, about which partitions, and which reads may proceed ([`ReadQuorum::is_met`]). Must not send
-//! requests, nor depend on what is read.
+//! Tracks the reads that wait until other replicas have confirmed that no later leader can have committed records.
 //!
-//! A response confirms only reads that began before its request was sent. One request per broker is in flight, and
-//! reads that begin meanwhile share the next one, so the number of requests does not grow with the number of reads.
+//! This module decides which brokers to ask, about which partitions, and which reads may proceed
+//! ([`ReadQuorum::is_met`]). It must neither send requests nor depend on what is read.
+//!
+//! A response confirms only the reads that began before its request was sent. At most one request is in flight to each
+//! broker, and all reads that begin in the meantime share the next request. So the number of requests does not grow
+//! with the number of reads.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,29 +1,35 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Replica fetching of one broker: which partition is fetched from which leader, when, and in which request. The
-//! state machine of a single replica is [`odradek_partition::Partition`].
+//! The decisions that one broker makes about replication across all its partitions, above all which partition to fetch
+//! from which leader, when, and in which request.
 //!
-//! - [`MetadataDelta`]: what a new metadata image changes for this broker's replicas.
-//! - [`FetcherManager`]: starts and stops fetchers, and assigns followed partitions to them.
-//! - [`Fetcher`]: builds the Fetch requests to one leader on one [`Lane`].
-//! - [`Throttle`]: limits the bytes per second of partitions that a reassignment adds.
-//! - [`LeadershipConfirmations`]: asks other replicas whether this broker still leads, before a read that must be
-//!   current.
-//! - [`AlterPartitionManager`]: sends the ISR changes of this broker's leaders to the controller in batches.
-//! - [`Scrubber`]: schedules the verification of all logs. [`ReplicaRepair`]: the repair of a damaged one.
+//! The types in this crate are state machines that do no I/O and take the time as a parameter. `odradek-replicas`
+//! drives them in a broker, and the simulation drives them in tests. The state machine of a single replica is in
+//! another crate: [`odradek_partition::Partition`]. Start reading at `fetcher.rs`.
+//!
+//! - [`MetadataDelta`] works out what a new metadata image changes for this broker's replicas.
+//! - [`FetcherManager`] starts and stops fetchers, and assigns the followed partitions to them.
+//! - [`Fetcher`] builds the Fetch requests to one leader on one [`Lane`], which is one of the separate connections to
+//!   that leader.
+//! - [`Throttle`] limits the bytes per second that are fetched for replicas that a reassignment adds.
+//! - [`LeadershipConfirmations`] asks other replicas whether this broker is still the leader, before a read that must
+//!   be up to date.
+//! - [`AlterPartitionManager`] collects the ISR changes of this broker's leaders into batches for the controller.
+//! - [`Scrubber`] schedules the verification of all logs.
+//! - [`ReplicaRepair`] decides the steps that repair a damaged log.
 //!
 //! # How to drive a fetcher
-//! 1. Call [`Fetcher::next_request`] and send what it returns, ListOffsets before Fetch. If there is nothing to
-//!    send, wait until the time it returns, or until [`Fetcher::add`] or [`Fetcher::resume`] was called.
-//! 2. Pass the data of each partition to the replica whose request [`Fetcher::current_request`] returns, and the
-//!    outcome to [`Fetcher::complete_request`]. If the request named all partitions, those missing in the response
-//!    have [failed](PartitionFetchOutcome::Failed).
-//! 3. Pass the session part of the response to [`Fetcher::handle_session_response`]. Without that call each request
-//!    names all partitions. If there was no response at all, call [`Fetcher::fail_request`] instead.
+//! 1. Call [`Fetcher::next_request`] and send the requests that it returns, ListOffsets before Fetch. If there is
+//!    nothing to send, wait until the time that it returns, or until [`Fetcher::add`] or [`Fetcher::resume`] is called.
+//! 2. For each partition in the response, look up its request with [`Fetcher::current_request`], pass the data to the
+//!    replica, and report the outcome to [`Fetcher::complete_request`]. If the request named all partitions, any that
+//!    are missing from the response have [failed](PartitionFetchOutcome::Failed).
+//! 3. Pass the session fields of the response to [`Fetcher::handle_session_response`]. Without this call, every request
+//!    names all partitions. If no response arrived at all, call [`Fetcher::fail_request`] instead.
 //!
-//! When a partition is added or resumed while a request is in flight, a second loop does the same with
-//! [`Fetcher::next_supplementary_request`].
+//! A partition may be added or resumed while a request is in flight. To fetch such partitions without delay, run a
+//! second loop with the same steps, using [`Fetcher::next_supplementary_request`].
 //!
-//! Time is a parameter. Invariant: must not depend on the wire protocol, tasks, logs, or how metadata is replicated.
+//! This crate must not depend on the wire protocol, tasks, logs, or how metadata is replicated.
 
 mod alter_partition_batch;
 mod alter_partition_manager;

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a new metadata image changes for the replicas of one broker, found by comparison with the image that was
-//! applied last (`TopicsDelta`, `ReplicaManager.applyDelta`). Unchanged topics cost nothing, and an unchanged partition
-//! of a changed topic one comparison of pointers. Decides only: must not depend on logs, folders, or how images arrive.
+//! Works out what a new metadata image changes for the replicas of one broker, by comparing it with the image that was
+//! applied last (`TopicsDelta`, `ReplicaManager.applyDelta`).
+//!
+//! Unchanged topics cost nothing, and an unchanged partition of a changed topic costs one pointer comparison. This
+//! module only makes decisions, and must not depend on logs, directories, or how images arrive.
 
 use std::sync::Arc;
 

@@ -1,8 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The repair of one damaged replica (docs/protocol/replication.md, "Repair of a damaged replica"): when it leaves the ISR,
-//! which replica it asks for the damaged batches, and when it may copy the whole log instead. Must not read or write logs.
+//! The state machine for the repair of one damaged replica (docs/protocol/replication.md, "Repair of a damaged
+//! replica").
 //!
-//! The caller repeats [`ReplicaRepair::next_step`], executes the step, and passes its result to [`ReplicaRepair::complete`].
+//! It decides when the replica leaves the ISR, which other replica to ask for the damaged batches, and when the whole
+//! log may be copied instead. It must not read or write logs.
+//!
+//! In a loop, the caller calls [`ReplicaRepair::next_step`], executes the step, and passes the result to
+//! [`ReplicaRepair::complete`].
 
 #[cfg(test)]
 mod tests;

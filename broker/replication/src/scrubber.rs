@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The schedule of the scrubber, which reads all logs of a broker again and again to find damage that no client has met
-//! yet (docs/protocol/replication.md, "The scrubber"). It decides which log is verified next, and when. Must not read logs.
+//! The schedule of the scrubber, which repeatedly reads all logs of a broker to find damage before a client runs into
+//! it (docs/protocol/replication.md, "The scrubber").
+//!
+//! This module decides which log is verified next, and when. It must not read the logs itself.
 
 use odradek_model::{MonotonicTime, Offset, TopicIdPartition};
 

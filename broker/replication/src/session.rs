@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The follower's side of a fetch session (KIP-227, `FetchSessionHandler`): session id and epoch of the next
-//! request. Must not store which partitions are in the session; the fetcher does.
+//! The follower's side of a fetch session (KIP-227, `FetchSessionHandler`), which tracks the session id and epoch for
+//! the next request.
+//!
+//! This module must not store which partitions are in the session; the fetcher does that.
 
 /// Session id and epoch of a Fetch request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

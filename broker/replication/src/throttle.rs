@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A token bucket: limits the average of bytes per second, with bursts of one second's bytes. Must not depend on what
-//! it limits.
+//! A token bucket that limits the average number of bytes per second, and allows bursts of up to one second's worth of
+//! bytes. Must not depend on what it limits.
 
 use odradek_model::MonotonicTime;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `syncfs` of Linux, where it is as reliable as an fsync of each file.
+//! Syncs a whole file system with Linux's `syncfs`, on systems where that call is as reliable as an fsync of each file.
 
 use crate::{DiskError, DiskOperation, DiskVolume};
 use std::fs::{self, File};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Calls of the simulated disk that fail for lack of space or of open files, from a chosen one on.
+//! Simulates a shortage of disk space or file descriptors, which makes the simulated disk's calls fail from a chosen
+//! call onwards.
 
 use crate::DiskOperation;
 use rustix::io::Errno;

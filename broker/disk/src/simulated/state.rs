@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! State of the simulated disk: content and names, with their unsynced changes.
+//! The state of the simulated disk: the contents and names of its files, and which changes to them are not yet synced.
 //!
-//! A file has its current content, and the last synced content of each sector that has changed since. Names are
-//! the current tree, the synced tree, and the ordered changes between them.
+//! For each file, the disk stores the current content, plus the last synced content of every sector that has changed
+//! since the sync. For the names, it stores the current directory tree, the synced tree, and the ordered list of
+//! changes that leads from the synced tree to the current one.
 
 use super::{DiskCall, Fault, OperationCounts, Outage, Resource, Shortage};
 use crate::{DirEntry, DiskError, DiskOperation, Inodes};

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Which part of a log can be compacted, and whether it is time to do so (`LogCleanerManager` in Kafka). Must not
-//! depend on other logs.
+//! Determines which part of a log can be compacted, and whether compaction is due (`LogCleanerManager` in Kafka). Must
+//! not depend on other logs.
 
 use crate::error::LogError;
 use crate::log::Log;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Which records and batches remain in a compacted log (`Cleaner.shouldRetainRecord` in Kafka). Must not do I/O.
+//! Decides which records and batches compaction keeps (`Cleaner.shouldRetainRecord` in Kafka). Must not do I/O.
 
 use crate::cleaner::offset_map::OffsetMap;
 use crate::planted::{Planted, PlantedBug};

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The last offset of each key, in memory of a fixed size (`SkimpyOffsetMap` in Kafka). Stores a 128-bit hash instead
-//! of the key.
+//! A map from each key to its last offset, in a fixed amount of memory (`SkimpyOffsetMap` in Kafka). It stores a
+//! 128-bit hash instead of the key itself.
 //!
-//! Two keys with the same hash would lose a record. The hash is keyed, so that clients cannot construct such keys:
-//! SipHash with two secrets. By chance, a collision among a billion keys has a probability of 10^-21.
+//! If two keys had the same hash, compaction would lose a record. The map therefore uses a keyed hash, SipHash with two
+//! secrets, so that clients cannot construct colliding keys. The probability of an accidental collision among a billion
+//! keys is 10^-21.
 
 use odradek_model::Offset;
 use std::hash::{DefaultHasher, Hasher};

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Replaces segments of the log with a cleaned one, by the steps in `segment_replacement`. Readers that have the old
-//! segments continue with the old files.
+//! Replaces segments of the log with a cleaned segment, following the steps in `segment_replacement`. Readers that
+//! still hold the old segments continue to read the old files.
 
 use crate::cleaner::output::CleanedSegment;
 use crate::cleaner::{CleaningPass, Phase};

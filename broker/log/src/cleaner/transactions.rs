@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a pass knows about the transactions in the log (`CleanedTransactionMetadata` in Kafka): it removes the records of
-//! aborted ones, and a marker once no batch of its transaction is left. Without the marker, recovery would take the
-//! transaction for open.
+//! Tracks the log's transactions during a compaction pass (`CleanedTransactionMetadata` in Kafka).
+//!
+//! The pass removes the records of aborted transactions. It removes a marker only once no batch of its transaction is
+//! left, because recovery would consider a transaction with batches but no marker to be still open.
 
 use crate::aborted::AbortedTransaction;
 use crate::error::ReadError;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the writer does so that damage is noticed and mended: it keeps `segment-seals` up to date, records the damage that
-//! a start has found, and replaces the files that a verification has found to be wrong.
+//! The writer's part in detecting and repairing damage.
+//!
+//! The writer keeps `segment-seals` up to date, records the damage that recovery has found, and replaces the files that
+//! a verification has found to be wrong.
 
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Random histories of a leader and a follower whose producers write records with arbitrary timestamps. The timestamps
-//! must decide neither when producers expire nor how many files are open.
+//! Property tests that run random histories of a leader and a follower, in which producers write records with arbitrary
+//! timestamps.
+//!
+//! The timestamps must affect neither when producers expire nor how many files are open.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The *removal offset* of a log: below it, compaction may have removed a tombstone or a transaction marker. A replica
-//! whose log ends below it may have a record that this log no longer cancels (docs/protocol/replication.md, "Tombstones and
-//! markers"). The offset is durable before the log lacks the record. Must not depend on other replicas.
+//! Maintains the *removal offset* of a log: the offset below which compaction may have removed a tombstone or a
+//! transaction marker.
+//!
+//! A replica whose log ends below this offset may still hold a record whose tombstone or marker it can no longer fetch
+//! from this log (docs/protocol/replication.md, "Tombstones and markers"). The offset is made durable before the
+//! tombstone or marker disappears from the log. This module must not depend on other replicas.
 
 use crate::checkpoint::{checkpoint_lines, checkpoint_text, checksum};
 use crate::error::LogError;

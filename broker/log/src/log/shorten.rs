@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Shortens the file of a segment without changing bytes that are on their way to a consumer.
+//! Shortens a segment file without changing bytes that are still being sent to a consumer.
 //!
-//! `sendfile` puts the pages of a file into the buffer of a socket, not a copy of them. `ftruncate` zeroes the rest of the
-//! last page, and later appends write into it. So a file whose end a consumer has got is replaced by a copy of its start.
+//! `sendfile` puts the file's own pages into the socket buffer, not a copy of them. `ftruncate` zeroes the rest of the
+//! last page, and later appends write into that page, so both could alter a response in flight. If the part to be
+//! removed has been handed to a consumer, the file is therefore replaced by a copy of the part that remains.
 
 use crate::log::Log;
 use crate::planted::PlantedBug;

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Rebuilds producer state from a snapshot and the batches after it.
 //!
-//! Compaction removes a marker once no batch of its transaction is left. A snapshot from before that marker still has the
-//! transaction as open, and no later batch ends it. So if the replay meets the traces of compaction, the open transactions
-//! of the snapshot count only with a batch in the log.
+//! Compaction removes a marker once no batch of its transaction is left. A snapshot taken before that marker still
+//! lists the transaction as open, and no later batch would end it. So if the replay finds signs of compaction, a
+//! transaction from the snapshot stays open only if the log still contains one of its batches.
 
 use super::ProducerStateManager;
 use crate::aborted::AbortedTransaction;

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Snapshots of producer state in Kafka's format: version 1, CRC32C, entry count, and an entry for each batch.
+//! Snapshots of producer state in Kafka's format: the version (1), a CRC32C, the number of entries, and one entry for
+//! each batch.
 //!
-//! Kafka writes only the last batch of each producer, so after a restart it takes the retry of an earlier batch in flight
-//! for a gap. Here the earlier batches precede that entry. A reader that expects one entry keeps the last. The timestamp
-//! of the last entry is the time of the producer's last append.
+//! Kafka writes only the last batch of each producer. After a restart, it therefore mistakes the retry of an earlier
+//! in-flight batch for a sequence gap. This implementation also writes entries for the earlier batches, ahead of the
+//! entry for the last one, so a reader that expects one entry for each producer ends up with the last batch. The
+//! timestamp in that last entry is the time of the producer's last append.
 
 use crc_fast::CrcAlgorithm;
 use odradek_model::NO_SEQUENCE;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Sequence checks, and truncated and corrupted snapshots.
+//! Tests of the sequence checks, and of reading truncated or corrupted snapshots.
 
 use super::*;
 use odradek_records::{BatchBuilder, BatchOptions};

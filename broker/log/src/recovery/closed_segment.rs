@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Opens the last segment after a clean shutdown, with the index files that this has written.
+//! Opens the last segment after a clean shutdown, using the index files that the shutdown wrote.
 
 use crate::active_file::BatchEnd;
 use crate::batch_order::BatchOrder;

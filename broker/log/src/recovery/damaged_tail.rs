@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Damage among the segments that recovery validates, which no crash explains. Recovery keeps the intact segments after it if
-//! it can. If it has to truncate the log, it keeps the cut bytes in files `<offset>.log.cut`, since they may be the last copy.
+//! Handles damage that recovery finds in the segments it validates, and that cannot be explained by a crash.
+//!
+//! Where possible, recovery keeps the intact segments after the damage. If it has to truncate the log, it saves the
+//! removed bytes in files named `<offset>.log.cut`, since they may be the last copy of those records.
 
 use crate::error::LogError;
 use crate::file_names::FileKind;

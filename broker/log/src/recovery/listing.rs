@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the files of a log, and deletes those that an interrupted operation has left.
+//! Finds the files of a log, and deletes any that an interrupted operation has left behind.
 
 use crate::damage;
 use crate::damaged_ranges::{DAMAGED_SEGMENTS, DamagedRange, read_damaged_segments};

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Rebuilds the indexes of fsynced segments that lack their offset index or time index: after a roll on a full disk, a crash
-//! in compaction, or because an administrator has deleted the files.
+//! Rebuilds the indexes of fsynced segments whose offset index or time index is missing.
 //!
-//! A segment without aborted transactions has no `.txnindex`, so its absence means something only beside the other indexes or
-//! the seal of the segment.
-//! Readers cannot rebuild that index, since a transaction may have begun in an earlier segment.
+//! This happens after a roll on a full disk, after a crash during compaction, or when an administrator has deleted the
+//! files.
+//!
+//! A segment without aborted transactions needs no `.txnindex`, so the absence of that file can only be interpreted
+//! together with the segment's other indexes or its seal. Readers cannot rebuild this index on demand, since a
+//! transaction may have begun in an earlier segment.
 
 use crate::batch_order::BatchOrder;
 use crate::error::LogError;

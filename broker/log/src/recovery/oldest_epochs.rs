@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Restores the leader epochs of the oldest batches. The file of the epochs is written without those below the log start, but
-//! a crash can lose that log start, or bring deleted segments back.
+//! Restores the leader epochs of the oldest batches in a log.
+//!
+//! The leader epoch file omits the epochs below the log start offset. Those epochs are needed again if a crash loses
+//! the new log start offset, or brings deleted segments back.
 
 use crate::epochs::{EpochEntry, LeaderEpochCache};
 use crate::file_names::FileKind;

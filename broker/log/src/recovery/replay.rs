@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Leader epochs and producer state at open: loads their files, and replays the batches that these lack.
+//! Restores the leader epochs and the producer state when a log is opened: loads their files, and then replays the
+//! batches that those files do not cover.
 
 use crate::aborted::AbortedTransaction;
 use crate::batch_order::BatchOrder;

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds lost, shortened and outdated segments among the fsynced ones, and wrong indexes of aborted transactions.
+//! Checks the fsynced segments during recovery, to find segments that are lost, shortened or outdated, and indexes of
+//! aborted transactions that are wrong.
 //!
-//! A segment whose size and successor match its seal costs no read. Any other segment must end where the next one starts,
-//! which its last batches show. Compaction keeps the last batch of each segment, so this also holds for compacted logs.
+//! A segment's batches are not read at all if its size and the start of the next segment match its seal. For any other
+//! segment, recovery reads the last batches to confirm that it ends where the next segment starts. This check also
+//! works for compacted logs, because compaction keeps the last batch of each segment.
 
 use crate::batch_order::BatchOrder;
 use crate::damage::{DamageKind, LogDamage};

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Verifies the checksums, offsets and leader epochs of the batches in a segment, and finds the extent of each damage.
+//! Verifies the checksums, offsets and leader epochs of the batches in a segment, and determines how far each damaged
+//! range extends.
 //!
-//! A damaged range ends where reads work again. After a batch with an intact header, that is the next batch. Otherwise the
-//! position of the next batch is unknown, and the range includes the batch of the next index entry.
+//! A damaged range ends where reads work again. If the header of the damaged batch is intact, reads can resume at the
+//! next batch. Otherwise the position of the next batch is unknown, so the range extends up to and including the batch
+//! that the next index entry points to.
 
 use crate::batch_order::{BatchOrder, offsets_error};
 use crate::damage::{CHECKED_FROM, DamageKind, LogDamage};

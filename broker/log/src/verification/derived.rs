@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Compares the indexes of a sealed segment with its batches, and builds new ones in case they differ.
+//! Compares the indexes of a sealed segment with its batches, and builds new indexes in case the stored ones are wrong.
 //!
-//! Indexes of the same batches can differ, since `index.interval.bytes` may have changed. So each stored entry is checked
-//! against its batch, instead of comparing the files with rebuilt ones.
+//! Two valid indexes of the same batches can differ, since `index.interval.bytes` may have changed. So each stored
+//! entry is checked against its batch, instead of comparing the stored files with rebuilt ones.
 
 use crate::aborted::AbortedTransaction;
 use crate::damaged_ranges::is_unreadable;

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Computes a leader's high watermark (`maybeIncrementLeaderHW`). Must not change it or wake requests.
+//! Computes a leader's high watermark (`maybeIncrementLeaderHW`). Must not store the new value or wake requests.
 //!
-//! It is the smallest log end of the maximal ISR **and** of replicas outside of it that are caught up and eligible.
-//! Without the latter, a follower that is always slightly behind a busy leader would never reach the high watermark
-//! to join the ISR.
+//! The high watermark is the smallest log end offset among the members of the maximal ISR **and** the replicas outside
+//! it that are caught up and eligible to join. If those replicas did not count, a follower that is always slightly
+//! behind a busy leader would never reach the high watermark, and so could never join the ISR.
 
 use odradek_model::{MonotonicTime, Offset};
 

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The in-sync replicas as managed by the leader: which followers may join, which have to leave, and the one change
-//! in flight to the controller (KIP-497, `Partition.scala`). Must not advance watermarks or send changes.
+//! The leader's management of the in-sync replicas (KIP-497, `Partition.scala`).
 //!
-//! A change is proposed for the partition epoch that the leader knows. Until its outcome is known, the **maximal
-//! ISR** counts: a joining replica counts at once, a leaving one until its removal is committed. So the high
-//! watermark waits for every replica that may be elected, whatever the controller decides.
+//! This module decides which followers may join the ISR and which have to leave it, and tracks the one change that may
+//! be in flight to the controller. It must not advance watermarks or send the changes itself.
+//!
+//! A change is proposed against the partition epoch that the leader knows. Until the outcome is known, the leader uses
+//! the **maximal ISR**: a joining replica counts as a member at once, and a leaving replica counts until its removal is
+//! committed. So whatever the controller decides, the high watermark waits for every replica that could be elected.
 
 use std::ops::Range;
 

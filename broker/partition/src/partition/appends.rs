@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Appends of a leader. [`Partition::enqueue`] gives a batch its place in the log, and a [`WriteJob`] writes all queued
-//! batches without the partition's lock. One job runs at a time; batches that arrive meanwhile are written together by
-//! the next one. A repeated batch is queued behind the first, so it is recognized. Must not depend on threads.
+//! Appends to the log of a leader.
+//!
+//! [`Partition::enqueue`] fixes a batch's place in the log, and a [`WriteJob`] then writes all queued batches without
+//! the partition's lock. Only one job runs at a time, and the batches that arrive while it runs are written together by
+//! the next job. A retried batch is queued behind the original, so it is recognised as a duplicate. This module must
+//! not depend on threads.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The checkpoints that a follower requests: those of a truncation, before which it appends nothing, and that of a higher
-//! log start, which it reports to its leader only once it is stored (docs/protocol/replication.md, "Log start").
+//! Tracks the checkpoint writes that a follower requests.
+//!
+//! A follower needs them in two cases. After a truncation, it appends nothing until the checkpoints are written. After
+//! its log start offset has risen, it reports the new offset to its leader only once that offset is stored
+//! (docs/protocol/replication.md, "Log start").
 
 use odradek_model::Offset;
 

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! DeleteRecords: the leader raises its log start, followers adopt it with their next fetch, and the deletion is
-//! complete once all live replicas have done so (client-contract.md, "Deleting records"). Must not check whether the
-//! topic allows it.
+//! Handles DeleteRecords (client-contract.md, "Deleting records").
+//!
+//! The leader raises its log start offset, and the followers adopt that offset with their next fetch. The deletion is
+//! complete once all live replicas have done so. This module must not check whether the topic allows deleting records.
 
 use odradek_model::Offset;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a follower's job does to the log, without the partition's lock: it appends the leader's records, truncates, and
-//! adopts the leader's log start. Must not depend on roles or waiting requests.
+//! The job that changes a follower's log without holding the partition's lock.
+//!
+//! It appends the leader's records, truncates the log, and adopts the leader's log start offset. This module must not
+//! depend on roles or waiting requests.
 
 use bytes::Bytes;
 use odradek_log::{AppendError, LogError};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Copies of a replica and its jobs, for the exhaustive search of histories in unit tests.
+//! Copies a replica and its jobs, so that the exhaustive search in the unit tests can explore several histories from
+//! the same state.
 
 use std::hash::{Hash, Hasher};
 

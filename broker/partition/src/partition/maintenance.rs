@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Work on the log that concerns neither leader nor follower: retention, compaction, a higher log start, a new leader
-//! epoch. It may wait for the disk, so it runs without the partition's lock.
+//! Work on the log that is not specific to a leader or a follower: applying retention, compacting, raising the log
+//! start offset, and starting a new leader epoch.
+//!
+//! This work may have to wait for the disk, so it runs without the partition's lock.
 
 use odradek_log::{CleanableLog, CleanerOptions, CleaningPass, CleaningState, DeletedFiles, DeletedSegments, LogError};
 use odradek_model::{LeaderEpoch, Offset, Timestamp};

@@ -1,16 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The read barrier: which replicas must confirm that no later leader can have committed records, before a read
-//! that must return everything acknowledged. Kafka has no equivalent. Must not send requests.
+//! Determines which replicas must confirm a leader's leadership before a read that has to return everything that was
+//! acknowledged.
 //!
-//! A replica confirms if its leader epoch is not above the one in the request. Its leader epoch never falls, so it
-//! has neither led nor acknowledged records in a later epoch before the request was sent. One of two conditions
-//! suffices:
-//! - All other members of the maximal ISR confirm, and the ISR has its minimum, so that there are no eligible
-//!   leader replicas outside of it. The next leader of a clean election is one of these members.
-//! - The replicas that have not confirmed, not counting this leader, are fewer than `min.insync.replicas`. They
-//!   cannot have raised a high watermark. This holds even while the controller and the API server are unavailable
-//!   and a member of the ISR is dead. It requires that replicas and minimum have not changed without this leader's
-//!   knowledge.
+//! This *read barrier* proves that no later leader can have committed records. Kafka has no equivalent. This module
+//! must not send the requests itself.
+//!
+//! A replica confirms if its own leader epoch is not higher than the one in the request. A replica's leader epoch never
+//! decreases, so a confirmation shows that it had neither been the leader nor acknowledged records in a later epoch
+//! when the request was sent. The read may proceed if either of these conditions holds:
+//! - All other members of the maximal ISR confirm, and the ISR has at least its minimum size, so that there are no
+//!   eligible leader replicas outside it. A clean election would choose the next leader from these members.
+//! - Fewer than `min.insync.replicas` replicas, not counting this leader, have failed to confirm. They are too few to
+//!   have raised a high watermark on their own. This condition can be met even while the controller and the API server
+//!   are unavailable and a member of the ISR is dead. It assumes that neither the set of replicas nor the minimum has
+//!   changed without this leader's knowledge.
 
 use odradek_model::{BrokerId, LeaderEpoch};
 

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The replica as follower: it plans the next request to its leader and decides what the response means for the log:
-//! append, truncate, adopt the leader's watermarks (`ReplicaFetcherThread`; docs/protocol/replication.md,
-//! "Truncation"). A [`FollowerJob`] changes the log. Must not send requests.
+//! The replica in its role as a follower (`ReplicaFetcherThread`; docs/protocol/replication.md, "Truncation").
+//!
+//! The follower plans the next request to its leader, and decides from the response whether to append records, truncate
+//! the log or adopt the leader's watermarks. A [`FollowerJob`] then changes the log. This module must not send
+//! requests.
 
 use odradek_model::{LeaderEpoch, Offset, Timestamp, TopicPartition};
 

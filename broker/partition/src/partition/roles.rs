@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Changes of the replica's role by the metadata, and the passing of time. Must not implement what a role does.
+//! Changes the replica's role when the metadata requires it, and handles the passing of time. Must not implement the
+//! behaviour of the roles themselves.
 
 use odradek_log::LogError;
 use odradek_model::{BrokerId, LeaderEpoch, MonotonicTime, TopicPartition, TopicSettings};

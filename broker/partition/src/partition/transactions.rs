@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Batches in transactions. A partition belongs to a producer's transaction once the transaction coordinator has confirmed
-//! that (KIP-890): only then the coordinator ends the transaction here. Without a confirmation, a late batch after the end
-//! of its transaction would leave the partition with a transaction that never ends (KAFKA-14884).
+//! Makes sure that a transactional batch is appended only if the producer's transaction includes this partition.
 //!
-//! The first batch of a transaction waits for the coordinator, and all later ones of its producer wait behind it, since
-//! requests are handled in parallel and sequence numbers must follow each other. What is known here is the state after the
-//! last batch in the queue, so the order of the queue decides between a batch and the marker that ends its transaction.
-//! Must not ask the coordinator itself.
+//! The partition counts as part of a transaction once the transaction coordinator has confirmed this (KIP-890), because
+//! only then will the coordinator end the transaction in this partition. Without the confirmation, a batch that arrives
+//! late, after its transaction has ended, would leave the partition with a transaction that never ends (KAFKA-14884).
+//!
+//! The first batch of a transaction waits for the coordinator's answer. All later batches of the same producer wait
+//! behind it, since requests are handled in parallel and sequence numbers must stay consecutive. This module tracks the
+//! state as it will be after the last queued batch is written. So if a batch races with the marker that ends its
+//! transaction, their order in the queue decides the outcome. This module must not contact the coordinator itself.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The log in memory behaves like the real one, as far as replication depends on it.
+//! Checks that the in-memory log behaves like the real one in every respect that replication depends on.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A small cluster in one state, and all events that can happen next. The replicas are the real [`Partition`]s.
-//! Controller, network and time are as simple as possible while they still produce every order of events.
+//! A model of a small cluster: its state at one moment, and all events that can happen next.
+//!
+//! The replicas are real [`Partition`]s. The controller, the network and time are modelled as simply as possible while
+//! still producing every order of events.
 
 mod fingerprint;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The controller's decisions for one partition, as far as replication depends on them: registration, fencing,
-//! election from ISR and ELR, and the checks of AlterPartition in Kafka's order. There are no unclean elections.
+//! A model of the controller's decisions for one partition, as far as replication depends on them.
+//!
+//! It covers registration, fencing, elections from the ISR and the ELR, and the checks of AlterPartition in the order
+//! in which Kafka makes them. It does not model unclean elections.
 
 use odradek_model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch};
 

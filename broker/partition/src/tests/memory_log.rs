@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Stands in for `odradek_log::Log` and its reader in unit tests: a log in memory that is cheap to copy. It stores only
-//! the leader epoch of each record. An epoch has one leader, so epoch and offset identify a record. Each batch has one
-//! record.
+//! An in-memory log that is cheap to copy, and that replaces `odradek_log::Log` and its reader in unit tests.
+//!
+//! It stores only the leader epoch of each record. That is enough, because an epoch has only one leader, so the epoch
+//! and the offset identify a record. Each batch contains one record.
 
 #![allow(clippy::unnecessary_wraps, clippy::unused_self, reason = "the signatures are those of odradek_log")]
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The replication protocol in every order of events of a small cluster: real replicas on logs in memory, a simple
-//! controller, and a network that delays, loses and reorders messages.
+//! Tests the replication protocol under every order of events in a small cluster.
+//!
+//! The cluster consists of real replicas with in-memory logs, a simple controller, and a network that delays, loses and
+//! reorders messages.
 
 mod agreement;
 mod bounds;

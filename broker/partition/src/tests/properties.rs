@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Properties that hold in each state and over each step.
+//! The properties that must hold in every state of the cluster, and across every step from one state to the next.
 
 use odradek_model::{BrokerId, LeaderEpoch, Offset};
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The search of histories: all of them up to a length, or long random ones by seed. A violation is reported with
-//! its history, step by step.
+//! Searches for histories that violate a property, by trying either all histories up to a given length or long random
+//! ones generated from a seed.
+//!
+//! A violation is reported together with the steps that led to it.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The waiting tokens of a partition, ordered by condition. Each append adds and removes some, so the usual few need no
-//! memory outside of the partition. Must not depend on what a condition means.
+//! The tokens of a partition's waiting requests, sorted by the condition that each is waiting for.
+//!
+//! Every append adds and removes some tokens, so the usual small number of them is stored inside the partition, without
+//! an allocation. This module must not depend on what a condition means.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes checkpoints with the new offsets of some replicas. The others keep their entries, without a visit.
+//! Updates the checkpoints with the new offsets of the replicas that have changed. All other replicas keep their
+//! entries, and do not have to be visited.
 use std::sync::PoisonError;
 
 use odradek_disk::DiskError;

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Where the metadata log ended when the replicas were last in use (replication.md, "Loss of power").
+//! Remembers where the metadata log ended when this broker's replicas were last in use (replication.md, "Loss of
+//! power").
 //!
-//! The controller concludes from this position whether the broker may have led a partition. A starting process fetches
-//! metadata before it registers, so after an interrupted start the end of the log is too high. A file keeps the position
-//! from the first start until one of them has registered.
+//! The controller uses this position to decide whether the broker may have been the leader of a partition. A starting
+//! broker fetches metadata before it registers, so after an interrupted start the metadata log ends beyond the position
+//! that is needed. The first start therefore saves the position in a file, which is kept until that start or a later
+//! one has registered.
 
 use odradek_disk::{DiskError, DiskErrorKind, read_small_file, remove_if_exists, write_file_durably};
 use odradek_model::LogPosition;

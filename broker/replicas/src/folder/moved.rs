@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The directories of replicas that moved to other brokers while this broker was down
+//! Handles the directories of replicas that moved to other brokers while this broker was down
 //! (docs/decisions/0029-only-proof-deletes-a-directory.md).
 //!
-//! The metadata proves that the new replicas once had all records, but not that they still have them: their volumes may have been
-//! restored from snapshots that are older than the move. So the start renames such a directory to `<former name>.<unique>-moved`,
-//! and the broker deletes it when the partition's leader has shown that it has the directory's last record.
+//! The metadata proves that the new replicas once held all records, but not that they still do: their volumes may have
+//! been restored from snapshots that are older than the move. So when the broker starts, it only renames such a
+//! directory to `<former name>.<unique>-moved`. It deletes the directory once the partition's leader has shown that its
+//! log contains the directory's last record.
 use odradek_disk::DiskError;
 use odradek_log::{read_last_batch, read_topic_id};
 use odradek_metadata::Image;

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Creates, finds and removes the folders of partitions.
+//! Creates, finds and removes the directories of partitions.
 //!
-//! A deleted partition's folder is renamed to `<topic>-<partition>.<unique>-delete`, which frees the name at once;
-//! the files are removed after `log.segment.delete.delay.ms`.
+//! The directory of a deleted partition is renamed to `<topic>-<partition>.<unique>-delete`, which frees its name at
+//! once. The files are removed after `log.segment.delete.delay.ms`.
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{MutexGuard, PoisonError};

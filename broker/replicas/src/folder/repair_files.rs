@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The files of the scrubber and of repairs in the data directory: the scrubber's position, and the old directories of logs
-//! that are being copied again.
+//! The files that the scrubber and repairs keep in the data directory: the scrubber's position, and the old directories
+//! of logs that are being copied again.
 //!
-//! An old directory is named `<topic>.<topic id>.<partition>.<leader epoch>-damaged`. No version takes that for a partition.
+//! An old directory is named `<topic>.<topic id>.<partition>.<leader epoch>-damaged`. No broker version mistakes such a
+//! name for a partition's directory.
 use std::path::PathBuf;
 
 use odradek_disk::{DiskError, read_small_file, remove_if_exists, write_file_durably};

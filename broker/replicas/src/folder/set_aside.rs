@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Directories that are set aside: the broker does not use them, but cannot prove that their content was deleted
-//! (docs/guides/operating.md, "Directories that are set aside"). Only a person deletes them, except for
-//! the directories of [moved replicas](super::moved).
+//! Sets aside directories that the broker does not use, but whose content it cannot prove to have been deleted
+//! (docs/guides/operating.md, "Directories that are set aside").
 //!
-//! Their names are `<former name>.<unique>-stray`, as in Kafka, or end with `-moved`. Older versions ignore such names.
+//! Only an administrator deletes these directories, unless they belong to [moved replicas](super::moved).
+//!
+//! They are named `<former name>.<unique>-stray`, as in Kafka, or their names end with `-moved`. Older broker versions
+//! ignore such names.
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
 

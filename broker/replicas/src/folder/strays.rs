@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decides about directories that belong to no replica of this broker
+//! Decides what to do with directories that belong to no replica of this broker
 //! (docs/decisions/0029-only-proof-deletes-a-directory.md).
 //!
-//! Such a directory is deleted only if the metadata proves that its topic was deleted, or if its replica
-//! [moved away](super::moved) and the new leader has its records. Otherwise the metadata may be older than the directory, or the
-//! directory's topic id may be damaged, so it is set aside.
+//! Such a directory is deleted only if the metadata proves that its topic was deleted, or if its replica has
+//! [moved away](super::moved) and the new leader holds its records. In all other cases the directory is set aside,
+//! because the metadata may be older than the directory, or the directory's topic id may be damaged.
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

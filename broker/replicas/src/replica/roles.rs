@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The operations of a replica as leader and as follower: role changes from the metadata, steps of a follower,
-//! fetches of followers. Must not send requests.
+//! The operations of a replica as leader and as follower: applying role changes from the metadata, running a follower's
+//! steps, and handling fetches from followers. Must not send requests.
 use std::ops::Range;
 use std::sync::{Arc, PoisonError, Weak};
 

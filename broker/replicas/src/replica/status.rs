@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the metrics read of a replica without the partition's lock. The holder of the lock copies it to atomics when it
-//! releases the lock, so no change can be missed. Nothing else may depend on it: its parts are not read at one moment.
+//! The values of a replica that the metrics read without taking the partition's lock.
+//!
+//! Whenever a thread releases the lock, it copies these values into atomics, so no change can be missed. Only the
+//! metrics may use them, because the values are read one by one and need not be consistent with each other.
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Condvar, MutexGuard, PoisonError};

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Appends in transactions. Batches that wait for the transaction coordinator are in the partition; the verifications go to a
-//! task of the server, which finds the coordinator. Must not depend on how it is asked.
+//! Appends batches that are part of a transaction.
+//!
+//! Batches that are waiting for the transaction coordinator are held in the partition. The verification requests go to
+//! a task in the server, which finds the coordinator. This module must not depend on how the coordinator is contacted.
 use std::sync::Arc;
 
 use odradek_model::{ProducerIdAndEpoch, Timestamp, TransactionVersion};

@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The writes to a replica's log. A [`WriteJob`] has the log while it appends, without the partition's lock. A caller
-//! that queues a batch while no job runs writes it at once; batches that arrive meanwhile are written together
-//! afterwards.
+//! Runs the writes to a replica's log.
 //!
-//! A thread that serves sockets appends itself only while the disk is fast ([`DiskThreads`](odradek_process::disk_threads)).
-//! Everything else that needs the log waits for it on a thread that may block.
+//! A [`WriteJob`] owns the log while it appends, and does not hold the partition's lock. If no job is running when a
+//! caller queues a batch, that caller writes the batch at once. Batches that arrive during the write are written
+//! together afterwards.
+//!
+//! A thread that serves sockets performs the append itself only while the disk is fast (see
+//! [`DiskThreads`](odradek_process::disk_threads)). Every other operation that needs the log waits for it on a thread
+//! that is allowed to block.
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};

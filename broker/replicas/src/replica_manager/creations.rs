@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Creates the logs of large topics in steps, so that later metadata does not wait for all of them
+//! Creates the logs of large topics in steps, so that later metadata changes do not have to wait for all of them
 //! (docs/protocol/replication.md, "Many new logs").
 //!
-//! Thousands of logs take seconds, and images are applied one after another. So an image with many new replicas is published
-//! without them, and newer images are applied between the steps. A step takes the roles from the image that was published
-//! last. Until then the replica is absent: it has no directory, accepts no record and confirms nothing.
+//! Creating thousands of logs takes seconds, and metadata images are applied one after another. An image with many new
+//! replicas is therefore published before their logs exist, and newer images are applied between the steps. Each step
+//! takes the roles of its replicas from the most recently published image. Until its step has run, a replica does not
+//! exist: it has no directory, accepts no records and confirms nothing.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{MutexGuard, PoisonError};
 

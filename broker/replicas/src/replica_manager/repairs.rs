@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The part of the replica manager in repairs: it starts the scrubber and the repair task, answers other brokers' reads, and
+//! The replica manager's part in repairs.
+//!
+//! It starts the scrubber and the repair task, answers the reads of other brokers that are repairing a replica, and
 //! replaces a log that has to be copied again.
 use std::sync::Arc;
 

@@ -1,9 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Replicas that cannot be opened for lack of space, open files or memory (docs/protocol/replication.md, "Lack of
-//! resources"). That says nothing about their logs, so none of them is reported as damaged.
+//! Handles replicas that cannot be opened for lack of disk space, file descriptors or memory
+//! (docs/protocol/replication.md, "Lack of resources").
 //!
-//! Such a replica is offline, and opening it is retried. Only a start fails instead if it lacks open files or memory: the
-//! process could not accept a connection either. A start without space goes on, so that topics can be deleted.
+//! Such a failure says nothing about the state of the log, so the replica is not reported as damaged. It stays offline,
+//! and the broker retries opening it.
+//!
+//! The exception is a lack of file descriptors or memory while the broker is starting. This makes the start fail, since
+//! the process could not accept a connection either. If only disk space is lacking, the start continues, so that topics
+//! can be deleted.
 use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
 

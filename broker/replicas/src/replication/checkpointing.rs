@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes the checkpoints after logs were truncated, and after the log start of followers has risen. Elections and
-//! retention change many logs at a time, which share one write.
+//! The task that writes the checkpoints after logs have been truncated, or after the log start offset of a follower has
+//! risen.
+//!
+//! Elections and retention change many logs at the same time, so one write covers all of them.
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;

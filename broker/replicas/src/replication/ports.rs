@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The ports of replication to other brokers: to those with other replicas, and to the controller. Implemented by
-//! connections, by tests in memory and by a simulated network.
+//! The traits through which replication reaches the brokers that host other replicas, and the controller.
+//!
+//! They are implemented by real connections, by in-memory substitutes in tests, and by a simulated network.
 use std::fmt::Debug;
 use std::future::Future;
 use std::pin::Pin;

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The read barrier: other replicas confirm that this broker still leads a partition before it reads committed state
-//! as the leader ([`odradek_replication::LeadershipConfirmations`] decides which replicas, and when). Must not depend
-//! on what is read.
+//! The read barrier: before this broker reads committed state as a partition's leader, other replicas must confirm that
+//! it is still the leader.
+//!
+//! [`odradek_replication::LeadershipConfirmations`] decides which replicas to ask, and when. This module must not
+//! depend on what is read.
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;

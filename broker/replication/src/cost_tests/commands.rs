@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Random commands of clients. Each number and length is small or very large, so that their products are too.
+//! Generates random client commands. Each number and length is either small or very large, so that their products cover
+//! both extremes too.
 
 use odradek_metadata::{
     AlterClientQuotas, AlterReassignments, AlterScramCredentials, AlterSettings, BrokerSettingsScope,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Differences between successive images, for broker 1.
+//! Tests of the differences between successive images, as seen by broker 1.
 
 use bytes::Bytes;
 use odradek_metadata::records::{PartitionRecord, RemoveTopicRecord, TopicRecord, TopicSettingRecord};

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The decisions of a repair on broker 1, for a partition with the replicas 1, 2 and 3.
+//! Tests of the decisions that a repair makes on broker 1, for a partition with replicas on brokers 1, 2 and 3.
 
 use odradek_metadata::records::{PartitionRecord, RegisterBrokerRecord, TopicRecord};
 use odradek_metadata::{Record, apply};
