@@ -1,5 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! `odradek-broker`, the binary in broker pods: reads the configuration file and runs the broker until a signal.
+//! `odradek-broker`, the binary in broker pods. It reads the configuration file and runs the broker until a signal
+//! tells it to stop.
+//!
+//! The broker itself is assembled in `odradek-runtime`, so continue reading there.
 mod allocator;
 
 use std::io::Write as _;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The broker's settings under Kafka's names, parsed.
+//! Parses the broker's settings, which use Kafka's names.
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The controller's decisions: pure functions from image, command and time to records and reply.
+//! The controller's decisions, as pure functions that take an image, a command and the time, and return records and a
+//! reply.
 //!
-//! No I/O, no clock, no randomness: random values (topic ids, the seed of replica placement) come with the command. A
-//! decision is final once its records are committed; only then may its reply be sent (docs/protocol/coordination.md,
-//! "Committed reads"). Must not depend on Kafka's error codes; the documentation of each error variant names its
-//! code.
+//! A decision does no I/O, reads no clock and generates no random numbers. The random values that it needs (topic ids
+//! and the seed for replica placement) come with the command. A decision is final once its records are committed, and
+//! only then may its reply be sent (docs/protocol/coordination.md, "Committed reads"). This module must not depend on
+//! Kafka's error codes, so the documentation of each error variant names the matching code instead.
 //!
-//! All changes of partitions go through `PartitionChange`, which elects leaders, maintains the ELR and raises epochs.
-//! [`BrokerSessions`] detects failed brokers; the resulting state changes are commands as well. [`ActiveController`]
-//! combines them: events in, effects out.
+//! Every change to a partition goes through `PartitionChange`, which elects leaders, maintains the ELR and raises
+//! epochs. [`BrokerSessions`] detects failed brokers, and the resulting state changes are decided as commands too.
+//! [`ActiveController`] combines these parts into a state machine that takes events and returns effects.
 
 mod acls;
 mod active;

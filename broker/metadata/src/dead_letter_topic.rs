@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Which topics may take dead letters (KIP-1191). Checked when a group's setting is made, and before each write.
+//! Checks whether a topic may receive dead letters (KIP-1191). The check runs when a group's setting names the topic,
+//! and again before each write.
 
 use std::collections::BTreeMap;
 

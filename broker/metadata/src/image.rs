@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The cluster metadata at one offset of the metadata log: immutable, and cheap to clone, since versions share their
-//! unchanged parts.
+//! The cluster metadata as of one offset of the metadata log. An image is immutable, and cheap to clone because
+//! successive versions share their unchanged parts.
 //!
-//! Readers use a clone (or an `Arc`) and need no lock. Must not depend on the log, and takes no decisions.
+//! Readers hold a clone (or an `Arc`) and need no lock. This module makes no decisions, and must not depend on the log.
 
 mod apply;
 mod client_quotas;

@@ -1,13 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The cluster metadata: its records, the image built from them, the controller's decisions, and the metadata log.
 //!
-//! - [`records`]: the records of the metadata log, one file per kind.
-//! - [`Image`]: an immutable, shared version of the metadata; [`apply`] creates the next version from a record.
-//! - [`decide`]: the controller's decisions, a pure function from (image, command, time) to (records, reply).
-//! - [`ActiveController`]: combines decisions, broker sessions and periodic maintenance; events in, effects out.
-//! - [`MetadataLog`]: batches, epochs, promises and snapshots on disk (docs/protocol/coordination.md, "Stored
+//! The controller is a pure state machine, and the metadata log reaches its files only through `odradek-disk`. The
+//! metadata node in `broker/runtime` drives both, and the rest of the broker reads the resulting image. To understand
+//! the controller, start with `controller/active.rs`, then read `controller/partition_change.rs`.
+//!
+//! - [`records`] defines the records of the metadata log, with one file per kind.
+//! - [`Image`] is an immutable, shared version of the metadata. [`apply`] creates the next version from a record.
+//! - [`decide`] makes the controller's decisions. It is a pure function that takes an image, a command and the time,
+//!   and returns records and a reply.
+//! - [`ActiveController`] combines those decisions with broker sessions and periodic maintenance. It takes events and
+//!   returns effects for its caller to carry out.
+//! - [`MetadataLog`] stores batches, epochs, promises and snapshots on disk (docs/protocol/coordination.md, "Stored
 //!   state").
-//! - [`BrokerSettings`]: the configured settings of a broker. [`setting_values`]: the settings in effect, and their sources.
+//! - [`BrokerSettings`] holds the settings that a broker was configured with. [`setting_values`] works out which values
+//!   are in effect and where they come from.
 //!
 //! The crate must not depend on the wire protocol, Kafka's error codes, Leases, tokio or clocks.
 

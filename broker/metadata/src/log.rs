@@ -2,18 +2,21 @@
 //! The metadata log on disk. Each append is fsynced before it is acknowledged (docs/protocol/coordination.md,
 //! "Commit" and "Directory identity").
 //!
-//! The folder contains segments `<first offset, 20 digits>.log` of batches ([`batch`]), one valid snapshot at most
-//! (`<end offset>.snapshot`, [`snapshot`]), the promise file ([`promise`]), and a file that says how far these are
-//! fsynced ([`durable_state`]). At most one write is not yet fsynced. So damage is either a torn write beyond that point,
-//! which is truncated with a warning, or an error: the broker must not vote with such a log. After a failed fsync the
-//! process must stop.
+//! The log's directory contains segments named `<first offset, 20 digits>.log`, which hold the batches ([`batch`]). It
+//! also contains at most one valid snapshot (`<end offset>.snapshot`, [`snapshot`]), the promise file ([`promise`]),
+//! and a file that records how far these are fsynced ([`durable_state`]).
 //!
-//! Bound on replay: a snapshot is due when the log has grown by more than the size of the last snapshot and by more
-//! than 1 MiB ([`MetadataLog::is_snapshot_due`]). So a start reads at most the snapshot, the same amount again, 1 MiB
-//! and one batch, plus what was appended while the snapshot was written, and snapshots at most double the written
-//! bytes. The metadata of 100,000 partitions is about 6 MB. A [`SnapshotJob`] writes it on another thread.
+//! At any time, at most one write is not yet fsynced. Damage beyond the fsynced point is a torn write, which is
+//! truncated with a warning. Any other damage is an error, and the broker must not vote with such a log. After a failed
+//! fsync, the process must stop.
 //!
-//! Must not interpret records except by applying them to an [`Image`], and must not depend on the quorum.
+//! Snapshots limit how much of the log is replayed at startup. A snapshot is due when the log has grown by more than
+//! the size of the last snapshot and by more than 1 MiB ([`MetadataLog::is_snapshot_due`]). A starting broker therefore
+//! reads at most the snapshot, the same amount again, 1 MiB and one batch, plus whatever was appended while the
+//! snapshot was being written. The same rule means that snapshots at most double the number of bytes written. For
+//! scale, the metadata of 100,000 partitions takes about 6 MB. A [`SnapshotJob`] writes the snapshot on another thread.
+//!
+//! This module must not interpret records except by applying them to an [`Image`], and must not depend on the quorum.
 
 mod batch;
 mod durable_state;

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The records of the metadata log, encoded as protobuf; one file per kind.
 //!
-//! The frame of a record is: kind (varint), length (varint), payload. Unknown fields are kept with the record and
-//! written back by snapshots. An unknown *kind* is an error, since records of a newer feature level must not be
-//! skipped. Must not depend on the log or the image.
+//! A record is framed as its kind (varint), its length (varint) and its payload. Unknown fields are kept with the
+//! record, and snapshots write them back. An unknown *kind* is an error, since records of a newer feature level must
+//! not be skipped. This module must not depend on the log or the image.
 //!
-//! Compatibility: numbers of kinds and fields are never reused. A new field needs a default that keeps the old
-//! meaning. A new kind, or a field that older versions must not ignore, needs a new feature level.
+//! To keep versions compatible, the numbers of kinds and fields are never reused. A new field needs a default that
+//! keeps the old meaning. A new kind, or a field that older versions must not ignore, needs a new feature level.
 
 mod acl;
 mod broker_change;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Mutual authentication of brokers by the cluster secret: each sends an HMAC over its own message and the random
-//! challenge of the other, so the secret is never sent and no proof can be replayed. Must not depend on connections.
+//! Mutual authentication of brokers with the cluster secret.
+//!
+//! Each broker sends an HMAC over its own message and the other broker's random challenge, so the secret itself is
+//! never sent and no proof can be replayed. This module must not depend on connections.
 //!
 //! Without TLS, an attacker who can modify packets between two brokers can impersonate either, since later messages are
 //! neither encrypted nor signed. With TLS, a proof is bound to its connection, so it cannot be relayed on another one

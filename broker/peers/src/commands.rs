@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts commands to the controller, and its replies, to and from private messages. Must not depend on connections,
-//! nor on which broker is the controller.
+//! Converts controller commands and their replies to and from the brokers' private messages.
 //!
-//! An error is sent as a number, with only those details that the requester does not have. The requester adds the
-//! rest from its own request.
+//! An error is sent as a number, together with only the details that the requester cannot know. The requester fills in
+//! the rest from its own request.
+//!
+//! This module must not depend on connections or on which broker is the controller.
 use odradek_metadata::{
     AffectedPartition, AffectedPartitions, AllocateProducerIds, AllocateProducerIdsError, AlterPartition,
     AlterPartitionError, AlterPartitionRefusal, AlterPartitionReply, AlteredPartition, BrokerCapacity, Endpoint,

@@ -1,14 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The interface to the metadata node of this process, which is the active controller while this broker holds that
-//! role. One thread handles all events. Must not depend on the wire protocol.
+//! The interface to the metadata node of this process, which runs the active controller while this broker holds that
+//! role. A single thread handles all of the node's events.
 //!
-//! It takes heartbeats first; then the other events that keep the cluster running, in order; and only without any of these
-//! a command of a client (docs/protocol/coordination.md, "Order of work"). Each kind has a bound of its own.
+//! The thread takes heartbeats first, and then the other events that keep the cluster running, in their order of
+//! arrival. It takes a client's command only when none of these is waiting (docs/protocol/coordination.md, "Order of
+//! work"). Each kind of event is queued with its own bound.
 //!
-//! - [`ControllerHandle`]: for callers. Nothing blocks on a full queue: the event is rejected
-//!   ([`ControllerError::Busy`]) or, if the protocol repeats it, dropped.
-//! - [`ControllerInbox`]: the thread's end of the queue.
-//! - [`QuorumNetwork`]: the port by which the thread sends messages.
+//! - [`ControllerHandle`] is the callers' end of the queue. A call never blocks on a full queue: the event is rejected
+//!   ([`ControllerError::Busy`]), or dropped if the protocol will repeat it anyway.
+//! - [`ControllerInbox`] is the thread's end of the queue.
+//! - [`QuorumNetwork`] is the interface through which the thread sends messages.
+//!
+//! This module must not depend on the wire protocol.
 mod client_queue;
 
 use std::collections::{BTreeSet, VecDeque};

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Sends requests to the active controller: in this process if this broker is the controller, else over a private
-//! connection to the newest controller known. Must not depend on what a command does.
+//! Sends requests to the active controller: within this process if this broker is the controller, and otherwise over a
+//! private connection to the newest known controller.
 //!
-//! A command that was certainly not executed is retried until the deadline, also at the next controller. One that may
-//! have been executed is retried only if it is idempotent. Responses below the highest known controller epoch are
-//! discarded (coordination.md, "Committed reads").
+//! A command that was certainly not executed is retried until its deadline, even if the controller changes in the
+//! meantime. A command that may have been executed is retried only if it is idempotent. A response is discarded if its
+//! controller epoch is below the highest one known (coordination.md, "Committed reads").
+//!
+//! This module must not depend on what a command does.
 use std::future::Future;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds out which brokers are at some addresses. Must not depend on where the addresses come from.
+//! Discovers brokers by asking each of a list of addresses which broker listens there. This module must not depend on
+//! where the addresses come from.
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The connection of a lane: opened on demand, and again after a failure. Must not depend on what is requested.
+//! Manages the connection of one lane, which is opened on demand and reopened after a failure. This module must not
+//! depend on the content of the requests.
 use std::io;
 use std::sync::PoisonError;
 use std::time::Duration;

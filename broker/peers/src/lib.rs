@@ -1,13 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Authenticated connections to the other brokers: opened on demand, and again after a failure.
+//! Authenticated connections to the other brokers, which are opened on demand and reopened after a failure.
 //!
-//! Each (broker, lane) has its own connection, so that slow requests on one lane do not delay another: a heartbeat
-//! never waits behind a fetch of 10 MiB. A lane has one request in flight; callers queue in order, within their
-//! deadlines. Quorum messages have no responses and are sent one after another (`quorum_lane`).
+//! This crate does network I/O on behalf of the server and the metadata node. Start reading at `Peers` in this file.
 //!
-//! - [`ControllerHandle`](controller::ControllerHandle): the metadata node of this process.
-//! - [`ControllerClient`]: sends requests to the active controller, in this process or on another broker.
-//! - [`authentication`], [`commands`], [`quorum_messages`]: the private messages, for both ends of a connection.
+//! Traffic is divided by kind into *lanes*. Each lane to each broker uses its own connection, so that slow requests on
+//! one lane do not delay another lane: a heartbeat never waits behind a fetch of 10 MiB. A lane allows one request in
+//! flight, and further callers wait in order until it is their turn or their deadline passes. Quorum messages do not
+//! wait for a response, and are sent one after another (`quorum_lane`).
+//!
+//! - [`ControllerHandle`](controller::ControllerHandle) passes events to the metadata node of this process.
+//! - [`ControllerClient`] sends requests to the active controller, whether it runs in this process or on another
+//!   broker.
+//! - [`authentication`], [`commands`] and [`quorum_messages`] implement the brokers' private messages, for both ends of
+//!   a connection.
 pub mod authentication;
 pub mod commands;
 pub mod controller;

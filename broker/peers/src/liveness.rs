@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Checks whether the process of another broker is alive and has applied the metadata, by a request without partitions.
-//! Concurrent callers share one request. Must not depend on why they check.
+//! Checks whether another broker's process is alive and has applied the metadata up to a given offset.
+//!
+//! The check is a `ConfirmLeadershipRequest` that lists no partitions, and concurrent callers share one such request.
+//! This module must not depend on why the callers check.
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

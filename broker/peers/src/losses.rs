@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Brokers whose connections were refused or reset recently. Must not depend on how other parts react.
+//! Tracks the brokers whose connections were recently refused or reset. This module must not depend on how the rest of
+//! the broker reacts to such a loss.
 use std::collections::BTreeMap;
 use std::time::Duration;
 

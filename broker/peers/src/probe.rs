@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Probes a broker after one of its connections was refused or reset. Must not act on the outcome.
+//! Probes whether a broker's process is alive, for example after one of its connections was refused or reset. This
+//! module only reports the outcome, and must not act on it.
 use std::io;
 use std::time::Duration;
 

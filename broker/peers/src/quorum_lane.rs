@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The queue of quorum messages to one broker, sent one after another without waiting for responses. Must not depend on
-//! their content.
+//! Queues the quorum messages for one broker, and sends them one after another without waiting for responses. This
+//! module must not depend on the content of the messages.
 //!
-//! Messages may be lost, since the protocol repeats what matters. A full queue drops its oldest messages: a later
-//! request or response supersedes an earlier one, never the reverse. If a connection cannot be opened, the queued
-//! messages are dropped, since they are stale by the time another attempt succeeds.
+//! Losing a message is acceptable, because the protocol repeats the ones that matter. A full queue drops its oldest
+//! messages, since a later request or response supersedes an earlier one and never the reverse. If a connection cannot
+//! be opened, all queued messages are dropped, because they would be stale by the time another attempt succeeds.
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError, Weak};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Implements the traits of replication by connections to other brokers: each fetcher has its own.
+//! Implements the traits through which replication reaches other brokers (`ReplicaClient`) and the controller
+//! (`ControllerChannel`). Each fetcher uses a connection of its own.
 use std::time::Duration;
 
 use odradek_metadata::{AlterPartition, AlterPartitionReply};

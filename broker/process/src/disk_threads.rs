@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Thread pools for appends and fsyncs, apart from the threads of the runtime that read cold data and do the rest: a
-//! slow disk keeps many of one kind busy, and the others must go on.
+//! Separate thread pools for appends and for fsyncs.
 //!
-//! An append usually takes some microseconds, less than the hand-over to another thread. So the threads that serve
-//! sockets append themselves, unless the disk is slow or too many of them are at it. See
-//! docs/decisions/0008-appends-run-without-the-lock.md.
+//! The runtime's own threads read cold data and do the remaining work. The pools are kept apart because a slow disk can
+//! tie up many threads with one kind of work, and the other kinds must still make progress.
+//!
+//! An append usually takes a few microseconds, which is less than it costs to hand the work to another thread. The
+//! threads that serve sockets therefore append directly, unless the disk is slow or too many of them are already
+//! appending. See docs/decisions/0008-appends-run-without-the-lock.md.
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 

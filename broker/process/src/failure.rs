@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reports fatal errors to the binary, which then ends the process, so that the cluster fails over: a failed fsync, a
-//! corrupt metadata log, a panic in a task or thread without which the broker does not work. A panic in a request
-//! handler ends only its connection ([`catch_panic`]).
+//! Reports fatal errors to the binary, which then ends the process so that the cluster fails over.
+//!
+//! A failed fsync is fatal, as are a corrupt metadata log and a panic in a task or thread that the broker cannot work
+//! without. A panic in a request handler only closes the connection of that request ([`catch_panic`]).
 use std::any::Any;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The state that the HTTP probes report: whether the broker is starting (with the progress of recovery), serving or
-//! stopping. Must not depend on HTTP, nor on what is recovered.
+//! The state that the HTTP probes report: whether the broker is starting, serving or stopping.
+//!
+//! While the broker starts, the state includes the progress of recovery. This module must not depend on HTTP or on what
+//! is being recovered.
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::{Duration, Instant};

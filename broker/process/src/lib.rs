@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a broker needs of its process: a clock, random numbers, threads that may wait for the disk, the report of fatal
-//! errors, and the state that probes ask for.
+//! Process-wide services for the other broker crates: a clock, random numbers, threads that may block on the disk, the
+//! reporting of fatal errors, and the state that health probes report.
 //!
-//! Must not depend on requests, logs or metadata.
+//! The modules are small, so start with the one that you need. The crate must not depend on requests, logs or metadata.
 pub mod clock;
 pub mod disk_threads;
 pub mod failure;

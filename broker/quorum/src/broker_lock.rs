@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Prevents two processes with one broker id, for brokers that share a Lease in a file;
-//! `Lease/<cluster>-broker-<id>` does so on Kubernetes. Liveness and fencing do not depend on it, but on
-//! heartbeats and the broker epoch.
+//! Prevents two processes from running with the same broker id when the brokers share a Lease in a file. On Kubernetes,
+//! `Lease/<cluster>-broker-<id>` serves the same purpose.
 //!
-//! The controller refuses to register an id whose session is alive, but cannot refuse its own: a second process
-//! with the controller's id knows no other controller than itself, and would wait for ever.
+//! The controller refuses to register an id whose session is still alive, but that does not cover the controller's own
+//! id. A second process with that id would take itself for the only known controller, and would wait for ever.
+//!
+//! Liveness and fencing do not depend on this lock. They rely on heartbeats and the broker epoch.
 
 use std::path::{Path, PathBuf};
 

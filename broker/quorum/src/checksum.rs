@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The checksum in the JSON files of this crate, in which a flipped bit often yields another valid value.
+//! The checksum that protects this crate's JSON files. Parsing alone would miss damage, because a flipped bit in JSON
+//! often yields another valid value.
 
 use serde::Serialize;
 

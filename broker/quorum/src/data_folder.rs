@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The identity of a data folder in `odradek-meta.json` (Kafka's `meta.properties`), and its lock.
+//! The identity of a data directory, stored in `odradek-meta.json` (Kafka's `meta.properties`), and the lock on that
+//! directory.
 //!
-//! A folder is only written to if it belongs to this broker. Formatting first writes the identity as incomplete,
-//! then lets the caller prepare the other files, and marks the identity complete last. So a format that was
-//! interrupted is detected and repeated. The identity has a checksum, and a second file with the same content
-//! replaces it if it is lost or damaged. Must not depend on the content of the other files.
+//! A broker writes to a directory only if the directory belongs to it. Formatting first writes the identity marked as
+//! incomplete, then lets the caller prepare the other files, and finally marks the identity as complete. An interrupted
+//! format is therefore detected and repeated. The identity carries a checksum, and is restored from a second file with
+//! the same content if it is lost or damaged.
+//!
+//! This module must not depend on the content of the other files.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The port to the controller Lease: reads, and changes by compare-and-set. Must not decide when to acquire it.
+//! The interface to the controller Lease, through which a broker reads the Lease and changes it by compare-and-set.
+//! This module must not decide when to acquire the Lease.
 
 mod file;
 mod in_process;

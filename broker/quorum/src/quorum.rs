@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The metadata quorum: elects the controller and commits the metadata log. A state machine without I/O.
+//! The metadata quorum, which elects the controller and commits the metadata log. It is a state machine without I/O of
+//! its own.
 //!
-//! [`QuorumMember`] is one broker's member: a follower, a candidate or the controller. It implements
-//! `docs/protocol/coordination.md`:
+//! Each broker runs one [`QuorumMember`], which is a follower, a candidate or the controller. The member implements
+//! `docs/protocol/coordination.md`, and this table shows where to find the code for each heading of that page:
 //!
 //! | heading | module |
 //! |---|---|
@@ -23,30 +24,34 @@
 //! # How to drive it
 //!
 //! 1. Open the storage, create a member, and pass [`QuorumInput::Brokers`]. Pass [`QuorumInput::ImageLoaded`] once the
-//!    metadata image is loaded. Calls of the storage block, so the member needs a thread that may block.
-//! 2. Pass each event to [`QuorumMember::handle`], one at a time, and [`QuorumInput::Tick`] at the latest at
-//!    [`QuorumMember::wake_at`]. Carry out the effects in order. Each [`QuorumEffect::ReadLease`] and
-//!    [`QuorumEffect::WriteLease`] needs an outcome within a second or two. It is an error only if the write was
-//!    certainly not made, else [`crate::WriteOutcome::Unknown`]. Pass the views of a watch as
-//!    [`QuorumInput::LeaseObserved`]. Without a watch, lower [`QuorumSettings::lease_poll_interval_ms`].
+//!    metadata image is loaded. Calls to the storage block, so run the member on a thread that may block.
+//! 2. Pass each event to [`QuorumMember::handle`], one at a time, and pass [`QuorumInput::Tick`] no later than
+//!    [`QuorumMember::wake_at`]. Carry out the effects in order. Report the outcome of each [`QuorumEffect::ReadLease`]
+//!    and [`QuorumEffect::WriteLease`] within a second or two. Report a failed write as an error only if it certainly
+//!    did not take effect, and otherwise as [`crate::WriteOutcome::Unknown`]. If you watch the Lease, pass each view
+//!    that the watch delivers as [`QuorumInput::LeaseObserved`]. Without a watch, lower
+//!    [`QuorumSettings::lease_poll_interval_ms`].
 //! 3. On [`QuorumEffect::Committed`], read the batches up to that offset from the storage and apply them to the image.
-//!    Later records must not be visible to readers. On [`QuorumEffect::ReloadImage`], start again from the snapshot.
-//! 4. Between [`QuorumEffect::BecameActiveController`] and [`QuorumEffect::SteppedDown`], decide on an image that
-//!    includes the uncommitted records, and [`QuorumMember::append`] the decisions. Send each response, errors
-//!    included, once all records that it depends on are committed. On `SteppedDown` discard that image, and
-//!    respond to pending requests with "not the controller".
-//! 5. For a clean stop pass [`QuorumInput::Resign`], and wait a limited time for [`QuorumEffect::Resigned`]. On
-//!    [`QuorumEffect::Stop`] end the process. The next start continues from the state on disk.
+//!    Later records must not be visible to readers. On [`QuorumEffect::ReloadImage`], rebuild the image from the
+//!    snapshot.
+//! 4. Between [`QuorumEffect::BecameActiveController`] and [`QuorumEffect::SteppedDown`], base decisions on an image
+//!    that includes the uncommitted records, and pass the resulting records to [`QuorumMember::append`]. Send a
+//!    response, even an error, only once all records that it depends on are committed. On `SteppedDown`, discard that
+//!    image and respond to pending requests with "not the controller".
+//! 5. For a clean stop, pass [`QuorumInput::Resign`] and wait for [`QuorumEffect::Resigned`] with a timeout. On
+//!    [`QuorumEffect::Stop`], end the process. The next start continues from the state on disk.
 //!
-//! Time is the caller's monotonic clock, and safety does not depend on it. Jitter comes from the seed: members
-//! with equal inputs behave equally. Must not depend on the content of records, Kubernetes, sockets, tasks or clocks.
+//! All times come from the caller's monotonic clock, and safety does not depend on them. Jitter is derived from the
+//! seed, so members that get the same inputs behave the same way. This module must not depend on the content of
+//! records, Kubernetes, sockets, tasks or clocks.
 //!
 //! # Bounds
 //!
-//! A member has one fetch in flight. The controller delays one fetch for each broker. A response has
-//! [`QuorumSettings::max_response_bytes`] or, for an older broker, one batch. A member assembles one batch from its
-//! parts, and keeps a few whose parts it sends. Pre-votes, promises and contacts are bounded by the known brokers,
-//! recovery responses by the voters. There are no queues.
+//! A member keeps at most one fetch in flight, and the controller delays at most one fetch for each broker. A response
+//! carries at most [`QuorumSettings::max_response_bytes`], except that a broker of an older version gets a larger batch
+//! whole. A member assembles one batch at a time from its parts, and caches a few batches that it is sending in parts.
+//! The number of known brokers bounds the pre-votes, promises and contacts that a member tracks, and the number of
+//! voters bounds the recovery responses. There are no queues.
 
 mod acquire_policy;
 mod batch_parts;

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The JSON documents in which a broker describes its cluster: [`ClusterView`] for `/cluster`, [`StopCheck`] and
-//! [`FailedStopCheck`] for `/may-stop`. docs/guides/operating.md explains both paths to users. Must not do I/O.
+//! The JSON documents in which a broker describes its cluster: [`ClusterView`] for `/cluster`, and [`StopCheck`] and
+//! [`FailedStopCheck`] for `/may-stop`.
 //!
-//! Brokers and operators of different versions exchange these documents. So a field keeps its name and meaning, a new
-//! field has a default, and readers ignore unknown fields.
+//! The broker's HTTP server produces these documents and the operator reads them. docs/guides/operating.md explains
+//! both paths to users. This crate only defines the types, and must not do I/O.
+//!
+//! The broker and the operator may run different versions. A field must therefore keep its name and meaning, a new
+//! field needs a default, and readers must ignore unknown fields.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The active controller as a state machine: events in, effects out. It combines the metadata image, the decisions,
-//! the broker sessions and periodic maintenance. The caller owns the log, the network and the clock.
+//! The active controller, as a state machine that takes events and returns effects.
+//!
+//! It combines the metadata image, the decisions, the broker sessions and periodic maintenance. The caller owns the
+//! log, the network and the clock.
 //!
 //! The caller's duties:
 //! 1. Create the controller from the image of the whole log, once this broker's epoch record is committed
@@ -17,7 +19,7 @@
 //!    was acquired, report it at once ([`ControllerEvent::ConnectionLost`]). Otherwise the partitions that it led
 //!    have no leader until its new session expires.
 //!
-//! Events are handled immediately. Only replies wait, at most [`MAX_PENDING_REPLIES`] of them.
+//! Every event is handled immediately. Only replies wait, and at most [`MAX_PENDING_REPLIES`] of them can be pending.
 
 use std::collections::VecDeque;
 

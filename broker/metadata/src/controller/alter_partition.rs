@@ -2,16 +2,18 @@
 //! Handles the ISR that a partition leader proposes (`ReplicationControlManager.alterPartition` in Kafka). The checks
 //! run in Kafka's order, because the leader reacts differently to each error.
 //!
-//! The leader learns a committed ISR from its metadata image, never from the reply. So it applies all earlier changes
-//! of min ISR first, on which the controller based the ELR.
+//! The leader learns that an ISR is committed from its metadata image, never from the reply. This guarantees that it
+//! has first applied all earlier changes to min ISR, on which the controller based the ELR.
 //!
-//! After a refusal the leader drops the proposed members, and the high watermark may advance past them. A delayed
-//! copy of the same proposal must therefore never be accepted after a refusal:
-//! - [`AlterPartition`] carries the epoch of the controller that it is meant for, and a sequence that rises with each
-//!   request. [`ActiveController`](super::ActiveController) checks both.
-//! - Only the refusal of the *newest* request is final. After the refusal of an earlier one, the newest may still be
-//!   accepted.
-//! - A retried proposal names the same broker epochs as the first one: those under which the members caught up.
+//! When a proposal is rejected, the leader drops the proposed members, and the high watermark may advance past them.
+//! The controller must therefore never accept a delayed copy of a proposal that it has rejected. Three rules ensure
+//! this:
+//! - [`AlterPartition`] carries the epoch of the controller that it is meant for, and a sequence number that rises with
+//!   each request. [`ActiveController`](super::ActiveController) checks both.
+//! - Only the rejection of the *newest* request is final. After an earlier request is rejected, the newest one may
+//!   still be accepted.
+//! - A retried proposal names the same broker epochs as the first attempt, namely the epochs under which the members
+//!   caught up.
 //!
 //! Without any one of these rules, the randomised tests (`scenarios/history.rs`) lose records.
 

@@ -2,11 +2,11 @@
 //! Changes of the settings of topics, brokers and groups (`IncrementalAlterConfigs` and `AlterConfigs`;
 //! `ConfigurationControlManager` in Kafka).
 //!
-//! A change of `min.insync.replicas` clears the ELR, as in Kafka, because the ELR is based on the old value.
-//! Difference from Kafka: the ELR is kept while the ISR is empty. Without a leader no records are committed, and
-//! without the ELR only an unclean election could elect a leader.
+//! As in Kafka, a change to `min.insync.replicas` clears the ELR, because the ELR was based on the old value. Unlike
+//! Kafka, the controller keeps the ELR while the ISR is empty. That is safe because no records are committed without a
+//! leader, and useful because without the ELR only an unclean election could produce a leader.
 //!
-//! `cordoned.log.dirs` also changes the state of its broker, in the same batch.
+//! A change to `cordoned.log.dirs` also updates the state of that broker, in the same batch.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Refuses changes that a broker could not apply, or start with: more replicas than it can open, and more metadata than
-//! fits into its memory (docs/decisions/0016-the-controller-knows-the-capacity-of-brokers.md).
+//! Rejects changes that a broker could not apply, or could not start with afterwards
+//! (docs/decisions/0016-the-controller-knows-the-capacity-of-brokers.md).
 //!
-//! Only growth that clients request is checked. A cluster above a limit keeps what it has, and can delete and shrink it.
+//! A change must not give a broker more replicas than it can open, or make the metadata larger than fits into the
+//! broker's memory. Only growth that clients request is checked. A cluster that is already above a limit keeps its
+//! existing metadata, and deleting or shrinking that metadata is still allowed.
 
 use std::collections::BTreeMap;
 

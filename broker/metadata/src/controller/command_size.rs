@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The memory of a command, by which the queue of the controller is bounded. It may be a multiple of its request: a
-//! request names a topic once for all of its partitions.
+//! Estimates how much memory a command occupies, so that the controller's queue can be bounded by memory.
+//!
+//! A command can be several times larger than the request that it came from, because a request names a topic only once
+//! for all of its partitions.
 
 use super::{ControllerCommand, ResourceChanges, SettingOperation, SettingsResource, TopicReference};
 

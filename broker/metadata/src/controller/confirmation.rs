@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Confirms that an eligible replica is not an older copy before it is elected (replication.md, "Older copies of a volume").
 //!
-//! A volume that was restored from a snapshot of the broker's last run looks exactly like the volume of a killed broker. Only
-//! the other replicas can tell the two apart. This comparison must not make a real kill any worse, so another replica is elected
-//! in place of the eligible one only if it provably has every committed record of that one.
+//! A volume that was restored from a snapshot of the broker's last run looks exactly like the volume of a broker that
+//! was killed. Only a comparison with the other replicas can tell the two apart. That comparison must not cause any
+//! loss when the broker really was killed, so another replica is elected instead only if it provably holds every
+//! committed record that the eligible replica holds.
 
 use odradek_model::BrokerId;
 

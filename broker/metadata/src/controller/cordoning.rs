@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Cordoned brokers, which get no new replicas (KIP-1066). The dynamic setting `cordoned.log.dirs` of a broker decides:
-//! a broker has one log directory, so its path and `*` mean the same. The flag in the registration follows the setting,
-//! also when the broker registers again.
+//! Cordoned brokers, which receive no new replicas (KIP-1066).
+//!
+//! A broker is cordoned through its dynamic setting `cordoned.log.dirs`. Each broker uses a single log directory, so
+//! the path of that directory and `*` mean the same. The flag in the broker's registration mirrors the setting, even
+//! after the broker registers again.
 
 use odradek_model::{BrokerId, CORDONED_LOG_DIRS};
 

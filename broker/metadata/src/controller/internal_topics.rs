@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The rules for internal topics: they are always compacted, and have up to three replicas, as there are brokers that are not
-//! cordoned.
+//! The rules for internal topics. They are always compacted, and each partition gets one replica for each broker that
+//! is not cordoned, up to three.
 //!
-//! Partitions get more replicas as brokers join, and fewer when they have more replicas than there are such brokers. A
-//! broker that is down still counts, since it may return. Each change is a reassignment, so a replica is removed only
-//! when all that stay are in sync. Must not move replicas for any other reason: administrators place them.
+//! A partition gains replicas as brokers join, and loses replicas when they outnumber the brokers that are not
+//! cordoned. A broker that is down still counts, since it may return. Each change is made as a reassignment, so a
+//! replica is removed only once all remaining replicas are in sync. This module must not move replicas for any other
+//! reason, because their placement is up to administrators.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The logs of partitions without a leader, which brokers report with each heartbeat until there is a leader. The controller
-//! compares them before it elects a replica that is not known to be complete. Takes no decisions.
+//! Collects the brokers' reports about their logs of leaderless partitions.
+//!
+//! A broker repeats these reports with each heartbeat until the partition has a leader. The controller compares them
+//! before it elects a replica that is not known to be complete. This module makes no decisions itself.
 
 use std::collections::BTreeMap;
 

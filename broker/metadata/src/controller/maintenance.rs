@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Elections in the controller's periodic maintenance: for partitions without a leader, and of preferred leaders.
+//! The elections that the controller's periodic maintenance runs: it elects leaders for leaderless partitions, and
+//! moves leadership back to preferred replicas.
 
 use super::partition_change::{Election, PartitionChange};
 use super::partition_updates::is_active;

@@ -1,9 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Checks which partitions would lose availability if a broker stopped now. A pure function of an image. As a command
-//! it appends no records; its reply is sent once everything in the image is committed.
+//! Checks which partitions would lose availability if a broker stopped now.
 //!
-//! A partition blocks the stop while a replica outside of the ISR may still return. Once all replicas are in sync,
-//! waiting does not help: a partition with one replica, or with as many as min ISR, is unavailable during any stop.
+//! The check is a pure function of an image. When it runs as a command it appends no records, and its reply is sent
+//! once everything in the image is committed.
+//!
+//! An affected partition blocks the stop only while a replica outside the ISR may still rejoin it. Once all replicas
+//! are in sync, waiting no longer helps: a partition with a single replica, or with only as many replicas as its min
+//! ISR, is unavailable during any stop.
 
 use odradek_model::{BrokerId, METADATA_TOPIC, TopicDefaults, TopicName};
 

@@ -2,19 +2,20 @@
 //! Builds the record for the next state of one partition (`PartitionChangeBuilder` and
 //! `PartitionReassignmentReplicas` in Kafka).
 //!
-//! Only this module elects leaders, maintains the ELR and raises epochs:
+//! This is the only module that elects leaders, maintains the ELR and raises epochs. It applies these rules:
 //! 1. A reassignment is completed when all added replicas are in sync.
 //! 2. While the ISR is below the effective min ISR, replicas that leave it join the ELR, unless their logs may be
 //!    incomplete after a restart.
-//! 3. Replicas that leave the ISR are remembered until a leader changes it ([`PartitionImage::last_known_isr`]).
-//! 4. A leader is elected ([`Election`]). Differences from Kafka: the last known leader is not elected automatically.
-//!    A member of the ELR that may be an older copy ([`Doubt`]) waits for a comparison with the other replicas.
-//!    The only replica of a partition is elected if its log is intact; it is then
-//!    [recovering](PartitionImage::recovering).
-//! 5. The leader epoch rises with each change of leader, also to none, and when a reassignment removes a replica. The
-//!    partition epoch rises with each record.
+//! 3. Replicas that leave the ISR are remembered until a leader next changes the ISR
+//!    ([`PartitionImage::last_known_isr`]).
+//! 4. A leader is elected ([`Election`]), with some differences from Kafka. The last known leader is not elected
+//!    automatically. A member of the ELR whose volume may be an older copy ([`Doubt`]) must first be compared with the
+//!    other replicas. The only replica of a partition is elected if its log is intact, and the partition is then marked
+//!    as [recovering](PartitionImage::recovering).
+//! 5. The leader epoch rises whenever the leader changes, even to no leader, and when a reassignment removes a replica.
+//!    The partition epoch rises with each record.
 //!
-//! Must not depend on why the partition changes.
+//! This module must not depend on why the partition changes.
 
 use bytes::Bytes;
 use odradek_model::{BrokerId, LogPosition, TopicIdPartition};

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Counts the partitions that lack a leader or in-sync replicas, and finds the brokers with replicas that are not in
-//! sync. A pure function of an image. The cost is proportional to the number of partitions, so callers keep the result.
+//! Counts the partitions that lack a leader or in-sync replicas, and finds the brokers whose replicas are out of sync.
+//!
+//! This is a pure function of an image. Its cost is proportional to the number of partitions, so callers cache the
+//! result.
 
 use std::collections::BTreeSet;
 

@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Places the replicas of new partitions. The goals are those of Kafka's `StripedReplicaPlacer`; the method is
-//! counting.
+//! Places the replicas of new partitions on brokers. It pursues the same goals as Kafka's `StripedReplicaPlacer`, but
+//! reaches them by counting what it has placed so far.
 //!
-//! Constraints: the replicas of a partition are on different brokers, and the leader is on an unfenced broker. Goals,
-//! in this order:
+//! The replicas of a partition must be on different brokers, and its leader must be on an unfenced broker. Within these
+//! constraints, the goals are, in order of priority:
 //! 1. The replicas of each partition are spread evenly over the racks.
 //! 2. Brokers with free capacity are preferred to full ones, and then unfenced brokers to fenced ones.
 //! 3. The leaders, then the replicas, of one request are spread evenly over the brokers.
 //! 4. The followers of one leader are spread evenly over the other brokers, so that its load spreads when it fails.
 //!
-//! The seed breaks ties. The cost is partitions × replicas × brokers. Replicas of existing topics count only
-//! for the capacity.
+//! The seed breaks ties. The cost is proportional to partitions × replicas × brokers. The replicas of existing topics
+//! matter only for deciding whether a broker has free capacity.
 
 use std::collections::BTreeMap;
 

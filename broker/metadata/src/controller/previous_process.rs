@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What is known about the previous process of a restarted broker: whether its logs are complete, and what its metadata log
-//! proves about the last known ISR (replication.md, "Loss of power").
+//! What the controller knows about the previous process of a restarted broker (replication.md, "Loss of power").
+//!
+//! This covers whether the process left complete logs behind, and what the broker's metadata log proves about the last
+//! known ISR.
 
 use odradek_model::LogPosition;
 

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Partition reassignments (`alterPartitionReassignments` and `PartitionReassignmentRevert` in Kafka).
 //!
-//! During a reassignment the replicas are the union of the target and the replicas to remove. The ISR change that
-//! adds the last new replica completes it ([`PartitionChange`]). Cancelling restores the original replicas, which are
-//! all without the added ones. A new target during a reassignment replaces the one in progress.
-//! Throttles are ordinary settings: [`AlterSettings`](super::AlterSettings).
+//! During a reassignment, a partition's replicas are the target replicas together with the replicas to be removed. The
+//! reassignment completes with the ISR change that adds the last new replica ([`PartitionChange`]). Cancelling it
+//! restores the original replicas by dropping the added ones. A new target replaces the target of a reassignment in
+//! progress. Throttles are ordinary settings, which are changed with [`AlterSettings`](super::AlterSettings).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,15 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Registration of brokers (`ClusterControlManager.registerBroker` in Kafka).
 //!
-//! A restarted broker starts fenced. It leaves the ISRs of its previous process, and the ELRs too unless its logs
-//! are known to be complete. It is unfenced once it has applied the metadata up to its own registration. Until then
-//! it must not act on any image, since an older one may name it as leader of partitions that it has lost. If log
-//! recovery finds damaged logs, the broker repeats the registration with their list before it asks to be unfenced. A
-//! running broker does the same for replicas that went offline.
+//! A restarted broker starts out fenced. It is removed from the ISRs that its previous process was in, and from the
+//! ELRs too unless its logs are known to be complete. It is unfenced once it has applied the metadata up to its own
+//! registration. Until then it must not act on any image, since an older image may name it as the leader of partitions
+//! that it no longer leads.
 //!
-//! At feature level 1 (one broker, no sessions) the broker is unfenced at once.
-//! [`BrokerSessions::check_registration`](super::BrokerSessions::check_registration) first checks that no other
-//! process of the broker is alive.
+//! If log recovery finds damaged logs, the broker repeats its registration with a list of those logs before it asks to
+//! be unfenced. A running broker does the same for replicas that went offline.
+//!
+//! At feature level 1, where there is one broker and no sessions, the broker is unfenced at once.
+//!
+//! Before a registration is decided, [`BrokerSessions::check_registration`](super::BrokerSessions::check_registration)
+//! checks that no other process of the broker is alive.
 
 mod stop_proof;
 

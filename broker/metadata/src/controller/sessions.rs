@@ -1,15 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Sessions of the registered brokers on the active controller (`BrokerHeartbeatManager` in Kafka).
 //!
-//! The image holds whether a broker is fenced, unfenced or shutting down. The sessions hold volatile state: the time
-//! of the last heartbeat, the metadata offset that the broker has applied, and a probe in flight. State changes are
-//! returned as [`BrokerStateChange`] and must be decided at once. A new controller starts with new sessions. Time is
-//! a parameter, in monotonic milliseconds. Must not depend on how heartbeats are sent.
+//! The image records whether a broker is fenced, unfenced or shutting down. A session holds only volatile state: the
+//! time of the last heartbeat, the metadata offset that the broker has applied, and any probe in flight. A new
+//! controller therefore starts with new sessions. When a broker's state must change, the sessions return a
+//! [`BrokerStateChange`], which the caller must decide at once. Time is a parameter, in monotonic milliseconds. This
+//! module must not depend on how heartbeats are sent.
 //!
-//! A broker is fenced when its session expires, or at once when a connection was reset or refused and the following
-//! probe did not reach it, unless a heartbeat arrived in between. So the loss of a process does not wait for the
-//! session timeout. Nor does that of a broker from which several others get no response ([`BrokerSessions::mark_silent`]).
-//! A broker that sends heartbeats is fenced if the metadata does not reach it ([`BrokerSessions::metadata_received`]).
+//! A broker is fenced in any of these cases:
+//!
+//! - Its session expires.
+//! - A connection was reset or refused, the probe that followed did not reach the broker, and no heartbeat arrived in
+//!   between. A lost process is thus fenced without waiting for the session timeout.
+//! - Several other brokers get no response from it ([`BrokerSessions::mark_silent`]). This does not wait for the
+//!   session timeout either.
+//! - It still sends heartbeats, but the metadata does not reach it ([`BrokerSessions::metadata_received`]).
 
 use std::collections::BTreeMap;
 

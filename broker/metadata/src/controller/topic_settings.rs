@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Validates the settings of a topic against the cluster's feature level. Settings that need a higher level are refused
-//! by name instead of being accepted without effect.
+//! Validates a topic's settings against the cluster's feature level. A setting that needs a higher level is rejected
+//! with an error that names it, instead of being accepted without effect.
 
 use odradek_model::{SettingDescription, SettingError, SettingKind, TopicDefaults, TopicOverrides, TopicSettings};
 

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Log lines about state changes of brokers: which broker, why, and how many of its partitions changed leaders. For
-//! operators; no decision depends on it.
+//! Logs the state changes of brokers: which broker changed, why, and how many of its partitions got another leader.
+//! These lines are for administrators, and no decision depends on them.
 //!
-//! [`BrokerBefore`] records the state before a decision. [`BrokerTransition`] is the difference afterwards; there
-//! is none if the state is the same, so each change is logged once. The line is logged at the decision, before the
-//! commit: if the controller steps down in between, the next controller decides and logs the change again. The
-//! counts come from the image's indexes and are cheap.
+//! [`BrokerBefore`] records a broker's state before a decision, and [`BrokerTransition`] describes the difference
+//! afterwards. If the state is unchanged there is no transition, so each change is logged once. The line is written
+//! when the decision is made, before it is committed. If the controller steps down in between, the next controller
+//! decides and logs the change again. The counts come from the image's indexes, so they are cheap to compute.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Finds the elections of leaders that may lack committed records, for the log and the metrics. Takes no decisions.
+//! Finds the elections in which the new leader may lack committed records, so that they can be logged and counted in
+//! the metrics. This module makes no decisions.
 
 use odradek_model::{BrokerId, TopicId, TopicPartition};
 use tracing::warn;

@@ -2,9 +2,10 @@
 //! Elects a leader for partitions without a replica that is known to be complete (replication.md, "Loss of power"; "unclean
 //! recovery" in KIP-966).
 //!
-//! After a loss of power no replica is eligible, since none can prove that its log is complete. [`decide`] then elects the most
-//! advanced of the replicas in [`PartitionImage::last_known_isr`], by the [reports](super::log_reports) of their brokers. If an
-//! eligible replica only waits to be confirmed, [`confirmation`] decides instead.
+//! After a loss of power, no replica is eligible, because none can prove that its log is complete. [`decide`] then
+//! compares the brokers' [reports](super::log_reports) and elects the most advanced replica in
+//! [`PartitionImage::last_known_isr`]. If there is an eligible replica that only needs to be confirmed,
+//! [`confirmation`] chooses the leader instead.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The ids of deleted topics. They prove to a broker that was down that it may delete a directory: a topic that is merely
-//! absent may also be missing from damaged or older metadata (docs/decisions/0029-only-proof-deletes-a-directory.md).
+//! The ids of deleted topics, which prove to a broker that was down that it may delete a topic's directories.
+//!
+//! The mere absence of a topic is no proof, because the metadata may be damaged or older than the directory
+//! (docs/decisions/0029-only-proof-deletes-a-directory.md).
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Indexes that find partitions without a scan: by broker, and by the states that maintenance looks for.
 //!
-//! Partitions are indexed by *assigned* broker. Assignments change only when topics are created, deleted or
-//! reassigned, so the failure of a broker does not change this index, and its cost is proportional to the replicas on
-//! the broker. There is a sorted list per broker and topic, with 4 bytes per replica. Must not depend on records.
+//! Partitions are indexed by the brokers that they are *assigned* to. Assignments change only when topics are created,
+//! deleted or reassigned, so the failure of a broker leaves this index unchanged, and the cost of handling the failure
+//! is proportional to the number of replicas on that broker. The index keeps a sorted list for each broker and topic,
+//! which takes 4 bytes per replica. This module must not depend on records.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

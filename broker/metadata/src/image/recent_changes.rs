@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The topics that the latest records concern, so that a broker that applies each image finds the difference without a
-//! look at all topics. Must not depend on records.
+//! Remembers which topics the latest records changed, so that a broker can find the difference between two images
+//! without comparing all topics. This module must not depend on records.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

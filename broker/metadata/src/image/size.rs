@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The size of the metadata: the measure by which the controller limits it (docs/guides/operating.md, "Size of the cluster").
+//! Measures the size of the metadata, so that the controller can limit it (docs/guides/operating.md, "Size of the
+//! cluster").
 //!
-//! Each item counts with its texts as they are stored, and with a fixed amount for its structures in memory. An image takes
-//! less than three times its size in memory, and its snapshot about the size at most. Brokers and producer ids do not
-//! count, since clients cannot add them; nor do the ids of deleted topics, which have a fixed bound.
-//! The size depends only on the content of the image, not on its history.
+//! The size of an item is the length of its strings as they are stored, plus a fixed amount for its structures in
+//! memory. An image occupies less than three times its size in memory, and its snapshot is at most about as large as
+//! that size. Brokers and producer ids are not counted, since clients cannot add them. Neither are the ids of deleted
+//! topics, whose number has a fixed bound. The size depends only on the content of the image, not on its history.
 
 use odradek_model::{TopicId, TopicIdPartition};
 use uuid::Uuid;

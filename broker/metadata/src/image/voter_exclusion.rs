@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The effect of excluding voters that are permanently lost (docs/protocol/coordination.md, "Lease recovery").
+//! Resets the image after permanently lost voters have been excluded (docs/protocol/coordination.md, "Lease recovery").
 //!
-//! Committed records may be lost with these voters: elections, registrations and allocated blocks of producer ids. So
-//! all numbers that must never repeat jump above any lost value. No replica counts as complete, because a lost record
-//! may have changed the ISR.
+//! Committed records may have been lost with those voters, including elections, registrations and allocations of
+//! producer id blocks. Every number that must never repeat therefore jumps above any value that a lost record could
+//! have used. No replica counts as complete any more, because a lost record may have changed the ISR.
 //!
-//! The epoch record causes this change, so it is committed atomically with the epoch.
+//! Applying the epoch record triggers the reset, so the reset is committed atomically with the new epoch.
 
 use std::sync::Arc;
 

@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The file `end`: how far the log and the promise are known to be fsynced (docs/protocol/coordination.md, "Damaged
-//! metadata").
+//! The file `end`, which records how far the log and the promise are known to be fsynced
+//! (docs/protocol/coordination.md, "Damaged metadata").
 //!
-//! The log alone cannot tell a torn write from a last block that was lost later. So this file is overwritten in place
-//! after each fsync. It needs no fsync of its own, because a value that is older or unreadable only claims less. Before
-//! the log shrinks, the file is emptied durably.
+//! From the log alone, recovery cannot tell a torn write from a last block that was fsynced and lost later. This file
+//! provides the answer, and is overwritten in place after each fsync. It needs no fsync of its own, because an outdated
+//! or unreadable value only understates what is durable, which is safe. Before the log shrinks, the file is emptied
+//! durably.
 //!
-//! Format: `ODE1`, CRC32C of the rest, then as i64 the last epoch of the log, its end offset, and the promised epoch.
+//! The file contains `ODE1`, a CRC32C of the rest, and three i64 values: the last epoch of the log, the end offset of
+//! the log, and the promised epoch.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -2,9 +2,9 @@
 //! The promise file: the highest epoch that this broker has promised, the broker it was promised to
 //! (docs/protocol/coordination.md, "Promises"), and opaque data about the voters.
 //!
-//! Format: `ODP2`, CRC32C of the rest, epoch i64, length of the holder u16, holder as UTF-8, then the voters up to
-//! the end. Each write replaces the whole file. The older format `ODP1` has no voters, and the holder extends to the
-//! end.
+//! The file contains `ODP2`, a CRC32C of the rest, the epoch (i64), the length of the holder (u16) and the holder in
+//! UTF-8. The voters take up the remainder. Each write replaces the whole file. The older format `ODP1` contains no
+//! voters, and its holder extends to the end of the file.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Replication of the metadata log: reading batches and snapshots for other brokers, and appending those of others.
+//! Replicates the metadata log: reads batches and snapshots to send to other brokers, and stores the ones that other
+//! brokers send.
 //!
 //! Batches are sent in their format on disk, with the checksum. The receiver validates each batch and its records,
 //! and writes it with a new durable end, so that recovery can still tell a torn write from corruption. Batches that

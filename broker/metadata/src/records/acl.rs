@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! An access control list is created or deleted.
+//! The creation or deletion of an access control list.
 
 /// Kind 13. Level 4. Resource type, pattern type, operation and permission have Kafka's ids.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The epoch record: the first record of each controller (docs/protocol/coordination.md, "Starting an epoch").
+//! The epoch record, which is the first record that each new controller writes (docs/protocol/coordination.md,
+//! "Starting an epoch").
 
 /// Kind 1. A controller takes decisions only once this record of its own epoch is committed.
 #[derive(Clone, PartialEq, prost::Message)]

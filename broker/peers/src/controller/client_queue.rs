@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The commands of clients that wait for the controller. Clients take turns, so a client with a thousand commands delays
-//! another one by a single command. If the queue is full, the client that occupies most of it loses its newest command.
-//! Must not depend on what a command is.
+//! The queue in which clients' commands wait for the controller.
+//!
+//! Clients take turns, so a client with a thousand queued commands delays another client by only one command. If the
+//! queue is full, the client that occupies the largest share of it loses its newest command. This module must not
+//! depend on the content of a command.
 use std::collections::{BTreeMap, VecDeque};
 
 /// Maximum memory of the waiting commands: that of two full batches of the metadata log. A single command may be larger.

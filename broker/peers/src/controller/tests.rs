@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The order and the bounds of the queue, and the published status.
+//! Tests the order and the bounds of the metadata node's queue, and the status that the node publishes.
 
 use odradek_metadata::{AllocateProducerIds, DeleteTopics};
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The identity of a data folder, and that other folders are not changed.
+//! Tests the identity of a data directory, and that a broker leaves directories unchanged if they are not its own.
 
 use odradek_disk::{DirEntry, OpenMode, Outage, RealDisk, SimulatedDisk};
 use uuid::Uuid;

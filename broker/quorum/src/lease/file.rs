@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The controller Lease of brokers on one machine: a JSON file, replaced atomically while its lock file is locked.
+//! The controller Lease for brokers that run on one machine. It is a JSON file, which a writer replaces atomically
+//! while it holds the lock on a separate lock file.
 //!
-//! A malformed file is reported and never overwritten, since it may not be a Lease at all. Only in the data directory of a single
-//! broker does it count as a lost Lease, which the broker recovers (docs/protocol/coordination.md, "Lease recovery").
+//! A malformed file is reported and never overwritten, since it may not be a Lease at all. The exception is the file in
+//! the data directory of a single broker. There, a malformed file counts as a lost Lease, which the broker recovers
+//! (docs/protocol/coordination.md, "Lease recovery").
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The controller Lease of brokers in one process.
+//! The controller Lease for brokers that all run in one process.
 
 use std::sync::{Mutex, PoisonError};
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Compare-and-set of both local Leases.
+//! Tests compare-and-set on both local implementations of the Lease.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Decides when a broker acquires the Lease (docs/protocol/coordination.md, "Acquiring the Lease"). Pure; safety
-//! does not depend on it.
+//! Decides when a broker acquires the Lease (docs/protocol/coordination.md, "Acquiring the Lease"). The decision is a
+//! pure function, and safety does not depend on it.
 
 use odradek_model::{BrokerIncarnation, Voter};
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Batches that are too large for one response: the source sends them in parts, and the fetching broker assembles
-//! them (docs/protocol/coordination.md, "Slow links"). Parts are in memory only, and acknowledge nothing.
+//! Transfers batches that are too large for one response (docs/protocol/coordination.md, "Slow links").
+//!
+//! The source sends such a batch in parts, and the fetching broker assembles them. The parts are kept only in memory,
+//! so receiving a part does not acknowledge any record.
 
 use std::collections::VecDeque;
 

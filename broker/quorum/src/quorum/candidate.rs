@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The candidate: it holds the Lease, collects promises, catches up, and appends its epoch record
-//! (docs/protocol/coordination.md, "Promises", "Catching up", "Starting an epoch"). In a recovery it collects the
+//! The candidate role: a member that holds the Lease, but is not yet the controller.
+//!
+//! The candidate collects promises, catches up, and appends its epoch record (docs/protocol/coordination.md,
+//! "Promises", "Catching up", "Starting an epoch"). When it recovers a lost Lease, the order differs: it collects the
 //! promises first and acquires the Lease last ("Lease recovery").
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The controller of an epoch: it commits records (docs/protocol/coordination.md, "Commit"), changes the voters
-//! ("Changing voters"), repairs a lost Lease ("Lease recovery"), and releases the Lease at a clean stop.
+//! The role of the member that is the controller of an epoch.
+//!
+//! The controller commits records (docs/protocol/coordination.md, "Commit"), changes the voters ("Changing voters"),
+//! repairs a lost Lease ("Lease recovery"), and releases the Lease at a clean stop.
 
 use std::collections::{BTreeMap, BTreeSet};
 

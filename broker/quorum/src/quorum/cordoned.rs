@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Cordoned brokers leave the controller Lease to other voters (docs/protocol/coordination.md, "Cordoned brokers"). A
-//! cordoned controller hands the Lease over, and goes on if no other voter acquires it. A controller whose metadata log
-//! fails, usually since its disk is full, hands it over too. Safety does not depend on this.
+//! Makes cordoned brokers leave the controller Lease to other voters (docs/protocol/coordination.md, "Cordoned
+//! brokers").
+//!
+//! A cordoned controller hands the Lease over, but continues as controller if no other voter acquires it. A controller
+//! also hands the Lease over when its metadata log fails, which usually means that its disk is full. Safety does not
+//! depend on either handover.
 
 use odradek_model::{BrokerId, Voter};
 use tracing::info;

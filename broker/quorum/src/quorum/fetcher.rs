@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Fetches the metadata log: a follower from the controller, a candidate from the voter with the most advanced log
-//! (docs/protocol/coordination.md, "Catching up"). There is one request at a time.
+//! Fetches the metadata log. A follower fetches from the controller, and a candidate from the voter with the most
+//! advanced log (docs/protocol/coordination.md, "Catching up").
 //!
-//! Each fetch names the epoch and the end offset of the own log, and acknowledges all records below it if the logs
-//! match. A response is used only if it belongs to the request in flight or to an earlier attempt of it, and nothing
-//! was promised or appended since. The size of responses follows the speed of the link ("Slow links").
+//! Only one request is in flight at a time. Each fetch states the epoch and the end offset of this broker's log. If the
+//! two logs match, the fetch acknowledges all records below that offset. A response is used only if it answers the
+//! request in flight, or an earlier attempt of that request, and this broker has not promised or appended anything
+//! since. The size of responses adapts to the speed of the link ("Slow links").
 
 use odradek_model::{BrokerId, BrokerIncarnation, LogPosition, Offset, Promise};
 use tracing::{info, warn};

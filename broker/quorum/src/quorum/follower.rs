@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The follower: it fetches from the controller, looks for one, and decides when to acquire the Lease
-//! (docs/protocol/coordination.md, "Acquiring the Lease").
+//! The follower role: a follower fetches from the controller, looks for a controller if it knows none, and decides when
+//! to acquire the Lease (docs/protocol/coordination.md, "Acquiring the Lease").
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads, writes and observes the Lease, and decides which views count (docs/protocol/coordination.md, "Unknown
-//! outcomes", "Stepping down", "Lease recovery").
+//! Reads, writes and observes the Lease, and decides which views of it to accept (docs/protocol/coordination.md,
+//! "Unknown outcomes", "Stepping down", "Lease recovery").
 //!
-//! At most one read and one write are in flight. After a write of unknown outcome the Lease is read. If it still
-//! has the same sequence, a renewal settles the outcome.
+//! At most one read and one write are in flight. After a write whose outcome is unknown, the member reads the Lease. If
+//! the sequence is unchanged, the write may still be on its way, so the member renews the Lease. Once the renewal has
+//! succeeded, the earlier write can no longer take effect.
 
 use odradek_model::{ControllerEpoch, LogPosition, Promise};
 use tracing::{debug, info, warn};

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Messages between quorum members. Each message may be lost, delayed, repeated or reordered. A receiver accepts it by
-//! the epoch, process and request that it names.
+//! The messages between quorum members.
+//!
+//! Any message may be lost, delayed, repeated or reordered. The receiver therefore checks the epoch, the process and
+//! the request that a message names before accepting it.
 
 use bytes::Bytes;
 use odradek_model::{BrokerId, BrokerIncarnation, ControllerEpoch, DirectoryId, LogPosition, Offset, Promise, Voter};

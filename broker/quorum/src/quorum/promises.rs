@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Promises epochs to candidates and controllers (docs/protocol/coordination.md, "Promises").
 //!
-//! The sole voter promises no epoch to another broker. If another broker nevertheless leads or wants to, the Lease was
-//! rolled back while two voters were cut off from each other: one acquired it, the rollback undid that, and the other
-//! removed the first from the voters. All committed records are in the sole voter's log, so it continues with an epoch
-//! above the one that it learns of.
+//! A broker that is the sole voter never promises an epoch to another broker. If another broker nevertheless acts as
+//! controller or candidate, the Lease must have been rolled back while two voters were cut off from each other: the
+//! first voter acquired the Lease, the rollback undid that, and the second voter then removed the first from the voter
+//! set. The sole voter's log contains all committed records, so the sole voter carries on, with an epoch above the one
+//! that the other broker claims.
 
 use odradek_model::{BrokerId, BrokerIncarnation, ControllerEpoch, Promise};
 use tracing::warn;

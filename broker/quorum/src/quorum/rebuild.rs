@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A member whose damaged storage was replaced by an empty one (docs/protocol/coordination.md, "Damaged metadata").
+//! Rebuilds a member whose damaged storage was replaced by empty storage (docs/protocol/coordination.md, "Damaged
+//! metadata").
 //!
-//! It keeps its directory id, but has forgotten what it promised and acknowledged. So it takes no part in elections or
-//! in the recovery of the Lease until it has the whole log of a controller. For the other members it is a voter that is
-//! down, except that it acknowledges the records that it fetches.
+//! The member keeps its directory id, but has forgotten what it promised and acknowledged. It therefore takes no part
+//! in elections or in the recovery of the Lease until it has copied a controller's whole log. To the other members it
+//! looks like a voter that is down, except that it acknowledges the records that it fetches.
 
 use tracing::{info, warn};
 

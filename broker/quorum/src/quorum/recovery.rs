@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Recovers a lost Lease without a controller (docs/protocol/coordination.md, "Lease recovery").
+//! Recovers a lost Lease when there is no controller to repair it (docs/protocol/coordination.md, "Lease recovery").
 //!
-//! This broker requests the status of all members of its stored voter sets, and of the members named in newer
-//! responses, until no member is added and each has responded. If one of them is in contact with a controller,
-//! that controller repairs the Lease. Otherwise the voter with the most advanced log requests promises of an epoch
-//! above all known ones, and then acquires the Lease with it. If it does not do so in time, another voter does,
-//! after catching up. The content of the lost Lease does not matter.
+//! This broker asks every member of its stored voter sets for its status. Responses with newer voter sets may name
+//! further members, which are asked too, until no new member turns up and all of them have responded. If any member is
+//! in contact with a controller, that controller repairs the Lease. Otherwise the voter with the most advanced log
+//! requests promises for an epoch above all known epochs, and then acquires the Lease with that epoch. If it does not
+//! do so in time, another voter catches up and takes its place. The content of the lost Lease does not matter.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

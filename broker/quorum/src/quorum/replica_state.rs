@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the controller knows of each follower from its fetches (Kafka's `LeaderState.ReplicaState`): how much of the
-//! log it has, whether it makes progress, and whether responses reach it.
+//! What the controller learns about each follower from its fetches (Kafka's `LeaderState.ReplicaState`).
+//!
+//! The controller tracks how much of the log the follower holds, whether the follower is making progress, and whether
+//! responses reach it.
 
 use odradek_model::{BrokerId, Offset, Voter};
 

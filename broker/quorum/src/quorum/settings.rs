@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Times and sizes of a quorum member. Safety does not depend on them.
+//! The timeouts, intervals and size limits of a quorum member. Safety does not depend on them.
 
 /// All times are milliseconds of the caller's monotonic clock.
 #[derive(Clone, PartialEq, Eq, Debug)]

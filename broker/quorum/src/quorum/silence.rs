@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Detects brokers that are silent, long before their sessions end: a node without power or network closes no connection.
+//! Detects silent brokers long before their sessions expire. A node that loses power or its network does not close its
+//! connections, so silence is the only sign of the failure.
 //!
-//! All brokers fetch from the controller several times a second. If it hears nothing of one for
-//! [`QuorumSettings::silence_ms`](super::QuorumSettings::silence_ms), it probes that broker and asks the others to do the
-//! same. The broker counts as silent if the probes of the controller and of another broker get no response, and no broker
-//! has received one before. A single faulty connection therefore does not fence a broker. A slow disk does not either, since
-//! a broker responds to probes without waiting for its disk.
+//! All brokers fetch from the controller several times a second. If the controller receives nothing from a broker for
+//! [`QuorumSettings::silence_ms`](super::QuorumSettings::silence_ms), it probes that broker and asks other brokers to
+//! do the same. The broker counts as silent if both the controller's probe and another broker's probe get no response,
+//! and no probe has succeeded before then. A single faulty connection therefore does not fence a broker. Neither does a
+//! slow disk, since a broker responds to probes without waiting for its disk.
 //!
-//! Followers probe a silent controller in the same way. In place of a check they have the pre-vote.
+//! Followers probe a silent controller in the same way. They do not ask other brokers to probe it too, because the
+//! pre-vote provides that confirmation.
 
 use odradek_model::{BrokerId, ProbeOutcome};
 use tracing::info;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Quorum sizes, and the end offset that acknowledgements commit (docs/protocol/coordination.md, "Quorum sizes"). Pure.
+//! Pure functions that compute the quorum sizes, and the offset up to which the voters' acknowledgements commit the log
+//! (docs/protocol/coordination.md, "Quorum sizes").
 
 use std::collections::BTreeSet;
 

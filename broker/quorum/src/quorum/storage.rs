@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The port to the durable state of a quorum member: its promise, the voter sets that it knows, and its copy of the
-//! metadata log.
+//! The interface to the durable state of a quorum member: its promise, the voter sets that it knows, and its copy of
+//! the metadata log.
 //!
 //! Each change is fsynced before the call returns. A failed fsync is fatal and never retried
 //! (docs/protocol/coordination.md, "Directory identity"). Must not depend on the content of records.

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! One member in single situations. `tests/sim/` has random histories.
+//! Tests of one member in specific situations. The tests with random histories are in `tests/sim/`.
 
 mod acquiring;
 mod cluster;

@@ -1,11 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Selects the voters, one change at a time (docs/protocol/coordination.md, "Changing voters"). Pure; the controller
-//! checks whether a change is safe.
+//! Chooses the next change to the voter set, one voter at a time (docs/protocol/coordination.md, "Changing voters").
+//! This is a pure function; the controller checks whether the change is safe.
 //!
-//! One to four brokers have 1, 2, 3 and 3 voters, more have five, spread over racks. A dead voter of two is
-//! removed at once. A dead voter of three to five is replaced after a while, at once if its data folder is permanently
-//! lost, and removed if no broker can replace it. A cordoned voter is replaced too, or removed if there are enough
-//! others; only the controller itself stays until another one has its place.
+//! Clusters of one to four brokers get 1, 2, 3 and 3 voters respectively, and larger clusters get five. The voters are
+//! spread over racks.
+//!
+//! If one of two voters dies, it is removed at once. If one of three to five voters dies, it is replaced after a while,
+//! or removed if no broker can replace it. There is no wait if its data directory is permanently lost. A cordoned voter
+//! is replaced too, or removed if there are enough other voters. Only a cordoned controller stays a voter, until
+//! another broker has taken over as controller.
 
 use std::collections::BTreeMap;
 

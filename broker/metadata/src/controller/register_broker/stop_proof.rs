@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Whether the logs of a restarted broker are known to be complete (docs/protocol/replication.md, "Proof of a clean
-//! stop").
+//! Determines whether the logs of a restarted broker are known to be complete (docs/protocol/replication.md, "Proof of
+//! a clean stop").
 
 use super::RegisterBroker;
 use crate::BrokerImage;

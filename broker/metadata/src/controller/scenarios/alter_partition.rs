@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The checks of a proposed ISR: each alone, and their order.
+//! Tests each check of a proposed ISR on its own, and the order in which the checks run.
 
 use super::*;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the controller refuses because brokers could not hold it, and the names of internal topics.
+//! Tests that the controller rejects changes which exceed the brokers' capacity, and that no other topic can prevent an
+//! internal topic from being created.
 
 use odradek_model::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use odradek_security::acl::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Random histories of small clusters with a model of their data. Invariant: all replicas in ISR or ELR have all
-//! acknowledged records, despite crashes, pauses, power failures and delayed messages, unless an unclean election was
-//! allowed. After all replicas have lost power, the new leader has what any of them still has.
+//! Runs random histories of small clusters against a model of their data.
+//!
+//! The invariant is that every replica in the ISR or ELR holds all acknowledged records, despite crashes, pauses, power
+//! failures and delayed messages, unless an unclean election was allowed. After all replicas have lost power, the new
+//! leader must hold every such record that survived on any of them.
 //!
 //! The controller and its image are real; processes and logs are modelled. Each process acts on the image that it
 //! applied last, so leaders may be outdated, and proposals may be delayed. The same histories must detect all planted

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The check whether a broker may stop, and the health of partitions.
+//! Tests the check of whether a broker may stop, and the summary of partition health.
 
 use odradek_model::{METADATA_TOPIC, TopicName, TopicPartition};
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Registration of brokers: in which ISRs and ELRs a restarted broker stays.
+//! Tests broker registration, and in particular which ISRs and ELRs a restarted broker stays in.
 
 use super::*;
 

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The positions by which logs are compared: end, start, and ends of epochs. They must be correct, and the same
-//! before and after a restart, for each sequence of appends, truncations and snapshots. Some snapshots are written
-//! while the log changes.
+//! Tests the positions by which logs are compared: the end of the log, its start, and the end of each epoch.
+//!
+//! For every sequence of appends, truncations and snapshots, these positions must be correct and must be the same
+//! before and after a restart. Some of the snapshots are written while the log changes.
 
 use odradek_disk::{Outage, SimulatedDisk};
 use odradek_model::LogPosition;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Cordoned brokers: they hand over the Lease, leave it to others, and have no vote.
+//! Tests that cordoned brokers hand over the Lease, leave it to other brokers, and stop being voters.
 
 use super::cluster::Cluster;
 use crate::quorum::QuorumSettings;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Voters whose disk is full. They cannot store promises or records, but their processes go on.
+//! Tests voters whose disk is full. They cannot store promises or records, but their processes keep running.
 
 use super::cluster::Cluster;
 use crate::quorum::QuorumSettings;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The Lease is rolled back while two voters are cut off from each other, or to voters of which one was removed since.
+//! Tests two rollbacks of the Lease: one while two voters are cut off from each other, and one that restores a voter
+//! set from which a voter has since been removed.
 
 use super::cluster::Cluster;
 use super::*;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A voter whose data folder was replaced: its broker is another voter from then on, and the old voter is removed
-//! at once.
+//! Tests a voter whose data directory was replaced. Its broker counts as a different voter from then on, and the old
+//! voter is removed at once.
 
 use super::*;
 

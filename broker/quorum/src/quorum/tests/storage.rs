@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Storage in memory, which stores only the epoch of each record, and the size of large ones.
+//! In-memory storage for tests. It keeps only the epoch of each record, and the size of large records.
 
 use std::collections::BTreeMap;
 

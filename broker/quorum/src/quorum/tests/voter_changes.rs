@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Changes of voters, and writes of unknown outcome.
+//! Tests changes to the voter set, and writes whose outcome is unknown.
 
 use super::*;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The voter policy as tables, and that it settles from each small state.
+//! Tests the voter policy with tables of cases, and checks that the voter set stops changing from every starting state
+//! of a small cluster.
 
 use odradek_model::{BrokerId, DirectoryId};
 

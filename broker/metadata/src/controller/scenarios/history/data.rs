@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The model behind a history: logs that lose records without an fsync, processes with their image, and random
-//! numbers.
+//! The model that the random histories run on: logs that can lose records which were not fsynced, processes that each
+//! hold their own image, and random numbers.
 
 use std::collections::BTreeMap;
 
