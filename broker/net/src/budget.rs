@@ -1,17 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 //! A shared memory budget, which bounds the memory that clients can make the broker use.
 //!
-//! A [`Charge`] grows with the memory that a request really needs. Each flow has a share of the budget, which depends on
-//! what is free (as in a switch with dynamic thresholds, Choudhury and Hahne 1998), so that a flow never uses all of it:
+//! A [`Charge`] grows with the memory that a request really needs. Each flow (the connections of one principal or
+//! address) may use a share of the budget. The share depends on how much memory is still free, as in a switch with
+//! dynamic thresholds (Choudhury and Hahne 1998), so that one flow never uses the whole budget:
 //!
-//! - Alone it can charge half of the budget, two flows a third each. Its small requests may use more.
-//! - A single request can have a quarter of the budget.
-//! - A request for which there is no space in the share waits, or becomes the *large request*. There is one at a time,
-//!   and its bytes do not count towards the budget. So the memory stays below `total + largest request`, and requests
-//!   that wait for each other cannot block the broker.
+//! - A flow that is alone can charge half of the budget, and two flows can charge a third each. Small requests may go
+//!   beyond this share.
+//! - A single request can charge up to a quarter of the budget.
+//! - A request that does not fit into its flow's share either waits or becomes the *large request*. There is only one
+//!   large request at a time, and its bytes do not count towards the budget. So memory use stays below
+//!   `total + largest request`, and requests that wait for each other's memory cannot block the broker.
 //!
-//! While requests wait, each connection has to make progress ([`close_slow_connections`](Budget::close_slow_connections)).
-//! Every charge that no longer grows is released without further charges of the same budget.
+//! While requests wait for memory, connections that hold memory but receive their requests too slowly are closed
+//! ([`close_slow_connections`](Budget::close_slow_connections)). Once a charge has stopped growing, its release never
+//! depends on a further charge to the same budget.
 use std::collections::{BTreeMap, HashMap};
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};

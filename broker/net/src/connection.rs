@@ -1,15 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Serves one connection, in a task of its own. Requests start in the order of their arrival, each as soon as the
-//! earlier ones that it may depend on have finished ([`RequestEffect`]). The responses have the order of the requests
-//! (`SocketServer.scala`).
+//! Serves one connection, in a task of its own.
 //!
-//! A connection has at most [`IN_FLIGHT_REQUESTS`] and [`IN_FLIGHT_BYTES`] of unanswered requests, and only the newest
-//! may wait for its start. At the limit the broker stops reading from the socket, so TCP slows the client down. A
-//! connection whose client does not read a response is closed after a deadline. It does not delay other connections:
-//! they share only the memory budgets, and its started requests continue during the write.
+//! Requests start in the order of their arrival, each as soon as the earlier requests that it may depend on have
+//! finished ([`RequestEffect`]). Responses are written in the order of the requests (`SocketServer.scala`).
 //!
-//! A throttled connection ([`super::throttle`]) reads no further frame, so it holds no memory for requests. Neither
-//! does a busy one that waits for its turn ([`super::fair_queue`]).
+//! The unanswered requests of a connection are limited by [`IN_FLIGHT_REQUESTS`] and [`IN_FLIGHT_BYTES`], and only the
+//! newest of them may still be waiting to start. At the limit the broker stops reading from the socket, so TCP slows
+//! the client down. If a client does not read a response, its connection is closed after a deadline. Such a client does
+//! not delay others: connections share only the memory budgets, and requests that have already started keep running
+//! while the response is written.
+//!
+//! A throttled connection ([`super::throttle`]) reads no further frame, so it holds no memory for requests. The same is
+//! true of a busy connection that waits for its turn ([`super::fair_queue`]).
 mod held_responses;
 mod rare_events;
 

@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Limits the connections of all listeners for clients (`ConnectionQuotas` in Kafka): `max.connections`,
-//! `max.connections.per.ip`, and a smaller number of *new* ones.
+//! Limits the number of connections across all client listeners (`ConnectionQuotas` in Kafka): `max.connections`,
+//! `max.connections.per.ip`, and a smaller limit for *new* connections.
 //!
-//! A connection is new until its client has authenticated itself, or has sent a request if the listener asks for no
-//! authentication. When a limit is reached, another connection displaces a new one whose client has to send something
-//! next: the oldest of the address that has most of them. So connections that do nothing keep no client out, and a
-//! client is never displaced while it waits for the broker. Each client has [`TIME_TO_SEND`], also when thousands connect
-//! at once: meanwhile the broker accepts no other connections.
+//! A connection counts as new until its client has authenticated itself or, on a listener without authentication, has
+//! sent a request. When a limit is reached, an incoming connection displaces a new connection on which the broker is
+//! waiting for the client. The broker picks the address with the most such connections and closes the oldest one. So
+//! idle connections cannot keep other clients out, and a client is never displaced while it waits for the broker.
+//!
+//! Each client gets [`TIME_TO_SEND`] before it can be displaced, even when thousands connect at once. Until that time
+//! has passed, the broker accepts no further connections.
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;

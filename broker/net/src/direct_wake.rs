@@ -1,13 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Lets the thread that completes a waiting request write its response.
 //!
-//! Clients and brokers have separate runtimes. A replicated record crosses between them twice: the append completes the
-//! followers' fetches, and their next fetches complete the Produce request. Each crossing wakes two threads, which costs more
-//! than the response. So the waking thread polls the other connection itself, as a *guest*, once its own connection has to
-//! wait. Then it holds no lock, and all partitions of a Produce request share one response to each follower.
+//! Connections of clients and connections of other brokers run on separate runtimes. A replicated record crosses
+//! between the runtimes twice: the append completes the followers' fetches, and their next fetches complete the Produce
+//! request. Each crossing wakes two threads, which costs more than writing the response. So the waking thread polls the
+//! other connection itself, and that connection is called its *guest*. The thread does this only once its own
+//! connection has to wait. At that point it holds no lock, and all partitions of a Produce request can share one
+//! response to each follower.
 //!
-//! The runtimes stay isolated: only waits in [`wake_directly`] have guests, a guest starts no request, and a poll is followed by
-//! at most [`MAX_GUESTS`]. No thread waits for another one's poll, except when a runtime stops.
+//! The runtimes still stay isolated. Only a connection that waits in [`wake_directly`] can become a guest, a guest
+//! starts no new request, and a thread polls at most [`MAX_GUESTS`] guests after each poll of its own connection. No
+//! thread waits for another thread's poll, except when a runtime stops.
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,10 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Keeps busy connections out of the runtime's run queue, which is first in, first out, so that quiet ones do not wait
-//! behind all of them. As in FQ-CoDel (RFC 8290, section 3), each connection may cause a [`QUANTUM`] of work in each round.
-//! One that has used it waits for its turn before it reads another request. A round ends when the connections that waited
-//! at its start have had their turns. So no connection starves, and one that needs less than its share never waits.
+//! Keeps busy connections out of the runtime's run queue, which is first in, first out, so that quiet connections do
+//! not wait behind all of them.
 //!
-//! Work is counted, not timed: on an overloaded machine a clock would charge a quiet client for each preemption.
+//! As in FQ-CoDel (RFC 8290, section 3), each connection may cause one [`QUANTUM`] of work per round. A connection that
+//! has used up its quantum waits for its turn before it reads another request. A round ends when all connections that
+//! were waiting at its start have had their turns. So no connection starves, and a connection that needs less than its
+//! share never waits.
+//!
+//! Work is counted in bytes instead of being timed, because on an overloaded machine a clock would charge a quiet
+//! client for each preemption.
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

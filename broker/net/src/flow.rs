@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Whose connections share a part of each limited resource: memory for requests, threads, turns. The term is that of
-//! Kubernetes' API Priority and Fairness.
+//! Groups connections into flows, by principal or else by address. The connections of a flow share one part of each
+//! limited resource: memory for requests, threads and turns.
+//!
+//! The term comes from Kubernetes' API Priority and Fairness.
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 

@@ -1,15 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Reads Kafka's frames (a four-byte size, then that many bytes) from a socket.
 //!
-//! The size of a frame is checked first. Its buffer and memory charge grow with the *received* bytes, also those that
-//! are still in the socket: the buffer is up to four times as large as these, and at least [`FIRST_BUFFER`]. So a
-//! client that announces 90 MB and sends 1 KB costs 16 KiB. Only a frame that is at most twice as long as the one
-//! before gets its whole buffer at once, up to [`KNOWN_BUFFER`]: producers send one batch after another. Small frames
-//! that arrive together share a buffer and are not copied. A frame that fits into its first buffer is not copied
-//! either; a larger one is copied when its buffer grows, but not after 1 MiB (`large_frame.rs`).
+//! The announced size of a frame is checked first. The frame's buffer and its memory charge then grow with the bytes
+//! that have actually been *received*, including bytes that are still in the socket. The buffer is at most four times
+//! as large as the received bytes, and at least [`FIRST_BUFFER`]. So a client that announces 90 MB and sends 1 KB costs
+//! 16 KiB. There is one exception, because producers send one batch after another: a frame that is at most twice as
+//! long as the previous frame gets its whole buffer at once, up to [`KNOWN_BUFFER`].
 //!
-//! The client must go on sending: the time for a frame depends on what was received, not on the announced size. While
-//! others wait for memory, the budget asks for more progress (`budget.rs`).
+//! Small frames that arrive together share a buffer and are not copied. A frame that fits into its first buffer is not
+//! copied either. A larger frame is copied whenever its buffer grows, but no longer after its first 1 MiB
+//! (`large_frame.rs`).
+//!
+//! The client must keep sending: the deadline of a frame depends on how much has been received, not on the announced
+//! size. While other requests wait for memory, the budget demands faster progress (`budget.rs`).
 use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;

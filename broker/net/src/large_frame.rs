@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The memory of a frame of several megabytes. It comes from the system and returns there as soon as the frame is dropped:
-//! the allocator would keep it for another second, and a client that sends one such frame after another would need many
-//! times the memory that it is charged.
+//! Allocates the buffer of a frame of several megabytes directly from the operating system, and returns it as soon as
+//! the frame is dropped.
+//!
+//! The allocator would keep the memory for another second, so a client that sends one such frame after another would
+//! use many times the memory that it is charged for.
 use std::io;
 
 use memmap2::MmapMut;

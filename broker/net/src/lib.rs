@@ -1,6 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Sockets: listeners, connections, frames, memory budgets. Passes requests to a [`Service`] and writes the responses.
-//! Must not depend on the content of requests, nor on partitions, groups or metadata.
+//! The network layer of a broker: listeners, connections with TLS and SASL, Kafka's frames, and the memory budgets that
+//! limit what clients can make the broker allocate.
+//!
+//! This crate does the socket I/O. It reads requests, passes them to a [`Service`], and writes the responses in the
+//! order of the requests. `odradek-server` implements the service, and `odradek-runtime` opens the listeners.
+//!
+//! Start reading at `Service` in this file, then follow a request through `listener.rs`, `connection.rs`, `frame.rs`
+//! and `outgoing.rs`.
+//!
+//! This crate must not depend on the content of requests, nor on partitions, groups or metadata.
 pub mod budget;
 pub mod connection;
 pub mod connection_end;

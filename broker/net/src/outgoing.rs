@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes a response to a socket: bytes in vectored writes, file regions with sendfile, or both through TLS
-//! ([`encrypted`]). The kernel sends the bytes before a file region together with it, since each packet may wake the
+//! Writes a response to a socket: bytes with vectored writes and file regions with sendfile, or both through TLS
+//! ([`encrypted`]).
+//!
+//! The kernel sends the bytes that precede a file region together with the region, since each packet may wake the
 //! client.
 //!
 //! The threads that serve sockets never wait for the disk. A file region that is not in the page cache is read on a
-//! blocking thread, [`READ_BYTES`] at a time, and written from memory. Nothing of it stays in memory while the socket
-//! is full, so clients that do not read their responses need none.
+//! blocking thread, [`READ_BYTES`] at a time, and written from memory. No part of the region stays in memory while the
+//! socket is full, so it costs no memory if the client does not read its response.
 mod encrypted;
 
 use std::collections::VecDeque;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Which broker has authenticated itself on a connection, for the life of the connection. Must not verify proofs.
+//! Remembers, for the lifetime of a connection, which broker has authenticated itself on it. This module only stores
+//! the state and must not verify proofs.
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use odradek_model::{BrokerId, BrokerIncarnation, DirectoryId};

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A limit that all clients share, for something that a request either gets at once or does without.
+//! A limit that all clients share, for a resource such as bytes or open files. A request never waits for it: the
+//! request either gets the resource at once or continues without it.
 //!
-//! As in [`crate::budget`], a flow may hold no more than was still free: about half of the limit if it is alone, and a
-//! third each if there are two. So a new client always finds something left.
+//! As in [`crate::budget`], a flow may hold no more than the amount that was still free. That is about half of the
+//! limit if the flow is alone, and a third each if there are two flows. So some of the resource is always left for a
+//! new client.
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Fetches the keys of an OAuth provider from its URL (JWKS): at the start, in an interval, and when a token has an
-//! unknown key (`RefreshingHttpsJwks`). After a failure the current keys stay in use.
+//! Fetches the keys of an OAuth provider from its JWKS URL (`RefreshingHttpsJwks`): at startup, periodically, and when
+//! a token names an unknown key. If a fetch fails, the current keys stay in use.
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The bytes of a connection: a socket, or TLS over a socket.
+//! The byte stream of a connection: either a plain socket or TLS over a socket.
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};

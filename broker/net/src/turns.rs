@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A semaphore whose clients take turns: a permit goes to the client that has waited longest since its last one, not to
-//! the oldest request. So a client with a thousand requests delays another one by a single request.
+//! A semaphore whose clients take turns. A permit goes to the client that has waited longest since its last permit, not
+//! to the oldest request.
+//!
+//! So a client with a thousand waiting requests delays another client by only one request.
 use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

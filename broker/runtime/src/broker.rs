@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Starts a broker. Each of its parts has its own module. A start opens, in this order: sockets, data folder, private
-//! listener, metadata node, registration, logs, client listeners. So a port in use or the wrong data folder is detected
-//! before any change.
+//! Starts a broker. Each part of the broker is set up in a submodule of its own.
+//!
+//! Startup goes through the parts in this order: sockets, data directory, private listener, metadata node,
+//! registration, logs, client listeners. So a port that is in use or a wrong data directory is detected before anything
+//! is changed.
 mod data_folder;
 mod http;
 mod leases;

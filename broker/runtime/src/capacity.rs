@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Derives from the limits of the process and its volume how many replicas and how much metadata a broker can hold. The
-//! controller refuses more (docs/guides/operating.md, "Size of the cluster"). Also divides the open files.
+//! Computes how many replicas and how much metadata a broker can hold, from the limits of its process and its volume.
+//!
+//! The controller rejects changes that would exceed this capacity (docs/guides/operating.md, "Size of the cluster").
+//! This module also divides the process's limit of open files between connections and log segments.
 use odradek_metadata::{BrokerCapacity, MAX_METADATA_BYTES};
 
 /// Replicas of a broker with any memory limit. With the longest names their checkpoints have 56 MB, and a start reads

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads the secret that authenticates brokers to each other, and reads its file again while the broker runs: if the
-//! secret was replaced, the brokers must be able to connect again without a restart.
+//! Reads the secret that authenticates brokers to each other. The file is read again while the broker runs, so that
+//! brokers can reconnect without a restart after the secret has been replaced.
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the configuration says about the quorum of the metadata log: the controller Lease (in the data folder, in
-//! memory, in a shared file, or on Kubernetes), timeouts, and the known brokers.
+//! Derives the setup of the metadata quorum from the configuration: its timeouts, the known brokers, and where the
+//! controller Lease is stored.
+//!
+//! The Lease can be in the data directory, in memory, in a shared file, or on Kubernetes.
 use std::sync::Arc;
 
 use odradek_disk::Disk;

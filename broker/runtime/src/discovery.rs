@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Looks for the other brokers while this broker starts or has no contact with a controller, if the configuration has
-//! no list of brokers (docs/protocol/coordination.md, "Discovery").
+//! Finds the other brokers through DNS if the configuration does not list them
+//! (docs/protocol/coordination.md, "Discovery").
+//!
+//! The lookups run while this broker is starting, and whenever it has no contact with a controller.
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Why a broker did not start, or has to stop.
+//! The errors that prevent a broker from starting or force it to stop.
 use std::io;
 use std::net::SocketAddr;
 

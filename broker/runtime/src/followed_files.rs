@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Small files that are used again whenever they change, while the broker runs: certificates, keys, the cluster secret,
-//! log levels.
+//! Reloads small files whenever they change while the broker runs: certificates, keys, the cluster secret and log
+//! levels.
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The Leases of a broker that runs on Kubernetes. Only with the Cargo feature `kubernetes`; `no_kubernetes.rs`
-//! replaces this module without it.
+//! The Leases of a broker that runs on Kubernetes. This module is compiled only with the Cargo feature `kubernetes`;
+//! without the feature, `no_kubernetes.rs` takes its place.
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,9 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Assembles a broker from its parts: configuration, clock, random numbers, disk, threads, tasks, signals and
-//! shutdown. Must not parse or answer requests. Only the two binaries, the simulation and tests depend on this
-//! crate.
+//! Assembles a running broker from its parts: configuration, clock, random numbers, disk, threads, tasks, signals and
+//! shutdown.
 //!
-//! [`metadata_node`] and [`lifecycle`] are state machines. They are public since the simulation drives them too.
+//! Only the two binaries (`odradek-broker` and `odradek`), the simulation and tests depend on this crate. A program
+//! passes a `Config` to `start` and gets a `RunningBroker`. Start reading in `broker.rs`, which starts the parts in
+//! order.
+//!
+//! Most of this crate does I/O, but [`metadata_node`] and [`lifecycle`] are built around state machines. They are
+//! public because the simulation drives them too.
+//!
+//! This crate must not parse or answer requests, which is the job of `odradek-server`.
 mod broker;
 mod capacity;
 mod cluster_secret;

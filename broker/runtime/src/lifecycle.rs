@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! State machine of a broker's registration, as `BrokerLifecycleManager` in Kafka: registers the broker, recovers
-//! its replicas, sends heartbeats until it is unfenced, and requests a controlled shutdown. [`task`] drives it and
-//! does the I/O.
+//! The state machine of a broker's registration, like `BrokerLifecycleManager` in Kafka.
+//!
+//! It registers the broker, recovers its replicas, sends heartbeats until the broker is unfenced, and requests a
+//! controlled shutdown. [`task`] drives the state machine and does the I/O.
 //!
 //! ```text
 //! registering -> waiting for the registration in the image -> recovering -> catching up -> serving -> stopped
@@ -9,10 +10,10 @@
 //!      +----------- the controller does not know the registration --------------+-------------+
 //! ```
 //!
-//! - While it recovers, the broker asks to stay fenced. Each heartbeat has the offset up to which the broker has
-//!   applied the metadata. Once that includes its registration, the controller unfences the broker.
+//! - While it recovers, the broker asks to stay fenced. Each heartbeat reports the offset up to which the broker has
+//!   applied the metadata. Once that offset covers the broker's own registration, the controller unfences the broker.
 //! - The broker serves clients once it has applied its own unfencing, so that it knows which partitions it leads.
-//! - If recovery finds damaged logs, the broker registers again and reports them, before it can be elected.
+//! - If recovery finds damaged logs, the broker registers again to report them before it can be elected.
 pub(crate) mod task;
 
 use odradek_metadata::{Heartbeat, HeartbeatReply, Image, RegisterBroker, RegisterBrokerError};

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads the certificates of listeners, and the keys of the operator and of OAuth providers, and reads them again while
-//! the broker runs. Connections stay open when a certificate is replaced; new ones use the new certificate.
+//! Reads the certificates of listeners and the keys of the operator and of OAuth providers, and reloads them while the
+//! broker runs.
+//!
+//! When a certificate is replaced, existing connections stay open and new connections use the new certificate.
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;

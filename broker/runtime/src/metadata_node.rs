@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The metadata node of a broker: a member of the quorum of the metadata log and, if elected, the active controller.
 //!
-//! - [`node`]: both as one state machine, with the image of the committed metadata.
-//! - [`storage`]: the metadata log as the quorum's storage.
-//! - [`thread`]: the thread that drives the node. Only this thread accesses the log.
-//! - [`lease`]: access to the controller Lease.
+//! - [`node`] combines both roles in one state machine, which also holds the image of the committed metadata.
+//! - [`storage`] lets the quorum use the metadata log as its storage.
+//! - [`thread`] is the thread that drives the node. Only this thread accesses the log.
+//! - [`lease`] reads and writes the controller Lease.
 //!
 //! Must not depend on requests, replicas or client listeners.
 pub(crate) mod lease;

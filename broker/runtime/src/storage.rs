@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Opens the data folder: locks the broker id, formats an empty folder, checks and locks the folder, and opens the
-//! metadata log, or replaces a damaged one. Checks come before changes. All functions block.
+//! Opens the data directory: locks the broker id, formats the directory if it is empty, checks and locks it, and opens
+//! the metadata log or replaces a damaged one.
+//!
+//! The checks run before anything is changed. All functions block.
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;

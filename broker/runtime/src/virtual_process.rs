@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A virtual process: the threads and the disk access of one broker among several in one operating-system process.
-//! It can be paused, killed and restarted like a process of its own. Must not depend on the broker.
+//! A virtual process holds the threads and the disk access of one broker when several brokers run in one
+//! operating-system process.
+//!
+//! It can be paused, killed and restarted like a real process. This module must not depend on the broker.
 //!
 //! Differences from a real process:
 //! - A kill takes effect at the next disk call and at the next poll of a task. A task that is being polled may

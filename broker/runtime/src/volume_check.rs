@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Verifies the data directory of a stopped broker, or a snapshot of one, and changes nothing: its identity, its metadata log,
-//! its checkpoints and its partition logs. All functions block.
+//! Verifies the data directory of a stopped broker, or a snapshot of such a directory, without changing it.
+//!
+//! The check covers the directory's identity, the metadata log, the checkpoints and the partition logs. All functions
+//! block.
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

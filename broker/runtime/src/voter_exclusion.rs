@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The request to exclude permanently lost voters from metadata recovery (docs/protocol/coordination.md, "Lease
-//! recovery"): a file in the data folder with one voter per line, in the format of the Lease. `odradek-broker recover`
-//! writes it. The broker reads it at its next start and removes it once there is a controller.
+//! Stores the request to exclude permanently lost voters from metadata recovery
+//! (docs/protocol/coordination.md, "Lease recovery").
+//!
+//! The request is a file in the data directory that lists one voter per line, in the same format as the Lease.
+//! `odradek-broker recover` writes the file. The broker reads it at its next start and removes it once there is a
+//! controller.
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The command `odradek-broker recover`: checks a request to exclude voters against the state of the broker, shows its
-//! consequences, and writes it into the data folder. Changes nothing else, so the broker may be running.
+//! The command `odradek-broker recover`. It checks a request to exclude voters against the state of the broker, shows
+//! the consequences, and writes the request into the data directory.
+//!
+//! The command changes nothing else, so it can be used while the broker is running.
 use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};

@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the client of a request may do. Each file in `api/` declares what its request needs ([`Authorize`]): the parts
-//! that the client may not use are removed before the handler runs, and added to the response as errors afterwards, as
-//! in Kafka (`KafkaApis`, `ControllerApis`, `AuthHelper`). Without an authorizer everything is allowed.
+//! Decides which parts of a request its client is allowed to use.
 //!
-//! Brokers may do everything, with a connection that has proved the cluster secret, or in requests that another broker
-//! sends on its own behalf. So may the operator, which the private listener knows by its public key.
+//! Each file in `api/` declares the permissions that its request needs ([`Authorize`]). The parts that the client may
+//! not use are removed before the handler runs, and added to the response as errors afterwards, as in Kafka
+//! (`KafkaApis`, `ControllerApis`, `AuthHelper`). Without an authorizer everything is allowed.
+//!
+//! Brokers may do everything. This applies to connections that have proved knowledge of the cluster secret, and to
+//! requests that another broker sends on its own behalf. The operator may do everything too; the private listener
+//! recognises it by its public key.
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 

@@ -2,11 +2,11 @@
 //! The state that requests work on: identity, metadata, replicas, coordinators, controller, budgets. Must not depend on
 //! the wire protocol.
 //!
-//! - `coordinator_kinds`: the table of the kinds of coordinators.
-//! - `metadata_publisher`: applies new metadata to all parts.
-//! - `lost_leaders`: delays responses that name leaders until these can serve.
-//! - `reconnections`: lets clients connect again after a broker has become silent.
-//! - `partition_health`: how many partitions lack a leader or replicas.
+//! - `coordinator_kinds` describes each kind of coordinator in a table.
+//! - `metadata_publisher` applies new metadata to all parts of the broker.
+//! - `lost_leaders` delays responses that name leaders until those leaders can serve requests.
+//! - `reconnections` makes clients reconnect after a broker has become silent.
+//! - `partition_health` counts the partitions that lack a leader or replicas.
 mod coordinator_kinds;
 mod lost_leaders;
 mod metadata_publisher;

@@ -1,13 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes the series of a broker for a scrape (docs/reference/metrics.md). A scrape reads only memory: counters, the status that
-//! replicas publish, the metadata image, and the results of the periodic measurements. It takes no lock of a partition or
-//! a coordinator, and changes nothing that another scrape reports.
+//! Writes the metric series of a broker for a scrape (docs/reference/metrics.md).
 //!
-//! - `text`: the formats.
-//! - `broker_series`, `request_series`, `process`: the series whose number does not depend on the topics.
-//! - `snapshot`: the topics, partitions and groups that this broker owns. `topic_series`, `group_series`: their series.
-//! - `share_series`: share groups.
-//! - `measurements`: what needs the disk, a lock or another broker.
+//! A scrape reads only from memory: counters, the status that replicas publish, the metadata image, and the results of
+//! the periodic measurements. It locks no partition or coordinator, and changes nothing that another scrape reports.
+//!
+//! - `text` writes the text formats.
+//! - `broker_series`, `request_series` and `process` write the series whose number does not depend on the topics.
+//! - `snapshot` copies the state of the topics, partitions and groups that this broker owns. `topic_series` and
+//!   `group_series` write their series.
+//! - `share_series` writes the series of share groups.
+//! - `measurements` periodically measures the values that need the disk, a lock or another broker.
 mod broker_series;
 mod group_series;
 mod measurements;

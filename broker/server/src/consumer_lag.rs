@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Measures the lag of the groups that this broker coordinates, for the metrics (docs/reference/metrics.md, "Consumer groups").
+//! Measures the lag of the groups that this broker coordinates, for the metrics
+//! (docs/reference/metrics.md, "Consumer groups").
 //!
-//! A measurement reads the committed offsets, and only then asks the leaders for the ends of the partitions: the other
-//! order could find offsets above the ends. Each leader gets one request, on a connection of its own.
+//! A measurement first reads the committed offsets, and only then asks the leaders for the end offsets of the
+//! partitions. In the opposite order it could find committed offsets above the end offsets. Each leader gets one
+//! request, on a connection of its own.
 //!
-//! - `report`: the result, which is also what the next measurement knows.
-//! - `questions`: the requests to the leaders, and what follows from their responses.
-//! - `leader`: the response.
+//! - `report` holds the result of a measurement, which is also the starting point of the next one.
+//! - `questions` builds the requests to the leaders and computes the lag from their responses.
+//! - `leader` answers such a request on the leader.
 mod leader;
 mod questions;
 mod report;

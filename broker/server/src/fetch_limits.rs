@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What Fetch and ShareFetch requests may hold beside records: memory while they wait, and open files until their responses
-//! are sent (docs/design/memory.md, "Fetch"). A request of 50 bytes can stand for a fetch session with thousands of partitions,
-//! so the size of a request says nothing about either.
+//! Limits what Fetch and ShareFetch requests may hold besides records: memory while they wait, and open files until
+//! their responses are sent (docs/design/memory.md, "Fetch").
 //!
-//! Each client has a share of each limit. Beyond it, the client is served more slowly, but gets no error. Followers do not
-//! share a limit with consumers.
+//! The size of a request says nothing about either, because a request of 50 bytes can stand for a fetch session with
+//! thousands of partitions.
+//!
+//! Each client may use a share of each limit. A client that exceeds its share is served more slowly, but gets no error.
+//! Followers do not share a limit with consumers.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Fetch sessions (KIP-227; `FetchManager` and `FetchContext` in Kafka). The first request of a session has all
-//! partitions of the client. Later requests and responses have only the partitions that have changed.
+//! Fetch sessions (KIP-227; `FetchManager` and `FetchContext` in Kafka).
+//!
+//! The first request of a session lists all partitions of the client. Later requests and responses contain only the
+//! partitions that have changed.
 //!
 //! Sessions do not depend on connections. A session ends when its client closes it, when its last partition is
 //! removed, or when it is evicted ([`cache`]).

@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Collects the damage that this broker has found on its volume, and the data that it keeps for a person to decide about.
-//! DescribeLogDirs takes the result to `odradek health`, the console and the operator. Reads only memory.
+//! Collects the damage that this broker has found on its volume, and the data that it keeps until a person decides what
+//! to do with it.
+//!
+//! DescribeLogDirs reports these findings to `odradek health`, the console and the operator. Collecting them reads only
+//! from memory.
 use std::cmp::Reverse;
 
 use odradek_replicas::folder::SetAsideDirectory;

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The HTTP port: probes, metrics, the state of the cluster, and the check whether a broker may stop. Only callers on
-//! this host learn the last two, since the port has no authentication.
+//! Serves the HTTP port: probes, metrics, the state of the cluster, and the check whether a broker may stop.
+//!
+//! The port has no authentication, so only callers on this host get the state of the cluster and the stop check.
 mod scrapes;
 
 use std::convert::Infallible;

@@ -1,12 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The requests to a broker: decodes them, checks permissions and quotas, and calls one handler for each API key.
+//! Handles the requests that a broker receives: decodes them, checks permissions and quotas, and calls the handler for
+//! the API key.
 //!
-//! - [`broker`]: the state that requests work on.
-//! - [`dispatch`]: from a frame to the handler and back. `api`: the handlers, one file for each API key.
-//! - [`http`], `stop_check`, `cluster_view`: probes, whether a broker may stop, and the state of the cluster.
-//! - [`metrics`], `consumer_lag`, [`collector`]: what requests count, the lag of groups, and the series of a scrape.
+//! This crate is not a pure state machine: it runs tasks, calls other brokers and serves the HTTP port.
+//! `odradek-runtime` builds the `Broker` and starts its tasks, and `odradek-net` passes each request to the
+//! `Dispatcher`. Start reading in `dispatch.rs`, then read one handler in `api/`.
 //!
-//! Must not depend on the composition (configuration file, threads, signals: `odradek-runtime`) nor on real files.
+//! - [`broker`] holds the state that requests work on.
+//! - [`dispatch`] takes a request from its frame to its handler, and encodes the response. `api` contains the handlers,
+//!   one file for each API key.
+//! - [`http`] answers probes and questions about the cluster. `stop_check` determines whether a broker may stop, and
+//!   `cluster_view` describes the state of the cluster.
+//! - [`metrics`] holds the counters that requests update, `consumer_lag` measures the lag of groups, and [`collector`]
+//!   writes the series for a scrape.
+//!
+//! This crate must not depend on how a broker is assembled (the configuration file, threads and signals, which belong
+//! to `odradek-runtime`), nor on real files.
 mod api;
 mod authorization;
 pub mod broker;

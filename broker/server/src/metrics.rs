@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What a broker counts while it serves requests. [`crate::collector`] gives the series their names.
+//! The metrics that a broker updates while it serves requests. [`crate::collector`] gives the series their names.
 //!
-//! Looking up a series by its labels costs more than counting, so hot paths keep theirs, such as one counter per API key.
+//! Looking up a series by its labels costs more than updating it, so hot paths keep a handle to their series, such as
+//! one counter per API key.
 mod request_times;
 
 use std::collections::BTreeMap;

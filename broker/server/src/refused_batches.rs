@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The batches of Produce requests that were refused before they reached a partition, so that later batches of their
-//! producers do not overtake them ([`EarlyRefusals`]).
+//! Remembers batches of Produce requests that were rejected before they reached their partition, so that later batches
+//! of the same producer do not overtake them ([`EarlyRefusals`]).
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};

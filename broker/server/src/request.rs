@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What handlers get and return: the context of a request, and the outcome.
+//! The input and output of handlers: the context of a request, and the outcome that a handler returns.
 use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! How much memory one request may need beside its frame: for its lists, and for its response. Each thread for expensive
-//! requests ([`crate::request_threads`]) has one such request at a time.
+//! Limits the memory that one request may use besides its frame, for its decoded lists and for its response.
 //!
-//! A response with the settings of all topics, or the offsets of all groups, would have any size. When it has its maximum,
-//! the remaining items get an error, and the client has to request them again.
+//! Each thread for expensive requests ([`crate::request_threads`]) handles one such request at a time.
+//!
+//! A response with the settings of all topics, or the offsets of all groups, could grow to any size. Once a response
+//! reaches its maximum size, the remaining items get an error, and the client has to request them again.
 use odradek_wire::field::Field;
 
 /// Of a list in a request: 250,000 names or partitions.

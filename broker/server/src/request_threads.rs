@@ -1,13 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Threads for requests that cost more than a moment of computation: long lists of names, large responses, records that
-//! decompress to many times their size. The threads that serve sockets would delay all other clients with them.
+//! Threads for requests that need a lot of computation: long lists of names, large responses, or records that
+//! decompress to many times their size.
 //!
-//! Clients take turns, so that a client with many expensive requests delays those of another one by a single request.
-//! At most half of the processors do this work, and fewer if that would need too much memory. A client that does not read
-//! its responses has to wait, since each of them may be large.
+//! On the threads that serve sockets, such requests would delay all other clients.
 //!
-//! [`Cost`] marks the requests that are expensive whatever they contain. The others are moved to such a thread if
-//! they have long lists ([`has_long_lists`]), or by their handler ([`crate::request::HandlerOutcome::Expensive`]).
+//! Clients take turns, so that a client with many expensive requests delays another client by only one request. At most
+//! half of the processors do this work, and fewer if that would need too much memory. A client that does not read its
+//! responses has to wait, since each response may be large.
+//!
+//! [`Cost`] marks the requests that are expensive whatever they contain. Any other request moves to one of these
+//! threads if it contains long lists ([`has_long_lists`]) or if its handler asks for that
+//! ([`crate::request::HandlerOutcome::Expensive`]).
 use std::sync::Arc;
 use std::time::Duration;
 

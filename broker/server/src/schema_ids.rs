@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The schema ids that validated topics accept (docs/guides/schema-validation.md). `schema_reader` reads them from
-//! `_schemas`, so that no registry has to run. A broker never parses a schema.
+//! The schema ids that topics with schema validation accept (docs/guides/schema-validation.md).
+//!
+//! `schema_reader` reads the ids from `_schemas`, so validation works even if no registry is running. A broker never
+//! parses a schema.
 mod index;
 
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};

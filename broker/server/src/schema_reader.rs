@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads `_schemas` from its leader into [`crate::schema_ids`], while a topic of the cluster is validated. Followers of such
-//! a topic read too, so that they can take over while `_schemas` has no leader.
+//! Reads `_schemas` from its leader into [`crate::schema_ids`], as long as any topic of the cluster uses schema
+//! validation.
+//!
+//! The followers of such a topic read `_schemas` too, so that they can take over as leaders even while `_schemas` has
+//! no leader.
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs the share partitions that this broker leads (docs/protocol/share-partitions.md). `odradek-share` takes all
-//! decisions.
+//! Runs the share partitions that this broker leads (docs/protocol/share-partitions.md). All decisions are made in
+//! `odradek-share`.
 //!
-//! - `driver`: calls a share leader and carries out its effects.
-//! - `tasks`: timers, changes of the metadata, and ends of connections.
-//! - `dead_letters`: builds and appends dead letters.
+//! - `driver` calls a share leader and carries out its effects.
+//! - `tasks` informs the share leaders of timers, metadata changes and closed connections.
+//! - `dead_letters` builds and appends dead letters.
 mod dead_letters;
 mod driver;
 mod tasks;

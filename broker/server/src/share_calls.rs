@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Carries the calls of [`crate::share_state`] to their brokers, and answers those for this one
-//! (docs/protocol/share-state.md).
+//! Sends the calls of [`crate::share_state`] to the brokers that they are meant for, and answers the calls for this
+//! broker (docs/protocol/share-state.md).
 mod answers;
 mod group_jobs;
 mod lanes;

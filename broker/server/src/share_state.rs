@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The client of share coordinators and of the leaders of share partitions, on this broker or another one
-//! (docs/protocol/share-state.md). Concurrent calls to one broker share a request. Each step has a deadline of 5 s.
+//! The client that calls share coordinators and the leaders of share partitions, whether they run on this broker or on
+//! another one (docs/protocol/share-state.md).
 //!
-//! Must not depend on what a leader does with a call: that is [`crate::share_calls`].
+//! Concurrent calls to the same broker share one request. Each step has a deadline of 5 s.
+//!
+//! This module must not depend on how a leader handles a call, which belongs to [`crate::share_calls`].
 pub(crate) mod encoding;
 
 use std::time::Duration;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Whether a broker may stop without harm to partitions, for administrators and the operator. Must not depend on HTTP,
+//! Tells administrators and the operator whether a broker may stop without harm to partitions. Must not depend on HTTP,
 //! nor on how the controller decides.
 use std::time::Duration;
 

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The running and the failed creations of internal topics for streams groups. Each heartbeat of a group with missing
-//! topics asks for one. A group has one at a time. After a failure only that client backs off, since another one may have
-//! the permission or the quota.
+//! Tracks the running and the failed attempts to create internal topics for streams groups.
+//!
+//! While topics are missing, every heartbeat of the group asks for their creation, but only one attempt per group runs
+//! at a time. After a failure, only the client whose attempt failed backs off, since another client may have the
+//! necessary permission or quota.
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};

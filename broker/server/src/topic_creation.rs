@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Topics that brokers create: those that clients request before they exist (`auto.create.topics.enable`), and those of
-//! coordinators.
+//! Creates topics automatically: the topics that clients request before they exist (`auto.create.topics.enable`), and
+//! the internal topics of coordinators.
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 

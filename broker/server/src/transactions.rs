@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Transactions across brokers (KIP-98, KIP-890): what the coordinators of this broker need from others, and what its
-//! partitions need from coordinators.
+//! The communication between brokers that transactions need (KIP-98, KIP-890): from this broker's coordinators to other
+//! brokers, and from its partitions to coordinators.
 //!
-//! - `verification_sender`: partitions ask whether a producer's transaction includes them.
-//! - `verification_handler`: the coordinators' answers.
-//! - `markers`: coordinators end transactions in their partitions.
-//! - `abandoned`: partitions abort transactions that no coordinator will end.
+//! - `verification_sender` asks coordinators whether a producer's transaction includes a partition of this broker.
+//! - `verification_handler` answers these questions for the coordinators of this broker.
+//! - `markers` sends and writes the markers with which coordinators end transactions in their partitions.
+//! - `abandoned` lets partitions abort transactions that no coordinator will end.
 //!
-//! The decisions are in `odradek_transactions`.
+//! The decisions are made in `odradek_transactions`.
 mod abandoned;
 mod markers;
 mod verification_handler;

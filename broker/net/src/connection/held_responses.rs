@@ -1,6 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The complete responses of a connection that wait for the response to an earlier request. A Fetch can wait for minutes,
-//! so they count as unread, like those that the socket does not take.
+//! Accounts for the memory of responses that are complete but must wait for the response to an earlier request on the
+//! same connection.
+//!
+//! An earlier Fetch can wait for minutes, so these responses are charged as unread, like responses that a full socket
+//! does not accept.
 use std::pin::Pin;
 use std::task::{Context, Poll};
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Polls futures only after they have woken their task. A connection waits for events such as the stop of the broker. A
-//! poll of these takes locks that all connections share, and would otherwise follow each request.
+//! Polls the futures of rare events only after they have woken their task.
+//!
+//! Each connection waits for events such as the shutdown of the broker. Polling these futures takes locks that all
+//! connections share, and without this module that would happen after every request.
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes a response through TLS. File regions are read, encrypted and written [`CHUNK_BYTES`] at a time, and the next
-//! chunk is read once the socket has taken the whole one before.
+//! Writes a response through TLS. File regions are read, encrypted and written [`CHUNK_BYTES`] at a time. The next
+//! chunk is read only when the socket has accepted the whole previous chunk.
 use std::io::{self, IoSlice};
 
 use bytes::Bytes;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Verifies the certificates of clients: as rustls does, and also those that [`NormalizedCertificate`] describes.
+//! Verifies client certificates as rustls does, but also accepts certificates in forms that Java accepts and webpki
+//! does not, such as X.509 version 1 ([`NormalizedCertificate`]).
 use std::sync::Arc;
 
 use odradek_security::NormalizedCertificate;

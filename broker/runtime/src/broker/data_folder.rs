@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Opens the data folder of a broker and all files that the start reads from it, except for the logs of partitions.
+//! Opens the data directory of a broker and all files in it that are read at startup, except for the partition logs.
 use std::sync::Arc;
 
 use odradek_model::{BrokerId, LogPosition};

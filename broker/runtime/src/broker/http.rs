@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Serves the HTTP port of a broker: only probes while the start waits for the broker Lease, then also metrics and the
-//! state of the cluster.
+//! Serves the HTTP port of a broker. While startup waits for the broker Lease, the port answers only probes. Afterwards
+//! it also serves metrics and the state of the cluster.
 use std::sync::Arc;
 
 use odradek_net::budget::Budget;

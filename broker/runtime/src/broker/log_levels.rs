@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Changes the log levels while the broker runs. They come from the operator's settings, which arrive at once but need an
-//! active controller, and from `log.levelFile`, which also reaches a broker that cannot register. The last change counts.
+//! Changes the log levels while the broker runs.
+//!
+//! The levels come from two sources, and the most recent change wins. The operator's settings arrive at once, but need
+//! an active controller. The file in `log.levelFile` reaches even a broker that cannot register.
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;

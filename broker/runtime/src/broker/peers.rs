@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Builds the client of a broker for the other brokers: its identity, its certificates and their addresses.
+//! Builds the client with which this broker calls the other brokers, from its own identity and certificates and the
+//! addresses of the others.
 use std::sync::Arc;
 
 use odradek_model::BrokerId;

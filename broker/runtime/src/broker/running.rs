@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A broker that serves clients, for the program that runs it: its addresses, and what it knows about its cluster.
+//! The handle to a broker that serves clients. The program that runs the broker uses it to get the broker's addresses
+//! and its view of the cluster.
 use std::net::SocketAddr;
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The listeners of a broker: addresses, certificates, and how clients prove their identity. Refuses combinations that
-//! would send passwords in clear text or check nothing.
+//! The configuration of a broker's listeners: addresses, certificates, and how clients authenticate. Rejects
+//! combinations that would send passwords in clear text or verify nothing.
 use std::net::SocketAddr;
 use std::path::PathBuf;
 

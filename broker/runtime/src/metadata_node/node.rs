@@ -2,9 +2,9 @@
 //! State machine of the metadata node: the quorum member, the image of the committed metadata and, if this broker is
 //! elected, the active controller. Accesses the metadata log, but no network and no clock.
 //!
-//! Effects of the quorum are processed in one queue, in order. So a reply never precedes the commit that it
-//! depends on, and the quorum refuses records of a controller that has lost its epoch. Every request gets exactly
-//! one reply.
+//! The effects of the quorum are processed in order, from a single queue. So a reply is never sent before the commit
+//! that it depends on, and the quorum rejects records from a controller that has lost its epoch. Every request gets
+//! exactly one reply.
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the requests about ACLs share: their fields, and the errors. Kafka's enums have two numbers that stand for no
-//! single value: 0 for an unknown one, 1 for any.
+//! The field conversions and errors that the ACL requests share. In Kafka's enums, two numbers stand for no specific
+//! value: 0 means unknown and 1 means any.
 use odradek_metadata::AclError;
 use odradek_model::Principal;
 use odradek_net::ConnectionContext;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! AddOffsetsToTxn (25): adds the offsets of a group to a producer's transaction, as the group's partition of
-//! `__consumer_offsets`.
+//! AddOffsetsToTxn (25): includes the offsets of a group in a producer's transaction, by adding the group's partition
+//! of `__consumer_offsets` to the transaction.
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! AddPartitionsToTxn (24): adds partitions to a producer's transaction. Up to version 3 it is sent by clients for one
-//! transaction. Versions 4 and 5 are for brokers, which add or verify the partitions of several (KIP-890).
+//! AddPartitionsToTxn (24): adds partitions to a producer's transaction.
+//!
+//! Clients send versions up to 3, for one transaction. Brokers send versions 4 and 5, to add or verify the partitions
+//! of several transactions at once (KIP-890).
 use std::collections::HashSet;
 use std::sync::Arc;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The permissions for setting a group's dead letter topic, and its automatic creation. The brokers copy records on behalf of
-//! the client that makes the setting, so that client must be allowed to copy them itself.
+//! Checks the permissions for setting a group's dead letter topic, and creates that topic automatically.
+//!
+//! The brokers copy records on behalf of the client that changes the setting, so that client must be allowed to copy
+//! the records itself.
 use odradek_metadata::{
     ACCEPTS_DEAD_LETTERS, AlterSettings, CreateTopicError, CreateTopics, NewTopic, ResourceChanges, SettingOperation,
     SettingsResource, creates_dead_letter_topic,

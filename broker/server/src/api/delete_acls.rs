@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! DeleteAcls (31). The controller finds the ACLs that each filter selects, so that the response has exactly the
-//! deleted ones.
+//! DeleteAcls (31). The controller finds the ACLs that match each filter, so that the response lists exactly the ACLs
+//! that were deleted.
 use std::sync::Arc;
 
 use odradek_metadata::DeleteAcls;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! DescribeProducers (61): the producers of partitions, and where their open transactions begin. Tools find transactions
-//! with it that no coordinator will end.
+//! DescribeProducers (61): lists the producers of partitions, and where their open transactions begin. Tools use it to
+//! find transactions that no coordinator will end.
 use std::collections::HashSet;
 use std::sync::Arc;
 

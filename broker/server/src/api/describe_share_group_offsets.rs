@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! DescribeShareGroupOffsets (90): start offsets, lag and counts of jobs. The group's coordinator asks the partitions' leaders.
+//! DescribeShareGroupOffsets (90): reports the start offsets, lag and job counts of a share group's partitions. The
+//! group's coordinator gets them from the leaders of the partitions.
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;

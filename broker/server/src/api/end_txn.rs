@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! EndTxn (26): commits or aborts a producer's transaction. The response follows once the decision is committed. The
-//! partitions get their markers afterwards. From version 5 on it has the producer of the next transaction (KIP-890).
+//! EndTxn (26): commits or aborts a producer's transaction.
+//!
+//! The response is sent once the decision is committed, and the partitions get their markers afterwards. From version 5
+//! on, the response contains the producer id and epoch for the next transaction (KIP-890).
 use std::sync::Arc;
 
 use odradek_model::{ProducerIdAndEpoch, TransactionVersion};

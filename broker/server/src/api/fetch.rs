@@ -3,12 +3,12 @@
 //! Fetch sessions are in [`crate::fetch_sessions`].
 //!
 //! A follower's fetch offset moves the high watermark, so only an authenticated broker can fetch as a follower. Any
-//! other client is a consumer, whatever replica id it sends.
-//! Followers read up to the log end. The first pass over the partitions also updates the leader's state of the
-//! follower.
+//! other client is treated as a consumer, whatever replica id it sends. Followers read up to the log end. The first
+//! pass over the partitions also updates the state that the leader keeps about the follower.
 //!
-//! A waiting request holds no records, and needs a permit for the memory of its partitions ([`crate::fetch_limits`]). It is
-//! woken by appends to them, and by the next request of its fetch session.
+//! A waiting request holds no records, but needs a permit for the memory that its partitions take
+//! ([`crate::fetch_limits`]). It is woken by an append to one of these partitions, or by the next request of its fetch
+//! session.
 mod read_pass;
 mod resolved;
 

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-//! FindCoordinator (10): the broker that coordinates a group or a transactional id. The first request creates the topic of
-//! the coordinators.
+//! FindCoordinator (10): returns the broker that coordinates a group or a transactional id. The first request creates
+//! the internal topic of the coordinators.
 //!
-//! Below the feature level of transactions, a request for a transaction coordinator fails with
-//! `CLUSTER_AUTHORIZATION_FAILED` and a message with the reason: the only code that is fatal for both the Java client and
-//! librdkafka and does not hide the message. (After `UNSUPPORTED_VERSION` librdkafka retries for ever.)
+//! If the cluster's feature level is too low for transactions, a request for a transaction coordinator fails with
+//! `CLUSTER_AUTHORIZATION_FAILED` and a message that gives the reason. This is the only error code that is fatal for
+//! both the Java client and librdkafka and does not hide the message. (After `UNSUPPORTED_VERSION`, librdkafka retries
+//! for ever.)
 use std::slice;
 use std::sync::Arc;
 

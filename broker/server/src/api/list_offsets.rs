@@ -2,9 +2,9 @@
 //! ListOffsets (2): looks up offsets by timestamp, or the earliest and latest ones (docs/protocol/client-contract.md,
 //! "ListOffsets").
 //!
-//! A lookup by timestamp reads a batch from the disk and may decompress it, which may need three times 64 MiB. So it
-//! runs on a blocking thread, one at a time, and clients take turns. It has no part in the budget for reads, which
-//! consumers need meanwhile.
+//! A lookup by timestamp reads a batch from the disk and may decompress it, which can take three times 64 MiB of
+//! memory. So these lookups run on a blocking thread, one at a time, and clients take turns. Their memory is not
+//! charged to the budget for reads, because consumers need that budget in the meantime.
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The request handlers, one file for each API key; the private modules serve several.
-//! They must not depend on sockets, frames or each other.
+//! The request handlers, with one file for each API key. The private modules contain code that several handlers share.
+//! Handlers must not depend on sockets, frames or each other.
 #![expect(clippy::needless_pass_by_value, reason = "every handler has the same signature: it owns its request")]
 mod acl_fields;
 pub(crate) mod add_offsets_to_txn;

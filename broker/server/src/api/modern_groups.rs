@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the requests of groups with assignments by the broker have in common (KIP-848, KIP-932, KIP-1071).
+//! Code shared by the requests of the group types whose assignments the broker computes: consumer groups (KIP-848),
+//! share groups (KIP-932) and streams groups (KIP-1071).
 use std::collections::{HashMap, HashSet};
 
 use odradek_groups::{ConsumerHeartbeatResponse, GroupType, Partitions, Refusal};

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 //! The quota of a request that creates or deletes partitions (KIP-599). Only the controller applies it.
 //!
-//! Kafka takes a topic's partitions from the quota after its other checks. Here those of topics that exist already, or
-//! do not exist, count as 0; a topic that the controller refuses for another reason has used the quota.
+//! Kafka charges a topic's partitions to the quota after its other checks. Here, creating a topic that already exists,
+//! or extending or deleting one that does not exist, counts as 0 partitions. A topic that the controller rejects for
+//! another reason is still charged.
 use odradek_metadata::{Image, MAX_PARTITIONS_PER_REQUEST};
 
 use crate::broker::Broker;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! OffsetCommit (8): commits offsets of a group. Resolves topic names and ids for the coordinator, which has no
-//! metadata.
+//! OffsetCommit (8): commits offsets of a group. The handler resolves topic names and ids, because the coordinator has
+//! no access to the metadata.
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-//! OffsetFetch (9): the committed offsets of groups; from version 8 on of several groups.
+//! OffsetFetch (9): returns the committed offsets of a group or, from version 8 on, of several groups.
 //!
-//! Unlike in Kafka, the response has all offset commits that were acknowledged before the request. If the broker
-//! cannot ensure this, it closes the connection. No error code would do: after `NOT_COORDINATOR` librdkafka leaves a
-//! partition without a fetcher (its issue 5586), and after the others the Java consumer fails or does not look for
-//! the coordinator.
+//! Unlike in Kafka, the response reflects all offset commits that were acknowledged before the request. If the broker
+//! cannot guarantee this, it closes the connection, because no error code has the right effect. After
+//! `NOT_COORDINATOR`, librdkafka leaves a partition without a fetcher (librdkafka issue 5586). After the other codes,
+//! the Java consumer either fails or does not look for the coordinator.
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! SaslHandshake (17) and SaslAuthenticate (36) outside an authentication: on a listener without SASL, or out of order
-//! (`KafkaApis.handleSaslHandshakeRequest`).
+//! Answers SaslHandshake (17) and SaslAuthenticate (36) when no authentication is in progress: on a listener without
+//! SASL, or out of order (`KafkaApis.handleSaslHandshakeRequest`).
 use std::sync::Arc;
 
 use odradek_wire::ErrorCode;

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 //! ShareFetch (78): stores the acknowledgements of a member of a share group, then acquires records or waits for them.
 //!
-//! Nothing is awaited between the first acquisition and the response. So a request that is dropped with its connection
-//! has acquired nothing, and a waiting request has no records in memory.
+//! The handler awaits nothing between acquiring the first record and responding. So a request that is dropped together
+//! with its connection has acquired nothing, and a waiting request holds no records in memory.
 mod acquisition;
 mod read;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! TxnOffsetCommit (28): adds offsets of a group to a producer's transaction. They are committed or dropped with it.
+//! TxnOffsetCommit (28): adds offsets of a group to a producer's transaction. The offsets are committed or discarded
+//! together with the transaction.
 use std::collections::HashMap;
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! UnregisterBroker (64): removes the registration of a broker that does not return.
+//! UnregisterBroker (64): removes the registration of a broker that will not come back.
 use std::sync::Arc;
 
 use odradek_metadata::{CommandProgress, UnregisterBroker};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! One description for each kind of coordinator. All else that kinds have in common is a loop over them.
+//! Describes each kind of coordinator (group, transaction and share) in one table. Code that applies to all kinds is
+//! written as a loop over these descriptions.
 use odradek_coordinators::AnyCoordinators;
 use odradek_metadata::Feature;
 use odradek_model::CoordinatorKind;

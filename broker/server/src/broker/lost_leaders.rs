@@ -1,15 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Delays responses that name leaders until these can serve requests. Must not depend on the requests of clients.
+//! Delays responses that name leaders until those leaders can serve requests. Must not depend on the requests of
+//! clients.
 //!
-//! Brokers apply new metadata at slightly different times. A leader refuses requests for a partition that it does not
-//! know yet, so it is first asked whether it has applied the metadata.
+//! Brokers apply new metadata at slightly different times, and a leader rejects requests for a partition that it does
+//! not know yet. So before this broker names a leader, it asks the leader whether it has applied the metadata.
 //!
-//! A client that loses the connection to a leader requests Metadata from another broker within a millisecond. That
-//! broker may not have lost its own connections yet, as the kernel closes those of a killed process one after
-//! another, and the controller needs some tens of milliseconds to elect a new leader. A response in between names the
-//! old leader, and librdkafka retries only a second later. So the same request checks whether the leaders are alive,
-//! and the response waits for the election if one of them is lost. It costs one round trip, which concurrent requests
-//! share.
+//! The second problem is a leader that has just died. A client that loses its connection to the leader requests
+//! Metadata from another broker within a millisecond. That broker may not have lost its own connections to the leader
+//! yet, because the kernel closes the connections of a killed process one after another. The controller also needs some
+//! tens of milliseconds to elect a new leader. A response in this window would name the old leader, and librdkafka
+//! would retry only a second later. So the same request to the leaders also checks that they are alive, and if one of
+//! them is lost, the response waits for the election. The check costs one round trip, which concurrent requests share.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! How many partitions lack a leader or replicas.
+//! Counts the partitions that lack a leader or replicas.
 use std::sync::{Arc, Mutex, PoisonError};
 
 use odradek_metadata::{Image, PartitionHealth};

@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Closes connections of clients that would otherwise wait for a silent broker until their requests time out, after 30 to
-//! 60 s by default. After a lost connection clients request metadata, and so find the new leaders.
+//! Closes the connections of clients that would otherwise wait for a silent broker until their requests time out, which
+//! takes 30 to 60 s by default.
 //!
-//! - A broker has lost its power or network. It closes no connection, so the other brokers close theirs once it is fenced,
-//!   if that helps the client.
-//! - This broker can reach no other one. Its partitions then have leaders that it does not know of, so it refuses clients.
+//! A client that loses a connection requests metadata, and so finds the new leaders. There are two cases:
+//!
+//! - Another broker has lost its power or network, so it cannot close its connections. Once it is fenced, the remaining
+//!   brokers close their own connections to the clients that this helps.
+//! - This broker cannot reach any other broker. Its partitions then get new leaders without its knowledge, so it
+//!   refuses clients.
 use std::sync::Arc;
 use std::time::Duration;
 

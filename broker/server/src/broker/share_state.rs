@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The share coordinators of a broker, and its queue of calls to others. [`crate::share_calls`] carries them.
+//! Holds the share coordinators of this broker and its queue of calls to other brokers. [`crate::share_calls`] sends
+//! the queued calls.
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Runs the parts of requests that many transactions share, and responds when [`SharedResponses`] says so.
+//! Runs requests that carry parts for many transactions at once. Each part runs in its own task, and
+//! [`SharedResponses`] decides when to respond, so that a slow part does not hold up the rest.
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The transaction coordinators of a broker, and what they and its partitions ask for. [`crate::transactions`] does it.
+//! Holds the transaction coordinators of this broker, and the queues of markers and verifications that its coordinators
+//! and partitions want to send. [`crate::transactions`] sends them.
 use std::sync::{Arc, Mutex, PoisonError};
 
 use odradek_coordinators::{Action, TransactionCoordinators, transaction_settings};

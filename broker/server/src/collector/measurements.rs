@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Measures periodically what a scrape must not wait for: the lag of groups, the volume, and the progress of reassignments.
+//! Periodically measures the values that are too slow to read during a scrape: the lag of groups, the usage of the
+//! volume, and the progress of reassignments.
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use odradek_process::threads::on_blocking_thread;

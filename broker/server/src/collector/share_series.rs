@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The series of share groups. Share coordinators measure the queues: only they know those that have no workers.
+//! The series of share groups. The brokers of the share coordinators measure the queues, because only a coordinator
+//! knows about queues that have no workers.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The series of snapshots: their limits, and what a large cluster costs.
+//! Tests of the series that are written from snapshots: the limits on their number, and the cost for a large cluster.
 #![allow(clippy::print_stdout, reason = "measurements are read, not only judged")]
 use std::collections::HashSet;
 use std::time::{Duration, Instant};

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! One row for each API. A key without a row does not compile.
+//! The table of APIs, with one row for each API key that names its handler and its properties. An API key without a row
+//! is a compile error.
 use std::sync::Arc;
 
 use odradek_metadata::Feature::{self, ConsumerGroups, ShareGroups, Transactions};

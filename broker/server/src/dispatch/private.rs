@@ -1,10 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Requests of other brokers on the private listener: authentication first, then quorum messages, leaders' read
-//! barriers, and requests to the controller (registrations, heartbeats, ISR changes, forwarded client requests).
+//! Handles the requests of other brokers on the private listener.
+//!
+//! A broker authenticates itself first. It can then send quorum messages, the read barriers of leaders, and requests to
+//! the controller (registrations, heartbeats, ISR changes and forwarded client requests). An authenticated broker may
+//! act only for itself.
 //!
 //! The operator may send Kafka's own requests and ClusterStatus. Other clients may do so only if no listener of this
-//! broker requires authentication, since this listener would be a way around it. An authenticated broker may act only
-//! for itself. Each message is bounded by its frame. Must not depend on what a command does.
+//! broker requires authentication, since the private listener would otherwise be a way around that requirement.
+//!
+//! The size of each message is bounded by its frame. This module must not depend on what a command does.
 mod cluster_status;
 mod controller_requests;
 mod leadership;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Names a refused request for the log, so that an operator finds the client that has sent it. Must not depend on whether
-//! the request is known or complete.
+//! Describes a rejected request for the log, so that an administrator can find the client that sent it. This must work
+//! even if the request is unknown or incomplete.
 use std::fmt::Write as _;
 
 use odradek_wire::ApiKey;

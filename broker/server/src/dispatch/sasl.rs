@@ -2,8 +2,8 @@
 //! Authenticates clients by SASL (`SaslServerAuthenticator`): SaslHandshake chooses a mechanism, SaslAuthenticate
 //! carries the tokens. Other requests have to wait until then, except for ApiVersions.
 //!
-//! A client whose session has a limit authenticates itself again on the same connection, with the same mechanism and as
-//! the same principal (KIP-368).
+//! If a client's session has a limited lifetime, the client re-authenticates on the same connection, with the same
+//! mechanism and as the same principal (KIP-368).
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A follower's fetcher with the leader's sessions, in random histories of metadata changes, disk waits, slow threads
-//! and lost responses. In the end the follower has all records and high watermarks. A leader sends each change once, so a
-//! discarded response must not lose it.
+//! Tests a follower's fetcher against the leader's fetch sessions, in random histories of metadata changes, disk waits,
+//! slow threads and lost responses.
+//!
+//! In the end the follower must have received all records and high watermarks. A leader sends each change only once, so
+//! the change must not get lost when a response is discarded.
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;

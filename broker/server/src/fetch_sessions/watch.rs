@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 //! Selects the partitions of a follower's session that a request has to read.
 //!
-//! A follower with thousands of partitions sends a request after each record, so the cost of a request must not
-//! depend on the size of the session. A request reads the partitions that it names, those whose replicas have changed
-//! ([`ChangeList`]), and those that an earlier response has left for it ([`Revisit`]).
+//! A follower with thousands of partitions sends a request after each record, so the cost of a request must not depend
+//! on the size of the session. A request therefore reads only the partitions that it names, the partitions whose
+//! replicas have changed ([`ChangeList`]), and the partitions that an earlier response has marked to be read again
+//! ([`Revisit`]).
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Writes dead letters (KIP-1191): reads the jobs from this broker's log, and appends their letters wherever the dead
-//! letter partition is led. A letter is written at least once.
+//! Writes dead letters (KIP-1191): reads the failed records from this broker's log, and appends a dead letter for each
+//! on the broker that leads the dead letter partition.
+//!
+//! Each dead letter is written at least once.
 mod batch;
 
 use std::sync::Arc;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Tells the share leaders what no request does: the time, changes of the metadata, and the ends of connections.
+//! Informs the share leaders of events that do not come from requests: the passing of time, metadata changes and closed
+//! connections.
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Sends calls to other brokers. Each lane has one request in flight; the next one has the calls that came meanwhile.
+//! Sends calls to other brokers, over several independent lanes per broker. Each lane keeps one request in flight, and
+//! its next request carries the calls that have arrived in the meantime.
 use std::collections::HashMap;
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The operations of share coordinators and their results as parts of ShareCalls, in both directions.
+//! Encodes the operations of share coordinators and their results as parts of ShareCalls messages, and decodes them
+//! again.
 use odradek_model::{TopicId, TopicIdPartition};
 use odradek_share_state::{
     EpochOffset, Loaded, Operation, Outcome, RangeState, ShareKey, ShareState, StateChange, StateError, StateResult,

@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Aborts transactions that no coordinator will end. After the election of a replica that was not in sync, a partition may
-//! lack the marker of a transaction that is complete for its coordinator, and readers with `read_committed` would wait
-//! there for ever. Kafka leaves this to administrators (`kafka-transactions find-hanging` and `abort`).
+//! Aborts transactions that no coordinator will end.
 //!
-//! The partition's leader keeps new batches of the producer waiting while it asks the coordinators of all transactional ids.
-//! Each of them must confirm that no other broker has replaced it. So a transaction that is open after all is never aborted.
+//! After the election of a replica that was not in sync, a partition may lack the marker of a transaction that its
+//! coordinator considers complete. Consumers with `read_committed` would wait at that transaction for ever. Kafka
+//! leaves this problem to administrators (`kafka-transactions find-hanging` and `abort`).
+//!
+//! The partition's leader holds back new batches of the producer while it asks all transaction coordinators about the
+//! transaction. Each coordinator must also confirm that no other broker has replaced it. So a transaction that turns
+//! out to be open is never aborted.
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Answers brokers whose partitions ask whether a producer's transaction includes them, or which include them.
+//! Answers brokers that ask a coordinator to verify that a producer's transaction includes their partitions, or to add
+//! those partitions to the transaction.
 use std::sync::Arc;
 
 use odradek_coordinator_runtime::journal_partition;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Carries the verifications of this broker's partitions to transaction coordinators, and the answers back. The lanes, the
-//! batches and the meaning of a response are decided by [`VerificationSender`].
+//! Sends the verification requests of this broker's partitions to transaction coordinators, and returns the answers to
+//! the partitions.
+//!
+//! [`VerificationSender`] decides which lane a request takes, how requests are batched, and what a response means.
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

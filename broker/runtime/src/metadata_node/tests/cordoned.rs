@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! A dynamic setting cordons a broker, which then is neither controller nor voter.
+//! Tests that a broker that is cordoned by a dynamic setting is neither the controller nor a voter.
 use odradek_metadata::{
     AlterSettings, BrokerSettingsScope, MayStop, ResourceChanges, SettingOperation, SettingsResource,
 };

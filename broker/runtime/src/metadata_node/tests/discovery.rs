@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Nodes that know no other broker at their start.
+//! Tests of metadata nodes that know no other broker when they start.
 use super::*;
 
 impl Cluster {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Whether a voter may stop.
+//! Tests of the controller's answer to whether a voter may stop without harming the metadata quorum.
 use odradek_metadata::{MayStop, StopReason};
 
 use super::*;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! What the controller concludes from a broker's fetches of the metadata log.
+//! Tests what the controller concludes from a broker's fetches of the metadata log: a broker that receives nothing is
+//! fenced despite its heartbeats.
 use super::*;
 
 impl Cluster {

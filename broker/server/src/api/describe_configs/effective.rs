@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The settings of a broker whose values are not in its table of settings: its identity and addresses, and defaults that
-//! depend on the cluster.
+//! Computes the broker settings whose values are not in the broker's table of settings: its identity, its addresses,
+//! and the defaults that depend on the cluster.
 use std::net::SocketAddr;
 
 use odradek_metadata::setting_values::{SettingValue, Source, Synonym};

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-//! One read pass over the partitions of a Fetch request. The first batch is always allowed (KIP-74).
+//! One read pass over the partitions of a Fetch request. The first batch may exceed the request's size limits (KIP-74).
 //!
-//! For consumers, the memory for the largest possible response is charged before the logs are read. The charge is
-//! reduced to the records that stay in memory until they are sent: at most [`SEND_FROM`] bytes of each partition, unless
-//! the client has used up its share of open files. A client with unread responses gets fewer records, and finally none.
-//! Followers are few, and each of their responses has at most `replica.fetch.response.max.bytes`.
+//! For consumers, the memory for the largest possible response is charged before the logs are read. Afterwards the
+//! charge is reduced to the records that stay in memory until they are sent. That is at most [`SEND_FROM`] bytes per
+//! partition, because longer reads are sent from the file, unless the client has used up its share of open files. A
+//! client that leaves responses unread gets fewer records, and eventually none.
+//!
+//! There are only a few followers, and each response to a follower is limited by `replica.fetch.response.max.bytes`.
 use std::sync::Arc;
 
 use bytes::Bytes;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Validates the records of a Produce request, before any of them is appended. A few kilobytes can decompress to hundreds
-//! of megabytes, so a thread that serves sockets validates only a first part.
+//! Validates the records of a Produce request before any of them is appended.
+//!
+//! A few kilobytes can decompress to hundreds of megabytes, so a thread that serves sockets validates only the first
+//! part of a large request.
 use std::cell::Cell;
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Passes over the partitions of a share session until one acquires records, or the wait ends.
+//! Makes repeated passes over the partitions of a share session, until a pass acquires records or the wait ends.
 //!
-//! A pass that has records leaves out whatever it would have to await. No partition starves, since each request of a
-//! session begins with another one.
+//! Once a pass has acquired records, it skips any work that it would have to await. No partition starves, since each
+//! request of a session begins with a different partition.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Reads the batches of one plan into an offer, outside the share leader's lock.
+//! Reads the batches that a share leader's read plan asks for, and collects them in an offer for that leader. This runs
+//! outside the share leader's lock.
 //!
-//! A ShareFetch asks for records, not for bytes, so the log is read in growing steps until the offer is complete. The
-//! memory is charged before; it is exceeded by at most one batch for each thread that reads.
+//! A ShareFetch asks for a number of records, not bytes, so the log is read in growing steps until the offer is
+//! complete. The memory is charged before the read, and each reading thread exceeds its charge by at most one batch.
 use std::sync::Arc;
 
 use bytes::Bytes;

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Creates the repartition topics and changelogs of a group, by CreateTopics requests in the name of a member. They take
-//! the path of the member's own requests, so that its ACLs and its quota of mutations apply.
+//! Creates the repartition and changelog topics of a streams group, by sending CreateTopics requests on behalf of a
+//! member.
+//!
+//! These requests take the same path as the member's own requests, so that the member's ACLs and mutation quota apply.
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Converts a request for the coordinator, with the checks that the coordinator's types cannot express.
+//! Converts a heartbeat request into the coordinator's types, and checks the conditions that those types cannot
+//! express.
 use std::sync::Arc;
 
 use odradek_groups::{

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Requests of other brokers to the controller. A broker may act only for itself, but query the state of any. Must not
-//! depend on how the controller decides.
+//! Handles the requests that other brokers send to the controller. A broker may act only for itself, but may query the
+//! state of any broker. Must not depend on how the controller decides.
 use std::future::Future;
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-//! Builds a batch of dead letters. A job that can never be copied gets a letter without content, which names the reason, so
-//! it does not hold up the others.
+//! Builds a batch of dead letters. If a failed record can never be copied, its dead letter has no content and states
+//! the reason, so that the record does not hold up the others.
 use std::iter::Peekable;
 use std::sync::Arc;
 
